@@ -111,7 +111,7 @@ const RULES: [Rule; 23] = [
     Rule { package: "ursula-tests", ours: &[], never: &[] },
     Rule { package: "ursula-history", ours: &["ursula-test-s3", "ursula-tests"], never: &[] },
     Rule { package: "ursula-test-s3", ours: &[], never: &[] },
-    Rule { package: "ursula-soak", ours: &["ursula-tests"], never: &[] },
+    Rule { package: "ursula-soak", ours: &["ursula-test-s3", "ursula-tests"], never: &[] },
     // Runs parts of the server in simulated time.
     Rule {
         package: "ursula-simulation",

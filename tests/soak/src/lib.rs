@@ -12,6 +12,7 @@ mod program;
 mod record;
 mod report;
 mod run;
+mod store;
 mod violation;
 
 pub use client::{Connect, Gateways, Opening, Socket};

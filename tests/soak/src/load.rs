@@ -412,6 +412,9 @@ async fn start_tasks(shared: &Arc<Shared>, listener: Listener) -> (JoinSet<()>, 
     if shared.options.times {
         writers.spawn(shared.clone().run_times());
     }
+    if shared.options.chats {
+        writers.spawn(shared.clone().run_chats());
+    }
     if shared.options.mail {
         writers.spawn(shared.clone().run_mail());
     }

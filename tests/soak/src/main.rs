@@ -44,6 +44,9 @@ struct Cli {
     /// Leave out faults of disks, which need the right to mount.
     #[arg(long)]
     no_disk: bool,
+    /// Start no object store for the storage nodes, and leave out the load of old chats.
+    #[arg(long)]
+    no_store: bool,
     /// Limit of appends per second.
     #[arg(long)]
     rate: Option<f64>,
@@ -127,6 +130,8 @@ fn main() -> ExitCode {
     let wants_disk = !cli.no_disk && !cli.in_memory && kinds.iter().any(|kind| kind.needs_disk());
     let can_mount = wants_disk && make_mounts_private(&say);
     let mut node_flags = cli.node_flag;
+    let names_store = node_flags.iter().any(|flag| flag.split('=').next() == Some("--store"));
+    let with_store = cli.nodes > 0 && !cli.in_memory && !cli.no_store && !names_store;
     if can_mount {
         node_flags.extend(["--disk-reserve-bytes".to_owned(), DISK_RESERVE_BYTES.to_string()]);
     }
@@ -142,6 +147,7 @@ fn main() -> ExitCode {
             gateway_flags: cli.gateway_flag,
             ..Options::default()
         },
+        with_store,
         load: LoadOptions {
             seed: cli.seed,
             slots: cli.streams,
@@ -151,6 +157,7 @@ fn main() -> ExitCode {
             keepers: cli.keepers,
             lifetimes: cli.lifetimes,
             seekers: if cli.no_features { 0 } else { 2 },
+            chats: with_store,
             parallel: true,
             records_max: cli.records,
             rate: cli.rate,

@@ -12,12 +12,15 @@ use crate::load::{FOLD_SNAPSHOT_AFTER_BYTES, Load, LoadOptions, Shared};
 use crate::nemesis::{Kind, Nemesis, Strike};
 use crate::program::{Program, Running};
 use crate::report::{self, Report};
+use crate::store::Store;
 
 /// The options of a run.
 #[derive(Debug, Clone)]
 pub struct RunOptions {
     /// The processes.
     pub cluster: Options,
+    /// Whether the run starts an object store for the nodes.
+    pub with_store: bool,
     /// The load.
     pub load: LoadOptions,
     /// Faults to choose from.
@@ -42,6 +45,8 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 /// The time before the first fault.
 const WARM_UP: Duration = Duration::from_secs(2);
 const STEP: Duration = Duration::from_millis(200);
+/// A run with a store that takes longer must have merged compressed packs.
+const MERGED_AFTER: Duration = Duration::from_secs(60);
 
 /// Runs the test; `tell` receives progress lines.
 ///
@@ -53,6 +58,7 @@ pub fn run(options: RunOptions, tell: &mut dyn FnMut(&str)) -> std::io::Result<R
         layout.gateway_settings +=
             &format!("webhook_loopback = true\nfold_snapshot_after_bytes = {FOLD_SNAPSHOT_AFTER_BYTES}\n");
     }
+    let store = options.with_store.then(|| Store::start(&mut layout));
     let mut cluster = Cluster::start(layout);
     let gateways = Arc::new(Gateways::over_tcp());
     gateways.set(cluster.gateways());
@@ -75,6 +81,12 @@ pub fn run(options: RunOptions, tell: &mut dyn FnMut(&str)) -> std::io::Result<R
     }
     tell("the load ends; everything is read again, by way of every gateway");
     load.finish();
+    if let Some(merges) = store.as_ref().map(Store::compressed_merges) {
+        tell(&format!("the store has {merges} merged objects with compressed blocks"));
+        if merges == 0 && elapsed > MERGED_AFTER {
+            missing.push("a merge of compressed packs".to_owned());
+        }
+    }
     match program.as_ref().map(Running::result) {
         Some(Ok(output)) => tell(&output),
         Some(Err(error)) => missing.push(error),

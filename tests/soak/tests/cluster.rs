@@ -21,6 +21,7 @@ fn options(kinds: &[Kind], faults: usize, appends: u64) -> RunOptions {
             gateway_settings: "scan_bytes_max = 8192\n".to_owned(),
             ..Options::default()
         },
+        with_store: false,
         load: LoadOptions {
             slots: 60,
             writers: 24,
@@ -94,7 +95,9 @@ fn survives_each_kind_of_fault() {
     let options = options(&kinds, kinds.len(), 5000);
     // Without the right to mount, faults of disks are left out and others occur twice.
     let disk_bytes = ursula_tests::Disk::mount(64 << 20).ok().map(|_| DISK_BYTES);
-    good(RunOptions { cluster: Options { disk_bytes, ..options.cluster.clone() }, ..options });
+    let cluster = Options { disk_bytes, ..options.cluster.clone() };
+    let load = LoadOptions { chats: true, ..options.load.clone() };
+    good(RunOptions { cluster, with_store: true, load, ..options });
 }
 
 #[test]

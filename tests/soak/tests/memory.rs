@@ -9,6 +9,7 @@ fn options(nodes: u32, kinds: &[Kind]) -> RunOptions {
     let gateway_flags = ["--long-poll-timeout-ms", "500"].map(str::to_owned).into();
     RunOptions {
         cluster: Options { nodes, gateways: nodes.max(1), durable: false, gateway_flags, ..Options::default() },
+        with_store: false,
         load: LoadOptions {
             slots: 20,
             writers: 8,

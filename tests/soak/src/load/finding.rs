@@ -4,6 +4,7 @@
 //! questions. After some steps it deletes its streams and takes another prefix, so memory is bounded here and in the server.
 
 mod change;
+mod chats;
 mod lists;
 mod reads;
 mod times;

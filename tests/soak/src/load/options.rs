@@ -33,6 +33,8 @@ pub struct LoadOptions {
     pub seekers: usize,
     /// Whether recent records are read by time and by offset while a large stream pushes them out of memory and out of the log.
     pub times: bool,
+    /// Whether old messages are read from chats that span many objects.
+    pub chats: bool,
     /// Whether writers also send lines of one request, and every second round of features has leases for single streams.
     pub parallel: bool,
     /// The clock of the clients.
@@ -87,6 +89,7 @@ impl Default for LoadOptions {
             lifetimes: 0,
             seekers: 0,
             times: false,
+            chats: false,
             parallel: false,
             time_of_day: OffsetDateTime::now_utc,
             offloaded: false,

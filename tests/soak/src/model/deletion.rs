@@ -12,8 +12,8 @@ use crate::violation::{Violation, ViolationKind};
 pub const PERSON: &str = "Person";
 /// The digits of that number.
 pub const PERSON_DIGITS: usize = 6;
-/// The length of a message, and the most streams of a person.
-const MESSAGE_BYTES: usize = 48;
+/// The length of a message, and the most streams of a person. A block with one message shrinks.
+const MESSAGE_BYTES: usize = 128;
 
 /// The streams of a person. Each has the first name, or is a fork of one that has.
 #[derive(Debug, Clone)]

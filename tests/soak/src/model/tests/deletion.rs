@@ -14,7 +14,7 @@ fn after(steps: &[Step]) -> Person {
 #[test]
 fn the_list_has_exactly_the_kept_streams() {
     let person = after(&[Step::Create, Step::Delete(0), Step::Create, Step::Delete(1), Step::Undelete(0)]);
-    let [first, second] = [48, 49].map(|bytes| ("Person000007/0".to_owned(), bytes));
+    let [first, second] = [128, 129].map(|bytes| ("Person000007/0".to_owned(), bytes));
     assert_eq!(kind(person.check_deleted(vec![second.clone()])), None);
     assert_eq!(kind(person.check_deleted(vec![first.clone()])), Some(Lost));
     assert_eq!(kind(person.check_deleted(vec![first, second])), Some(Returned));
@@ -26,8 +26,8 @@ fn an_undeleted_stream_has_its_content_and_its_snapshot() {
     let person = after(&steps);
     let [kept, fork, back] = &person.streams[..] else { panic!("{person:?}") };
     assert_eq!(kind(back.check_content(0, &kept.content)), None);
-    assert_eq!(kind(back.check_content(0, &kept.content[..48])), Some(Lost));
-    assert_eq!(kind(back.check_content(48, &kept.content[..48])), Some(Damaged));
+    assert_eq!(kind(back.check_content(0, &kept.content[..128])), Some(Lost));
+    assert_eq!(kind(back.check_content(128, &kept.content[..128])), Some(Damaged));
     assert_eq!(kind(back.check_snapshot(kept.snapshot.clone())), None);
     assert_eq!(kind(back.check_snapshot(None)), Some(Lost));
     assert_eq!(kind(fork.check_snapshot(None)), None);
