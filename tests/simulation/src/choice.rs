@@ -18,6 +18,10 @@ const PARALLEL_DIGITS: Range<u64> = 50..65;
 const TIMES_DIGITS: Range<u64> = 56..59;
 /// Seeds with these last two digits have [`Load::Erasures`].
 const ERASURE_DIGITS: Range<u64> = 65..95;
+/// Seeds with these last two digits have [`Load::Chats`] and [`Load::OldPacks`].
+const CHAT_DIGITS: [u64; 5] = [16, 18, 23, 28, 96];
+/// Seeds whose last two digits are a multiple of this have [`Load::OldPacks`], but not the long ones with features.
+const OLD_PACKS_EVERY: u64 = 3;
 /// Seeds with these last two digits start with [`AccidentKind::LastingFault`].
 const LASTING_DIGITS: Range<u64> = 30..34;
 /// Seeds with these last two digits start with [`AccidentKind::UnreadableTables`].
@@ -72,6 +76,10 @@ pub(crate) enum Load {
     Times,
     /// Appends as lines of one request; with features, also leases for single streams.
     Parallel,
+    /// With a store and no accident: small objects, and feature level 2 until just before the faults.
+    OldPacks,
+    /// Reads of old messages of chats that span many objects.
+    Chats,
 }
 
 /// A common accident in a healthy cluster.
@@ -145,13 +153,17 @@ impl Choice {
         if !self.loads.is_empty() || self.accident.is_some() {
             return (self.loads.clone(), self.accident);
         }
+        let has_features = FEATURE_DIGITS.contains(&(seed % 10));
+        let has_chats = CHAT_DIGITS.contains(&(seed % 100));
         let loads = [
             (Load::Zones, seed % 10 == ZONE_DIGIT),
-            (Load::Features, FEATURE_DIGITS.contains(&(seed % 10))),
+            (Load::Features, has_features),
             (Load::Finding, FINDING_DIGITS.contains(&(seed % 100))),
             (Load::Erasures, ERASURE_DIGITS.contains(&(seed % 100))),
             (Load::Parallel, PARALLEL_DIGITS.contains(&(seed % 100))),
             (Load::Times, TIMES_DIGITS.contains(&(seed % 100))),
+            (Load::OldPacks, has_chats || !has_features && (seed % 100).is_multiple_of(OLD_PACKS_EVERY)),
+            (Load::Chats, has_chats),
         ];
         let accident = ACCIDENTS[(seed / ACCIDENT_EVERY) as usize % ACCIDENTS.len()];
         let loads = loads.into_iter().filter_map(|(load, is_chosen)| is_chosen.then_some(load));

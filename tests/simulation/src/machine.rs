@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -25,6 +25,7 @@ const SECTION_BYTES: usize = 64 << 10;
 /// Interval between checks of the metrics.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(500);
 const UNPACKED: &str = "ursula_node_unpacked_streams{";
+const PACK_GETS: &str = "ursula_node_pack_gets_total";
 /// Capacity of its disk.
 const DISK_BYTES: u64 = 256 << 20;
 /// One of this many reads fails once, which no node may take for damage.
@@ -93,8 +94,8 @@ pub(crate) struct Machine {
     /// Streams of led groups that are not fully offloaded.
     unpacked: AtomicU64,
     ended: Mutex<Option<io::Result<()>>>,
-    /// See [`Plan::converts`].
-    holds_level: AtomicBool,
+    /// The `feature_level_max` of the next start.
+    held_level: Mutex<Option<u32>>,
 }
 
 impl Machine {
@@ -115,7 +116,7 @@ impl Machine {
         if let Some(packs) = plan.packs {
             config.offload_bytes = packs.bytes;
             config.offload_interval_ms = packs.interval.as_millis() as u64;
-            config.store_object_bytes = 1 << 20;
+            config.store_object_bytes = packs.object_bytes;
             let grace_ms = 20 * config.offload_interval_ms;
             config.gc_grace_ms = Some(grace_ms);
             config.gc_interval_ms = 2 * grace_ms;
@@ -155,7 +156,7 @@ impl Machine {
             objects: plan.packs.map(|_| objects),
             unpacked: AtomicU64::new(0),
             ended: Mutex::default(),
-            holds_level: AtomicBool::new(plan.converts && id == 1),
+            held_level: Mutex::new(plan.first_level().filter(|_| id == 1)),
         };
         machine.set_disk_max(plan.disk_max);
         machine.disk.fail_reads(READS_PER_PASSING_ERROR);
@@ -247,7 +248,7 @@ impl Machine {
     }
 
     async fn serve(&self) -> io::Result<()> {
-        let feature_level_max = self.holds_level.swap(false, Ordering::Relaxed).then_some(1);
+        let feature_level_max = self.held_level.lock().unwrap_or_else(PoisonError::into_inner).take();
         let node = self.start(&NodeConfig { feature_level_max, ..self.config.clone() }).await?;
         let listener = network::listen().await?;
         tokio::select! {
@@ -258,14 +259,24 @@ impl Machine {
 
     /// Records the node's metrics.
     async fn look_at(&self, node: &Node) -> io::Result<()> {
+        let mut counted_gets = 0;
         loop {
             sleep(LOOK_EVERY).await;
             let metrics = node.render_metrics();
-            let of_cores = metrics.lines().filter(|line| line.starts_with(UNPACKED));
-            let streams = of_cores.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>();
-            self.unpacked.store(streams as u64, Ordering::Relaxed);
+            self.unpacked.store(sum(&metrics, UNPACKED), Ordering::Relaxed);
+            let gets = sum(&metrics, PACK_GETS);
+            for _ in counted_gets..gets {
+                tracing::debug!(situation = "gets_for_readers", "a reader has fetched a part of a pack");
+            }
+            counted_gets = gets;
         }
     }
+}
+
+/// The sum of a metric over its labels.
+fn sum(metrics: &str, name: &str) -> u64 {
+    let lines = metrics.lines().filter(|line| line.starts_with(name));
+    lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum::<f64>() as u64
 }
 
 /// Draws which unsynced changes of a disk survive a power loss.

@@ -10,6 +10,7 @@ mod kind;
 mod laggard;
 mod lasting;
 mod sectors;
+mod upgrade;
 mod zone;
 
 use std::collections::BTreeMap;

@@ -10,8 +10,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::sleep;
 use ursula_cold::store::{Answer, Listed, MemoryStore, Name, Put, Store, StoreError};
+use ursula_tests::decompress_blocks;
 
 use crate::plan::Packs;
+use crate::remains::persons_in;
 
 /// Latency of a call, in milliseconds.
 const CALL_MS: Range<u64> = 1..10;
@@ -32,6 +34,9 @@ pub(crate) struct Objects {
     names: Mutex<BTreeSet<Name>>,
     /// How often each object was returned with a flipped bit.
     flips: Mutex<BTreeMap<Name, u32>>,
+    flips_max: AtomicU32,
+    /// The persons that compressed blocks have ever had.
+    compressed_persons: Mutex<BTreeSet<u32>>,
     /// GETs that found no object.
     misses: AtomicU64,
 }
@@ -60,6 +65,7 @@ impl Objects {
     /// Applies the planned faults; `since` is the time since the first fault.
     pub(crate) fn inject_faults(&self, packs: &Packs, since: Duration) {
         self.faults.store(packs.faults_percent, Ordering::Relaxed);
+        self.flips_max.store(packs.flips_max, Ordering::Relaxed);
         self.away.store((AWAY_AFTER..AWAY_AFTER + packs.away).contains(&since), Ordering::Relaxed);
     }
 
@@ -104,6 +110,19 @@ impl Objects {
         self.names.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Whether a compressed block has ever had content of this person.
+    pub(crate) fn has_compressed(&self, person: u32) -> bool {
+        self.compressed_persons.lock().unwrap_or_else(PoisonError::into_inner).contains(&person)
+    }
+
+    fn note_persons(&self, object: &[u8]) {
+        // Names are not compressed, so other loads need not pay for this.
+        if persons_in(object).next().is_some() {
+            let blocks = decompress_blocks(object);
+            self.compressed_persons.lock().unwrap_or_else(PoisonError::into_inner).extend(persons_in(&blocks));
+        }
+    }
+
     async fn call<T>(&self, work: Answer<'_, T>, flip: impl FnOnce(T) -> T) -> Result<T, StoreError> {
         sleep(Duration::from_millis(rand::random_range(CALL_MS))).await;
         let unavailable = |why: &str| Err(StoreError::Unavailable(why.to_owned()));
@@ -128,6 +147,7 @@ impl Store for Objects {
     fn put<'a>(&'a self, name: &'a Name, body: Bytes) -> Answer<'a, Put> {
         Box::pin(async move {
             self.names.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone());
+            self.note_persons(&body);
             let mut sent = PutInFlight(self, Some((name.clone(), body.clone())));
             match self.put_ms.load(Ordering::Relaxed) {
                 0 => {}
@@ -141,7 +161,12 @@ impl Store for Objects {
 
     fn get<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Bytes> {
         let flip = move |bytes: Bytes| {
-            *self.flips.lock().unwrap_or_else(PoisonError::into_inner).entry(name.clone()).or_default() += 1;
+            let mut flips = self.flips.lock().unwrap_or_else(PoisonError::into_inner);
+            let times = flips.entry(name.clone()).or_default();
+            if *times >= self.flips_max.load(Ordering::Relaxed) {
+                return bytes;
+            }
+            *times += 1;
             let mut bytes = bytes.to_vec();
             let at = rand::random_range(0..bytes.len());
             bytes[at] ^= 1 << rand::random_range(0..8);

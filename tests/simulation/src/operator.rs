@@ -29,8 +29,8 @@ pub(crate) enum Order {
         /// Number of groups with streams.
         groups: u32,
     },
-    /// Waits until every member knows of a feature level.
-    AwaitLevel,
+    /// Waits until every member knows of this feature level, or of a higher one.
+    AwaitLevel(FeatureLevel),
     /// Moves leadership away from a node, and allows it again later.
     Drain(u64),
     /// Adds a node.
@@ -124,7 +124,7 @@ impl Operator {
         while let Some(order) = self.orders.recv().await {
             match order {
                 Order::Form { nodes, groups } => self.form(nodes, groups).await,
-                Order::AwaitLevel => self.await_level().await,
+                Order::AwaitLevel(level) => self.await_level(level).await,
                 Order::Drain(node) => self.drain(NodeId(node)).await,
                 Order::Add(node) => self.add(node).await,
                 Order::Tend => self.tend().await,
@@ -242,11 +242,11 @@ impl Operator {
         self.in_place().await;
     }
 
-    async fn await_level(&self) {
-        let knows_none = |status: &NodeStatus| {
-            status.known_cluster().ok().flatten().is_some_and(|cluster| cluster.feature_level < FeatureLevel::FIRST)
+    async fn await_level(&self, level: FeatureLevel) {
+        let knows_less = |status: &NodeStatus| {
+            status.known_cluster().ok().flatten().is_some_and(|cluster| cluster.feature_level < level)
         };
-        while self.describe_all().await.iter().any(knows_none) {
+        while self.describe_all().await.iter().any(knows_less) {
             sleep(PAUSE).await;
         }
     }

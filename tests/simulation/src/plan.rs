@@ -1,5 +1,7 @@
 //! What a seed determines before the simulation starts.
 
+mod history;
+
 use std::time::Duration;
 
 use rand::SeedableRng as _;
@@ -164,6 +166,12 @@ pub struct Packs {
     pub faults_percent: u32,
     /// Duration of an outage.
     pub away: Duration,
+    /// Size of merged objects.
+    pub object_bytes: u64,
+    /// Whether the first node keeps the cluster at feature level 2 until it restarts, just before the faults.
+    pub upgrades: bool,
+    /// How often the responses for one object may have a flipped bit. Readers take two in a row for damage.
+    pub flips_max: u32,
 }
 
 impl Plan {
@@ -192,6 +200,7 @@ impl Plan {
             lifetimes: 0,
             seekers: 0,
             times: false,
+            chats: false,
             parallel: loads.contains(&Load::Parallel),
             time_of_day: clock::time_of_day,
             offloaded: false,
@@ -233,13 +242,17 @@ impl Plan {
             loss: None,
             erasures: None,
         };
-        plan.packs = (choose(&[0, 1]) > 0 || loads.contains(&Load::Store)).then(|| Packs {
+        let needs_store = loads.contains(&Load::Store) || loads.contains(&Load::Chats);
+        plan.packs = (choose(&[0, 1]) > 0 || needs_store).then(|| Packs {
             bytes: choose(&[1 << 10, 8 << 10, 64 << 10]),
             interval: Duration::from_millis(choose(&[50, 200, 1000])),
             log_segments: choose(&[0, 1, 4]),
             cache_bytes: choose(&[64 << 10, 1 << 20, 16 << 20]) as usize,
             faults_percent: choose(&[0, 5, 15]) as u32,
             away: Duration::from_millis(choose(&[0, 500, 3000])),
+            object_bytes: 1 << 20,
+            upgrades: false,
+            flips_max: u32::MAX,
         });
         if plan.packs.is_some() && choose(&[0, 0, 1]) > 0 {
             let faults = choose(&[0, 1]) > 0;
@@ -329,6 +342,12 @@ impl Plan {
         if loads.contains(&Load::Times) {
             plan = plan.with_times();
         }
+        if loads.contains(&Load::Chats) {
+            plan = plan.with_chats();
+        }
+        if loads.contains(&Load::OldPacks) && accident.is_none() && !plan.converts {
+            plan = plan.with_old_packs();
+        }
         if accident == Some(AccidentKind::LaggingFollower) {
             plan = plan.with_lagging_follower();
         }
@@ -384,7 +403,17 @@ impl Plan {
     /// Adds [`Load::Times`]. Records stay only in the log for seconds, and leave it soon after their offload, within one slow call.
     fn with_times(self) -> Plan {
         let (interval, away) = (Duration::from_secs(2), Duration::ZERO);
-        let packs = Packs { bytes: 4 << 20, interval, log_segments: 0, cache_bytes: 1 << 20, faults_percent: 0, away };
+        let packs = Packs {
+            bytes: 4 << 20,
+            interval,
+            log_segments: 0,
+            cache_bytes: 1 << 20,
+            faults_percent: 0,
+            away,
+            object_bytes: 1 << 20,
+            upgrades: false,
+            flips_max: 0,
+        };
         // The other load makes room, and must not ask for earlier offloads.
         let load = LoadOptions { rate: Some(10.0), doublings: 0, probes: 0, lives: 0, offloaded: false, ..self.load };
         Plan {
@@ -405,13 +434,15 @@ impl Plan {
     /// Time between the start of the load and the first fault.
     pub(crate) fn calm(&self) -> Duration {
         let of_features = self.load.features.map(|features| features.calm);
-        of_features.max(self.erasures.map(|erasures| erasures.calm)).unwrap_or_default()
+        let of_upgrade = self.upgrades().then_some(history::TIME_BEFORE_UPGRADE);
+        of_features.max(self.erasures.map(|erasures| erasures.calm)).max(of_upgrade).unwrap_or_default()
     }
 
     /// The plan of the new cluster after a loss.
     pub(crate) fn after(&self, loss: Loss) -> Plan {
         let seed = self.seed | 1 << 63;
-        Plan { seed, nodes: loss.nodes, groups: loss.groups, loss: None, accident: None, ..self.clone() }
+        let packs = self.packs.map(|packs| Packs { upgrades: false, ..packs });
+        Plan { seed, nodes: loss.nodes, groups: loss.groups, packs, loss: None, accident: None, ..self.clone() }
     }
 
     /// The zone of a node, if nodes have zones.

@@ -8,7 +8,7 @@ use futures_util::FutureExt as _;
 use ursula_cold::pack::{Pack, PackId};
 use ursula_cold::store::{Name, Store, StoreError};
 use ursula_soak::{PERSON, PERSON_DIGITS};
-use ursula_tests::with_whole_keys;
+use ursula_tests::{decompress_blocks, with_whole_keys};
 
 use crate::machine::Machine;
 use crate::objects::Objects;
@@ -39,15 +39,16 @@ pub(crate) fn find<'a>(
     })
 }
 
-/// The bytes of an object, followed by the uncompressed records if it is a pack.
+/// The bytes of an object, followed by the content of its compressed blocks. Each block of a pack must be readable.
 async fn decode(store: &dyn Store, name: &Name) -> Result<Vec<u8>, StoreError> {
     let mut bytes = store.get(name, 0..store.size(name).await?).await?.to_vec();
+    bytes.extend(decompress_blocks(&bytes));
     let Some(id) = PackId::parse(name) else { return Ok(bytes) };
     let pack = Pack::open(store, id).await?;
     for row in pack.all_rows(store).await? {
         for page in row.pages() {
             for block in pack.blocks_in(store, &row, page).await? {
-                pack.block(store, &block).await?.iter().for_each(|record| bytes.extend_from_slice(&record.data));
+                pack.block(store, &block).await?;
             }
         }
     }
@@ -55,17 +56,24 @@ async fn decode(store: &dyn Store, name: &Name) -> Result<Vec<u8>, StoreError> {
 }
 
 /// The first of these persons in the bytes.
-fn find_in(persons: &BTreeSet<u32>, mut bytes: &[u8]) -> Option<u32> {
-    let (first, rest) = PERSON.as_bytes().split_first()?;
-    // Unlike a loop over all bytes, `skip_until` is fast in a build without optimisation.
-    while bytes.skip_until(*first).ok()? > 0 {
-        let digits = bytes.strip_prefix(rest).and_then(|after| after.get(..PERSON_DIGITS));
-        let person = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
-        if person.is_some_and(|person| persons.contains(&person)) {
-            return person;
+fn find_in(persons: &BTreeSet<u32>, bytes: &[u8]) -> Option<u32> {
+    persons_in(bytes).find(|person| persons.contains(person))
+}
+
+/// All persons in the bytes.
+pub(crate) fn persons_in(mut bytes: &[u8]) -> impl Iterator<Item = u32> {
+    std::iter::from_fn(move || {
+        let (first, rest) = PERSON.as_bytes().split_first()?;
+        // Unlike a loop over all bytes, `skip_until` is fast in a build without optimisation.
+        while bytes.skip_until(*first).ok()? > 0 {
+            let digits = bytes.strip_prefix(rest).and_then(|after| after.get(..PERSON_DIGITS));
+            let person = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
+            if person.is_some() {
+                return person;
+            }
         }
-    }
-    None
+        None
+    })
 }
 
 #[cfg(test)]

@@ -109,6 +109,7 @@ async fn bytes(mut client: NodeClient, group: GroupId, listed: &Listed) -> Resul
             applied_is_enough: true,
             with_records: false,
             within_bytes: None,
+            with_progress: false,
         };
         let mut chunks = client.read(request).await?.into_inner();
         let before = at;

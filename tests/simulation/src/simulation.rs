@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::watch;
 use turmoil::Sim;
 use ursula_cold::store::Name;
+use ursula_common::FeatureLevel;
 use ursula_common::metrics::Registry;
 use ursula_soak::{Ended, Found, Tasks};
 
@@ -125,15 +126,21 @@ fn run(plan: &Plan) -> Outcome {
     world.add_gateways(plan);
     let orders = world.add_operator(plan.seed, "operator", hosts);
     world.sim.client(network::CLIENTS, run_load(plan.clone(), desk.clone()));
-    world.form(plan, &orders, plan.erasures.is_some());
+    world.form(plan, &orders, plan.erasures.is_some() || plan.upgrades() || plan.load.chats);
     desk.begin();
     let mut nemesis = Nemesis::new(plan, orders.clone(), world.gateway_clocks.clone());
     let loss = plan.loss.map(|loss| LossPlan::new(&mut world, plan, loss));
     if let Some(accident) = plan.accident {
         nemesis.run_accident(&mut world, &desk, accident);
     }
+    let mut calm = plan.calm();
+    if plan.upgrades() {
+        world.step_until(calm + 3 * TICK, |_, _| false);
+        nemesis.upgrade(&mut world);
+        calm = Duration::ZERO;
+    }
+    calm += plan.time_for_chats();
     let begun = world.sim.elapsed();
-    let calm = plan.calm();
     let end = begun + calm + plan.time;
     // Stops at the first violation: a cluster that has violated a guarantee may not end.
     let is_good = |world: &World| world.violations.is_empty() && desk.is_good();
@@ -290,7 +297,7 @@ impl World {
     pub(crate) fn form(&mut self, plan: &Plan, orders: &operator::OperatorHandle, needs_level: bool) {
         orders.order(Order::Form { nodes: plan.nodes, groups: plan.groups });
         if needs_level {
-            orders.order(Order::AwaitLevel);
+            orders.order(Order::AwaitLevel(FeatureLevel::FIRST));
         }
         if !self.step_until(FORMED_MAX, |_, _| orders.is_idle()) {
             self.add_violation("the cluster is not formed in time");
@@ -324,6 +331,11 @@ impl World {
     /// Checks that nothing remains of the persons whose erasures are done.
     pub(crate) fn search_erased(&mut self) {
         let erased: BTreeSet<u32> = self.load.found().into_iter().flat_map(|found| found.erased(0)).collect();
+        for person in self.load.found().into_iter().flat_map(|found| found.erased(self.searched)) {
+            if self.objects.has_compressed(person) {
+                tracing::debug!(situation = "erased_from_compressed_blocks", person, "the search has seen this person");
+            }
+        }
         self.searched = erased.len();
         let members = (1..).zip(&self.machines).filter(|(node, _)| Some(*node) != self.removed);
         let members = members.map(|(_, machine)| machine);

@@ -218,6 +218,18 @@ fn erasures_end_although_sectors_are_unreadable() {
     pinned("--load erasures --faults unreadable-sectors,kill", 1, &["unreadable_sectors", "erasures"]);
 }
 
+#[test]
+#[ignore = "slow"]
+fn reads_old_chats_while_their_objects_are_converted() {
+    pinned("--load chats,old-packs", 16, &["gets_for_readers", "converted_objects", "objects_given_references"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn finds_persons_in_compressed_blocks_until_they_are_erased() {
+    pinned("--load erasures,store --faults kill", 2, &["erased_from_compressed_blocks"]);
+}
+
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]

@@ -8,14 +8,16 @@ use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId};
 use super::*;
 
 #[tokio::test]
-async fn decodes_the_records_of_a_pack() {
+async fn decompresses_the_records_of_a_pack() {
     let id = PackId { group: GroupId(1), first: 1, last: 1, nonce: 5 };
     let head = Head { cluster: ClusterId(1), id, made: Millis(9), as_of: 1, prev: None, merged: None };
-    let (mut builder, data) = (Builder::new(Version::V2, head), Bytes::from("Person000007/".repeat(1000)));
+    let (mut builder, data) = (Builder::new(Version::V3, head), Bytes::from("Person000007/".repeat(1000)));
     builder.add(StreamId(1), Offset::ZERO, None, &[Record { time: Millis(9), data: data.clone() }]);
     let (store, body) = (MemoryStore::default(), builder.finish(b"names").body);
     store.put(&id.name(), body.clone()).await.unwrap();
-    assert_eq!(decode(&store, &id.name()).await.unwrap(), [body, data].concat());
+    let decoded = decode(&store, &id.name()).await.unwrap();
+    assert!(body.len() < data.len() / 10, "the block is compressed");
+    assert!(decoded.starts_with(&body) && decoded.ends_with(&data));
 }
 
 #[test]
