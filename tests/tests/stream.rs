@@ -5,6 +5,7 @@ mod copies;
 mod export;
 mod finding;
 mod inputs;
+mod resuming;
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Output, Stdio};

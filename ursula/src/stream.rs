@@ -76,11 +76,11 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
             return until_stopped(list::list(client, flags, report.output), async || "interrupted".to_owned()).await;
         }
         StreamCommand::Grep { flags, report } => {
-            return until_stopped(grep::grep(client, flags, report.output), async || "interrupted".to_owned()).await;
+            return grep::grep(client, flags, report.output).await;
         }
-        StreamCommand::Export { prefix } => {
-            let stopped = async || "interrupted: the export is incomplete".to_owned();
-            return until_stopped(export::export(client, prefix), stopped).await;
+        StreamCommand::Export { flags } => {
+            let stopped = async || format!("interrupted: {}", flags.incomplete());
+            return until_stopped(Box::pin(export::export(client, &arguments.server, flags)), stopped).await;
         }
         StreamCommand::Import { flags, .. } => {
             let stopped = async || "interrupted: run the import again to continue".to_owned();

@@ -11,7 +11,7 @@ const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 const NAMES: [&str; 9] = ["bytes", "closed", "empty", "fork", "json", "sub/%C3%BC%20%3F", "text", "trimmed", "utf16"];
 
 /// Streams of every kind below `old/`, and their export.
-fn exported(server: &Server) -> String {
+pub(super) fn exported(server: &Server) -> String {
     let attributes = ("Stream-Attributes", r#"{"cost":0.10,"id":12345678901234567890123,"tags":[null,"\u00fc"]}"#);
     let messages =
         ["[1.0e5,12345678901234567890123,null,[[]]]", "{\"b\":\"\u{2028}\\u2028\\ud800 \",\"a\":-0,\"a\":1}"];
@@ -344,5 +344,7 @@ fn online_the_guide_queries_an_export_with_duckdb() {
         out
     };
     printed("bash", &format!("set -e\n{}", blocks(GUIDE, "sh").concat()));
+    // The runs move to the day of the guide, also if midnight has passed between them.
+    printed("bash", "sed -i -E 's/[0-9]{4}-[0-9]{2}-[0-9]{2}T/2030-01-31T/g' list.ndjson");
     assert_eq!(printed("python3", &blocks(GUIDE, "python").concat()), blocks(GUIDE, "text output").concat());
 }

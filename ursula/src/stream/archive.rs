@@ -2,6 +2,7 @@
 //! that earlier versions would misread needs a new [`VERSION`].
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize};
@@ -17,7 +18,7 @@ pub(super) const VERSION: u64 = 2;
 #[derive(Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(super) enum Line<'a> {
-    Export(Beginning),
+    Export(Box<Beginning>),
     Stream(Box<Description>),
     Record(Record<'a>),
     Snapshot(SnapshotPart),
@@ -38,6 +39,30 @@ pub(super) struct Beginning {
     #[serde(default)]
     pub(super) prefix: String,
     pub(super) exported_at: Option<String>,
+    #[serde(flatten)]
+    pub(super) selection: Selection,
+}
+
+/// What selects the streams beside their prefix.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Selection {
+    #[serde(rename = "where", default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) conditions: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) contains: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) at: Option<TimeLimit>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) until: Option<TimeLimit>,
+}
+
+/// A limit for the time of the last append.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct TimeLimit {
+    /// As it was typed, such as `7d`.
+    pub(super) flag: String,
+    /// What that meant when the export began.
+    pub(super) time: String,
 }
 
 /// The line before the records of a stream.

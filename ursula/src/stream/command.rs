@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use serde_json::value::RawValue;
 use ursula_client::{CreateOptions, Error, Offset};
 
-use super::{append, attributes, deleted, erase, grep, import, list, read, restore, snapshot, state};
+use super::{append, attributes, deleted, erase, export, grep, import, list, read, restore, snapshot, state};
 use crate::format::Format;
 use crate::time_flag;
 
@@ -82,9 +82,8 @@ pub(super) enum StreamCommand {
     },
     /// Print streams with their offsets, times, attributes and snapshots, as one JSON object per line.
     Export {
-        /// Only streams with this prefix. The default is the whole bucket.
-        #[arg(long, default_value = "")]
-        prefix: String,
+        #[command(flatten)]
+        flags: export::ExportFlags,
     },
     /// Create the streams of an export. Can be repeated: it stores only what is missing.
     Import {

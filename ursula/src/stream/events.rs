@@ -18,8 +18,8 @@ use crate::time_flag::rfc3339;
 
 /// Lines are written when they have this size, or before a wait. A write for each line costs more than to find it.
 const BUFFER_BYTES: usize = 64 << 10;
-/// How long a wait is before progress appears, and between its updates.
-const PROGRESS_AFTER: Duration = Duration::from_millis(500);
+/// The time between updates of the progress.
+pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A message with the fields of a search of the API.
 #[derive(Serialize)]
@@ -51,7 +51,8 @@ impl Lines {
         self.buffer.push_str(line);
     }
 
-    /// The next event. Before a wait, an error or the end, it writes the lines. During a long wait a terminal shows `progress`.
+    /// The next event. Before a wait, an error or the end, it writes the lines.
+    /// During a wait, when all lines are written, it calls `progress` and shows the result on a terminal.
     ///
     /// # Errors
     /// Those of the events and of the output.
@@ -69,9 +70,11 @@ impl Lines {
         }
         let mut meter = Meter::new(true);
         loop {
-            match timeout(PROGRESS_AFTER, events.next()).await {
-                Ok(event) => return Ok(event.transpose()?),
-                Err(_) => progress().into_iter().for_each(|line| meter.show(|| line)),
+            if let Some(line) = progress() {
+                meter.show(|| line);
+            }
+            if let Ok(event) = timeout(PROGRESS_INTERVAL, events.next()).await {
+                return Ok(event.transpose()?);
             }
         }
     }

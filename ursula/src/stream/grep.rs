@@ -1,23 +1,25 @@
 //! `ursula stream grep`: prints the messages of one stream or of many that have a text or match conditions.
 
+use std::cell::RefCell;
 use std::io::{IsTerminal, stdout};
 
 use clap::Args;
 use futures_util::StreamExt;
 use serde_json::json;
+use tokio::sync::watch;
 use tokio::time::Instant;
-use ursula_client::{Client, Event, EventData, Filter, LastOptions, Position, Search};
+use ursula_client::{Client, Event, EventData, Filter, LastOptions, Position, Search, SearchProgress};
 use ursula_common::Millis;
 
-use super::events::{self, Lines};
+use super::events::{self, Lines, PROGRESS_INTERVAL};
 use super::excerpt::Wanted;
 use super::filter::filter_of;
-use super::say;
 use super::sink::json_line;
-use super::terminal::printable;
-use crate::failure::Failure;
+use super::terminal::{counted, printable};
+use super::{say, until_stopped};
+use crate::failure::{End, Failure};
 use crate::format::Format;
-use crate::time_flag::{self, date_of};
+use crate::time_flag::{self, date_of, rfc3339};
 
 /// Flags of `ursula stream grep`.
 #[derive(Debug, Args)]
@@ -49,6 +51,10 @@ pub(super) struct GrepFlags {
     /// Only messages before this time.
     #[arg(long, value_name = "TIME", value_parser = time_flag::past)]
     until: Option<Millis>,
+    /// Continue a search that was interrupted, at the position that it printed.
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["stream", "count", "context"])]
+    after: Option<String>,
     #[command(flatten)]
     shown: Shown,
     /// Stop after this many matches.
@@ -87,6 +93,28 @@ struct Printer<'a> {
 
 /// Prints a line for each match.
 pub(super) async fn grep(client: &Client, flags: &GrepFlags, format: Format) -> Result<(), Failure> {
+    let printed = RefCell::default();
+    let work = Box::pin(print_matches(client, flags, format, &printed));
+    let outcome = until_stopped(work, async || "interrupted".to_owned()).await;
+    outcome.map_err(|mut failure| {
+        if matches!(failure.end, End::Interrupted | End::Late) {
+            failure.text.extend(flags.continuation(&printed.borrow()));
+        }
+        failure
+    })
+}
+
+/// Keeps in `printed` a point of the search before which all matches are written.
+async fn print_matches(
+    client: &Client,
+    flags: &GrepFlags,
+    format: Format,
+    printed: &RefCell<SearchProgress>,
+) -> Result<(), Failure> {
+    let (sender, reached) = watch::channel(SearchProgress::default());
+    let report = move |progress: &SearchProgress| {
+        sender.send_replace(progress.clone());
+    };
     let mut matches = match &flags.stream {
         Some(name) => {
             let end = flags.until.map_or(Position::Now, |until| position(Millis(until.0.saturating_sub(1))));
@@ -95,13 +123,18 @@ pub(super) async fn grep(client: &Client, flags: &GrepFlags, format: Format) -> 
             let limit = if flags.shown.names_only { Some(1) } else { flags.limit };
             limit.into_iter().fold(events.matching(flags.filter()), ursula_client::Events::limit).left_stream()
         }
-        None => client.search(flags.search()).right_stream(),
+        None => client.search_with_progress(flags.search(), report).right_stream(),
     };
     let wants_excerpts = flags.shown.excerpt || stdout().is_terminal();
     let mut printer = Printer { client, flags, format, wants_excerpts, lines: Lines::new(), last: None };
     let (began, mut found) = (Instant::now(), 0u64);
-    let progress = |found| move || Some(format!("searching for {} s, {found} found", began.elapsed().as_secs()));
-    while let Some(event) = printer.lines.next_of(&mut matches, progress(found)).await? {
+    let progress = |found: u64| {
+        printed.replace(reached.borrow().clone());
+        let time = began.elapsed();
+        let line = format!("searching for {} s, {found} found{}", time.as_secs(), extent(&printed.borrow()));
+        (time >= PROGRESS_INTERVAL).then_some(line)
+    };
+    while let Some(event) = printer.lines.next_of(&mut matches, || progress(found)).await? {
         found += 1;
         printer.print(event).await?;
     }
@@ -191,12 +224,42 @@ impl GrepFlags {
         filter_of(&self.conditions, self.text.as_slice()).ignore_case(self.ignore_case).join(&self.join)
     }
 
+    /// How to continue a search. Counts and context would lack what belongs to the last match.
+    fn continuation(&self, printed: &SearchProgress) -> Option<String> {
+        if printed.next.is_empty() || self.shown.count || self.shown.context.is_some() {
+            return None;
+        }
+        let mut text = format!(" after a search{}; continue with --after {}", extent(printed), printed.next);
+        // The position is valid only with the same times, and `10m` would mean another one.
+        for (flag, time) in [("at", self.at), ("until", self.until)] {
+            if let Some(time) = time {
+                text += &format!(" --{flag} {}", rfc3339(date_of(time)));
+            }
+        }
+        Some(printable(&text))
+    }
+
     fn search(&self) -> Search {
         let search = Search::new(&self.prefix, self.filter()).having(filter_of(&self.having, &[]));
+        let search = search.after(self.after.clone().unwrap_or_default());
         let search = self.at.into_iter().fold(search, |search, at| search.at(date_of(at).into()));
         let search = self.until.into_iter().fold(search, |search, until| search.until(date_of(until).into()));
         self.limit.into_iter().fold(if self.shown.names_only { search.last(1) } else { search }, Search::limit)
     }
+}
+
+/// How far a search has come, if the server tells.
+fn extent(progress: &SearchProgress) -> String {
+    let mut text = String::new();
+    if progress.streams > 0 {
+        text += &format!(" in {}", counted(progress.streams, "stream"));
+    }
+    if let Some(time) = progress.time {
+        let time = rfc3339(time);
+        let minute = time.rsplit_once(':').map_or("", |(minute, _)| minute);
+        text += &format!(" back to {minute}Z");
+    }
+    text
 }
 
 fn position(time: Millis) -> Position {

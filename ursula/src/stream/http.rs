@@ -38,7 +38,15 @@ impl ServerFlags {
     /// # Errors
     /// If TLS is needed and the certificates of the system, or those of the flags, cannot be read.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let builder = Client::builder(&self.url).patience(Duration::from_secs(self.patience));
+        self.client_with(Duration::from_secs(self.patience))
+    }
+
+    pub(super) fn client_without_retries(&self) -> Result<Client, Failure> {
+        self.client_with(Duration::ZERO)
+    }
+
+    fn client_with(&self, patience: Duration) -> Result<Client, Failure> {
+        let builder = Client::builder(&self.url).patience(patience);
         let mut builder = builder.first_patience(Duration::ZERO);
         builder = builder.tls_config(self.tls.config(self.url.starts_with("https:"))?);
         if let Some(token) = &self.token {

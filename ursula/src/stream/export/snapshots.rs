@@ -7,15 +7,19 @@ use std::ops::Range;
 use bytes::Bytes;
 use http::Method;
 use serde_json::Value;
+use tokio::sync::Semaphore;
 use ursula_client::request::{Repeat, Request, Response};
 use ursula_client::{Client, ContentKind, Error, Info, Offset, Stream};
 
-use super::{invalid, lost};
+use super::{Target, invalid, lost};
 use crate::failure::Failure;
 use crate::stream::archive::{beginning, position};
 use crate::stream::spool::Spool;
 use crate::stream::{copy, mark};
 use crate::time_flag::rfc3339;
+
+/// Limits the streams whose states are in flight. No memory can be reserved for those, because their size is unknown.
+static STATE_PERMITS: Semaphore = Semaphore::const_new(4);
 
 /// The snapshots that are not printed yet, oldest first.
 pub(super) struct Snapshots {
@@ -44,8 +48,9 @@ impl Snapshots {
     }
 
     /// Reads all snapshots. One that was replaced since the list gives way to the newest one.
-    pub(super) async fn read(&mut self, stream: &Stream) -> Result<(), Failure> {
+    pub(super) async fn read(&mut self, stream: &Stream, target: &mut impl Target) -> Result<(), Failure> {
         for listed in stream.snapshots().await.map_err(lost)? {
+            target.reserve(listed.bytes)?;
             let (found, time) = match stream.snapshot_at(&listed.offset).await.map_err(lost)? {
                 Some(found) if found.offset == listed.offset => (Some(found), listed.time.map(rfc3339)),
                 _ => (stream.snapshot().await.map_err(lost)?, None),
@@ -60,13 +65,20 @@ impl Snapshots {
 
     /// Adds the earliest state of a trimmed stream that its records and snapshots do not give. A fork can take its state from a
     /// snapshot of its source, and a gateway can have a state that it has not published yet.
-    pub(super) async fn add_state(&mut self, client: &Client, stream: &Stream, info: &Info) -> Result<(), Failure> {
+    pub(super) async fn add_state(
+        &mut self,
+        client: &Client,
+        stream: &Stream,
+        info: &Info,
+        target: &mut impl Target,
+    ) -> Result<(), Failure> {
         let Some(earliest) = &info.earliest_offset else { return Ok(()) };
         let start = beginning(Some(earliest)).map_err(invalid)?;
         let own = self.all.iter().find(|held| mark::is_state(&held.content_type)).map(|held| held.offset.clone());
         if start == 0 || own.is_some() && info.fork_offset.is_none() {
             return Ok(());
         }
+        let _permit = STATE_PERMITS.acquire().await;
         let start_of = |state: &Response| state.header("stream-fold-start").and_then(|at| at.parse().ok());
         // The earliest state comes first, because the newest one can displace its base in the cache of the gateway.
         let Some(first) = copy::state(client, stream, &earliest.to_string()).await.map_err(lost)? else {
@@ -78,7 +90,7 @@ impl Snapshots {
             return Ok(());
         }
         let mut offsets = vec![earliest.clone(), info.tail.clone()];
-        offsets.extend(info.fork_offset.iter().cloned().chain(of_source(client, info).await));
+        offsets.extend(info.fork_offset.iter().cloned().chain(of_source(client, info).await?));
         offsets.retain(|at| (earliest..=&info.tail).contains(&at) && own.as_ref().is_none_or(|own| at < own));
         offsets.sort();
         offsets.dedup();
@@ -104,6 +116,7 @@ impl Snapshots {
             let version = exact(client, state.header("stream-fold").unwrap_or_default(), version).await?;
             let content_type = state.header("content-type").unwrap_or_default();
             let content_type = mark::marked(content_type, &version, from, state.header("stream-fold-skipped"));
+            target.reserve(state.body.len() as u64)?;
             let held = self.hold(offset, None, content_type, &state.body)?;
             self.all.push_front(held);
             break;
@@ -141,13 +154,16 @@ impl Snapshots {
 }
 
 /// The offsets of the snapshots of the source of a fork. They only suggest where the fork has a state, so a source that is deleted or
-/// cannot be read has none.
-async fn of_source(client: &Client, info: &Info) -> Vec<Offset> {
-    let Some(source) = &info.forked_from else { return Vec::new() };
-    let list = json(client, format!("{source}/snapshot?list")).await.unwrap_or_default();
+/// may not be read has none.
+async fn of_source(client: &Client, info: &Info) -> Result<Vec<Offset>, Error> {
+    let Some(source) = &info.forked_from else { return Ok(Vec::new()) };
+    let list = match json(client, format!("{source}/snapshot?list")).await {
+        Err(error) if error.is_temporary() => return Err(error),
+        list => list.unwrap_or_default(),
+    };
     let listed = list["snapshots"].as_array().into_iter().flatten();
     let offsets = listed.filter_map(|snapshot| snapshot["offset"].as_str().map(Offset::from));
-    offsets.filter(|at| Some(at) <= info.fork_offset.as_ref()).collect()
+    Ok(offsets.filter(|at| Some(at) <= info.fork_offset.as_ref()).collect())
 }
 
 /// The version of a fold. A header has `?` for each character outside of ASCII.
