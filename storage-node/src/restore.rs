@@ -1,6 +1,8 @@
 //! Reads the packs of a cluster from an object store, for `ursula backup verify` and `ursula restore`. Must not
 //! change the store. What it knows about each stream is in temporary files, so its memory does not grow with their number.
 
+mod blocks;
+mod buffered;
 mod copy;
 mod drive;
 mod extract;
@@ -19,7 +21,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use ursula_cold::history::{self, Object};
-use ursula_cold::pack::{Pack, PackId};
+use ursula_cold::pack::{Pack, PackId, Version};
 use ursula_cold::retry::{RetryOptions, RetryingStore};
 use ursula_cold::store::{DirectoryStore, StoreError};
 use ursula_common::cluster::Cluster;
@@ -29,12 +31,14 @@ use ursula_stream_core::PackMetadata;
 
 use crate::config::{NodeConfig, StoreLocation};
 use crate::{object_store, runtime};
+pub(crate) use blocks::Blocks;
+pub use blocks::Piece;
+pub(crate) use buffered::BufferedObject;
 pub use copy::{Copier, ImportTarget};
 pub use drive::{Guide, Progress, Restore, is_owner, mebibytes};
 pub use extract::{ExtractError, Extraction};
 pub use plan::{Plan, SkippedStream};
-pub(crate) use scan::BufferedObject;
-pub use scan::{MissingBytes, Objects, Piece, Scan, Tracker};
+pub use scan::{MissingBytes, Objects, Scan, Tracker};
 use streams::Catalogue;
 pub use ursula_cold::history::History;
 pub use ursula_cold::store::Store;
@@ -146,6 +150,8 @@ pub struct Backup {
     next_point: Option<Millis>,
     /// Its nodes, groups and feature level, according to the newest pack of the meta group.
     layout: Option<Arc<Cluster>>,
+    /// Whether a pack has version 3.
+    is_compressed: bool,
     /// Its streams: see `restore/streams.rs`.
     catalogue: Arc<Catalogue>,
 }
@@ -166,6 +172,7 @@ impl Backup {
             next_point: None,
             catalogue: Arc::default(),
             layout: None,
+            is_compressed: false,
         };
         for (group, history) in history::read(store, cluster, at).await? {
             let missing = history.missing.iter();
@@ -176,12 +183,13 @@ impl Backup {
             }));
             // The streams with lower ids existed when the newest pack was made, or before.
             let mut next_stream = None;
-            let read = |object: Object| async move { (object.head.id, records(&**store, &object).await) };
+            let read = |object: Object| async move { (object.head.id, metadata(&**store, &object).await) };
             let newest_first: Vec<Object> = history.objects.iter().rev().copied().collect();
             let mut all = stream::iter(newest_first).map(read).buffered(READS_MAX);
             while let Some((id, images)) = all.next().await {
-                match images.and_then(|records| decode(id, records)) {
-                    Ok(images) => {
+                match images.and_then(|(version, records)| Ok((version, decode(id, records)?))) {
+                    Ok((version, images)) => {
+                        backup.is_compressed |= version >= Version::V3;
                         backup.next_stream = backup.next_stream.max(images.next_stream);
                         if next_stream.is_none() {
                             backup.take_newest(&images);
@@ -230,7 +238,9 @@ impl Backup {
             return config;
         };
         config.groups = Some(layout.data_groups());
-        config.feature_level_max = Some(layout.feature_level.max(self.feature_level()).0);
+        // The level may have risen after the newest pack of the meta group.
+        let level_min = if self.is_compressed { FeatureLevel::UPKEEP } else { self.feature_level() };
+        config.feature_level_max = Some(layout.feature_level.max(level_min).0);
         if let Some(node) = layout.nodes.keys().next().filter(|_| layout.nodes.len() == 1) {
             config.node_id = node.0;
         }
@@ -243,7 +253,7 @@ impl Backup {
         if has_default_ttl { FeatureLevel::UPKEEP } else { FeatureLevel::FIRST }
     }
 
-    /// The size of all objects.
+    /// The stored size of all objects.
     pub fn bytes(&self) -> u64 {
         self.groups.values().flat_map(|group| &group.history.objects).map(|object| object.bytes).sum()
     }
@@ -258,8 +268,10 @@ fn damage(id: PackId, what: String) -> Damage {
     Damage { group: id.group, packs: (id.first, id.last), what }
 }
 
-async fn records(store: &dyn Store, object: &Object) -> Result<Bytes, StoreError> {
-    Pack::open_sized(store, object.head.id, object.bytes).await?.records(store).await
+/// The format of an object, and the encoded metadata of its streams.
+async fn metadata(store: &dyn Store, object: &Object) -> Result<(Version, Bytes), StoreError> {
+    let pack = Pack::open_sized(store, object.head.id, object.bytes).await?;
+    Ok((pack.version(), pack.records(store).await?))
 }
 
 fn decode(id: PackId, records: Bytes) -> Result<PackMetadata, StoreError> {

@@ -144,7 +144,7 @@ impl Found {
         let (mut tracker, mut damages) = (Tracker::default(), self.backup.damages.clone());
         let mut progress = Progress::new("read", self.backup.bytes());
         while let Some(scan) = objects.next().await {
-            let Scan { group, bytes, pieces, damages: more } = scan.map_err(failed)?;
+            let Scan { group, bytes, pieces, damages: more, .. } = scan.map_err(failed)?;
             for piece in pieces {
                 tracker.take(&self.backup, group, piece).map_err(failed)?;
             }

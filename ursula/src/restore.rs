@@ -17,7 +17,7 @@ use ursula_common::clock::SystemClock;
 use ursula_common::{ClusterId, FeatureLevel, GroupId, Millis, StreamId};
 use ursula_proto::admin::v1::ConditionRequest;
 use ursula_storage_node::NodeConfig;
-use ursula_storage_node::restore::{Backup, Damage, Guide, Plan, Restore, SkippedStream, is_owner};
+use ursula_storage_node::restore::{Backup, Damage, Guide, Plan, Restore, SkippedStream, is_owner, mebibytes};
 
 use crate::backup::{
     Found, Source, Store, damage_json, damages_text, failed, groups_json, groups_text, lost_places, on_runtime,
@@ -115,6 +115,13 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
     let mut plan = Plan::new(&found.backup, &damaged, &view.cluster).map_err(failed)?;
     if !keeps_offsets {
         plan.renumber();
+    }
+    if let Some(bytes) = plan.expanded_bytes() {
+        output.warning(&format!(
+            "the new cluster has feature level {}, and stores records without compression: its store needs at least {}",
+            view.cluster.feature_level.0,
+            mebibytes(bytes)
+        ));
     }
     let mut text = groups_text(&found.backup) + &damages_text(&damages, &[]) + &skipped_text(&plan.skipped);
     let (streams, groups) = (plan.streams(), plan.groups.len());

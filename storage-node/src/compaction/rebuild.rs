@@ -4,16 +4,18 @@
 //! Nothing records what a lost object contained. It follows from the state and from the tables of all other objects:
 //! the bytes that no other object has, the metadata that no later one has, and the removals that none records.
 
+mod assembly;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ursula_cold::pack::{Builder, Head, Link, Pack, PackId, Packed, Row, Version, hash};
+use ursula_cold::pack::{Head, Link, Pack, PackId, Row, Version, hash};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::packs::{Catalogue, PackRef};
-use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId, StreamKey};
+use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId, StreamKey};
 use ursula_stream_core::{OffloadedStream, PackInventory, View};
 
-use crate::restore::{BufferedObject, Piece, Scan};
+pub(crate) use assembly::{Assembly, Need, Salvage};
 
 /// What is wrong with an object.
 #[derive(Debug, Clone)]
@@ -110,16 +112,16 @@ pub(crate) struct Layout {
     version: Version,
     head: Head,
     /// In the order of their streams.
-    pub(crate) gaps: Vec<Gap>,
+    gaps: Vec<Gap>,
     metadata: Vec<u8>,
 }
 
 /// Needed bytes of a stream that no other object has.
-pub(crate) struct Gap {
-    pub(crate) key: StreamKey,
-    pub(crate) stream: StreamId,
-    pub(crate) start: Offset,
-    pub(crate) end: Offset,
+struct Gap {
+    key: StreamKey,
+    stream: StreamId,
+    start: Offset,
+    end: Offset,
     prev: Option<u64>,
 }
 
@@ -128,8 +130,8 @@ pub(crate) struct Gap {
 pub(crate) struct Survey {
     /// The end of the last earlier row of each stream, and the last pack of its object.
     ends: BTreeMap<StreamId, (Offset, u64)>,
-    /// The first later row of each stream.
-    next_rows: BTreeMap<StreamId, Row>,
+    /// The start of the first later row of each stream, and the pack before that row.
+    next_rows: BTreeMap<StreamId, (Offset, Option<u64>)>,
     /// Streams with metadata in an earlier object.
     earlier: BTreeSet<StreamId>,
     /// Streams with metadata in a later object.
@@ -141,6 +143,8 @@ pub(crate) struct Survey {
     prev: Option<Link>,
     /// The head of the first later object.
     next: Option<Head>,
+    /// The newest format among the objects.
+    version: Option<Version>,
 }
 
 impl Rebuild {
@@ -172,11 +176,13 @@ impl Rebuild {
         let turns = (1u64..).filter(|turn| !survey.turns.contains(turn));
         inventory.removed = turns.zip(removed.difference(&survey.removed).copied()).collect();
         let metadata = state.rebuilt_metadata(&inventory).ok_or(RebuildError::NotYet)?;
+        // A new leader may not know the feature level yet that other objects prove.
+        let version = self.version.max(survey.version.unwrap_or(Version::V1));
         // Metadata that later objects supersede is not rebuilt, so a restore of an earlier time must not use this
         // object. In version 1 its time is also that of its records, which must not be after the following ones.
-        let made = if self.version == Version::V1 { next.made } else { self.now.max(next.made) };
+        let made = if version == Version::V1 { next.made } else { self.now.max(next.made) };
         let head = Head { cluster: self.cluster, id: self.id, made, as_of: 0, prev: survey.prev, merged: next.prev };
-        Ok(Layout { version: self.version, head, gaps, metadata })
+        Ok(Layout { version, head, gaps, metadata })
     }
 
     /// Reads the tables of all other objects of the group.
@@ -192,6 +198,7 @@ impl Rebuild {
             }
             let tables = defect_in(Tables::read(store, group, object).await)?;
             let Tables { pack, rows, inventory } = tables.map_err(|reason| RebuildError::Other(*object, reason))?;
+            survey.version = survey.version.max(Some(pack.version()));
             if object.last < first {
                 survey.ends.extend(rows.iter().map(|row| (row.stream, (row.end, object.last))));
                 survey.earlier.extend(inventory.streams);
@@ -199,7 +206,7 @@ impl Rebuild {
                 survey.prev = Some(pack.head().merged.unwrap_or(own));
             } else {
                 for row in rows {
-                    survey.next_rows.entry(row.stream).or_insert(row);
+                    survey.next_rows.entry(row.stream).or_insert((row.start, row.prev));
                 }
                 survey.later.extend(inventory.streams);
                 survey.next.get_or_insert(*pack.head());
@@ -216,57 +223,10 @@ impl Rebuild {
         let is_replaced = |pack: u64| (self.id.first..=self.id.last).contains(&pack);
         let end = match watermark.filter(|watermark| is_replaced(watermark.pack)) {
             Some(watermark) => watermark.end,
-            None => survey.next_rows.get(&id).filter(|row| row.prev.is_some_and(is_replaced))?.start,
+            None => survey.next_rows.get(&id).filter(|(_, prev)| prev.is_some_and(is_replaced))?.0,
         };
         let earlier = survey.ends.get(&id).filter(|(end, _)| *end >= floor);
         let (start, prev) = earlier.map_or((floor, None), |(end, pack)| (*end, Some(*pack)));
         (start < end).then_some(Gap { key, stream: id, start, end, prev })
-    }
-}
-
-impl Layout {
-    /// Builds the object from the records of each gap.
-    pub(crate) fn build(self, records: &[Vec<Record>]) -> Packed {
-        let mut builder = Builder::new(self.version, self.head);
-        for (gap, records) in self.gaps.iter().zip(records) {
-            builder.add(gap.stream, gap.start, gap.prev, records);
-        }
-        builder.finish(&self.metadata)
-    }
-}
-
-/// The records with a correct checksum in some objects.
-#[derive(Default)]
-pub(crate) struct Salvage(BTreeMap<StreamId, Vec<Piece>>);
-
-impl Salvage {
-    /// Reads these objects, as far as they exist.
-    ///
-    /// # Errors
-    /// If the store fails.
-    pub(crate) async fn read(store: &dyn Store, group: GroupId, objects: &[PackRef]) -> Result<Salvage, StoreError> {
-        let mut salvage = Salvage::default();
-        for object in objects {
-            let id = PackId::of(group, object);
-            let Ok(body) = defect_in(store.get(&id.name(), 0..object.bytes).await)? else { continue };
-            let whole = BufferedObject::new(id.name(), body);
-            let Ok(pack) = Pack::open_sized(&whole, id, object.bytes).await else { continue };
-            for piece in Scan::of_pack(&whole, &pack).await.pieces {
-                salvage.0.entry(piece.stream).or_default().push(piece);
-            }
-        }
-        Ok(salvage)
-    }
-
-    /// Consecutive records of a stream that begin at `from` and before `until`; empty if there is none at `from`.
-    pub(crate) fn records(&self, stream: StreamId, from: Offset, until: Offset) -> Vec<Record> {
-        let mut pieces = self.0.get(&stream).into_iter().flatten();
-        let Some(piece) = pieces.find(|piece| (piece.start..piece.end).contains(&from)) else { return Vec::new() };
-        let mut at = piece.start;
-        let wanted = piece.records.iter().filter(|record| {
-            let end = Offset(at.0 + record.data.len() as u64);
-            (from..until).contains(&std::mem::replace(&mut at, end))
-        });
-        wanted.cloned().collect()
     }
 }

@@ -17,16 +17,13 @@ use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId};
 use ursula_stream_core::{StreamMetadata, encode_stream_metadata};
 
 use super::place_map::PlaceMap;
-use super::scan::Piece;
 use super::spool::Spool;
-use super::{BackupError, Plan};
+use super::{BackupError, Piece, Plan};
 use crate::runtime;
 
-/// The size of the objects in one round.
-const ROUND_BYTES: u64 = 192 << 20;
-/// What a record counts beside its bytes. Small records need more memory for that.
-const RECORD_BYTES: u64 = 128;
-/// The size of a pack.
+/// The memory for the decoded records of one round.
+pub(super) const ROUND_BYTES: u64 = if cfg!(test) { 4 << 20 } else { 192 << 20 };
+/// The payload of a pack.
 const PACK_BYTES: usize = 64 << 20;
 /// Groups whose packs are built and stored concurrently.
 const GROUPS_MAX: usize = 4;
@@ -125,7 +122,6 @@ impl<'a> Copier<'a> {
             return Ok(());
         };
         let Some(packs) = self.groups.get_mut(&group) else { return Ok(()) };
-        self.held += RECORD_BYTES * piece.records.len() as u64;
         match packs.parts.entry(id) {
             Entry::Vacant(slot) => {
                 slot.insert((start, piece.records));
@@ -135,12 +131,12 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    /// Called after all records of an object were added.
+    /// Called after all records of a part were added, with its [`Scan::memory_bytes`](super::Scan::memory_bytes).
     ///
     /// # Errors
     /// Those of the store.
-    pub async fn after_object(&mut self, bytes: u64) -> Result<(), BackupError> {
-        self.held += bytes;
+    pub async fn after_part(&mut self, memory_bytes: u64) -> Result<(), BackupError> {
+        self.held += memory_bytes;
         if self.held < ROUND_BYTES { Ok(()) } else { self.flush().await }
     }
 

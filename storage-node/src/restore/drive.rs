@@ -99,7 +99,11 @@ impl<G: Guide> Restore<'_, G> {
     async fn begin(&self, group: GroupId, run: ImportRun) -> Result<Option<ImportTarget>, G::Failure> {
         Ok(match self.step(group, Op::BeginImport(run)).await? {
             Reply::ImportBegun { newest, pack_times } => {
-                Some(ImportTarget { newest, version: if pack_times { Version::V2 } else { Version::V1 } })
+                let version = match self.plan.pack_version() {
+                    Version::V2 if !pack_times => Version::V1,
+                    version => version,
+                };
+                Some(ImportTarget { newest, version })
             }
             _ => None,
         })
@@ -157,13 +161,13 @@ impl<G: Guide> Restore<'_, G> {
         let mut tracker = Tracker::default();
         let mut progress = Progress::new("copied", self.backup.bytes());
         while let Some(scan) = objects.next().await {
-            let Scan { group, bytes, pieces, .. } = scan.map_err(|error| failed(error.into()))?;
+            let Scan { group, bytes, memory_bytes, pieces, .. } = scan.map_err(|error| failed(error.into()))?;
             for piece in pieces {
                 if let Some(piece) = tracker.take(self.backup, group, piece).map_err(failed)? {
                     copier.take(group, piece).map_err(failed)?;
                 }
             }
-            copier.after_object(bytes).await.map_err(failed)?;
+            copier.after_part(memory_bytes).await.map_err(failed)?;
             progress.add(bytes, |line| self.guide.progress(line));
         }
         let mut lost: Vec<MissingBytes> = Vec::new();

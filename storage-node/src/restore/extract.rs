@@ -118,7 +118,7 @@ impl<'a> Extraction<'a> {
             }
             let mut needed = self.backup.clone();
             needed.groups.retain(|group, _| wanted.keys().any(|(of, _)| of == group));
-            let mut objects = Scan::all(store, &needed);
+            let mut objects = Scan::all(store, &needed).only(wanted.keys().copied().collect());
             while let Some(scan) = objects.next().await {
                 let scan = scan.map_err(|error| ExtractError::Backup(error.into()))?;
                 for piece in &scan.pieces {

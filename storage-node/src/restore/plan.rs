@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use ursula_cold::pack::{hash, hash_pieces};
+use ursula_cold::pack::{Version, hash, hash_pieces};
 use ursula_common::cluster::Cluster;
 use ursula_common::placement::SlotTable;
 use ursula_common::verb::ForkLink;
@@ -46,6 +46,8 @@ pub struct Plan {
     pub step_bytes: usize,
     /// The buckets with restored streams.
     pub(super) buckets: BTreeSet<BucketName>,
+    /// The size of the records of the restored streams.
+    payload_bytes: u64,
     backup: Backup,
     damaged: BTreeSet<Place>,
     scratch: Arc<Scratch>,
@@ -88,6 +90,7 @@ impl Plan {
             skipped: Vec::new(),
             step_bytes: 2 << 20,
             buckets: BTreeSet::new(),
+            payload_bytes: 0,
             backup: backup.clone(),
             damaged: damaged.clone(),
             scratch: Arc::default(),
@@ -130,6 +133,17 @@ impl Plan {
     /// The number of restored streams, including deleted ones with forks.
     pub fn streams(&self) -> usize {
         self.groups.values().sum()
+    }
+
+    /// The size of all records, if the backup is compressed and the new cluster cannot store them that way.
+    pub fn expanded_bytes(&self) -> Option<u64> {
+        (self.backup.is_compressed && self.pack_version() < Version::V3).then_some(self.payload_bytes)
+    }
+
+    /// The newest format that the level of the new cluster allows. A level never falls, and that of a new cluster rises
+    /// from none to its final one in a single step.
+    pub(super) fn pack_version(&self) -> Version {
+        if self.level >= FeatureLevel::UPKEEP { Version::V3 } else { Version::V2 }
     }
 
     /// The new group and id of a stream of the old cluster; `None` unless it is restored.
@@ -265,6 +279,7 @@ impl Plan {
             let count = self.groups.entry(group).or_default();
             let id = StreamId(first + *count as u64);
             *count += 1;
+            self.payload_bytes += summary.offsets.end.0.saturating_sub(summary.offsets.start.0);
             self.new_places.put(old, [group.0.into(), id.0, key.name.is_companion().into()])?;
             self.old_places.put((group, id), [old_group.0.into(), old_id.0])?;
             self.buckets.insert(key.bucket);

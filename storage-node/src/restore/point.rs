@@ -8,7 +8,7 @@ use ursula_cold::store::Store;
 use ursula_common::Millis;
 
 use super::scratch::Place;
-use super::{Backup, BackupError, READS_MAX, decode, records};
+use super::{Backup, BackupError, READS_MAX, decode, metadata};
 
 impl Backup {
     /// `None` if this is the state of the time that it was read for. Otherwise the earliest later time of which all groups
@@ -43,11 +43,11 @@ impl Backup {
             return Ok(None);
         }
         // A merge after `at` has dropped the streams that were deleted in between. Only their deletions show that they existed.
-        let read = |object: Object| async move { (object.head, records(store, &object).await) };
+        let read = |object: Object| async move { (object.head, metadata(store, &object).await) };
         let newest_first: Vec<Object> = history.later.iter().rev().copied().collect();
         let mut later = stream::iter(newest_first).map(read).buffered(READS_MAX);
         while let Some((head, records)) = later.next().await {
-            let removed = match records.and_then(|records| decode(head.id, records)) {
+            let removed = match records.and_then(|(_, records)| decode(head.id, records)) {
                 Ok(metadata) => metadata.removed,
                 Err(error) if error.defective().is_none() => return Err(error.into()),
                 // Damage after the wanted time is a reason to restore that time.

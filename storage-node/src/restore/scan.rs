@@ -1,49 +1,41 @@
 //! Reads whole objects of a backup. Verifies every checksum; damage is reported and left out, and the scan continues.
+//! Records are decoded only when the caller asks for the next part of an object.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use futures_util::future::ready;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use ursula_cold::history::Object;
-use ursula_cold::pack::{Block, Pack, Row, hash};
-use ursula_cold::store::{Answer, Listed, Name, Put, Store, StoreError};
-use ursula_common::{GroupId, Offset, Record, StreamId, StreamKey};
+use ursula_cold::pack::{PackId, hash};
+use ursula_cold::store::{Store, StoreError};
+use ursula_common::{GroupId, Offset, StreamId, StreamKey};
 
+use super::blocks::{Blocks, Piece};
 use super::place_map::PlaceMap;
+use super::scratch::Place;
 use super::{Backup, BackupError, Damage, damage};
 
-/// The most objects that are read concurrently; each is in memory.
+/// The most objects that are read concurrently; each is in memory as it is stored.
 const READS_MAX: usize = 4;
+/// A part ends with the block that reaches this much memory.
+pub(super) const PART_BYTES: u64 = 1 << 20;
+/// What a record counts beside its bytes. Small records need more memory for that.
+const RECORD_BYTES: u64 = 128;
 
-/// The content of one object.
+/// The content of a part of an object.
 #[derive(Debug)]
 pub struct Scan {
     /// The group.
     pub group: GroupId,
-    /// The size of the object.
+    /// Its share of the stored size of the object.
     pub bytes: u64,
-    /// Its undamaged records.
+    /// The memory that stays in use while its records are kept.
+    pub memory_bytes: u64,
+    /// Its undamaged blocks.
     pub pieces: Vec<Piece>,
     /// Its damage.
     pub damages: Vec<Damage>,
-}
-
-/// Consecutive records of a stream.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Piece {
-    /// The stream.
-    pub stream: StreamId,
-    /// The first offset.
-    pub start: Offset,
-    /// The offset after the last record.
-    pub end: Offset,
-    /// The previous pack with bytes of the stream.
-    pub prev: Option<u64>,
-    /// The records.
-    pub records: Vec<Record>,
 }
 
 /// Missing bytes of a stream.
@@ -59,20 +51,38 @@ pub struct MissingBytes {
     pub ranges: Vec<Range<Offset>>,
 }
 
-/// The page of block positions that was read last. Many rows share one.
-#[derive(Default)]
-struct BlockPage {
-    number: Option<usize>,
-    blocks: Vec<Block>,
+/// The objects of a backup, in the order of packs within each group.
+pub struct Objects {
+    fetched: BoxStream<'static, Result<Cursor, StoreError>>,
+    current: Option<Cursor>,
 }
 
-/// The objects of a backup, in the order of packs within each group.
-pub struct Objects(BoxStream<'static, Result<Scan, StoreError>>);
-
 impl Objects {
-    /// The next object.
+    /// The next part. Each object has at least one.
     pub async fn next(&mut self) -> Option<Result<Scan, StoreError>> {
-        self.0.next().await
+        let mut cursor = match self.current.take() {
+            Some(cursor) => cursor,
+            None => match self.fetched.next().await? {
+                Ok(cursor) => cursor,
+                Err(error) => return Some(Err(error)),
+            },
+        };
+        let part = cursor.next_part().await;
+        if cursor.blocks_left() > 0 {
+            self.current = Some(cursor);
+        }
+        Some(Ok(part))
+    }
+
+    /// Skips the blocks of all other streams.
+    pub(super) fn only(self, streams: BTreeSet<Place>) -> Objects {
+        let fetched = self.fetched.map(move |mut fetched| {
+            if let Ok(Cursor { id, blocks: Some(blocks), .. }) = &mut fetched {
+                blocks.retain(|stream| streams.contains(&(id.group, stream)));
+            }
+            fetched
+        });
+        Objects { fetched: fetched.boxed(), current: self.current }
     }
 }
 
@@ -84,102 +94,69 @@ impl Scan {
         let store = store.clone();
         let read = move |object| {
             let store = store.clone();
-            let reading = tokio::spawn(async move { Scan::of(&*store, &object).await });
+            let reading = tokio::spawn(async move { Cursor::fetch(&*store, &object).await });
             async move { reading.await.unwrap_or_else(|error| Err(StoreError::Unavailable(error.to_string()))) }
         };
-        Objects(stream::iter(objects).map(read).buffered(READS_MAX).boxed())
+        Objects { fetched: stream::iter(objects).map(read).buffered(READS_MAX).boxed(), current: None }
     }
+}
 
-    async fn of(store: &dyn Store, object: &Object) -> Result<Scan, StoreError> {
-        let Object { head, bytes, hash: expected } = object;
-        let (id, name) = (head.id, head.id.name());
-        let mut scan = Scan { group: id.group, bytes: *bytes, pieces: Vec::new(), damages: Vec::new() };
-        let body = match store.get(&name, 0..*bytes).await {
-            Ok(body) => body,
-            Err(error) if error.defective().is_some() => {
-                scan.damages.push(damage(id, error.to_string()));
-                return Ok(scan);
+/// What is left of an object after its earlier parts.
+struct Cursor {
+    id: PackId,
+    bytes_left: u64,
+    /// `None` if the object is missing or cannot be opened.
+    blocks: Option<Blocks>,
+    next_block: usize,
+    damages: Vec<Damage>,
+}
+
+impl Cursor {
+    async fn fetch(store: &dyn Store, object: &Object) -> Result<Cursor, StoreError> {
+        let id = object.head.id;
+        let mut cursor = Cursor { id, bytes_left: object.bytes, blocks: None, next_block: 0, damages: Vec::new() };
+        let mut errors = Vec::new();
+        match store.get(&id.name(), 0..object.bytes).await {
+            Ok(body) => {
+                if object.hash.is_some_and(|expected| hash(&body) != expected) {
+                    let what = format!("object {id} has another hash than the next pack expects");
+                    cursor.damages.push(damage(id, what));
+                }
+                cursor.blocks = Blocks::open(id, body, &mut errors).await;
             }
+            Err(error) if error.defective().is_some() => errors.push(error),
             Err(error) => return Err(error),
-        };
-        if expected.is_some_and(|expected| hash(&body) != expected) {
-            let what = format!("object {id} has another hash than the next pack expects");
-            scan.damages.push(damage(id, what));
         }
-        let whole = BufferedObject::new(name, body);
-        match Pack::open_sized(&whole, id, *bytes).await {
-            Ok(pack) => scan.take(&whole, &pack).await,
-            Err(error) => scan.damages.push(damage(id, error.to_string())),
-        }
-        Ok(scan)
+        cursor.damages.extend(errors.iter().map(|error| damage(id, error.to_string())));
+        Ok(cursor)
     }
 
-    /// Scans a pack in memory.
-    pub(crate) async fn of_pack(whole: &BufferedObject, pack: &Pack) -> Scan {
-        let (group, bytes) = (pack.head().id.group, pack.bytes());
-        let mut scan = Scan { group, bytes, pieces: Vec::new(), damages: Vec::new() };
-        scan.take(whole, pack).await;
-        scan
+    fn blocks_left(&self) -> u64 {
+        self.blocks.as_ref().map_or(0, |blocks| (blocks.count() - self.next_block) as u64)
     }
 
-    async fn take(&mut self, whole: &BufferedObject, pack: &Pack) {
-        let mut positions = BlockPage::default();
-        for page in 0..pack.pages() {
-            match pack.rows(whole, page).await {
-                Ok(rows) => {
-                    for row in rows {
-                        self.take_row(whole, pack, &row, &mut positions).await;
+    async fn next_part(&mut self) -> Scan {
+        let blocks_before = self.blocks_left();
+        let mut pieces = Vec::new();
+        let mut decoded_bytes = 0;
+        while let Some(blocks) = self.blocks.as_ref().filter(|_| self.blocks_left() > 0 && decoded_bytes < PART_BYTES) {
+            match blocks.decode(self.next_block).await {
+                Ok(piece) => {
+                    decoded_bytes += RECORD_BYTES * piece.records.len() as u64;
+                    if blocks.is_compressed() {
+                        decoded_bytes += piece.end.0 - piece.start.0;
                     }
+                    pieces.push(piece);
                 }
-                Err(error) => self.damages.push(damage(pack.head().id, error.to_string())),
+                Err(error) => self.damages.push(damage(self.id, error.to_string())),
             }
+            self.next_block += 1;
         }
-    }
-
-    /// Adds the undamaged blocks of a row. A gap between two blocks splits them into two pieces.
-    async fn take_row(&mut self, whole: &BufferedObject, pack: &Pack, row: &Row, positions: &mut BlockPage) {
-        let mut reached = row.start;
-        for page in row.pages() {
-            if positions.number != Some(page) {
-                match pack.places(whole, page).await {
-                    Ok(blocks) => *positions = BlockPage { number: Some(page), blocks },
-                    Err(error) => {
-                        self.damages.push(damage(pack.head().id, error.to_string()));
-                        continue;
-                    }
-                }
-            }
-            for block in row.own(page, &positions.blocks) {
-                let records = match pack.block(whole, block).await {
-                    Ok(records) => records,
-                    Err(error) => {
-                        self.damages.push(damage(pack.head().id, error.to_string()));
-                        continue;
-                    }
-                };
-                let bytes = records.iter().map(|record| record.data.len() as u64).sum::<u64>();
-                let end = block.start.checked_add(bytes).filter(|end| block.start >= reached && *end <= row.end);
-                match end {
-                    Some(end) => self.join(row, block.start, end, records),
-                    None => self.damages.push(damage(pack.head().id, "its rows are inconsistent".to_owned())),
-                }
-                reached = end.unwrap_or(reached);
-            }
-        }
-    }
-
-    fn join(&mut self, row: &Row, start: Offset, end: Offset, records: Vec<Record>) {
-        let Row { stream, prev, .. } = *row;
-        match self.pieces.last_mut().filter(|piece| piece.stream == stream && piece.end == start) {
-            Some(piece) => {
-                piece.end = end;
-                piece.records.extend(records);
-            }
-            None => {
-                let prev = prev.filter(|_| start == row.start);
-                self.pieces.push(Piece { stream, start, end, prev, records });
-            }
-        }
+        let bytes = self.bytes_left - self.bytes_left * self.blocks_left() / blocks_before.max(1);
+        self.bytes_left -= bytes;
+        // A single block that did not shrink keeps the whole object in memory.
+        let memory_bytes = bytes + decoded_bytes;
+        Scan { group: self.id.group, bytes, memory_bytes, pieces, damages: std::mem::take(&mut self.damages) }
     }
 }
 
@@ -205,7 +182,7 @@ impl Tracker {
             let Some(last) = piece.records.pop() else { return Ok(None) };
             piece.end = Offset(piece.end.0 - last.data.len() as u64);
         }
-        if piece.end <= reached {
+        if piece.records.is_empty() || piece.end <= reached {
             return Ok(None);
         }
         if piece.start > reached {
@@ -233,43 +210,5 @@ impl Tracker {
             }
         }
         Ok(all)
-    }
-}
-
-/// An object in memory that can be read like a store.
-#[derive(Debug)]
-pub(crate) struct BufferedObject {
-    name: Name,
-    body: Bytes,
-}
-
-impl BufferedObject {
-    pub(crate) fn new(name: Name, body: Bytes) -> BufferedObject {
-        BufferedObject { name, body }
-    }
-}
-
-impl Store for BufferedObject {
-    fn put<'a>(&'a self, _: &'a Name, _: Bytes) -> Answer<'a, Put> {
-        Box::pin(ready(Err(StoreError::Denied("it is only read".to_owned()))))
-    }
-
-    fn get<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Bytes> {
-        let there = *name == self.name && range.start <= range.end && range.end <= self.body.len() as u64;
-        let bytes = there.then(|| self.body.slice(range.start as usize..range.end as usize));
-        let short = || StoreError::Damaged { name: name.clone(), reason: "it is too short".to_owned() };
-        Box::pin(ready(bytes.ok_or_else(short)))
-    }
-
-    fn size<'a>(&'a self, _: &'a Name) -> Answer<'a, u64> {
-        Box::pin(ready(Ok(self.body.len() as u64)))
-    }
-
-    fn delete<'a>(&'a self, _: &'a Name) -> Answer<'a, ()> {
-        Box::pin(ready(Err(StoreError::Denied("it is only read".to_owned()))))
-    }
-
-    fn list<'a>(&'a self, _: &'a Name, _: Option<&'a Name>) -> Answer<'a, Vec<Listed>> {
-        Box::pin(ready(Ok(Vec::new())))
     }
 }

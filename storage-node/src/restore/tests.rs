@@ -1,5 +1,6 @@
 //! Restores a store with packs of two groups into a cluster with one group, also with damage.
 
+mod compressed;
 mod extract;
 mod points;
 mod random;
@@ -171,8 +172,8 @@ impl Old {
         let id = PackId { group, first: plan.pack, last: plan.pack, nonce: plan.pack * 7 };
         let prev = plan.prev.map(|prev| Link { id: PackId::of(group, &prev), hash: prev.hash });
         let made = Millis(1000 * plan.pack);
-        let mut builder =
-            Builder::new(Version::V2, Head { cluster: self.cluster, id, made, as_of: 0, prev, merged: None });
+        let version = if plan.pack % 2 == 0 { Version::V2 } else { Version::V3 };
+        let mut builder = Builder::new(version, Head { cluster: self.cluster, id, made, as_of: 0, prev, merged: None });
         let mut planned: Vec<_> = plan.streams.iter().filter(|planned| planned.start < planned.end).collect();
         planned.sort_by_key(|planned| planned.id);
         for planned in planned {
@@ -258,7 +259,7 @@ async fn restored_by(old: &Old, backup: &Backup, plan: Plan) -> (Arc<dyn Store>,
     let run = ImportRun { import: plan.import().expect("read"), attempt: 1 };
     assert_eq!(apply(Op::BeginImport(run)), Answer::Done(Ok(Reply::ImportBegun { newest: None, pack_times: false })));
     let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
-    let begun = ImportTarget { newest: None, version: Version::V2 };
+    let begun = ImportTarget { newest: None, version: plan.pack_version() };
     let mut copier = Copier::new(store.clone(), &plan, BTreeMap::from([(GroupId(1), begun)]), old.now);
     let (mut tracker, mut objects) = (Tracker::default(), Scan::all(&old.store, backup));
     while let Some(scan) = objects.next().await {
@@ -267,7 +268,7 @@ async fn restored_by(old: &Old, backup: &Backup, plan: Plan) -> (Arc<dyn Store>,
         {
             copier.take(scan.group, piece).expect("read");
         }
-        copier.after_object(scan.bytes).await.expect("stored");
+        copier.after_part(scan.memory_bytes).await.expect("stored");
     }
     copier.finish().await.expect("stored");
     for (packs, records) in copier.steps(GroupId(1)).map(|step| step.expect("read")) {

@@ -76,6 +76,8 @@ pub(crate) async fn await_backup(dir: &Path, streams: &Streams, what: &str) {
 async fn change(world: &mut World, streams: &mut Streams, random: &mut StdRng) {
     let key = world.key_in(1, &format!("s{}", random.random_range(0..8)));
     let bytes: Vec<u8> = (0..random.random_range(1..300)).map(|_| random.random()).collect();
+    // Some blocks are compressed, and others do not shrink.
+    let bytes = if bytes[0].is_multiple_of(2) { bytes.repeat(20) } else { bytes };
     if !streams.contains_key(&key) {
         world.create(&key, BINARY).await;
     }
@@ -148,6 +150,33 @@ async fn nightly_a_restore_equals_the_model_for_more_seeds() {
     for first in (3..43).step_by(4) {
         futures_util::future::join_all((first..first + 4).map(random_damage)).await;
     }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_object_is_repaired_whose_records_exceed_the_limit_of_a_repair() {
+    let dir = TempDir::new().expect("a directory");
+    let config = NodeConfig {
+        scrub_interval_ms: 1,
+        store_object_bytes: 1 << 20,
+        offload_interval_ms: 3_600_000,
+        ..config(dir.path())
+    };
+    let mut world = World::configured(config, Arc::new(SystemClock)).await;
+    let key = world.key_in(1, "repetitive");
+    world.create(&key, BINARY).await;
+    let records: Vec<Vec<u8>> = (0..20).map(|number| vec![number; 300_000]).collect();
+    for record in &records {
+        world.append(&key, BINARY, record.clone()).await;
+    }
+    within(world.node.offload_all()).await.expect("an offload");
+    let object = objects(dir.path()).remove(0);
+    let mut bytes = fs::read(&object).expect("an object");
+    assert!(bytes.len() < 6000, "{} bytes", bytes.len());
+    bytes[200] ^= 1;
+    fs::write(&object, bytes).expect("a file");
+    eventually("a repair", async || world.metric("ursula_node_store_repaired_total") > 0.0).await;
+    await_backup(dir.path(), &Streams::from([(key, records.concat())]), "the same backup").await;
 }
 
 /// The newest object has a whole stream and the deletion of another one, and no further pack is due.

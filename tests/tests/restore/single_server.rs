@@ -9,7 +9,7 @@ use std::process::Command;
 use serde_json::json;
 use tempfile::TempDir;
 use ursula_tests::tree::{self, Tree};
-use ursula_tests::{Response, example, program};
+use ursula_tests::{Response, decompress_blocks, example, program};
 
 use super::*;
 
@@ -263,7 +263,8 @@ fn assert_moves(machine: &Machine, cluster: &Cluster, flags: &str, end: impl FnO
     assert_eq!(read(&mut http, "/shop/kept"), "kept");
     assert!(http.request("PUT", "/shop/third", &[TEXT], "").has_code("quota_exceeded"));
     let objects = machine.s3.objects().into_iter().filter(|file| file.starts_with(machine.s3.folder("main")));
-    let stored: Vec<u8> = objects.flat_map(|file| fs::read(file).unwrap_or_default()).collect();
+    let with_content = |object: Vec<u8>| [decompress_blocks(&object), object].concat();
+    let stored: Vec<u8> = objects.flat_map(|file| with_content(fs::read(file).unwrap_or_default())).collect();
     let stored = String::from_utf8_lossy(&stored);
     assert!(stored.contains("counter") && !stored.contains(ERASED));
 

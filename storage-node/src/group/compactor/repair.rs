@@ -3,17 +3,15 @@
 
 use std::time::Duration;
 
-use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use ursula_cold::pack::{Builder, PackId, Packed};
 use ursula_cold::store::StoreError;
+use ursula_common::ClusterId;
 use ursula_common::packs::PackRef;
-use ursula_common::record::end_of;
 use ursula_common::verb::MergePacks;
-use ursula_common::{ClusterId, Record};
 
 use super::Compactor;
-use crate::compaction::rebuild::{Gap, Rebuild, RebuildError, Salvage};
+use crate::compaction::rebuild::{Assembly, Need, Rebuild, RebuildError, Salvage};
 use crate::runtime;
 
 /// One repair replaces at most this many times `store_object_bytes`, and reads as much of replaced objects.
@@ -56,13 +54,8 @@ impl Compactor {
         let sources = self.sources(&run, id);
         let salvage =
             self.object_store.ask(|store| async move { Salvage::read(&*store, group, &sources).await }).await?;
-        let mut records = Vec::with_capacity(layout.gaps.len());
-        for gap in &layout.gaps {
-            records.push(self.fill(gap, &salvage).await?);
-            yield_now().await;
-        }
-        drop(salvage);
-        let built = self.object_store.build(move || layout.build(&records)).await;
+        let assembly = self.fill(Box::new(Assembly::new(layout, salvage)), bytes + self.span_bytes_max()).await?;
+        let built = self.object_store.build(move || assembly.finish()).await;
         let Packed { body, hash, .. } = built.map_err(|error| StoreError::Unavailable(error.to_string()))?;
         let object = PackRef { first, last, nonce: id.nonce, bytes: body.len() as u64, hash };
         self.object_store.put(id, body).await?;
@@ -101,21 +94,24 @@ impl Compactor {
         run.iter().copied().chain(newest).collect()
     }
 
-    /// All records of a gap, from objects or else from memory and the log.
-    async fn fill(&self, gap: &Gap, salvage: &Salvage) -> Result<Vec<Record>, RebuildError> {
-        let (mut records, mut at) = (Vec::new(), gap.start);
-        while at < gap.end {
-            let mut more = salvage.records(gap.stream, at, gap.end);
-            if more.is_empty() {
-                more = self.group.own_records(gap.stream, at, gap.end).await.unwrap_or_default();
+    /// Adds the records of all gaps, from objects or else from memory and the log. Compresses outside of the core.
+    async fn fill(&self, mut assembly: Box<Assembly>, bytes_max: u64) -> Result<Box<Assembly>, RebuildError> {
+        let mut logged = None;
+        loop {
+            let step = async move { assembly.step(logged).await.map(|need| (need, assembly)) };
+            let need;
+            (need, assembly) = self.object_store.ask(|_| step).await?;
+            // The size of the replaced objects is no bound if the new one has an earlier format.
+            if assembly.bytes() > bytes_max {
+                return Err(RebuildError::TooLarge(assembly.bytes()));
             }
-            let end = end_of(at, &more);
-            if end == at || end > gap.end {
-                return Err(RebuildError::Lost(gap.key.owner(), at));
-            }
-            records.extend(more);
-            at = end;
+            logged = match need {
+                Need::Step => None,
+                Need::Log(stream, range) => {
+                    Some(self.group.own_records(stream, range.start, range.end).await.unwrap_or_default())
+                }
+                Need::Nothing => return Ok(assembly),
+            };
         }
-        Ok(records)
     }
 }
