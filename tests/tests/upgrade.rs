@@ -1,5 +1,7 @@
 //! This build reads data directories of earlier builds.
 
+mod stores;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -23,12 +25,13 @@ const LARGE_APPENDS: usize = 3;
 const STREAMS: usize = 20;
 
 /// Data directories of earlier builds, and the check of their content.
-const RECORDED: [(&str, Check); 5] = [
+const RECORDED: [(&str, Check); 6] = [
     ("directory-1", check),
     ("directory-480765f", check_all),
     ("directory-8e8f8869", check_all),
     ("directory-41250c2a", check_all),
     ("directory-d08a7f4", check_services),
+    ("directory-4f88abdd", check_services),
 ];
 
 type Check = fn(&Server, usize);
@@ -253,12 +256,25 @@ fn tar(args: &[&str]) {
     assert!(status.success(), "tar {args:?}");
 }
 
+/// A folder with a recorded data directory, which is called `node`.
+fn unpack(name: &str) -> TempDir {
+    let folder = TempDir::new().expect("a folder");
+    tar(&["-xzf", text(&data().join(format!("{name}.tar.gz"))), "-C", text(folder.path())]);
+    folder
+}
+
+/// Afterwards the store has everything.
+fn stop(server: &Server) {
+    server.gateway().terminate();
+    assert!(server.gateway().wait().success(), "{}", server.gateway().output());
+}
+
 #[test]
 #[ignore = "slow"]
 fn opens_directories_of_earlier_builds() {
     for (name, check) in RECORDED {
-        let (began, folder) = (now_ms(), TempDir::new().expect("a folder"));
-        tar(&["-xzf", text(&data().join(format!("{name}.tar.gz"))), "-C", text(folder.path())]);
+        let began = now_ms();
+        let folder = unpack(name);
         let dir = folder.path().join("node");
         for (visits, more) in ["", "cores = 3\n", ""].into_iter().enumerate() {
             let server = serve(&dir, more);
@@ -284,7 +300,7 @@ fn manual_record_a_directory() {
             fill_services(&server);
         }
         check(&server, 0);
-        server.gateway().kill();
+        if part == 0 { server.gateway().kill() } else { stop(&server) }
     }
     let archive = data().join(format!("{name}.tar.gz"));
     tar(&["-czSf", text(&archive), "-C", text(folder.path()), "node"]);
