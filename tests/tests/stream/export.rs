@@ -320,7 +320,9 @@ fn the_example_of_the_format_can_be_imported() {
     assert_eq!(code, 0, "{err}");
     let without_times = |export: &str| -> Vec<Value> {
         let lines = export.lines().map(json).map(|mut line| {
-            line.as_object_mut().expect("an object").retain(|key, _| key != "time" && !key.ends_with("_at"));
+            line.as_object_mut()
+                .expect("an object")
+                .retain(|key, _| key != "time" && key != "source" && !key.ends_with("_at"));
             line
         });
         lines.collect()

@@ -81,6 +81,21 @@ fn an_export_resumes_after_a_cut_at_any_byte() {
 }
 
 #[test]
+fn an_export_resumes_although_all_streams_of_its_file_are_gone() {
+    let server = Server::dev();
+    let url = &server.base_url;
+    create_runs(&server, 5);
+    let whole = done(url, &["export"]);
+    let file =
+        Partial::new(whole.split_inclusive('\n').take_while(|line| !line.contains("run/03")).collect::<String>());
+    for run in 0..3 {
+        assert_eq!(server.request("DELETE", &format!("/v1/stream/run/0{run}"), &[], "").status, 204);
+    }
+    done(url, &file.command(&[]));
+    assert_eq!(names(&file.text()), ["run/00", "run/01", "run/03", "run/04"]);
+}
+
+#[test]
 fn an_export_refuses_another_file_and_leaves_it_unchanged() {
     let server = Server::dev();
     let url = &server.base_url;

@@ -39,6 +39,8 @@ pub(super) struct Beginning {
     #[serde(default)]
     pub(super) prefix: String,
     pub(super) exported_at: Option<String>,
+    /// The URL and the bucket, as the command got them.
+    pub(super) source: Option<String>,
     #[serde(flatten)]
     pub(super) selection: Selection,
 }

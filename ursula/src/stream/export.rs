@@ -41,8 +41,9 @@ trait Target {
 pub(super) async fn export(client: &Client, server: &ServerFlags, flags: &ExportFlags) -> Result<(), Failure> {
     let mut progress = Progress::new(flags.resume.is_some());
     let file = flags.resume.as_deref().map(ExportFile::open).transpose()?;
+    let source = format!("{}/{}", client.url(), server.bucket().unwrap_or_default());
     let checkpoint = match &file {
-        Some(file) => file.checkpoint(client, flags, &mut progress).await?,
+        Some(file) => file.checkpoint(client, &source, flags, &mut progress).await?,
         None => Checkpoint::default(),
     };
     if checkpoint.is_complete {
@@ -52,7 +53,7 @@ pub(super) async fn export(client: &Client, server: &ServerFlags, flags: &Export
     let read_ahead = ReadAhead::new(server.client_without_retries()?);
     let printer = Printer::new(file, progress, &checkpoint);
     let exporter = Exporter { client, read_ahead, printer };
-    let exported = LocalSet::new().run_until(Box::pin(exporter.run(flags, checkpoint))).await;
+    let exported = LocalSet::new().run_until(Box::pin(exporter.run(flags, source, checkpoint))).await;
     exported.map_err(|failure| match failure.end {
         End::Unread => failure,
         End::Refused | End::Late | End::Unknown | End::Interrupted => {
@@ -68,7 +69,7 @@ struct Exporter<'a> {
 }
 
 impl Exporter<'_> {
-    async fn run(mut self, flags: &ExportFlags, checkpoint: Checkpoint) -> Result<(), Failure> {
+    async fn run(mut self, flags: &ExportFlags, source: String, checkpoint: Checkpoint) -> Result<(), Failure> {
         let exported_at = Some(rfc3339(date_of(SystemClock.now())));
         let selection = checkpoint.selection.unwrap_or_else(|| flags.selection());
         let list = flags.list(&selection)?;
@@ -76,7 +77,13 @@ impl Exporter<'_> {
         let ranks = self.ranks(list.clone(), &checkpoint.after).await?;
         self.printer.begin()?;
         if checkpoint.bytes == 0 {
-            let beginning = Beginning { version: VERSION, prefix: flags.prefix.clone(), exported_at, selection };
+            let beginning = Beginning {
+                version: VERSION,
+                prefix: flags.prefix.clone(),
+                exported_at,
+                source: Some(source),
+                selection,
+            };
             self.printer.write(json_line(&Line::Export(Box::new(beginning)))).await?;
         }
         self.streams(self.client.streams(list.after(checkpoint.after)), ranks).await?;

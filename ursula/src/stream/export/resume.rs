@@ -60,18 +60,17 @@ impl ExportFile {
     pub(super) async fn checkpoint(
         &self,
         client: &Client,
+        source: &str,
         flags: &ExportFlags,
         progress: &mut Progress,
     ) -> Result<Checkpoint, Failure> {
         let mut input = BufReader::with_capacity(BUFFER_BYTES, &self.file);
         let mut line = Vec::new();
         self.read_line(&mut input, &mut line)?;
-        let selection = selection_of(&line, flags).map_err(|why| failure("resume", &self.path, why))?;
-        if selection.is_none() {
-            return Ok(Checkpoint::default());
-        }
+        let begun = first_line(&line, flags).map_err(|why| failure("resume", &self.path, why))?;
+        let Some(begun) = begun else { return Ok(Checkpoint::default()) };
         let bytes = line.len() as u64;
-        let checkpoint = Checkpoint { selection, bytes, ..Checkpoint::default() };
+        let checkpoint = Checkpoint { selection: Some(begun.selection), bytes, ..Checkpoint::default() };
         let mut scan = Scan { checkpoint, bytes, ..Scan::default() };
         while self.read_line(&mut input, &mut line)? {
             if scan.take(&line).is_none() {
@@ -85,8 +84,10 @@ impl ExportFile {
             // A signal must be able to stop this loop.
             tokio::task::coop::consume_budget().await;
         }
-        if !scan.is_of(client).await? {
-            let why = "this bucket does not have its streams: check --url, --bucket and --token, or name a new file";
+        // All streams of the file may have expired since.
+        let has_same_source = begun.source.as_deref() == Some(source);
+        if !has_same_source && !scan.is_of(client).await? {
+            let why = "this bucket does not have its streams: use --url and --bucket as before, or name a new file";
             return Err(failure("resume", &self.path, why));
         }
         Ok(scan.checkpoint)
@@ -114,7 +115,7 @@ impl ExportFile {
 }
 
 /// Checks the first line. `None` if it is cut off.
-fn selection_of(line: &[u8], flags: &ExportFlags) -> Result<Option<Selection>, String> {
+fn first_line(line: &[u8], flags: &ExportFlags) -> Result<Option<Beginning>, String> {
     let has_magic = line.starts_with(MAGIC) || MAGIC.starts_with(line);
     let is_whole = line.ends_with(b"\n");
     let begun = match serde_json::from_slice::<Beginning>(line) {
@@ -126,7 +127,7 @@ fn selection_of(line: &[u8], flags: &ExportFlags) -> Result<Option<Selection>, S
         let line = String::from_utf8_lossy(line);
         return Err(format!("it has another selection, {}: use the same flags, or name a new file", line.trim_end()));
     }
-    Ok(is_whole.then_some(begun.selection))
+    Ok(is_whole.then_some(begun))
 }
 
 /// Follows the lines after the first.
@@ -220,7 +221,7 @@ impl Scan {
         Some(())
     }
 
-    /// Whether the file comes from this bucket. A URL would not tell, because a cluster has many.
+    /// Whether the file comes from this bucket, although by another URL.
     async fn is_of(&self, client: &Client) -> Result<bool, Failure> {
         let current = self.current.as_ref().map(|current| &current.description);
         for sample in self.samples.iter().chain(current) {
