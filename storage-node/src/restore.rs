@@ -17,6 +17,7 @@ mod streams;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -156,12 +157,41 @@ pub struct Backup {
     catalogue: Arc<Catalogue>,
 }
 
+/// How far [`Backup::read_counting`] has come.
+#[derive(Debug, Default)]
+pub struct ReadCounts {
+    opened: AtomicU64,
+    metadata: AtomicU64,
+}
+
+impl ReadCounts {
+    /// A line for the operator.
+    pub fn line(&self) -> String {
+        let opened = self.opened.load(Ordering::Relaxed);
+        let metadata = self.metadata.load(Ordering::Relaxed);
+        format!("opened {opened} objects, and read the metadata of {metadata}")
+    }
+}
+
 impl Backup {
     /// Reads everything except the bytes of streams, optionally as of a time.
     ///
     /// # Errors
     /// If the store fails. Damage is part of the result.
     pub async fn read(store: &Arc<dyn Store>, cluster: ClusterId, at: Option<Millis>) -> Result<Backup, BackupError> {
+        Backup::read_counting(store, cluster, at, &ReadCounts::default()).await
+    }
+
+    /// The same, with counts for a display of progress.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn read_counting(
+        store: &Arc<dyn Store>,
+        cluster: ClusterId,
+        at: Option<Millis>,
+        counts: &ReadCounts,
+    ) -> Result<Backup, BackupError> {
         let mut backup = Backup {
             cluster,
             groups: BTreeMap::new(),
@@ -174,7 +204,7 @@ impl Backup {
             layout: None,
             is_compressed: false,
         };
-        for (group, history) in history::read(store, cluster, at).await? {
+        for (group, history) in history::read(store, cluster, at, &counts.opened).await? {
             let missing = history.missing.iter();
             backup.damages.extend(missing.map(|missing| Damage {
                 group,
@@ -187,6 +217,7 @@ impl Backup {
             let newest_first: Vec<Object> = history.objects.iter().rev().copied().collect();
             let mut all = stream::iter(newest_first).map(read).buffered(READS_MAX);
             while let Some((id, images)) = all.next().await {
+                counts.metadata.fetch_add(1, Ordering::Relaxed);
                 match images.and_then(|(version, records)| Ok((version, decode(id, records)?))) {
                     Ok((version, images)) => {
                         backup.is_compressed |= version >= Version::V3;

@@ -2,21 +2,27 @@
 //! `ursula restore` begins with the same steps.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
+use tokio::time::timeout;
 use ursula_common::clock::{Clock as _, SystemClock};
 use ursula_common::{ClusterId, GroupId, Millis, StreamId};
 use ursula_storage_node::restore::{
-    self, Backup, Damage, LocationOptions, MissingBytes, Progress, Scan, Tracker, mebibytes,
+    self, Backup, Damage, LocationOptions, MissingBytes, Progress, ReadCounts, Scan, Tracker, mebibytes,
 };
 
 use crate::failure::Failure;
 use crate::format::Format;
 use crate::output::Output;
+
+/// The time between two lines about objects that are being opened.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An object store that is only read.
 pub(crate) type Store = Arc<dyn restore::Store>;
@@ -109,7 +115,14 @@ impl Source {
     pub(crate) async fn read(&self, output: &Output) -> Result<Found, Failure> {
         let (store, cluster) = self.open().await?;
         output.progress(&format!("reading the packs of cluster {cluster} in {}", self.from));
-        let backup = Backup::read(&store, cluster, self.at).await.map_err(failed)?;
+        let counts = ReadCounts::default();
+        let mut reading = pin!(Backup::read_counting(&store, cluster, self.at, &counts));
+        let backup = loop {
+            match timeout(PROGRESS_INTERVAL, &mut reading).await {
+                Ok(backup) => break backup.map_err(failed)?,
+                Err(_) => output.progress(&counts.line()),
+            }
+        };
         if let (Some(at), Some(earliest)) = (self.at, backup.earliest_point(&store).await.map_err(failed)?) {
             return Err(Failure::refused(format!(
                 "{} no longer has the state of {}, which is before an erasure, or further back than `gc_grace_ms`: the earliest \
@@ -120,7 +133,7 @@ impl Source {
             )));
         }
         if !backup.groups.is_empty() {
-            return Ok(Found { store, backup });
+            return Ok(Found { store: store.clone(), backup });
         }
         let Some(at) = self.at else { return Err(Failure::refused(self.no_data())) };
         let all = Backup::read(&store, cluster, None).await.map_err(failed)?;

@@ -12,6 +12,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::{StreamExt, stream};
 use ursula_common::{ClusterId, GroupId, Millis};
@@ -71,7 +72,7 @@ pub(crate) struct Listed {
     pub(crate) head: Result<Head, String>,
 }
 
-/// The chains of all groups of a cluster, optionally up to a time.
+/// The chains of all groups of a cluster, optionally up to a time. Counts the objects in `opened_count`.
 ///
 /// # Errors
 /// If the store fails. Damage is not an error but a gap.
@@ -79,6 +80,7 @@ pub async fn read(
     store: &Arc<dyn Store>,
     cluster: ClusterId,
     at: Option<Millis>,
+    opened_count: &AtomicU64,
 ) -> Result<BTreeMap<GroupId, History>, StoreError> {
     let folder = Name::parse("packs").expect("invariant: it is a name");
     let listed = pack::list(&**store, &folder).await?;
@@ -97,6 +99,7 @@ pub async fn read(
     let mut found: BTreeMap<GroupId, Vec<Listed>> = BTreeMap::new();
     let mut opened = stream::iter(listed).map(open).buffered(READS_MAX);
     while let Some(object) = opened.next().await {
+        opened_count.fetch_add(1, Ordering::Relaxed);
         if let Some(object) = object?.filter(|object| is_relevant(object, cluster)) {
             found.entry(object.id.group).or_default().push(object);
         }
