@@ -11,13 +11,16 @@ export class SearchProgress extends EventTarget {
   #streams = 0
   /** Streams with a later last append are searched. @type {number | undefined} */
   #time
+  /** The responses since a stream was last finished. */
+  #parts = 0
   #stop = new AbortController()
 
   /** A sentence with a space before it. It is empty while the server has not told. */
   get extent() {
     const streams = this.#streams > 0 ? ` ${count(this.#streams, "stream")} searched` : ""
     const time = streams && this.#time !== undefined ? `, back to ${dateTime(this.#time).slice(0, 16)}` : ""
-    return streams && `${streams}${time}.`
+    const parts = this.#parts > 0 ? ` ${count(this.#parts, "part")} of a long stream read.` : ""
+    return (streams && `${streams}${time}.`) + parts
   }
 
   /**
@@ -33,6 +36,8 @@ export class SearchProgress extends EventTarget {
         const page = await searchStreams(server, request, AbortSignal.any([signal, this.#stop.signal]))
         this.#streams += page.searched
         this.#time = page.next ? (page.searchedTo ?? this.#time) : undefined
+        const isWithinStream = page.next && page.searched === 0 && page.searchedTo !== undefined
+        this.#parts = isWithinStream ? this.#parts + 1 : 0
         return page
       } catch (error) {
         if (signal.aborted || !this.#stop.signal.aborted) throw error

@@ -183,6 +183,18 @@ export function tableTests(stage) {
     await table.has([question(1)])
   })
 
+  test("a search shows its progress within a long stream", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    await dev.create("chat", Array(5).fill('"needle"'))
+    let requests = 0
+    await page.route(/last=5/, async (route) => {
+      requests += 1
+      if (requests < 3) await route.continue({ url: route.request().url().replace(/limit=\d+/, "limit=1") })
+    })
+    await tab.go("?contains=needle")
+    await tab.sees("Searching… 2 parts of a long stream read.")
+  })
+
   test("a search shows how far it has come, stops and continues", async (t) => {
     const { dev, tab, page } = await stage(t).start()
     for (const run of range(6)) await dev.create(`run-${run}`, ['"needle"'])
