@@ -9,7 +9,7 @@ use std::process::Command;
 use serde_json::json;
 use tempfile::TempDir;
 use ursula_tests::tree::{self, Tree};
-use ursula_tests::{Response, decompress_blocks, example, program};
+use ursula_tests::{Matches, Response, example, program};
 
 use super::*;
 
@@ -49,6 +49,11 @@ impl Machine {
 
     fn data(&self) -> PathBuf {
         self.folder.path().join("data")
+    }
+
+    /// The folders that can have the objects of a server.
+    fn stores(&self) -> impl Iterator<Item = PathBuf> {
+        [self.folder.path().to_owned(), self.s3.folder("")].into_iter()
     }
 
     /// A command line with the programs of this workspace, and the credentials of the store.
@@ -200,6 +205,7 @@ fn write_first_part(machine: &Machine, dev: &Dev) {
     for name in ["kept", "live", ERASED] {
         accepted(&mut http, "PUT", &format!("/shop/{name}"), &[TEXT], name);
     }
+    accepted(&mut http, "POST", &format!("/shop/{ERASED}"), &[TEXT], &ERASED.repeat(20));
     change_at_random(&mut http, 1);
 }
 
@@ -242,6 +248,9 @@ fn assert_moves(machine: &Machine, cluster: &Cluster, flags: &str, end: impl FnO
     let dev = machine.dev(flags);
     write_first_part(machine, &dev);
     dev.stop();
+    if flags != "--store none" {
+        assert!(machine.stores().any(|store| !Matches::of(ERASED, &store).compressed.is_empty()));
+    }
     let dev = machine.dev(flags);
     let offset = write_second_part(&dev);
     let before = observe(&mut dev.connect());
@@ -262,11 +271,8 @@ fn assert_moves(machine: &Machine, cluster: &Cluster, flags: &str, end: impl FnO
     accepted(&mut http, "POST", "/shop/__ds/undelete/kept", &[], "");
     assert_eq!(read(&mut http, "/shop/kept"), "kept");
     assert!(http.request("PUT", "/shop/third", &[TEXT], "").has_code("quota_exceeded"));
-    let objects = machine.s3.objects().into_iter().filter(|file| file.starts_with(machine.s3.folder("main")));
-    let with_content = |object: Vec<u8>| [decompress_blocks(&object), object].concat();
-    let stored: Vec<u8> = objects.flat_map(|file| with_content(fs::read(file).unwrap_or_default())).collect();
-    let stored = String::from_utf8_lossy(&stored);
-    assert!(stored.contains("counter") && !stored.contains(ERASED));
+    assert!(!Matches::of("counter", &machine.s3.folder("main")).is_empty());
+    assert_eq!(Matches::of(ERASED, &machine.s3.folder("main")), Matches::default());
 
     let again = machine.restore(the_move, cluster).expect("the same move");
     assert!(again.contains("already restored"), "{again}");
