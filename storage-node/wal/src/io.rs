@@ -41,6 +41,8 @@ pub trait Io: Send + Sync + fmt::Debug {
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Lock>>>;
     /// Free space in the file system of this directory.
     fn free(&self, dir: &Path) -> io::Result<u64>;
+    /// Allocates the holes of a sparse file, if there is room and the file system can. Its content stays.
+    fn fill_holes(&self, _path: &Path) {}
 }
 
 /// An open file.

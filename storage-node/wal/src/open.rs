@@ -377,6 +377,8 @@ impl Opening {
         for number in ready {
             let name = segment::spare_name(number);
             if self.keep_spare(&name, pool.ready.len()).map_err(|error| self.failed(&name, error))? {
+                // A copy of the directory can have holes instead of zeros, and a write there would fail on a full disk.
+                self.io.fill_holes(&self.path.join(&name));
                 pool.ready.push(number);
             }
         }

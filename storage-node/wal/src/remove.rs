@@ -55,7 +55,9 @@ impl Shared {
             self.remove_summary(*id)?;
         }
         for number in recycled {
-            let file = self.io.open(&self.path.join(segment::spare_name(number)))?;
+            let path = self.path.join(segment::spare_name(number));
+            self.io.fill_holes(&path);
+            let file = self.io.open(&path)?;
             spare::clear_header(&*file)?;
             self.pool().ready.push(number);
         }

@@ -88,6 +88,21 @@ impl Io for SystemIo {
         let stat = rustix::fs::statvfs(dir)?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
+
+    #[cfg(target_os = "linux")]
+    fn fill_holes(&self, path: &Path) {
+        use std::os::unix::fs::MetadataExt;
+
+        let Ok(metadata) = fs::metadata(path) else { return };
+        let missing = metadata.len().saturating_sub(metadata.blocks() * 512);
+        // Checkpoints need room, too.
+        if missing > 0
+            && self.free(path).is_ok_and(|free| free > 2 * metadata.len())
+            && let Ok(file) = OpenOptions::new().write(true).open(path)
+        {
+            let _ = rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, metadata.len());
+        }
+    }
 }
 
 impl File for SystemFile {

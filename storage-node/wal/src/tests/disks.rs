@@ -85,3 +85,16 @@ fn a_log_on_the_disk_of_the_system() {
     assert_eq!(all.len(), 20);
     assert!(all.iter().all(|(index, payload)| payload[..] == [*index as u8; 1000]));
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_spare_files_of_a_sparse_copy_get_their_space_back() {
+    use std::os::unix::fs::MetadataExt;
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let bytes = u64::from(options(1).segment_bytes);
+    let spare = std::fs::File::create(dir.path().join(crate::segment::spare_name(1))).expect("a file");
+    spare.set_len(bytes).expect("a hole");
+    LogDir::open(Arc::new(SystemIo), dir.path(), options(1)).expect("a log");
+    assert!(spare.metadata().expect("its size").blocks() * 512 >= bytes);
+}
