@@ -1,4 +1,4 @@
-//! Compresses blocks of packs and messages between servers with zstd. Must not trust a size that a frame states.
+//! Compresses the blocks of packs with zstd. Must not trust a size that a frame states.
 
 use std::cell::RefCell;
 
