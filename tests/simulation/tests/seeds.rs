@@ -154,19 +154,19 @@ fn passes_when_a_purge_is_the_first_to_read_damaged_bytes() {
 #[test]
 #[ignore = "slow"]
 fn passes_when_an_erasure_follows_a_leader_whose_clock_was_ahead() {
-    pinned("--load erasures,store --faults clock", 372, &["purges_ahead_of_the_clock"]);
+    pinned("--load erasures,store --faults clock", 373, &["purges_ahead_of_the_clock"]);
 }
 
 #[test]
 #[ignore = "slow"]
 fn passes_when_a_state_is_read_between_a_replaced_snapshot_and_the_next() {
-    pinned("--load features,times --faults slow-disk", 19, &["retired_bases"]);
+    pinned("--load features,times --faults slow-disk", 20, &["retired_bases"]);
 }
 
 #[test]
 #[ignore = "slow"]
 fn passes_when_records_leave_the_log_during_a_slow_read_by_time() {
-    pinned("--load times --faults slow-calls", 19, &["offloads_during_searches"]);
+    pinned("--load times --faults slow-calls", 28, &["offloads_during_searches"]);
 }
 
 #[test]
