@@ -38,6 +38,8 @@ pub use gate::Counters;
 const PACKS_MAX: usize = 256;
 /// The objects that one read fetches concurrently. More would only wait before other readers of the bucket.
 const OBJECTS_AT_ONCE: usize = 32;
+/// How often a damaged part is fetched again, because it may have been damaged in transit. Readers skip what is reported.
+const REFETCHES_MAX: usize = 3;
 
 /// Limits of a reader.
 #[derive(Debug, Clone, Copy)]

@@ -10,8 +10,9 @@ use futures_util::future::join_all;
 use ursula_common::Offset;
 
 use super::cache::{Item, Pin, Turn};
+use super::gate::StoreTurn;
 use super::trail::Step;
-use super::{Counters, Inner, Wanted};
+use super::{Counters, Inner, REFETCHES_MAX, Wanted};
 use crate::pack::{Block, Pack};
 use crate::store::{Body, StoreError};
 
@@ -233,13 +234,9 @@ impl Inner {
                     // Closes the response, so that the next GET can start.
                     drop(body);
                     Counters::add(&self.counters().damaged, u64::from(come.is_ok()));
-                    // The block may have been damaged in transit: try once more.
-                    match pack.get(&store, start..end).await {
-                        Ok(bytes) if block.is(&bytes) => bytes,
-                        Ok(_) => {
-                            Counters::add(&self.counters().damaged, 1);
-                            return Got { bytes: fetched, rest: Rest::Damaged(*block) };
-                        }
+                    match self.refetch(&store, pack, block).await {
+                        Ok(Some(bytes)) => bytes,
+                        Ok(None) => return Got { bytes: fetched, rest: Rest::Damaged(*block) },
                         Err(error) => return Got { bytes: fetched, rest: Rest::Failed(error) },
                     }
                 }
@@ -252,6 +249,18 @@ impl Inner {
             drop(turn.insert(Item::Block(bytes, pin)));
         }
         Got { bytes: fetched, rest: Rest::Nothing }
+    }
+
+    /// Fetches a single block again; `None` if its checksum is wrong each time.
+    async fn refetch(&self, store: &StoreTurn, pack: &Pack, block: &Block) -> Result<Option<Bytes>, StoreError> {
+        for _ in 0..REFETCHES_MAX {
+            let bytes = pack.get(store, block.range()).await?;
+            if block.is(&bytes) {
+                return Ok(Some(bytes));
+            }
+            Counters::add(&self.counters().damaged, 1);
+        }
+        Ok(None)
     }
 
     /// The end of the block at an offset: the start of the next block of the row.

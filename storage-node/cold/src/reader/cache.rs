@@ -16,7 +16,7 @@ use ursula_common::{GroupId, Offset, StreamId};
 
 use super::gate::StoreTurn;
 use super::trail::Step;
-use super::{Counters, Inner, Wanted};
+use super::{Counters, Inner, REFETCHES_MAX, Wanted};
 use crate::pack::{Block, Pack, PackId, Row};
 use crate::store::StoreError;
 
@@ -224,7 +224,7 @@ impl Inner {
         }
     }
 
-    /// Returns a cached part, or fetches it. A damaged part is fetched once more, because it may have been damaged in
+    /// Returns a cached part, or fetches it. A damaged part is fetched again, because it may have been damaged in
     /// transit.
     ///
     /// Streams of several buckets share these parts. So a reader takes the right to fetch only when it may use the
@@ -268,13 +268,13 @@ impl Inner {
         F: Future<Output = Result<Item, StoreError>>,
     {
         Counters::add(&self.counters().misses, 1);
-        match fetch(store.clone()).await {
-            Err(StoreError::Damaged { .. }) => {
-                Counters::add(&self.counters().damaged, 1);
-                fetch(store.clone()).await
+        for _ in 0..REFETCHES_MAX {
+            match fetch(store.clone()).await {
+                Err(StoreError::Damaged { .. }) => Counters::add(&self.counters().damaged, 1),
+                answer => return answer,
             }
-            answer => answer,
         }
+        fetch(store.clone()).await
     }
 
     pub(super) fn counters(&self) -> &Counters {

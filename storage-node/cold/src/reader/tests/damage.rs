@@ -63,6 +63,14 @@ async fn returns_every_fault_and_caches_none() {
 }
 
 #[tokio::test]
+async fn repeated_damage_in_transit_is_no_damage_of_the_object() {
+    let world = three_packs().await;
+    world.faults.plan([None].into_iter().chain([Some(Fault::Flipped); 3]));
+    assert_eq!(read(&world, 200).await.expect("records").bodies(), world.records(1)[20..21]);
+    assert!(world.faults.is_calm());
+}
+
+#[tokio::test]
 async fn names_damage_and_returns_the_records_before_it() {
     let mut world = World::new();
     let records: Vec<Bytes> = (0..5).map(|number| record(number, 64 << 10)).collect();
