@@ -34,7 +34,6 @@ pub(crate) struct Objects {
     names: Mutex<BTreeSet<Name>>,
     /// How often each object was returned with a flipped bit.
     flips: Mutex<BTreeMap<Name, u32>>,
-    flips_max: AtomicU32,
     /// The persons that compressed blocks have ever had.
     compressed_persons: Mutex<BTreeSet<u32>>,
     /// GETs that found no object.
@@ -65,7 +64,6 @@ impl Objects {
     /// Applies the planned faults; `since` is the time since the first fault.
     pub(crate) fn inject_faults(&self, packs: &Packs, since: Duration) {
         self.faults.store(packs.faults_percent, Ordering::Relaxed);
-        self.flips_max.store(packs.flips_max, Ordering::Relaxed);
         self.away.store((AWAY_AFTER..AWAY_AFTER + packs.away).contains(&since), Ordering::Relaxed);
     }
 
@@ -161,12 +159,7 @@ impl Store for Objects {
 
     fn get<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Bytes> {
         let flip = move |bytes: Bytes| {
-            let mut flips = self.flips.lock().unwrap_or_else(PoisonError::into_inner);
-            let times = flips.entry(name.clone()).or_default();
-            if *times >= self.flips_max.load(Ordering::Relaxed) {
-                return bytes;
-            }
-            *times += 1;
+            *self.flips.lock().unwrap_or_else(PoisonError::into_inner).entry(name.clone()).or_default() += 1;
             let mut bytes = bytes.to_vec();
             let at = rand::random_range(0..bytes.len());
             bytes[at] ^= 1 << rand::random_range(0..8);

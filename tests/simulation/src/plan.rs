@@ -170,8 +170,6 @@ pub struct Packs {
     pub object_bytes: u64,
     /// Whether the first node keeps the cluster at feature level 2 until it restarts, just before the faults.
     pub upgrades: bool,
-    /// How often the responses for one object may have a flipped bit. Readers take two in a row for damage.
-    pub flips_max: u32,
 }
 
 impl Plan {
@@ -252,7 +250,6 @@ impl Plan {
             away: Duration::from_millis(choose(&[0, 500, 3000])),
             object_bytes: 1 << 20,
             upgrades: false,
-            flips_max: u32::MAX,
         });
         if plan.packs.is_some() && choose(&[0, 0, 1]) > 0 {
             let faults = choose(&[0, 1]) > 0;
@@ -412,7 +409,6 @@ impl Plan {
             away,
             object_bytes: 1 << 20,
             upgrades: false,
-            flips_max: 0,
         };
         // The other load makes room, and must not ask for earlier offloads.
         let load = LoadOptions { rate: Some(10.0), doublings: 0, probes: 0, lives: 0, offloaded: false, ..self.load };

@@ -40,7 +40,6 @@ impl Plan {
             packs.away = packs.away.min(Duration::from_millis(500));
             packs.log_segments = 0;
             packs.object_bytes = SMALL_OBJECT_BYTES;
-            packs.flips_max = 1;
             if packs.cache_bytes >= 1 << 20 {
                 // A smaller cache has no regions.
                 packs.cache_bytes = 8 << 20;
