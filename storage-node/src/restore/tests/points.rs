@@ -22,7 +22,15 @@ async fn compacted() -> (Old, Vec<PackRef>) {
     let state = &old.groups[&GROUP];
     let run: Vec<PackRef> = state.catalogue().expect("packs").iter().take(2).copied().collect();
     let (id, kept) = (PackId { group: GROUP, first: 1, last: 2, nonce: 99 }, Kept::of(state, Default::default()));
-    let merge = Merge { cluster: OLD, version: Version::V2, id, run: &run, packs: &Default::default(), kept: &kept, now: Millis(0) };
+    let merge = Merge {
+        cluster: OLD,
+        version: Version::V2,
+        id,
+        run: &run,
+        packs: &Default::default(),
+        kept: &kept,
+        now: Millis(0),
+    };
     let Ok(merged) = merge.make(&*old.store).await else { panic!("the objects can be merged") };
     old.store.put(&id.name(), merged.body).await.expect("stored");
     (old, run)
