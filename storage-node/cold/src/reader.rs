@@ -36,7 +36,7 @@ pub use gate::Counters;
 
 /// The most packs for one read: a stream with few bytes in each pack is read in small pages.
 const PACKS_MAX: usize = 256;
-/// The objects that one read fetches concurrently. More would only wait before other readers of the bucket.
+/// The concurrency limit of a read, in objects. Further GETs would queue, and delay other readers of the bucket.
 const OBJECTS_AT_ONCE: usize = 32;
 /// How often a damaged part is fetched again, because it may have been damaged in transit. Readers skip what is reported.
 const REFETCHES_MAX: usize = 3;
