@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::error;
+use ursula_common::GroupId;
 use ursula_stream_core::OffloadLag;
 
 use super::log_retention::LogPurger;
@@ -60,7 +61,16 @@ impl Core {
         let until = journal.current_segment();
         // The log may contain groups that are not hosted yet.
         let unknown = self.found.borrow().keys().chain(&*self.changing.borrow()).copied().collect();
-        LogNeeds { until, unknown, oldest: record_index.oldest() }
+        LogNeeds { until, unknown, oldest: record_index.oldest(), has_all_replicas: self.has_all_replicas() }
+    }
+
+    fn has_all_replicas(&self) -> bool {
+        let hosted = self.signals.hosted();
+        let knows_placement =
+            hosted.contains(&GroupId::META) && !self.signals.catching_up.borrow().contains(&GroupId::META);
+        let Some(cluster) = self.signals.cluster.borrow().clone().filter(|_| knows_placement) else { return false };
+        let mut placed_here = cluster.groups.iter().filter(|(_, group)| group.replicas.contains(&self.peers.node()));
+        placed_here.all(|(id, _)| hosted.contains(id))
     }
 
     pub(super) fn run_maintenance(&self, mailbox_requests: usize) {

@@ -26,6 +26,8 @@ pub(crate) struct LogNeeds {
     pub(crate) unknown: BTreeSet<GroupId>,
     /// The oldest segment that each group needs.
     pub(crate) oldest: BTreeMap<GroupId, SegmentId>,
+    /// Whether each group that belongs on this node is known to run here.
+    pub(crate) has_all_replicas: bool,
 }
 
 impl LogNeeds {
@@ -81,7 +83,12 @@ impl DataDir {
                 let needs = needs[core_of(group, needs.len())].as_ref();
                 needs.is_none_or(|needs| needs.has(segment, group))
             };
-            let unneeded = |segment, groups: &[GroupId]| !groups.iter().any(|group| has(segment, *group));
+            // Without the damaged segment, the next process would take a lost replica for a new one, and let it vote.
+            let has_all_replicas = needs.iter().flatten().any(|needs| needs.has_all_replicas);
+            let evidence = inner.lost_records.filter(|_| !has_all_replicas).map(|damage| damage.segment);
+            let unneeded = |segment, groups: &[GroupId]| {
+                Some(segment) != evidence && !groups.iter().any(|group| has(segment, *group))
+            };
             inner.log.remove(unneeded)?;
             // This also runs on a nearly full disk: these files are its reserve.
             while inner.log.prepare_spare()? {}

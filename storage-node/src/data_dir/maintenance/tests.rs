@@ -24,7 +24,10 @@ struct World {
 
 impl World {
     fn new() -> World {
-        let io = FaultIo::new(1 << 30);
+        World::on(FaultIo::new(1 << 30))
+    }
+
+    fn on(io: FaultIo) -> World {
         let platform = Platform { io: Arc::new(io.clone()), ..Platform::system(Arc::new(SystemClock)) };
         let config = NodeConfig { cores: CORES, groups: Some(4), segment_bytes: 24 << 20, ..NodeConfig::default() };
         let config = NodeConfig { disk_reserve_bytes: 0, ..config };
@@ -60,7 +63,7 @@ impl World {
 
     fn needs(&self, oldest: &[(GroupId, u64)]) -> LogNeeds {
         let oldest = oldest.iter().map(|(group, segment)| (*group, SegmentId(*segment))).collect();
-        LogNeeds { until: self.dir.log().next_segment_id(), unknown: BTreeSet::new(), oldest }
+        LogNeeds { until: self.dir.log().next_segment_id(), unknown: BTreeSet::new(), oldest, has_all_replicas: true }
     }
 }
 
@@ -104,4 +107,25 @@ async fn summarizes_full_segments() {
     world.dir.run_maintenance().await.expect("a disk");
     let summaries = world.io.files().into_iter().filter(|file| file.extension().is_some_and(|end| end == "summary"));
     assert_eq!(summaries.count(), 2);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn keeps_the_damage_that_hides_a_replica_until_its_repair() {
+    let mut world = World::new();
+    world.put(G);
+    let io = world.io.clone();
+    drop(world);
+    let segment = io.files().into_iter().find(|file| file.extension().is_some_and(|end| end == "log")).unwrap();
+    io.break_sector(&segment, 4096);
+    for _ in 0..2 {
+        let mut world = World::on(io.clone());
+        assert!(world.dir.damage_that_may_hide(G).is_some());
+        world.put(H);
+        world.dir.need(0, LogNeeds { has_all_replicas: false, ..world.needs(&[]) });
+        assert!(world.left().await.contains(&1));
+    }
+    let world = World::on(io);
+    world.dir.need(0, world.needs(&[]));
+    assert!(!world.left().await.contains(&1));
 }
