@@ -309,8 +309,9 @@ impl Cluster {
             }
         }
         if matches!(member, Member::Gateway(_)) && !self.options.gateway_settings.is_empty() {
-            let (file, table) =
-                (self.folder.path().join("gateway.toml"), if self.is_single() { "[gateway]\n" } else { "" });
+            // A shared file would be empty for a moment, while another gateway that is starting reads it.
+            let file = self.folder.path().join(format!("{}.toml", member.to_string().replace(' ', "-")));
+            let table = if self.is_single() { "[gateway]\n" } else { "" };
             std::fs::write(&file, format!("{table}{}", self.options.gateway_settings))
                 .expect("a file for the settings");
             args.extend(["--config".to_owned(), file.display().to_string()]);
