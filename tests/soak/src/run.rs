@@ -62,7 +62,11 @@ pub fn run(options: RunOptions, tell: &mut dyn FnMut(&str)) -> std::io::Result<R
     let mut cluster = Cluster::start(layout);
     let gateways = Arc::new(Gateways::over_tcp());
     gateways.set(cluster.gateways());
-    let load = Load::start(options.load.clone(), gateways.clone())?;
+    let mut load_options = options.load.clone();
+    if options.kinds.contains(&Kind::DisksHang) && cluster.disk_of(1).is_some() {
+        load_options.planned_outage = options.hang_max;
+    }
+    let load = Load::start(load_options, gateways.clone())?;
     let shared = load.shared.clone();
     let mut program = options.program.clone().map(|program| Running::start(program, gateways, options.faults.max(1)));
     let strikes = strike_on(&options, &mut cluster, &shared, program.as_mut(), tell);
