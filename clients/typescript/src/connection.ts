@@ -9,6 +9,8 @@ export const SILENT = new Error("the heartbeats have stopped")
 /** One attempt, which ends with its caller, in time, or when `abort` is called. */
 export class Connection {
   token: Promise<string | undefined> | undefined
+  /** Whether the head of a read has timed out, in this attempt or in an earlier one of the same request. */
+  isSlow = false
   readonly #caller: AbortSignal | undefined
   #controller = new AbortController()
   #abort = () => this.abort(this.#caller?.reason)

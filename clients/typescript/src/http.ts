@@ -35,8 +35,7 @@ const PATIENCE_MS = 300_000
 const FIRST_PATIENCE_MS = 5000
 /** The time until the head of a response, longer than that of a long poll at the server. */
 const RESPONSE_MS = 60_000
-/** A read of old history can be slow. Reads that begin soon after the timeout of one get more time. */
-const AFTER_TIMEOUT_MS = 10_000
+/** A read of old history can be slow. After a timeout, its retries get more time. */
 const SLOW_READ_EXTRA_MS = 120_000
 /** Uploads may take longer: this is the least speed, in bytes. */
 const BYTES_PER_MS = 16
@@ -128,7 +127,6 @@ export class Http {
   readonly #tokens: Tokens
   readonly #node: NodeHttp | undefined
   #hasResponded = false
-  #readTimedOutAt = -Infinity
 
   constructor(
     url: string | URL,
@@ -144,7 +142,7 @@ export class Http {
     const retries = this.retries(request.signal, request.patienceMs)
     for (;;) {
       try {
-        return await this.attempt(path, request)
+        return await this.attempt(path, request, retries.connect())
       } catch (error) {
         await retries.after(error, request)
       }
@@ -152,8 +150,7 @@ export class Http {
   }
 
   /** Sends a request once, and reads the whole response. */
-  async attempt(path: string, request: Request): Promise<Answer> {
-    const connection = new Connection(request.signal)
+  async attempt(path: string, request: Request, connection = new Connection(request.signal)): Promise<Answer> {
     try {
       const response = await this.open(path, request, connection)
       return { status: response.status, headers: response.headers, body: await connection.bytes(response) }
@@ -294,9 +291,8 @@ export class Http {
     }
     const response = this.#dispatch(request, send, connection.signal)
     if (method !== "GET") return connection.within(limitMs(request), response)
-    const isSlow = performance.now() - this.#readTimedOutAt < AFTER_TIMEOUT_MS
-    const extraMs = isSlow ? Math.min(SLOW_READ_EXTRA_MS, this.options.patienceMs ?? PATIENCE_MS) : 0
-    return connection.within(RESPONSE_MS + extraMs, response, () => (this.#readTimedOutAt = performance.now()))
+    const extraMs = connection.isSlow ? Math.min(SLOW_READ_EXTRA_MS, this.options.patienceMs ?? PATIENCE_MS) : 0
+    return connection.within(RESPONSE_MS + extraMs, response, () => (connection.isSlow = true))
   }
 
   /** Hedges a request if it allows that. */
@@ -378,6 +374,7 @@ export class Retries {
   #quickCount = 0
   #since: number | undefined
   #isRenewed = false
+  #lastAttempt: Connection | undefined
 
   constructor(
     readonly http: Http,
@@ -385,8 +382,17 @@ export class Retries {
     public patienceMs: number,
   ) {}
 
+  /** Begins the next attempt. */
+  connect(): Connection {
+    const connection = new Connection(this.signal)
+    connection.isSlow = this.#lastAttempt?.isSlow ?? false
+    this.#lastAttempt = connection
+    return connection
+  }
+
   /** Starts anew, after a response that has helped. */
   reset(): void {
+    this.#lastAttempt = undefined
     this.#count = 0
     this.#quickCount = 0
     this.#since = undefined

@@ -1,6 +1,5 @@
 // Follows many streams of a bucket on one connection.
 
-import { Connection } from "./connection.js"
 import { UrsulaError, isOneOf } from "./errors.js"
 import { message, recordOf } from "./events.js"
 import type { Message } from "./events.js"
@@ -100,7 +99,7 @@ export async function* followMany<T>(http: Requests, options: FollowManyOptions)
   retries.isLive = true
   const heartbeats = new Heartbeats(http)
   for (let isSupported = !isList(start); isSupported;) {
-    const connection = new Connection(signal)
+    const connection = retries.connect()
     let waitMs = 0
     try {
       const response = await heartbeats.open(`?live=sse${selection}${after}`, connection)

@@ -1,6 +1,6 @@
 // Reads one stream, up to its tail or live. Continues after lost connections, restarts and trims.
 
-import { Connection } from "./connection.js"
+import type { Connection } from "./connection.js"
 import { UrsulaError, foreign, isOneOf, malformed, refusal } from "./errors.js"
 import { content, isJson, isText, message, parseRecord, recordOf } from "./events.js"
 import type { Event, RecordJson } from "./events.js"
@@ -92,7 +92,7 @@ export async function* read<T, S>(
   let page = PAGE
   let inner = innerMessages(cursor.at, until)
   while (left > 0) {
-    const connection = new Connection(signal)
+    const connection = retries.connect()
     const { at } = cursor
     let isTranslating = false
     try {
@@ -286,7 +286,7 @@ export async function* follow<T, S>(source: Source, options: FollowOptions): Asy
   // A reader may come before the writer that creates the stream.
   let isWaiting = "at" in cursor.at || cursor.isAt("-1") || cursor.isAt("now")
   for (;;) {
-    const connection = new Connection(signal)
+    const connection = retries.connect()
     let waitMs = 0
     let isOld = false
     // Only a stream that exists has a "now". All messages of one that is missing are new.

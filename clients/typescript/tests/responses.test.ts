@@ -147,3 +147,17 @@ test("a read whose first byte takes 100 seconds succeeds", async (t) => {
   }
   assert.deepEqual(results, [[]])
 })
+
+test("only the retry of a read that has timed out gets more time", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] })
+  const headers = { ...STORED.headers, "content-type": "application/x-ndjson", "stream-up-to-date": "true" }
+  const fetch = () => new Promise<Response>((done) => setTimeout(() => done(new Response("", { headers })), 100_000))
+  const timeouts: string[] = []
+  const u = ursula("http://host", { fetch, onRetry: ({ message }) => timeouts.push(message) })
+  for (let second = 0; second < 300; second++) {
+    if (second === 0 || second === 65) void u.stream("a").read().then()
+    await new Promise((resolve) => setImmediate(resolve))
+    t.mock.timers.tick(1000)
+  }
+  assert.deepEqual(timeouts, Array(2).fill("no response from http://host: nothing within 60 s"))
+})
