@@ -70,6 +70,11 @@ impl Attributes {
         let text = merge(&self.0, &patch.0).map_err(|_| Error::Malformed)?;
         if text.len() <= ATTRIBUTES_BYTES_MAX { Ok(Attributes(text.into())) } else { Err(Error::AttributesTooLarge) }
     }
+
+    /// Whether a patch would change nothing.
+    pub fn include(&self, values: &AttributePatch) -> bool {
+        self.patched(values).is_ok_and(|patched| patched == *self)
+    }
 }
 
 impl Default for Attributes {

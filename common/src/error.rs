@@ -88,6 +88,18 @@ pub enum Error {
     /// The attributes do not meet the condition of the request.
     #[error("the attributes have changed since the ETag in If-Match: read them, then decide whether to change them")]
     AttributesMismatch,
+    /// The timers of the stream would exceed a limit.
+    #[error("a stream can have 16 pending timers with 4096 bytes in all: cancel one, or give it less data")]
+    TooManyTimers,
+    /// A renewal names no pending idle timer.
+    #[error("the stream has no pending timer with this id and with idle_ms: it may have fired or been cancelled")]
+    TimerNotFound,
+    /// The condition of a new timer does not hold.
+    #[error("the attributes of the stream do not have the values in `while`: change them first, or set no timer")]
+    TimerConditionUnmet,
+    /// A new timer could never fire.
+    #[error("the stream expires before the timer is due: choose a time before its Stream-Expires-At")]
+    TimerAfterExpiry,
     /// The stream refuses appends.
     #[error("the stream is closed and accepts no more appends: append to another stream")]
     StreamClosed {
@@ -305,6 +317,10 @@ impl Error {
             Error::HasForks => "stream_has_forks",
             Error::AttributesTooLarge => "attributes_too_large",
             Error::AttributesMismatch => "attributes_mismatch",
+            Error::TooManyTimers => "too_many_timers",
+            Error::TimerNotFound => "timer_not_found",
+            Error::TimerConditionUnmet => "timer_condition_unmet",
+            Error::TimerAfterExpiry => "timer_after_expiry",
             Error::StreamClosed { .. } => "stream_closed",
             Error::ContentTypeMismatch { .. } => "content_type_mismatch",
             Error::StaleEpoch { .. } => "producer_epoch_stale",

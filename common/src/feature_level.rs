@@ -14,7 +14,7 @@ impl FeatureLevel {
     pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// Checkpoints and Raft snapshots refer to tables of streams.
     pub const TABLES: FeatureLevel = FeatureLevel(2);
-    /// Upkeep in pieces, default lifetimes of buckets, and erasures with conditions.
+    /// Upkeep in pieces, default lifetimes of buckets, erasures with conditions, compressed packs, and timers.
     pub const UPKEEP: FeatureLevel = FeatureLevel(3);
     /// The level of this build.
     pub const LATEST: FeatureLevel = FeatureLevel::UPKEEP;

@@ -47,6 +47,20 @@ pub const ATTRIBUTES_BYTES_MAX: usize = 4 << 10;
 pub const ATTRIBUTE_PATCH_BYTES_MAX: usize = 16 << 10;
 /// The deepest nesting of objects and arrays in attributes.
 pub const ATTRIBUTES_DEPTH_MAX: usize = 16;
+/// Pending timers of a stream. Like the next limit it is small, because each pack of the stream repeats them.
+pub const TIMERS_MAX: usize = 16;
+/// The ids, data, patches and conditions of all pending timers of a stream, as stored.
+pub const TIMERS_BYTES_MAX: usize = 4 << 10;
+/// The longest id of a timer.
+pub const TIMER_ID_BYTES_MAX: usize = 128;
+/// The longest idempotency key of a change of a timer. A stream stores only a hash.
+pub const TIMER_KEY_BYTES_MAX: usize = 2048;
+/// Idempotency keys that a stream remembers, beside those of its pending timers.
+pub const TIMER_KEYS_MAX: usize = 64;
+/// The longest `after_ms` and `idle_ms`: 100 years.
+pub const TIMER_MS_MAX: u64 = TTL_SECONDS_MAX * 1000;
+/// The shortest `idle_ms`. A stream that keeps being written costs an op in each such period.
+pub const TIMER_IDLE_MS_MIN: u64 = 100;
 /// Conditions and texts in one filter.
 pub const FILTER_TERMS_MAX: usize = 16;
 /// The longest condition or text in a filter.

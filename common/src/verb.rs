@@ -11,6 +11,7 @@ mod info;
 mod levels;
 mod quota;
 mod snapshot;
+mod timer;
 
 use std::sync::Arc;
 
@@ -27,6 +28,9 @@ pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
 pub use info::{ReadFrom, StreamInfo};
 pub use quota::{Allotment, AskAllotment, ClusterQuota, CollectAllotment, SetAllotment};
 pub use snapshot::{PublishSnapshot, RemoveSnapshot, SnapshotCondition, SnapshotInfo};
+pub use timer::{
+    ChangeTimer, FireTimer, ListedTimer, Timer, TimerChange, TimerClock, TimerFired, TimerList, TimerTime,
+};
 
 /// A change of state. The first ops come from clients, the others from groups, leaders and operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +47,10 @@ pub enum Op {
     Append(Append),
     /// Changes the attributes of a stream.
     PatchAttributes(PatchAttributes),
+    /// Sets, cancels or renews a timer of a stream.
+    ChangeTimer(Box<ChangeTimer>),
+    /// Fires a timer. Proposed by the leader to its own group.
+    FireTimer(FireTimer),
     /// Deletes a stream. Its bucket may keep it for a time.
     Delete(StreamKey),
     /// Gives a kept stream its name back.
@@ -250,6 +258,7 @@ impl Op {
             Op::Delete(key) | Op::Undelete(Incarnation { key, .. }) | Op::Erase(Incarnation { key, .. }) => Some(key),
             Op::EraseUnchanged(erase) => Some(&erase.stream.key),
             Op::PatchAttributes(patch) => Some(&patch.key),
+            Op::ChangeTimer(change) => Some(&change.key),
             Op::Trim(trim) => Some(&trim.key),
             Op::PublishSnapshot(publish) => Some(&publish.key),
             Op::RemoveSnapshot(remove) => Some(&remove.key),
@@ -262,6 +271,7 @@ impl Op {
         match self {
             Op::Create(create) => create.body.len(),
             Op::Append(append) => append.body.len(),
+            Op::FireTimer(fire) => fire.body.len(),
             _ => 0,
         }
     }
@@ -429,6 +439,10 @@ pub enum Reply {
     },
     /// The [tag](Attributes::tag) of the changed attributes. Not their text: sessions remember replies, also after an erasure.
     AttributesPatched(u64),
+    /// The timer is as the op wants it; `false` if the idempotency key was known, so that nothing has changed.
+    TimerChanged(bool),
+    /// A timer has fired.
+    TimerFired(TimerFired),
     /// The number of the request. Purges with a higher number cover it.
     PurgeRequested(Millis),
     /// The op has no other result.

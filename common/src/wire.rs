@@ -15,6 +15,7 @@ pub mod packs;
 mod quota;
 pub mod reply;
 pub mod snapshot;
+pub mod timer;
 
 use bytes::Bytes;
 use prost::Message;

@@ -33,7 +33,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 use ursula_common::limits::QUOTA_WAIT;
 use ursula_common::task::spawn;
-use ursula_common::verb::{BucketSettings, Op, OpResult, StreamInfo};
+use ursula_common::verb::{BucketSettings, Op, OpResult, StreamInfo, TimerList};
 use ursula_common::{BucketName, Error, FeatureLevel, GroupId, NodeId, Offset, StreamId, StreamKey, StreamName};
 use ursula_proto::admin::v1::FoldReport;
 use ursula_proto::in_process::Messages;
@@ -215,6 +215,16 @@ impl Cluster {
         self.ask(target.group, |candidate| {
             let target = target.clone();
             async move { candidate.link.list_forks(target).await }
+        })
+        .await
+    }
+
+    /// The timers of a stream.
+    pub(crate) async fn list_timers(&self, key: &StreamKey) -> Result<TimerList, Error> {
+        let target = self.locate(key, None).await?;
+        self.ask(target.group, |candidate| {
+            let target = target.clone();
+            async move { candidate.link.list_timers(target).await }
         })
         .await
     }

@@ -81,6 +81,7 @@ impl From<StreamInfo> for v1::StreamInfo {
             former: info.former.iter().map(|former| v1::Former { id: former.id.0, tail: former.tail.0 }).collect(),
             created: info.created.0,
             appended: info.appended.0,
+            timers: info.timers,
             attributes: info.attributes.map(|attributes| attributes.as_str().to_owned()),
         }
     }
@@ -115,6 +116,7 @@ impl TryFrom<v1::StreamInfo> for StreamInfo {
             former: info.former.iter().map(|one| Former { id: StreamId(one.id), tail: Offset(one.tail) }).collect(),
             created: Stamp(info.created),
             appended: Stamp(info.appended),
+            timers: info.timers,
             attributes: info.attributes.as_deref().map(Attributes::from_stored).transpose()?,
         })
     }

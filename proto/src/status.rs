@@ -21,10 +21,14 @@ pub fn to_status(error: Error) -> Status {
         Error::OutcomeUnknown | Error::ResultForgotten => Code::Unknown,
         Error::BucketNotFound | Error::StreamNotFound | Error::StreamGone => Code::NotFound,
         Error::ForkSourceNotFound | Error::ForkSourceGone => Code::NotFound,
-        Error::SnapshotNotFound | Error::NotKept => Code::NotFound,
-        Error::NameInUse | Error::HasForks | Error::AttributesTooLarge | Error::AttributesMismatch => {
-            Code::FailedPrecondition
-        }
+        Error::SnapshotNotFound | Error::TimerNotFound | Error::NotKept => Code::NotFound,
+        Error::NameInUse
+        | Error::HasForks
+        | Error::AttributesTooLarge
+        | Error::TooManyTimers
+        | Error::TimerConditionUnmet
+        | Error::TimerAfterExpiry
+        | Error::AttributesMismatch => Code::FailedPrecondition,
         Error::SnapshotStale { .. } | Error::SnapshotMismatch { .. } | Error::SnapshotDiffers => {
             Code::FailedPrecondition
         }

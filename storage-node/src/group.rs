@@ -18,6 +18,7 @@ pub(crate) mod state;
 pub(crate) mod store_check;
 mod stored;
 mod tables;
+mod timers;
 mod upkeep;
 
 use std::cell::{Cell, RefCell};
@@ -28,7 +29,7 @@ use std::sync::Arc;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 use ursula_common::cluster::Cluster;
-use ursula_common::verb::{Lifetime, Op, StreamInfo};
+use ursula_common::verb::{Lifetime, Op, OpResult, StreamInfo, TimerChange};
 use ursula_common::{Clock, Error, FeatureLevel, GroupId, InternalKind, Millis, SagaId, StreamKey};
 use ursula_stream_core::{Answer, Command, Proposed, View};
 
@@ -44,6 +45,7 @@ use purge::PurgeProgress;
 use quota::AllotmentQueue;
 use state::GroupState;
 use tables::TableWork;
+use timers::TimerWork;
 
 /// Limit of queued ops of a group.
 const QUEUE_OPS_MAX: usize = 16 << 10;
@@ -67,11 +69,14 @@ pub(crate) struct Group {
     pub(crate) pack_health: PackHealth,
     purge: PurgeProgress,
     tables: TableWork,
+    timers: TimerWork,
     turns: Turns,
     /// While the offload is far behind: how many streams may still be created, and until when that holds.
     creations_left: Cell<Option<(usize, Instant)>>,
     queue: RefCell<Queue>,
     queued: Notify,
+    /// Since when the current batch has been waiting for its commit.
+    proposing_since: Cell<Option<Instant>>,
     closed: Cell<bool>,
     /// See [`Group::set_stalled`].
     stalled: Cell<bool>,
@@ -132,10 +137,12 @@ impl Group {
             pack_health: PackHealth::default(),
             purge: PurgeProgress::default(),
             tables: TableWork::default(),
+            timers: TimerWork::default(),
             turns: Turns::default(),
             creations_left: Cell::new(None),
             queue: RefCell::default(),
             queued: Notify::new(),
+            proposing_since: Cell::new(None),
             closed: Cell::new(false),
             stalled: Cell::new(false),
             expiring: Cell::new(false),
@@ -238,9 +245,13 @@ impl Group {
 
     /// Proposes an op of the group itself. Returns whether it succeeded.
     pub(crate) async fn propose_own(&self, op: Op) -> bool {
+        self.result_of_own(op).await.is_ok()
+    }
+
+    async fn result_of_own(&self, op: Op) -> OpResult {
         let (reply, answer) = oneshot::channel();
         self.enqueue(Proposal { group: self.id, origin: None, op, encoded: None, reply: ReplyTo::Task(reply) });
-        matches!(answer.await, Ok(Ok(_)))
+        answer.await.unwrap_or(Err(Error::OutcomeUnknown))
     }
 
     /// Whether an op is refused on a full disk.
@@ -253,6 +264,7 @@ impl Group {
                 let known = self.state.borrow().streams().attempt(|streams| streams.info(&create.key, self.now()));
                 matches!(known, Ok(Err(Error::StreamNotFound)))
             }
+            Op::ChangeTimer(op) => matches!(op.change, TimerChange::Set(_)),
             _ => op.body_bytes() > 0,
         }
     }
@@ -322,6 +334,7 @@ impl Group {
             while self.queue_len() == 0 {
                 self.queued.notified().await;
             }
+            self.proposing_since.set(Some(Instant::now()));
             self.replica.log_idle().await;
             let batch = self.take_batch();
             // The group may have been closed in the meantime.
@@ -329,6 +342,7 @@ impl Group {
                 self.propose(batch).await;
                 applied();
             }
+            self.proposing_since.set(None);
         }
     }
 

@@ -47,6 +47,10 @@ ursula_common::metrics! {
             "Ops refused because they need the object store, which failed";
         pub(crate) refused_quota: Counter = "ursula_node_refused_quota_total",
             "Ops refused because their bucket has all streams or bytes that it may have";
+        pub(crate) timer_lateness_seconds: Histogram = "ursula_node_timer_lateness_seconds",
+            "How long after their deadlines timers fired";
+        pub(crate) timers_incomplete: Counter = "ursula_node_timers_incomplete_total",
+            "Timers that skipped a change which no longer fitted into their stream";
         pub(crate) held_seconds: Histogram = "ursula_node_held_seconds",
             "How long acknowledgements waited for an offload (Bucket-Ack: offloaded)";
         pub(crate) log_sync_seconds: Histogram = "ursula_node_log_sync_seconds",
@@ -117,6 +121,10 @@ ursula_common::metrics! {
         pub(crate) streams: Gauge = "ursula_node_streams", "Streams in the groups of this node";
         pub(crate) upkeep_jobs: Gauge = "ursula_node_upkeep_jobs",
             "Unfinished jobs that the groups of this node do in pieces, such as counting for a quota";
+        pub(crate) pending_timers: Gauge = "ursula_node_pending_timers",
+            "Pending timers in the groups of this node; limit 16 per stream";
+        pub(crate) timers_overdue_seconds: Gauge = "ursula_node_timers_overdue_seconds",
+            "How long the oldest due timer has been waiting, in the groups that this node leads";
         pub(crate) sessions: Gauge = "ursula_node_sessions", "Gateway sessions; limit 4096 per group";
         pub(crate) log_sync_age_seconds: Gauge = "ursula_node_log_sync_age_seconds",
             "Age of the log write in progress, 0 if there is none";

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ursula_common::limits::LIST_ITEMS_MAX;
-use ursula_common::verb::{BucketSettings, ListPart, ReadFrom, SnapshotInfo, StreamInfo};
+use ursula_common::verb::{BucketSettings, ListPart, ReadFrom, SnapshotInfo, StreamInfo, TimerList};
 use ursula_common::{BucketName, CommitPosition, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
 use ursula_stream_core::{ChangedQuery, ChangedStreams, FindQuery, Purges, StoredPage, StoredQuery, View};
 
@@ -81,6 +81,12 @@ pub(crate) async fn forks(group: &Group, key: &StreamKey) -> Result<Vec<String>,
         .iter()
         .map(ToString::to_string)
         .collect())
+}
+
+/// The timers of a stream.
+pub(crate) async fn timers(group: &Group, key: &StreamKey) -> Result<TimerList, Error> {
+    group.replica.confirm_leadership().await?;
+    group.ask(|streams| streams.list_timers(key, group.timer_clock())).await?
 }
 
 /// Reads a range of stored bytes.

@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::traces::{Span, TRACEPARENT, Traces};
 use ursula_common::verb::StreamInfo;
-use ursula_common::wire::{encode_ack, encode_settings};
+use ursula_common::wire::{encode_ack, encode_settings, timer};
 use ursula_common::{
     BucketName, Condition, Error, GroupId, Millis, Offset, RecordEnd, Selection, StreamId, StreamName,
 };
@@ -212,6 +212,12 @@ impl v1::node_server::Node for NodeService {
         Ok(Response::new(v1::ListForksReply { forks }))
     }
 
+    async fn list_timers(&self, request: Request<v1::Target>) -> Result<Response<v1::ListTimersReply>, Status> {
+        let TargetRef { group, key, .. } = Some(request.into_inner()).try_into().map_err(to_status)?;
+        let list = self.ask(group, async move |group| reads::timers(&group, &key).await).await?;
+        Ok(Response::new(v1::ListTimersReply { list: timer::encode_list(list) }))
+    }
+
     async fn list_stored(
         &self,
         request: Request<v1::ListStoredRequest>,
@@ -264,6 +270,7 @@ impl v1::node_server::Node for NodeService {
     }
 
     async fn ping(&self, _: Request<v1::PingRequest>) -> Result<Response<v1::PingReply>, Status> {
+        self.signals.note_ping();
         let me = self.cluster.hosting().identity().node;
         let leads = self.cluster.hosting().leads().borrow().clone();
         let has_quorum = self.signals.is_any_led(leads.keys().copied());

@@ -48,6 +48,8 @@ pub struct StreamInfo {
     pub appended: Stamp,
     /// Its attributes, if it ever had any.
     pub attributes: Option<Attributes>,
+    /// The number of its pending timers.
+    pub timers: u32,
 }
 
 impl StreamInfo {

@@ -9,6 +9,7 @@ impl Op {
         match self {
             Op::Cluster(op) => op.change.feature_level(),
             Op::Upkeep(_) | Op::EraseUnchanged(_) => FeatureLevel::UPKEEP,
+            Op::ChangeTimer(_) | Op::FireTimer(_) => FeatureLevel::UPKEEP,
             Op::Create(create) if create.lifetime == Lifetime::NoDefault => FeatureLevel::UPKEEP,
             Op::ConfigureBucket(configure) if configure.change.default_ttl.is_some() => FeatureLevel::UPKEEP,
             Op::StopWrites | Op::ResumeWrites | Op::OffloadAll | Op::MergePacksKeepingMore(_) => FeatureLevel::FIRST,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::limits::CONTENT_TYPE_BYTES_MAX;
-use crate::{BucketName, ContentType, Error, GroupId, NodeId, Offset, SagaId, StreamId};
+use crate::{BucketName, ContentType, Error, GroupId, Millis, NodeId, Offset, SagaId, StreamId};
 
 /// A value that a message contains as `W`. Decoding checks everything that the type promises.
 pub(super) trait Field<W>: Sized {
@@ -127,6 +127,7 @@ fields! {
     [u8; 32] as Vec<u8>: Vec::from, |bytes| bytes.try_into().ok();
     GroupId as u32: |id| id.0, |id| Some(GroupId(id));
     NodeId as u64: |id| id.0, |id| Some(NodeId(id));
+    Millis as u64: |time| time.0, |time| Some(Millis(time));
     SagaId as u64: |id| id.0, |id| Some(SagaId(id));
     StreamId as u64: |id| id.0, |id| Some(StreamId(id));
     Offset as u64: |offset| offset.0, |offset| Some(Offset(offset)).filter(|offset| *offset <= Offset::MAX);

@@ -6,7 +6,7 @@ use super::field::Field;
 use super::{
     AcquireFork, AnyKey, Append, AskAllotment, BucketConfig, BucketStep, CollectAllotment, ConfigureBucket, Create,
     Empty, EraseUnchanged, ForkRef, Incarnation, PatchAttributes, PurgeStep, SagaStep, SetAllotment, Trim, cluster,
-    decode_quota, encode_quota, import, packs, snapshot,
+    decode_quota, encode_quota, import, packs, snapshot, timer,
 };
 use crate::verb::{self, Ack};
 use crate::{BucketName, Error};
@@ -19,8 +19,8 @@ pub struct Op {
     /// Present in every valid op.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 33, 34, 35, 36, 37, 38, 64, 65, 66, \
-                67, 68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96, 97"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 32, 33, 34, 35, 36, 37, 38, 64, 65, \
+                66, 67, 68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96, 97, 98"
     )]
     pub kind: Option<Kind>,
 }
@@ -66,6 +66,8 @@ pub enum Kind {
     RequestPurge(Empty),
     #[prost(message, tag = 21)]
     EraseUnchanged(EraseUnchanged),
+    #[prost(message, boxed, tag = 22)]
+    ChangeTimer(Box<timer::ChangeTimer>),
     #[prost(message, tag = 32)]
     InstallBucket(BucketStep),
     #[prost(message, tag = 33)]
@@ -127,6 +129,8 @@ pub enum Kind {
     Purge(PurgeStep),
     #[prost(uint32, tag = 97)]
     Upkeep(u32),
+    #[prost(message, tag = 98)]
+    FireTimer(timer::FireTimer),
 }
 
 impl From<verb::Op> for Op {
@@ -149,6 +153,8 @@ impl From<verb::Op> for Op {
             verb::Op::Undelete(stream) => Kind::Undelete(stream.into_wire()),
             verb::Op::Erase(stream) => Kind::Erase(stream.into_wire()),
             verb::Op::EraseUnchanged(erase) => Kind::EraseUnchanged(erase.into_wire()),
+            verb::Op::ChangeTimer(change) => Kind::ChangeTimer(Box::new((*change).into_wire())),
+            verb::Op::FireTimer(fire) => Kind::FireTimer(fire.into_wire()),
             verb::Op::Upkeep(streams) => Kind::Upkeep(streams.into()),
             verb::Op::RequestPurge => Kind::RequestPurge(Empty {}),
             verb::Op::Purge(step) => Kind::Purge(step.into_wire()),
@@ -210,6 +216,8 @@ impl TryFrom<Op> for verb::Op {
             Kind::Undelete(stream) => verb::Op::Undelete(Field::from_wire(stream)?),
             Kind::Erase(stream) => verb::Op::Erase(Field::from_wire(stream)?),
             Kind::EraseUnchanged(erase) => verb::Op::EraseUnchanged(Field::from_wire(erase)?),
+            Kind::ChangeTimer(change) => verb::Op::ChangeTimer(Box::new(Field::from_wire(*change)?)),
+            Kind::FireTimer(fire) => verb::Op::FireTimer(Field::from_wire(fire)?),
             Kind::Upkeep(0) => return Err(Error::Malformed),
             Kind::Upkeep(streams) => verb::Op::Upkeep(streams.try_into().map_err(|_| Error::Malformed)?),
             Kind::RequestPurge(Empty {}) => verb::Op::RequestPurge,

@@ -3,7 +3,7 @@
 use prost::{Message, Oneof};
 
 use super::field::{Field, fields, message};
-use super::{Allotment, BucketSettings, Empty, Lifetime, Retention, import, snapshot};
+use super::{Allotment, BucketSettings, Empty, Lifetime, Retention, import, snapshot, timer};
 use crate::verb::{self, Reply};
 use crate::{Error, Millis, Offset};
 
@@ -20,11 +20,11 @@ pub fn decode(bytes: &[u8]) -> Result<Result<Reply, Error>, Error> {
     Outcome::decode(bytes).map_err(|_| Error::Malformed)?.try_into()
 }
 
-/// A reply or an error. Free: 14 to 31.
+/// A reply or an error. Free: 16 to 31.
 #[derive(Clone, PartialEq, Message)]
 pub struct Outcome {
     /// Present in every valid outcome.
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 32")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 32")]
     pub kind: Option<Kind>,
 }
 
@@ -57,6 +57,10 @@ pub enum Kind {
     PurgeRequested(u64),
     #[prost(fixed64, tag = 13)]
     AttributesPatched(u64),
+    #[prost(bool, tag = 14)]
+    TimerChanged(bool),
+    #[prost(message, tag = 15)]
+    TimerFired(timer::TimerFired),
     #[prost(message, tag = 32)]
     Failed(Failure),
 }
@@ -159,6 +163,8 @@ impl From<Result<Reply, Error>> for Outcome {
             Ok(Reply::SnapshotPublished { new, at }) => Kind::SnapshotPublished(snapshot::Published { new, at: at.0 }),
             Ok(Reply::PurgeRequested(number)) => Kind::PurgeRequested(number.0),
             Ok(Reply::AttributesPatched(tag)) => Kind::AttributesPatched(tag),
+            Ok(Reply::TimerChanged(is_new)) => Kind::TimerChanged(is_new),
+            Ok(Reply::TimerFired(fired)) => Kind::TimerFired(fired.into_wire()),
             Ok(Reply::Done) => Kind::Done(Empty {}),
             Ok(Reply::ImportBegun { newest, pack_times }) => {
                 Kind::ImportBegun(import::ImportBegun { newest: newest.into_wire(), pack_times })
@@ -192,6 +198,8 @@ impl TryFrom<Outcome> for Result<Reply, Error> {
             }
             Kind::PurgeRequested(number) => Ok(Reply::PurgeRequested(Millis(number))),
             Kind::AttributesPatched(tag) => Ok(Reply::AttributesPatched(tag)),
+            Kind::TimerChanged(is_new) => Ok(Reply::TimerChanged(is_new)),
+            Kind::TimerFired(fired) => Ok(Reply::TimerFired(Field::from_wire(fired)?)),
             Kind::Done(Empty {}) => Ok(Reply::Done),
             Kind::ImportBegun(import::ImportBegun { newest, pack_times }) => {
                 Ok(Reply::ImportBegun { newest: Field::from_wire(newest)?, pack_times })

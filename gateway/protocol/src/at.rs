@@ -10,6 +10,8 @@ use crate::{ProtocolError, headers};
 const BYTES_MAX: usize = 35;
 /// Numbers with this many digits are seconds of our time. In milliseconds they would be days of 1970.
 const DIGITS_OF_SECONDS: usize = 10;
+/// The end of the year 9999. RFC 3339 has no later time.
+pub(crate) const LATEST: Millis = Millis(253_402_300_799_999);
 
 /// Parses the decoded value. `+` in a query means a space, so a space before the zone counts as `+`. One between date and time
 /// is common, too.
@@ -39,16 +41,21 @@ pub(crate) fn parse_named(name: &'static str, text: &str) -> Result<Millis, Prot
     }
     let problem =
         "must be an RFC 3339 date and time with a zone, like 2030-01-31T12:00:00Z, or milliseconds since 1970";
+    parse_date(text).ok_or(invalid(problem))
+}
+
+/// Parses RFC 3339 with a zone.
+pub(crate) fn parse_date(text: &str) -> Option<Millis> {
     if text.len() > BYTES_MAX {
-        return Err(invalid(problem));
+        return None;
     }
     let text = text.replacen(' ', if text.get(10..11) == Some(" ") { "T" } else { "+" }, 1).replacen(' ', "+", 1);
-    let date = OffsetDateTime::parse(&text, &Rfc3339).map_err(|_| invalid(problem))?;
+    let date = OffsetDateTime::parse(&text, &Rfc3339).ok()?;
     // Commit times are whole milliseconds, so the first one at or after a fraction is the next one. No record is from before
     // 1970.
     let millis = date.unix_timestamp_nanos().div_euclid(1_000_000);
     let is_whole = date.unix_timestamp_nanos().rem_euclid(1_000_000) == 0;
-    Ok(Millis(u64::try_from(if is_whole { millis } else { millis + 1 }).unwrap_or(0)))
+    Some(Millis(u64::try_from(if is_whole { millis } else { millis + 1 }).unwrap_or(0)))
 }
 
 /// Formats a time like a client's `Stream-Expires-At`, in whole seconds.

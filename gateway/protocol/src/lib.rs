@@ -57,6 +57,7 @@ pub mod search;
 mod snapshot;
 pub mod sse;
 mod status;
+pub mod timers;
 
 pub use access::{header_token, take_query_token};
 pub use append::{AppendOp, AppendParts, Stored};

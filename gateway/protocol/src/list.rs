@@ -121,6 +121,8 @@ struct Details<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     fork_offset: Option<String>,
     attributes: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timers: Option<u32>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     maybe_repeated: bool,
 }
@@ -153,6 +155,7 @@ fn details<'a>(listed: &'a Listed, info: &'a StreamInfo, may_name: impl Fn(&Stre
         forked_from: info.fork.as_ref().filter(|fork| may_name(&fork.source)).map(|fork| path::of(&fork.source)),
         fork_offset: info.fork.as_ref().map(|fork| fork.at.to_string()),
         attributes: serde_json::from_str(info.attributes.as_ref().map_or(Attributes::NONE, Attributes::as_str)).ok(),
+        timers: (info.timers > 0).then_some(info.timers),
         maybe_repeated: listed.maybe_repeated,
     }
 }

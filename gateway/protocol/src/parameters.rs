@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use crate::Request;
-use crate::query::{self, ACCESS_TOKEN, LAST_EVENT_ID, invalid};
+use crate::query::{self, ACCESS_TOKEN, LAST_EVENT_ID, TIMER_KEY, invalid};
 use crate::{ControlAction, ProtocolError, WantedSnapshot};
 
 /// The parameters of a request, and what a client is told that sends another one.
@@ -40,7 +40,7 @@ impl Request {
         }
         let Some(Taken { names, problem }) = text.and_then(|_| self.taken()) else { return Ok(self) };
         let mut seen: Vec<(&str, Cow<'_, str>)> = Vec::new();
-        for (name, value) in query::pairs(text).filter(|(name, _)| *name != ACCESS_TOKEN) {
+        for (name, value) in query::pairs(text).filter(|(name, _)| ![ACCESS_TOKEN, TIMER_KEY].contains(name)) {
             if !names.contains(&name) {
                 return Err(invalid(name, problem));
             }
@@ -121,6 +121,8 @@ impl Request {
                 "cursor",
                 "lastEventId"
             ),
+            Request::SetTimer(_) | Request::CancelTimer(_) => only!("id", "key"),
+            Request::RenewTimer(_) | Request::ListTimers(..) => only!("id"),
             Request::Undelete(_) => only!("id", "as"),
             Request::Erase(_) | Request::PreviewErasure(_) => {
                 only!("stream", "prefix", "all", "matching", "within", "where", "before", "forks", "limit", "after")

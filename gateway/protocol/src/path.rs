@@ -50,6 +50,8 @@ pub enum Route {
     Preview(StreamKey),
     /// The attributes of a stream.
     Attributes(StreamKey),
+    /// The timers of a stream.
+    Timers(StreamKey),
     /// The deleted streams of a bucket, or its erasures.
     Deletion(BucketName, DeletionRoute),
     /// Something else under `__ds`.
@@ -57,7 +59,7 @@ pub enum Route {
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 35] = [
+pub const ROUTES: [(&str, &str); 36] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
@@ -93,6 +95,7 @@ pub const ROUTES: [(&str, &str); 35] = [
     ("/{bucket}/__ds/append", "POST, OPTIONS"),
     ("/{bucket}/__ds/otlp/v1/{signal}", "POST, OPTIONS"),
     ("/{bucket}/__ds/otlp/{folder}/v1/{signal}", "POST, OPTIONS"),
+    ("/{bucket}/__ds/timers/{stream}", "GET, HEAD, PUT, POST, DELETE, OPTIONS"),
 ];
 
 impl Route {
@@ -114,11 +117,12 @@ impl Route {
             Route::Deletion(_, DeletionRoute::Erasures) => ROUTES[13],
             Route::Deletion(_, DeletionRoute::Erasure(_)) => ROUTES[14],
             Route::Attributes(_) => ROUTES[15],
-            Route::Buckets => ROUTES[26],
-            Route::Preview(_) => ROUTES[27],
-            Route::Cluster => ROUTES[28],
-            Route::MultiAppend(_) => ROUTES[29],
-            Route::Otlp(..) => ROUTES[30],
+            Route::Buckets => ROUTES[29],
+            Route::Preview(_) => ROUTES[30],
+            Route::Cluster => ROUTES[31],
+            Route::MultiAppend(_) => ROUTES[32],
+            Route::Otlp(..) => ROUTES[33],
+            Route::Timers(_) => ROUTES[35],
             Route::Control(_, route) => return route.allow(),
         };
         methods
@@ -130,13 +134,14 @@ const MOUNTS: [&str; 2] = ["v1/stream", "v1/streams"];
 /// Suffixes of a stream's path. No stream can have a name that ends with them.
 const SNAPSHOT: &str = "/snapshot";
 const BOOTSTRAP: &str = "/bootstrap";
-/// Paths of appends to many streams, folds, states and attributes, within a bucket. No stream can have a name that begins with `__ds`.
+/// Paths within a bucket. No stream can have a name that begins with `__ds`.
 const APPEND: &str = "__ds/append";
 const OTLP: &str = "__ds/otlp/";
 const FOLDS: &str = "__ds/folds";
 const STATE: &str = "__ds/state/";
 const PREVIEW: &str = "__ds/preview/";
 const ATTRIBUTES: &str = "__ds/attributes/";
+const TIMERS: &str = "__ds/timers/";
 /// What is percent-encoded in a path.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
@@ -210,6 +215,9 @@ fn within(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
     }
     if let Some(stream) = name.strip_prefix(ATTRIBUTES) {
         return stream_key(&BucketName::parse(bucket)?, stream).map(Route::Attributes);
+    }
+    if let Some(stream) = name.strip_prefix(TIMERS) {
+        return stream_key(&BucketName::parse(bucket)?, stream).map(Route::Timers);
     }
     if let Some(stream) = name.strip_prefix(PREVIEW) {
         return stream_key(&BucketName::parse(bucket)?, stream).map(Route::Preview);

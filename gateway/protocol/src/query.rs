@@ -8,7 +8,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use crate::{ProtocolError, headers, query};
 
 /// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 37] = [
+pub const PARAMETERS: [&str; 38] = [
     ACCESS_TOKEN,
     "after",
     "all",
@@ -27,6 +27,7 @@ pub const PARAMETERS: [&str; 37] = [
     "id",
     "ignore-case",
     "join",
+    TIMER_KEY,
     "last",
     LAST_EVENT_ID,
     "limit",
@@ -50,6 +51,9 @@ pub const PARAMETERS: [&str; 37] = [
 
 /// Replaces the header `Authorization`; the name is that of RFC 6750.
 pub(crate) const ACCESS_TOKEN: &str = "access_token";
+
+/// The idempotency key of a timer. Other requests treat it as unknown, because proxies take API keys under this name.
+pub(crate) const TIMER_KEY: &str = "key";
 
 /// Replaces the header `Last-Event-ID`. Polyfills write it as `lastEventId`, `Last-Event-ID`, `lastEventID` or
 /// `evs_last_event_id`.
@@ -104,10 +108,10 @@ pub(crate) fn count(query: Option<&str>, name: &'static str) -> Result<Option<u6
     single(query, name)?.map(|text| parse(text).ok_or(invalid(name, "must be a number from 1 to 100000"))).transpose()
 }
 
-/// The parameters that no request takes, as they were sent.
+/// The parameters that no request takes, and [`TIMER_KEY`], as they were sent.
 pub(crate) fn unknown(query: Option<&str>) -> impl Iterator<Item = (&str, &str)> {
     let pairs = query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
-    let unknown = pairs.filter(|pair| encoded_pairs(Some(pair)).next().is_none());
+    let unknown = pairs.filter(|pair| encoded_pairs(Some(pair)).all(|(name, _)| name == TIMER_KEY));
     unknown.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
 }
 

@@ -168,6 +168,9 @@ pub enum ProtocolError {
     /// The attributes in a header exceed their limit.
     #[error("{}", Error::AttributesTooLarge)]
     AttributesTooLarge,
+    /// The body of a request for a timer breaks a rule.
+    #[error("the timer is invalid: {0}")]
+    InvalidTimer(String),
     /// The change of a bucket names no setting.
     #[error("the request changes nothing: send each setting as a header, such as Bucket-Max-Streams: 100")]
     NoSetting,
@@ -291,6 +294,7 @@ impl ProtocolError {
             ProtocolError::NotJson => "not_json",
             ProtocolError::InvalidAttributes(_) => "invalid_attributes",
             ProtocolError::AttributesTooLarge => Error::AttributesTooLarge.code(),
+            ProtocolError::InvalidTimer(_) => "invalid_timer",
             ProtocolError::NoSetting => "missing_setting",
             ProtocolError::EmptyBody | ProtocolError::NoLines => "empty_body",
             ProtocolError::InvalidLine(_) => "invalid_line",

@@ -1,5 +1,7 @@
 //! All kinds of requests.
 
+use std::sync::Arc;
+
 use ursula_common::verb::{BucketChange, RemoveSnapshot, Trim};
 use ursula_common::{BucketName, StreamKey};
 
@@ -15,6 +17,7 @@ use crate::multi_append::MultiAppendParts;
 use crate::otlp::OtlpParts;
 use crate::path::ErasureId;
 use crate::search::SearchParts;
+use crate::timers::TimerParts;
 use crate::{
     AppendParts, BootstrapForm, BucketsParts, ControlParts, CreateBucketParts, CreateParts, FollowParts, ListParts,
     Live, PublishParts, ReadParts, SnapshotParts,
@@ -63,6 +66,14 @@ pub enum Request {
     Attributes(StreamKey),
     /// Merge the body into the attributes of a stream.
     PatchAttributes(PatchParts),
+    /// List the pending timers of a stream, or the one with an id.
+    ListTimers(StreamKey, Option<Arc<str>>),
+    /// Set the timer in the body.
+    SetTimer(TimerParts),
+    /// Cancel a timer.
+    CancelTimer(TimerParts),
+    /// Restart the idle time of a timer.
+    RenewTimer(TimerParts),
     /// Delete a stream.
     Delete(StreamKey),
     /// List the deleted streams that a bucket keeps.
@@ -123,6 +134,10 @@ impl Request {
             Request::ListDetails(parts) => Some(&parts.list.bucket),
             Request::Search(parts) => Some(&parts.bucket),
             Request::PatchAttributes(parts) => Some(&parts.key.bucket),
+            Request::ListTimers(key, _) => Some(&key.bucket),
+            Request::SetTimer(parts) | Request::CancelTimer(parts) | Request::RenewTimer(parts) => {
+                Some(&parts.key.bucket)
+            }
             Request::Control(parts) => Some(&parts.bucket),
             Request::Follow(parts) => Some(parts.selection.bucket()),
             Request::Create(parts) => Some(&parts.key.bucket),

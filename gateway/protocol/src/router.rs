@@ -16,6 +16,7 @@ use crate::otlp::OtlpParts;
 use crate::path::{self, DeletionRoute};
 use crate::query::{self, list_limit};
 use crate::search::SearchParts;
+use crate::timers::{self, TimerParts};
 use crate::{
     AppendParts, BootstrapForm, BucketsParts, ControlParts, CreateBucketParts, CreateParts, FollowParts, ListParts,
     ProtocolError, PublishParts, ReadParts, Request, Route, SnapshotParts, WantedSnapshot, bucket, encoding, route,
@@ -138,6 +139,13 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
         Route::Attributes(key) if method == Method::PATCH => {
             PatchParts::parse(key, headers).map(Request::PatchAttributes)
         }
+        Route::Timers(key) => match *method {
+            _ if is_read => Ok(Request::ListTimers(key, timers::id(uri.query())?)),
+            Method::PUT => TimerParts::parse(key, uri.query(), headers).map(Request::SetTimer),
+            Method::POST => TimerParts::parse(key, uri.query(), headers).map(Request::RenewTimer),
+            Method::DELETE => TimerParts::parse(key, uri.query(), headers).map(Request::CancelTimer),
+            _ => unsupported,
+        },
         Route::MultiAppend(_)
         | Route::Otlp(..)
         | Route::Folds(_)
@@ -170,7 +178,7 @@ fn check_conditions(method: &Method, route: &Route, headers: &HeaderMap) -> Resu
                 refuse(IF_NONE_MATCH, on_offsets)?;
             }
         }
-        Method::POST if matches!(route, Route::Deletion(..)) => {
+        Method::POST if matches!(route, Route::Deletion(..) | Route::Timers(_)) => {
             let conditions = [headers::STREAM_EXPECTED_OFFSET, IF_MATCH, IF_NONE_MATCH];
             conditions.into_iter().try_for_each(|name| refuse(name, "is not supported here"))?;
         }

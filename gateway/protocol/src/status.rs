@@ -63,7 +63,7 @@ pub(crate) fn error(error: &Error, context: Context) -> StatusCode {
         Error::BucketNotFound | Error::StreamNotFound | Error::ForkSourceNotFound | Error::SnapshotNotFound => {
             StatusCode::NOT_FOUND
         }
-        Error::NotKept => StatusCode::NOT_FOUND,
+        Error::NotKept | Error::TimerNotFound => StatusCode::NOT_FOUND,
         Error::OffsetMismatch { .. } if context.if_match => StatusCode::PRECONDITION_FAILED,
         Error::SnapshotMismatch { .. } | Error::AttributesMismatch => StatusCode::PRECONDITION_FAILED,
         Error::BucketNotEmpty
@@ -72,6 +72,9 @@ pub(crate) fn error(error: &Error, context: Context) -> StatusCode {
         | Error::StreamExists { .. }
         | Error::NameInUse
         | Error::HasForks
+        | Error::TooManyTimers
+        | Error::TimerConditionUnmet
+        | Error::TimerAfterExpiry
         | Error::StreamClosed { .. }
         | Error::ContentTypeMismatch { .. }
         | Error::ProducerGap { .. }
@@ -129,6 +132,7 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         | ProtocolError::NotJson
         | ProtocolError::InvalidAttributes(_)
         | ProtocolError::AttributesTooLarge
+        | ProtocolError::InvalidTimer(_)
         | ProtocolError::NoSetting
         | ProtocolError::EmptyBody
         | ProtocolError::NoLines

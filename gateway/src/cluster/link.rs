@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use tonic::{Request, Status, Streaming};
 use ursula_common::traces::TRACEPARENT;
-use ursula_common::verb::{BucketSettings, ReadFrom, SnapshotInfo, StreamInfo};
+use ursula_common::verb::{BucketSettings, ReadFrom, SnapshotInfo, StreamInfo, TimerList};
 use ursula_common::{
     BucketName, ClusterId, ContentType, Error, GroupId, Millis, NodeId, Offset, RecordEnd, StreamId, StreamKey,
     StreamName, wire,
@@ -303,6 +303,12 @@ impl NodeLink {
         let listed = self.client().list_forks(traced(v1::Target::from(target))).await.map_err(unless_unknown)?;
         let key = |path: &String| path.split_once('/').and_then(|(bucket, name)| StreamKey::parse(bucket, name).ok());
         Ok(listed.into_inner().forks.iter().filter_map(key).collect())
+    }
+
+    /// The timers of a stream.
+    pub(crate) async fn list_timers(&self, target: TargetRef) -> Result<TimerList, Error> {
+        let listed = self.client().list_timers(traced(v1::Target::from(target))).await.map_err(unless_unknown)?;
+        wire::timer::decode_list(listed.into_inner().list)
     }
 
     /// A stream and its snapshots.

@@ -178,6 +178,8 @@ impl Change {
                 Change { source: create.source().map(ToString::to_string), ..on_stream("create", &create.key) }
             }
             Request::Append(append) if append.closes() => on_stream("close", &append.key),
+            // Its handler drops the line unless the timer closes the stream.
+            Request::SetTimer(parts) => on_stream("set_timer", &parts.key),
             Request::Delete(key) => on_stream("delete", key),
             Request::Undelete(parts) => {
                 let source = (parts.key != parts.target).then(|| parts.key.to_string());
@@ -229,6 +231,9 @@ impl Change {
             | Request::Search(_)
             | Request::Attributes(_)
             | Request::PatchAttributes(_)
+            | Request::ListTimers(..)
+            | Request::CancelTimer(_)
+            | Request::RenewTimer(_)
             | Request::ListDeleted(_)
             | Request::PreviewErasure(_)
             | Request::DescribeErasure(..)

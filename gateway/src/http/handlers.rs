@@ -24,6 +24,7 @@ mod snapshots;
 mod state;
 mod streams;
 mod subscriptions;
+mod timers;
 mod upload;
 
 use std::sync::Arc;

@@ -79,6 +79,14 @@ impl<'a> Owner<'a> {
     }
 }
 
+/// Each kind of request has the whole quotas of its owner.
+#[derive(Debug, Clone, Copy, Hash)]
+pub(crate) enum Traffic {
+    Ordinary,
+    /// Renewals of timers. If other requests could crowd them out, the living runs of a busy tenant would look dead.
+    Renewals,
+}
+
 /// An owner with its quotas.
 pub(crate) type Limited<'a> = (Owner<'a>, Limits);
 
@@ -104,12 +112,17 @@ impl Quotas {
     }
 
     /// The quotas that apply to a request of a token in a bucket; `None` if there are none.
-    pub(crate) fn find(&self, token: Option<Limited<'_>>, bucket: Option<Limited<'_>>) -> Option<RequestQuotas> {
+    pub(crate) fn find(
+        &self,
+        traffic: Traffic,
+        token: Option<Limited<'_>>,
+        bucket: Option<Limited<'_>>,
+    ) -> Option<RequestQuotas> {
         let limited = [token, bucket].map(|limited| limited.filter(|(_, limits)| *limits != Limits::default()));
         if limited.iter().all(Option::is_none) {
             return None;
         }
-        let allowances = limited.map(|limited| limited.map(|(owner, limits)| self.allowance(owner, limits)));
+        let allowances = limited.map(|limited| limited.map(|(owner, limits)| self.allowance(traffic, owner, limits)));
         Some(RequestQuotas { since: self.since, metrics: self.metrics.clone(), allowances })
     }
 
@@ -120,8 +133,8 @@ impl Quotas {
         self.metrics.quotas_used.set(allowances.by_hash.len() as f64);
     }
 
-    fn allowance(&self, owner: Owner<'_>, limits: Limits) -> Arc<Allowance> {
-        let hash = self.hasher.hash_one((owner, (!matches!(owner, Owner::Bucket(_))).then_some(limits)));
+    fn allowance(&self, traffic: Traffic, owner: Owner<'_>, limits: Limits) -> Arc<Allowance> {
+        let hash = self.hasher.hash_one((traffic, owner, (!matches!(owner, Owner::Bucket(_))).then_some(limits)));
         let current = |all: &Allowances| all.by_hash.get(&hash).filter(|known| known.limits == limits).cloned();
         if let Some(known) = current(&self.allowances.read()) {
             return known;

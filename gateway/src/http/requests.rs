@@ -23,6 +23,7 @@ pub(crate) enum Operation {
     MultiAppend,
     Otlp,
     Attributes,
+    Timer,
     Trim,
     Delete,
     Undelete,
@@ -45,7 +46,7 @@ pub(crate) enum Operation {
     Unknown,
 }
 
-const OPERATIONS: [(Operation, &str); 30] = [
+const OPERATIONS: [(Operation, &str); 31] = [
     (Operation::Probe, "probe"),
     (Operation::Preflight, "preflight"),
     (Operation::Bucket, "bucket"),
@@ -57,6 +58,7 @@ const OPERATIONS: [(Operation, &str); 30] = [
     (Operation::MultiAppend, "multi_append"),
     (Operation::Otlp, "otlp"),
     (Operation::Attributes, "attributes"),
+    (Operation::Timer, "timer"),
     (Operation::Trim, "trim"),
     (Operation::Delete, "delete"),
     (Operation::Undelete, "undelete"),
@@ -109,6 +111,9 @@ impl Operation {
             Ok(Request::List(_) | Request::ListDetails(_) | Request::ListDeleted(_)) => Operation::List,
             Ok(Request::Search(_)) => Operation::Search,
             Ok(Request::Attributes(_) | Request::PatchAttributes(_)) => Operation::Attributes,
+            Ok(Request::ListTimers(..) | Request::SetTimer(_) | Request::CancelTimer(_) | Request::RenewTimer(_)) => {
+                Operation::Timer
+            }
             Ok(Request::Follow(_)) => Operation::Follow,
             Ok(Request::Create(_)) => Operation::Create,
             Ok(Request::Append(_)) => Operation::Append,

@@ -408,6 +408,10 @@ impl v1::node_server::Node for Service {
         Err(Status::unimplemented("a node of an earlier version"))
     }
 
+    async fn list_timers(&self, _: Request<v1::Target>) -> Result<Response<v1::ListTimersReply>, Status> {
+        Err(Status::unimplemented("a node of an earlier version"))
+    }
+
     async fn find(&self, request: Request<v1::FindRequest>) -> Result<Response<v1::FindReply>, Status> {
         Ok(Response::new(stored::find(&self.0.streams.lock(), request.into_inner())))
     }

@@ -8,22 +8,41 @@ use crate::retained::Retained;
 use crate::state::Bucket;
 use crate::stream::{Presence, ProducerState, RareState, Stream};
 use crate::streams::PRODUCER_BYTES;
-use crate::{Effect, State, StreamEvent, producers, trim};
+use crate::{Effect, State, StreamEvent, producers, timer, trim};
+
+/// Where an append comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Author {
+    Client,
+    /// It has paid its quota when it was set, and its append is no sign of a living writer.
+    Timer,
+}
 
 /// Appends, closes, or both.
-pub(crate) fn append(state: &mut State, append: Append, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
-    try_append(state, append, true, effects)
+pub(crate) fn append(
+    state: &mut State,
+    append: Append,
+    author: Author,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, Error> {
+    try_append(state, append, author, true, effects)
 }
 
 /// Usually the stream is among the changed ones, nothing has expired, and one lookup is enough. Otherwise the first attempt sees to
 /// that, and makes a second one.
-fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
+fn try_append(
+    state: &mut State,
+    append: Append,
+    author: Author,
+    is_first: bool,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, Error> {
     let (now, evicts, counting) = (state.now, state.eviction.is_enabled, state.counting);
     let Bucket { shares, usage, .. } = state.buckets.get_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
     let stream = state.streams.live(&append.key);
     if is_first && stream.as_ref().map_or(true, |stream| stream.due(now) || stream.has_expired_records(now)) {
         state.expire_if_due(&append.key, effects);
-        return try_append(state, append, false, effects);
+        return try_append(state, append, author, false, effects);
     }
     let stream = stream?;
     let (tail, slot) = match check(stream, &append, now, evicts) {
@@ -38,7 +57,7 @@ fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut V
     };
     let (at, bytes) = (stream.tail, append.body.len() as u64);
     if shares.bytes.is_some() && counting.counts(ClusterQuota::Bytes, &append.key.name) {
-        if shares.lacks(ClusterQuota::Bytes, bytes) {
+        if author == Author::Client && shares.lacks(ClusterQuota::Bytes, bytes) {
             return Err(Error::QuotaPending);
         }
         shares.add_bytes(bytes);
@@ -53,6 +72,9 @@ fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut V
     let stamp_before = stream.appended;
     if bytes > 0 {
         stream.appended = state.last_stamp.advance(now);
+    }
+    if let Some(timers) = stream.timers_mut().filter(|_| author == Author::Client) {
+        timers.postpone(now);
     }
     let producer = append.producer.as_ref().map(|producer| (producer.epoch, producer.seq));
     let mut added_bytes = 0;
@@ -76,6 +98,7 @@ fn try_append(state: &mut State, append: Append, is_first: bool, effects: &mut V
         let id = stream.id;
         effects.extend(Effect::event(&append.key, id, StreamEvent::Closed(tail)));
         effects.push(Effect::Closed { stream: id });
+        timer::cancel_all(state, &append.key);
     }
     state.streams.changed.bytes += added_bytes;
     if bytes > 0 {
@@ -136,9 +159,13 @@ fn on_closed(stream: &Stream, append: &Append) -> Result<Appended, Error> {
 
 /// The epoch and the last sequence number of the producer of an append.
 fn last_accepted(stream: &Stream, append: &Append) -> Option<(u64, u64)> {
-    let id = &append.producer.as_ref()?.id;
+    last_of_producer(stream, &append.producer.as_ref()?.id)
+}
+
+/// The epoch and the last sequence number of a producer.
+pub(crate) fn last_of_producer(stream: &Stream, id: &str) -> Option<(u64, u64)> {
     let producers = &stream.rare.as_ref()?.producers;
-    let known = &producers[producers.binary_search_by(|known| known.id.cmp(id)).ok()?];
+    let known = &producers[producers.binary_search_by(|known| (*known.id).cmp(id)).ok()?];
     Some((known.epoch, known.seq))
 }
 

@@ -3,7 +3,7 @@
 use ursula_common::Error;
 use ursula_common::verb::{PatchAttributes, Reply};
 
-use crate::{Effect, State, StreamEvent};
+use crate::{Effect, State, StreamEvent, timer};
 
 /// Merges a patch into the attributes of a live stream, open or closed.
 pub(crate) fn patch(state: &mut State, change: &PatchAttributes, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
@@ -18,9 +18,10 @@ pub(crate) fn patch(state: &mut State, change: &PatchAttributes, effects: &mut V
     stream.touched = now;
     if after != before {
         let added_bytes = after.as_str().len().saturating_sub(before.as_str().len());
-        stream.set_attributes(Some(after));
+        stream.set_attributes(Some(after.clone()));
         effects.extend(Effect::event(key, stream.id, StreamEvent::Attributes));
         state.streams.changed.bytes += added_bytes;
+        timer::cancel_unmet(state, key, &after);
         state.streams.post(key);
         state.mark_changed(key);
     }

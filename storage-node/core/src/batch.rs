@@ -111,6 +111,7 @@ fn body(op: &mut Op) -> Option<&mut Bytes> {
     let body = match op {
         Op::Append(append) => &mut append.body,
         Op::Create(create) => &mut create.body,
+        Op::FireTimer(fire) => &mut fire.body,
         _ => return None,
     };
     (!body.is_empty()).then_some(body)

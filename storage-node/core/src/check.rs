@@ -28,6 +28,7 @@ impl View<'_> {
     /// If an invariant is broken; the message names it.
     pub fn check(&self) {
         self.check_streams();
+        self.check_timers();
         self.check_sessions();
         self.check_sagas();
         if let Some(cluster) = &self.cluster {
@@ -70,6 +71,26 @@ impl State {
         assert_eq!(ids.len(), self.stream_count, "the number of streams is right");
         assert_eq!(kept, self.kept, "the index of kept streams is right");
         assert_eq!(indexed, self.deadlines, "the index holds exactly the live streams with a deadline");
+    }
+
+    fn check_timers(&self) {
+        let mut pending = 0;
+        let mut changed = SharedMap::default();
+        for (key, stream) in self.all_streams() {
+            let Some(entry) = stream.timer_entry() else { continue };
+            pending += stream.pending_timers().len();
+            let is_open = stream.presence == Presence::Live && !stream.closed;
+            assert!(is_open && key.name.kind().is_visible(), "only open streams of clients have timers");
+            let mut fixed = stream.pending_timers().iter().filter(|timer| !timer.is_idle());
+            assert!(fixed.all(|timer| entry.0 <= timer.due(Millis(0))), "no timer is due before its entry");
+            if self.streams.changed.get(&key).is_some() {
+                changed.insert(entry, key);
+            } else {
+                assert!(self.timers.first_stored.is_some_and(|first| first <= entry), "no timer is missed");
+            }
+        }
+        assert_eq!(pending, self.timers.pending, "the number of timers is right");
+        assert_eq!(changed, self.timers.changed, "the order holds exactly the changed streams with timers");
     }
 
     fn check_snapshots(&self, key: &StreamKey, stream: &Stream) {

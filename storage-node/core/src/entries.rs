@@ -17,6 +17,7 @@ const NAME: u8 = b'n';
 pub(crate) const TURN: u8 = b'q';
 const SOURCE: u8 = b's';
 const TERM: u8 = b't';
+pub(crate) const TIMER: u8 = b'w';
 
 /// Folders of a name that are terms, from the outermost.
 const FOLDERS_MAX: usize = 4;
@@ -74,7 +75,10 @@ pub(crate) fn add(entries: &mut Vec<Entry>, key: &StreamKey, stream: &Stream) {
     entries.push((name_key(&key.bucket, key.name.as_str()), snapshot::encode_stream(stream)));
     entries.push((number_key(ID, stream.id.0), encode_bounds(stream.bounds())));
     if let Some(deadline) = stream.deadline_entry() {
-        entries.push((deadline_key(deadline), name()));
+        entries.push((deadline_key(DEADLINE, deadline), name()));
+    }
+    if let Some(deadline) = stream.timer_entry() {
+        entries.push((deadline_key(TIMER, deadline), name()));
     }
     entries.extend(stream.turn().map(|turn| (number_key(TURN, turn), name())));
     if key.name.is_kept() {
@@ -106,8 +110,9 @@ pub(crate) fn attribute_terms(stream: &Stream) -> Vec<Term<'static>> {
     }
 }
 
-pub(crate) fn deadline_key((at, id): (Millis, StreamId)) -> Vec<u8> {
-    [number_key(DEADLINE, at.0), id.0.to_be_bytes().to_vec()].concat()
+/// `kind` is [`DEADLINE`] or [`TIMER`].
+pub(crate) fn deadline_key(kind: u8, (at, id): (Millis, StreamId)) -> Vec<u8> {
+    [number_key(kind, at.0), id.0.to_be_bytes().to_vec()].concat()
 }
 
 /// The part of a key that filters of tables have; `None` for keys that they leave out. The companions of a name share theirs.
@@ -172,7 +177,7 @@ pub(crate) fn decode_name(name: &[u8]) -> Option<StreamName> {
     StreamName::parse_any(str::from_utf8(name).ok()?).ok()
 }
 
-/// Decodes what follows [`DEADLINE`] in a key.
+/// Decodes what follows the kind in a [`deadline_key`].
 pub(crate) fn decode_deadline(rest: &[u8]) -> Option<(Millis, StreamId)> {
     let (at, rest) = split_number(rest)?;
     Some((Millis(at), StreamId(split_number(rest)?.0)))

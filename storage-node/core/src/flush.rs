@@ -95,6 +95,7 @@ impl State {
             [self.stored.first_deadline, std::mem::take(&mut self.deadlines).first().map(|(first, _)| *first)];
         let (first_deadline, first_turn) =
             (deadlines.into_iter().flatten().min(), self.first_turn().unwrap_or_default());
+        self.timers.settle();
         self.kept.sources = SharedMap::default();
         let postings = std::mem::take(&mut self.streams.postings);
         if let Some(packs) = &mut self.packs {
@@ -187,6 +188,7 @@ impl State {
         if let Some(emptied) = streams.reader.attached().map(|tables| tables.emptied()) {
             streams.reader.renew(emptied);
         }
+        self.timers = Default::default();
         (self.streams, self.deadlines, self.kept, self.stored) =
             (streams, SharedMap::default(), Default::default(), Default::default());
     }

@@ -49,6 +49,7 @@ impl State {
         if let (Some(packs), Some(turn)) = (&mut self.packs, stream.turn()) {
             packs.queue.insert(turn, Queued::Stream(key.clone()));
         }
+        self.timers.add_entry(key, &stream);
         self.kept.add_sources(key, &stream);
         self.streams.changed.set(key, Some(stream));
     }
@@ -120,8 +121,13 @@ impl State {
 
 /// The deadlines in the tables of `reader`. Commands may change the state while they go through these.
 pub(crate) fn stored_deadlines(reader: &Reader, first: Option<Deadline>) -> StoredDeadlines {
+    stored_order(reader, DEADLINE, first)
+}
+
+/// The entries of a kind that is ordered by time.
+pub(crate) fn stored_order(reader: &Reader, kind: u8, first: Option<Deadline>) -> StoredDeadlines {
     let decode = |entry: &[u8], key: Option<&[u8]>| Some((entries::decode_deadline(entry)?, decode_value(key)?));
-    let scan = first.map(|first| reader.scan(&[DEADLINE], &entries::deadline_key(first), Millis(0), decode));
+    let scan = first.map(|first| reader.scan(&[kind], &entries::deadline_key(kind, first), Millis(0), decode));
     (Box::new(scan.into_iter().flatten()) as Box<dyn Iterator<Item = _>>).peekable()
 }
 

@@ -13,7 +13,7 @@ use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey};
 
 use crate::stream::{ForkId, Presence, Stream};
 use crate::streams::present;
-use crate::{Effect, SharedMap, State, StreamEvent, publish};
+use crate::{Effect, SharedMap, State, StreamEvent, publish, timer};
 
 /// The deletion of a kept stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +65,7 @@ impl KeptIndex {
 /// Deletes a live stream and keeps it.
 pub(crate) fn keep(state: &mut State, key: &StreamKey, seconds: u32, effects: &mut Vec<Effect>) {
     let Some((id, tail)) = state.stream(key).map(|stream| (stream.id, stream.tail)) else { return };
+    timer::cancel_all(state, key);
     state.remove_unpublished_uploads(key, effects);
     effects.extend(Effect::event(key, id, StreamEvent::Deleted(tail)));
     let deletion = Deletion::new(state.now, Some(seconds));

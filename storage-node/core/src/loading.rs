@@ -132,7 +132,8 @@ fn only_stream(op: &Op, now: Millis) -> Option<&StreamKey> {
         }
         // The record of a kept stream may not show that it has expired.
         Op::Touch(key) => Some(key).filter(|key| !key.name.is_kept()),
-        Op::Append(_) | Op::PatchAttributes(_) | Op::Trim(_) => op.stream_key(),
+        Op::Append(_) | Op::PatchAttributes(_) | Op::ChangeTimer(_) | Op::Trim(_) => op.stream_key(),
+        Op::FireTimer(fire) => Some(&fire.key),
         _ => None,
     }
 }

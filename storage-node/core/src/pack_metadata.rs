@@ -7,13 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ursula_common::cluster::Cluster;
 use ursula_common::packs::OffloadWatermark;
-use ursula_common::verb::{BucketSettings, ForkLink, Incarnation, Retention, SnapshotInfo};
+use ursula_common::verb::{BucketSettings, ForkLink, Incarnation, ListedTimer, Retention, SnapshotInfo};
 use ursula_common::{Attributes, BucketName, ContentType, GroupId, Millis, Offset, Stamp, StreamId, StreamKey};
 
 use crate::offload::StreamOffload;
 use crate::stream::{ForkStart, Presence, Stream};
 use crate::stream_snapshots::{PublishedSnapshot, StreamSnapshots};
-use crate::{CodecError, State, entries, snapshot};
+use crate::{CodecError, State, entries, snapshot, timer_order};
 
 /// The metadata in one pack.
 #[derive(Debug, Clone)]
@@ -134,6 +134,11 @@ impl StreamMetadata {
     /// Its attributes, if it ever had any.
     pub fn attributes(&self) -> Option<&Attributes> {
         self.stream.attributes()
+    }
+
+    /// Its pending timers.
+    pub fn timers(&self) -> Vec<ListedTimer> {
+        timer_order::listed(&self.stream, Millis(0))
     }
 
     /// What it retains.

@@ -77,6 +77,8 @@ pub struct Stats {
     pub sagas: usize,
     /// Jobs in pieces that are not finished.
     pub upkeep_jobs: usize,
+    /// Pending timers.
+    pub timers: usize,
 }
 
 impl View<'_> {
@@ -281,6 +283,7 @@ impl State {
             buckets: self.buckets.len(),
             sessions: self.sessions.known.len(),
             sagas: self.sagas.running.len(),
+            timers: self.timers.pending,
             upkeep_jobs: self.upkeep.jobs(),
         }
     }

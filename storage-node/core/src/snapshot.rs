@@ -11,6 +11,7 @@ mod purge;
 mod quota;
 mod record;
 mod summary;
+mod timers;
 mod upkeep;
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use ursula_common::{
     BucketName, Error, GroupId, Millis, Offset, SagaId, SessionId, Stamp, StreamId, StreamKey, StreamName,
 };
 
+use crate::append::Author;
 use crate::import::{self, Import};
 use crate::indexes::StoredOrders;
 use crate::keep::{self, KeptIndex};
@@ -27,10 +28,11 @@ use crate::saga::{self, Saga, Sagas};
 use crate::session::Sessions;
 use crate::stream::{ContentTypes, ForkId, Presence, Stream};
 use crate::streams::Streams;
+use crate::timer_order::TimerOrder;
 use crate::upkeep::{self, Upkeep};
 use crate::{
     Answer, Command, Effect, SharedMap, StreamEvent, append, attributes, bucket, cluster, create, expire, fork,
-    publish, trim, writes,
+    publish, timer, trim, writes,
 };
 
 /// Largest number of data groups in a cluster.
@@ -59,6 +61,7 @@ pub struct State {
     /// Live streams that expire, or that hold records that expire, by a time that is never later than the true
     /// deadline. Only changed ones: see `indexes.rs`.
     pub(crate) deadlines: SharedMap<(Millis, StreamId), StreamKey>,
+    pub(crate) timers: TimerOrder,
     /// References that forks released, oldest first: a delayed request must not take one again.
     pub(crate) released_forks: Arc<VecDeque<ForkId>>,
     pub(crate) sessions: Sessions,
@@ -130,6 +133,7 @@ impl State {
             buckets: SharedMap::from_iter([(BucketName::default_bucket(), Bucket::default())]),
             dropped_buckets: BTreeMap::new(),
             deadlines: SharedMap::default(),
+            timers: TimerOrder::default(),
             streams: Streams::default(),
             stored: StoredOrders::default(),
             released_forks: Arc::default(),
@@ -219,7 +223,9 @@ impl State {
             Op::Import(more) => import::import(self, *more),
             Op::EndImport(end) => import::end(self, end),
             Op::Create(create) => return create::create(self, create, caller, effects),
-            Op::Append(append) => append::append(self, append, effects),
+            Op::Append(append) => append::append(self, append, Author::Client, effects),
+            Op::ChangeTimer(change) => timer::change(self, *change, effects),
+            Op::FireTimer(fire) => timer::fire(self, fire, effects),
             Op::PatchAttributes(patch) => attributes::patch(self, &patch, effects),
             Op::Delete(key) => expire::delete(self, &key, effects),
             Op::Undelete(stream) => keep::undelete(self, &stream, effects),
@@ -313,6 +319,7 @@ impl State {
             self.kept.count += usize::from(key.name.is_kept());
             self.last_stamp = self.last_stamp.max(stream.appended);
             self.stream_count += 1;
+            self.timers.pending += stream.pending_timers().len();
             self.add_changed(key, Arc::new(stream));
             // No client lists during an import, whose end catches up.
             if !self.is_importing() {
@@ -324,7 +331,9 @@ impl State {
     /// Ends a live stream and its snapshots. The stream is removed, or hidden while forks need its bytes.
     pub(crate) fn end_stream(&mut self, key: &StreamKey, presence: Presence, effects: &mut Vec<Effect>) {
         self.remove_companions(key, effects);
-        let Some(stream) = self.stream_mut(key) else { return };
+        self.pull(key);
+        timer::cancel_all(self, key);
+        let Some(stream) = self.streams.changed_mut(key) else { return };
         effects.extend(Effect::event(key, stream.id, StreamEvent::Deleted(stream.tail)));
         if !stream.has_forks() {
             return self.remove_stream(key, effects);

@@ -11,6 +11,7 @@ use crate::keep::Deletion;
 use crate::offload::StreamOffload;
 use crate::retained::Retained;
 use crate::stream_snapshots::{PublishedSnapshot, StreamSnapshots};
+use crate::stream_timers::StreamTimers;
 
 /// A stream that clients can see, or that stays hidden for its forks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +102,7 @@ pub(crate) struct Extras {
     /// For kept streams.
     deletion: Option<Deletion>,
     attributes: Option<Attributes>,
+    timers: Option<Box<StreamTimers>>,
 }
 
 /// The state of an idempotent producer.
@@ -197,6 +199,21 @@ impl Stream {
     pub(crate) fn set_attributes(&mut self, attributes: Option<Attributes>) {
         if self.attributes() != attributes.as_ref() {
             self.change_extras(|extras| extras.attributes = attributes);
+        }
+    }
+
+    pub(crate) fn timers(&self) -> Option<&StreamTimers> {
+        self.extras()?.timers.as_deref()
+    }
+
+    pub(crate) fn timers_mut(&mut self) -> Option<&mut StreamTimers> {
+        self.rare.as_mut()?.extras.as_mut()?.timers.as_deref_mut()
+    }
+
+    pub(crate) fn set_timers(&mut self, timers: StreamTimers) {
+        let timers = (timers != StreamTimers::default()).then(|| Box::new(timers));
+        if timers.is_some() || self.timers().is_some() {
+            self.change_extras(|extras| extras.timers = timers);
         }
     }
 
@@ -350,6 +367,8 @@ impl Stream {
         let kept_until = self.deletion().map(|deletion| deletion.kept_until);
         match self.life {
             Life::Forever => kept_until,
+            // A run that sleeps is in use.
+            Life::Ttl(_) | Life::DefaultTtl(_) if !self.pending_timers().is_empty() => None,
             // No client can renew the time to live of a kept stream.
             Life::Ttl(seconds) | Life::DefaultTtl(seconds) => {
                 kept_until.or(Some(Millis(self.touched.0.saturating_add(seconds.get() * 1000))))
@@ -414,6 +433,7 @@ impl Stream {
             created: self.created,
             appended: self.appended,
             attributes: self.attributes().cloned(),
+            timers: self.pending_timers().len() as u32,
         }
     }
 
@@ -421,6 +441,7 @@ impl Stream {
     pub(crate) fn detach(&mut self, presence: Presence) {
         self.presence = presence;
         self.set_attributes(None);
+        self.set_timers(StreamTimers::default());
         if let Some(rare) = &mut self.rare {
             (rare.producers, rare.stream_seq, rare.closed_by, rare.snapshots) = (Vec::new(), None, None, None);
         }

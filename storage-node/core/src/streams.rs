@@ -13,6 +13,7 @@ use ursula_common::{BucketName, Error, StreamId, StreamKey, StreamName};
 use crate::SharedMap;
 use crate::entries::ATTRIBUTE_TERMS_MAX;
 use crate::stream::{Presence, Stream};
+use crate::stream_timers::StreamTimers;
 pub(crate) use postings::{Place, Postings};
 pub(crate) use reader::{Reader, Reading, damaged};
 pub(crate) use walk::{Steps, Walk, later, merged, present};
@@ -157,7 +158,7 @@ fn weight(name: &StreamName, stream: Option<&Stream>) -> usize {
     let attributes = stream.attributes().map_or(0, |attributes| attributes.as_str().len());
     let rare = stream.rare.as_ref().map_or(0, |rare| {
         let producers: usize = rare.producers.iter().map(|producer| PRODUCER_BYTES + producer.id.len()).sum();
-        320 + producers + FORK_BYTES * rare.forks.len()
+        320 + producers + FORK_BYTES * rare.forks.len() + stream.timers().map_or(0, StreamTimers::weight)
     });
     320 + rare + attributes + name.as_str().len() * (1 + ATTRIBUTE_TERMS_MAX.min(attributes / 32))
 }

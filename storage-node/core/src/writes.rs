@@ -12,6 +12,11 @@ impl State {
     pub fn are_writes_stopped(&self) -> bool {
         self.writes_stopped
     }
+
+    /// Whether neither an operator nor a restore keeps clients from writing.
+    pub fn accepts_writes(&self) -> bool {
+        !self.writes_stopped && !self.is_importing()
+    }
 }
 
 /// Whether an op is refused while writes are stopped. The end of public access is not: it must never wait.
@@ -19,7 +24,7 @@ pub(crate) fn is_write(op: &Op) -> bool {
     let private = BucketChange { is_public: Some(false), ..BucketChange::default() };
     match op {
         Op::ConfigureBucket(ConfigureBucket { create, change, .. }) => create.is_some() || *change != private,
-        Op::CreateBucket(..) | Op::DeleteBucket(_) | Op::RequestPurge => true,
+        Op::CreateBucket(..) | Op::DeleteBucket(_) | Op::RequestPurge | Op::FireTimer(_) => true,
         op => op.stream_key().is_some(),
     }
 }

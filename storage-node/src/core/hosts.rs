@@ -34,6 +34,9 @@ use crate::tables::{TableStore, Tables};
 /// An election takes less time, unless the group has no quorum.
 const LEADERLESS_AFTER: Duration = Duration::from_secs(3);
 
+/// Each gateway pings each node several times in this period, through another node if necessary.
+const GATEWAY_SILENCE_MAX: Duration = Duration::from_secs(1);
+
 /// How long a restarted replica remembers recent changes if no gateway asks for them.
 const RESTART_KEEP: Duration = Duration::from_secs(30);
 
@@ -65,6 +68,7 @@ pub(crate) struct NodeSignals {
     hosted: Arc<Mutex<BTreeSet<GroupId>>>,
     /// Groups without a leader, and since when.
     lost: Arc<Mutex<BTreeMap<GroupId, Instant>>>,
+    last_ping: Arc<Mutex<Option<Instant>>>,
 }
 
 impl NodeSignals {
@@ -83,7 +87,18 @@ impl NodeSignals {
             removals: Arc::default(),
             hosted: Arc::default(),
             lost: Arc::default(),
+            last_ping: Arc::default(),
         }
+    }
+
+    /// Records that a gateway has reached this node.
+    pub(crate) fn note_ping(&self) {
+        *self.last_ping.lock() = Some(Instant::now());
+    }
+
+    /// Whether any gateway reaches this node.
+    pub(super) fn has_gateway(&self) -> bool {
+        self.last_ping.lock().is_some_and(|at| at.elapsed() < GATEWAY_SILENCE_MAX)
     }
 
     /// Groups with a replica here.
@@ -262,7 +277,14 @@ impl Core {
         let outbox = OutboxDispatcher::new(group.clone(), self.directory.clone());
         let proposes = {
             let (group, outbox) = (group.clone(), outbox.clone());
-            spawn_local(async move { group.run(|| outbox.send_new()).await }).abort_handle()
+            let run = async move {
+                let applied = || {
+                    outbox.send_new();
+                    group.start_timers();
+                };
+                group.run(applied).await;
+            };
+            spawn_local(run).abort_handle()
         };
         let publishes = spawn_local(publish_leader(group.clone(), self.signals.leads.clone())).abort_handle();
         let packs = object_store.clone().map(|object_store| {

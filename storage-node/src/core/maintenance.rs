@@ -82,6 +82,8 @@ impl Core {
             // Only leaders propose maintenance ops.
             if group.replica.leads() {
                 group.start_upkeep();
+                group.watch_availability(self.signals.has_gateway());
+                group.start_timers();
                 group.start_wanted_rules(&self.peers);
                 outbox.send_again();
                 group.drop_abandoned_held();
@@ -113,6 +115,9 @@ impl Core {
         gauges.recent_changes.set(sum(|group| group.state.borrow().changes().map_or(0, RecentChanges::len)));
         gauges.streams.set(sum(|group| group.state.borrow().streams().stats().streams));
         gauges.upkeep_jobs.set(sum(|group| group.state.borrow().streams().stats().upkeep_jobs));
+        gauges.pending_timers.set(sum(|group| group.state.borrow().streams().stats().timers));
+        let overdue = hosted.iter().map(|hosted| hosted.group.timers_overdue()).max();
+        gauges.timers_overdue_seconds.set(overdue.unwrap_or_default().as_secs_f64());
         gauges.kept_streams.set(sum(|group| group.state.borrow().streams().stats().kept));
         gauges.changed_streams_bytes.set(sum(|group| group.state.borrow().streams().memory().changed));
         gauges.cached_streams_bytes.set(sum(|group| group.state.borrow().streams().memory().cached));

@@ -7,7 +7,7 @@
 
 use tokio::time::Instant;
 use ursula_common::error::Retry;
-use ursula_common::verb::{Ack, ConfigureBucket, ForkRef, Op, OpResult};
+use ursula_common::verb::{Ack, ConfigureBucket, ForkRef, Op, OpResult, TimerChange};
 use ursula_common::{BucketName, Error, StreamKey};
 use ursula_stream_core::{OffloadProgress, OffloadTarget};
 
@@ -53,6 +53,7 @@ impl Group {
             Op::ConfigureBucket(configure) if configure.change.is_public != Some(false) => {
                 self.state.borrow().streams().bucket_rules(&configure.bucket).0
             }
+            op if is_renewal(op) => Ack::Quorum,
             _ => ack,
         };
         if ack != Ack::Offloaded {
@@ -79,6 +80,7 @@ impl Group {
             None => Some((bucket.clone(), false)),
         };
         let (stream, waits) = match op {
+            op if is_renewal(op) => return None,
             Op::OffloadAll => return Some(Subject::All),
             Op::CreateBucket(_, ack) => return (*ack == Ack::Offloaded).then_some(Subject::Settings),
             Op::ConfigureBucket(ConfigureBucket { bucket, create, change }) => {
@@ -171,4 +173,9 @@ impl Group {
     pub(crate) fn drop_abandoned_held(&self) {
         self.held.borrow_mut().retain(|held| !held.reply.is_abandoned());
     }
+}
+
+/// Packs need no renewal of a timer, and a writer must be able to show that it lives while the store is away.
+fn is_renewal(op: &Op) -> bool {
+    matches!(op, Op::ChangeTimer(op) if matches!(op.change, TimerChange::Renew(_)))
 }

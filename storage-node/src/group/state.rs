@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::{Lifetime, OpResult, StreamInfo};
 use ursula_common::{CommitPosition, Error, GroupId, Millis, Offset, Record, SagaId, StreamId, StreamKey};
-use ursula_stream_core::{Evicted, Loaded, Message, State};
+use ursula_stream_core::{Evicted, Loaded, Message, State, TimerScan};
 
 use super::background::Background;
 use crate::changes::RecentChanges;
@@ -128,6 +128,11 @@ impl GroupState {
     /// it fails. The replica has started then.
     pub(crate) fn set_leadership_check(&mut self, proof: impl Fn() -> Result<(), Error> + 'static) {
         (self.proof, self.phase) = (Box::new(proof), Phase::Running);
+    }
+
+    /// See [`State::finish_timer_scan`].
+    pub(crate) fn finish_timer_scan(&mut self, scan: &TimerScan) {
+        self.streams.finish_timer_scan(scan);
     }
 
     /// Whether applied state certainly includes all acknowledged ops.

@@ -66,11 +66,16 @@ impl Group {
             if !self.has_upkeep_left() {
                 return Ok(());
             }
-            // Each piece adds to the next pack, and the commit of a large one would make appends wait.
-            let pause = if self.has_many_waiting_streams() { PAUSE_MAX } else { began.elapsed() * PAUSE_FACTOR };
             self.expiring.set(true);
-            sleep(pause.min(PAUSE_MAX)).await;
+            sleep(self.pause_after_piece(began)).await;
         }
+    }
+
+    /// How long clients have the group before the next piece.
+    pub(super) fn pause_after_piece(&self, began: Instant) -> Duration {
+        // Each piece adds to the next pack, and the commit of a large one would make appends wait.
+        let pause = if self.has_many_waiting_streams() { PAUSE_MAX } else { began.elapsed() * PAUSE_FACTOR };
+        pause.min(PAUSE_MAX)
     }
 
     fn due_upkeep(&self) -> Vec<Op> {

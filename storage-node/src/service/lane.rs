@@ -154,6 +154,7 @@ fn client_op(bytes: Bytes) -> Result<(Op, Option<Bytes>), Error> {
         | Op::Append(_)
         | Op::Delete(_)
         | Op::PatchAttributes(_)
+        | Op::ChangeTimer(_)
         | Op::Undelete(_)
         | Op::Erase(_)
         | Op::EraseUnchanged(_)

@@ -123,6 +123,8 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         | Op::Append(_)
         | Op::Delete(_)
         | Op::PatchAttributes(_)
+        | Op::ChangeTimer(_)
+        | Op::FireTimer(_)
         | Op::Undelete(_)
         | Op::Erase(_)
         | Op::EraseUnchanged(_)

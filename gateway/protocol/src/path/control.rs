@@ -74,7 +74,7 @@ impl ControlRoute {
             }
             // The names of folds and streams that follow are parsed like those of other paths.
             ("folds" | "deleted" | "undelete" | "erasures", _)
-            | ("state" | "preview" | "attributes" | "otlp", Some(_))
+            | ("state" | "preview" | "attributes" | "timers" | "otlp", Some(_))
             | ("append", None) => {
                 return Ok(None);
             }

@@ -125,6 +125,7 @@ pub(crate) fn info(lifetime: Lifetime, closed: bool) -> StreamInfo {
         former: Vec::new(),
         created: Default::default(),
         appended: Default::default(),
+        timers: 0,
         attributes: None,
     }
 }

@@ -64,6 +64,11 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
         Request::MultiAppend(parts) => [any_in(&parts.bucket), None],
         Request::Otlp(parts) => [any_in(parts.bucket()), None],
         Request::PatchAttributes(parts) => [Some(on_stream(Permission::Append, &parts.key)), None],
+        // All effects of a timer need this permission: an append, a patch and a close.
+        Request::SetTimer(parts) | Request::CancelTimer(parts) | Request::RenewTimer(parts) => {
+            [Some(on_stream(Permission::Append, &parts.key)), None]
+        }
+        Request::ListTimers(key, _) => [Some(on_stream(Permission::Read, key)), None],
         Request::Delete(key) => [Some(on_stream(Permission::Delete, key)), None],
         Request::ListDeleted(parts) => [any_in(&parts.bucket), None],
         // Another name needs `read` on the old one, too: see `handlers/deletions.rs`.

@@ -10,7 +10,7 @@ use ursula_protocol::{self as protocol, ProtocolError, Request};
 use super::answer::{Answer, closing, respond_with};
 use super::{
     attributes, buckets, deletions, erasures, find, folds, follow, multi_append, otlp, read, snapshots, state, streams,
-    subscriptions, upload,
+    subscriptions, timers, upload,
 };
 use crate::app::App;
 use crate::http::access::Caller;
@@ -48,6 +48,7 @@ async fn handle_any(
     let is_reusable = match &parsed {
         Ok(Request::Append(_) | Request::Create(_) | Request::PublishSnapshot(_) | Request::PushFold(_)) => true,
         Ok(Request::PatchAttributes(_) | Request::MultiAppend(_) | Request::Otlp(_)) => true,
+        Ok(Request::SetTimer(_) | Request::RenewTimer(_)) => true,
         Ok(Request::Control(parts)) if parts.takes_body() => true,
         _ => skip_body(gateway, caller, &head.headers, std::mem::take(&mut body)).await,
     };
@@ -68,6 +69,10 @@ async fn handle_any(
         Ok(Request::Search(parts)) => respond_with(Box::pin(find::search(gateway, parts, caller, &head)).await),
         Ok(Request::Attributes(key)) => respond_with(attributes::read(gateway, &key).await),
         Ok(Request::PatchAttributes(parts)) => respond_with(attributes::patch(gateway, parts, &head, body).await),
+        Ok(Request::ListTimers(key, id)) => respond_with(timers::list(gateway, &key, id.as_deref()).await),
+        Ok(Request::SetTimer(parts)) => respond_with(Box::pin(timers::set(gateway, parts, &head, body)).await),
+        Ok(Request::CancelTimer(parts)) => respond_with(timers::cancel(gateway, &parts).await),
+        Ok(Request::RenewTimer(parts)) => respond_with(timers::renew(gateway, &parts, &head, body).await),
         Ok(Request::Follow(parts)) => respond_with(follow::events(gateway, parts, caller).await),
         Ok(Request::Create(parts)) => respond_with(streams::create(gateway, parts, caller, &head, body).await),
         Ok(Request::Append(parts)) => respond_with(streams::append(gateway, parts, &head, body).await),

@@ -17,7 +17,7 @@ use super::upload;
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::origin::Peer;
-use crate::http::quotas::{Limits, Owner, RequestQuotas};
+use crate::http::quotas::{Limits, Owner, RequestQuotas, Traffic};
 
 /// A refusal is sent after this time: a client that ignores `Retry-After` sends its next request at once.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
@@ -31,7 +31,8 @@ pub(super) async fn quotas(gateway: &App, request: &Request, caller: &Caller) ->
     };
     let token = caller.token().map(|token| (Owner::of(token), Limits::from(&token.limits)));
     let bucket = bucket.zip(settings).map(|(bucket, settings)| (Owner::Bucket(bucket), Limits::from(&settings.limits)));
-    gateway.quotas.find(token, bucket)
+    let traffic = if matches!(request, Request::RenewTimer(_)) { Traffic::Renewals } else { Traffic::Ordinary };
+    gateway.quotas.find(traffic, token, bucket)
 }
 
 /// The bucket whose quotas count a request. They do not count requests for the bucket itself, so that its quotas can always be

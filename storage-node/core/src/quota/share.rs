@@ -8,8 +8,9 @@ use ursula_common::{BucketName, Error, InternalKind, StreamName};
 
 use super::PerQuota;
 use crate::stream::Stream;
+use crate::stream_timers::StreamTimers;
 use crate::streams::Streams;
-use crate::{Effect, State, View, append, expire};
+use crate::{Effect, State, View, append, expire, timer};
 
 /// The shares of a group in the quotas of a bucket; `None` without the quota.
 pub(crate) type Shares = PerQuota<Option<Share>>;
@@ -55,7 +56,8 @@ impl Counting {
 
     /// The same for a stored stream. Bytes count for as long as readers or forks need them, where they were appended.
     pub(super) fn size(self, quota: ClusterQuota, name: &StreamName, stream: &Stream) -> u64 {
-        self.amount(quota, name, stream.tail.0 - stream.floor().0)
+        let timer_bytes = stream.timers().map_or(0, StreamTimers::body_bytes);
+        self.amount(quota, name, stream.tail.0 - stream.floor().0 + timer_bytes)
     }
 
     /// How much of a quota the streams of a bucket use in this group.
@@ -188,6 +190,10 @@ impl View<'_> {
                 let bytes = self.counting.amount(ClusterQuota::Bytes, &key.name, append.body.len() as u64);
                 let lacked = shares.lacks(ClusterQuota::Bytes, bytes) && append::is_new(self, append);
                 lacked.then_some((ClusterQuota::Bytes, bytes))?
+            }
+            Op::ChangeTimer(change) => {
+                let bytes = timer::added_bytes(self, change)?;
+                shares.lacks(ClusterQuota::Bytes, bytes).then_some((ClusterQuota::Bytes, bytes))?
             }
             _ => return None,
         };

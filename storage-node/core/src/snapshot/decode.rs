@@ -234,6 +234,11 @@ pub(super) fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
     if let Some(at) = record.deleted_at {
         stream.set_deletion(Some(Deletion { at: Millis(at), kept_until: Millis(record.kept_until) }));
     }
+    if let Some(timers) = record.timers {
+        stream.set_timers(timers.into_timers()?);
+        let is_open = stream.presence == Presence::Live && !stream.closed && stream.deletion().is_none();
+        check(is_open || stream.pending_timers().is_empty())?;
+    }
     for fork in record.forks {
         let (id, start) = fork_in(fork)?;
         stream.rare_mut().forks.insert(id, start);

@@ -10,6 +10,7 @@ use super::purge::PurgeRecord;
 use super::quota;
 use super::record::{self, Kind};
 use super::summary::Summary;
+use super::timers::TimersRecord;
 use super::upkeep::UpkeepRecord;
 use crate::import::Import;
 use crate::offload::{Packs, Queued};
@@ -239,6 +240,7 @@ pub(super) fn stream(name: &str, stream: &Stream) -> record::Stream {
         if let Some(deletion) = stream.deletion() {
             (out.deleted_at, out.kept_until) = (Some(deletion.at.0), deletion.kept_until.0);
         }
+        out.timers = stream.timers().map(|timers| Box::new(TimersRecord::of(timers)));
         out.retained = rare.retained.as_deref().map(retained);
         let has_number = stream.retention().max_snapshots.is_some();
         let snapshots = rare.snapshots.iter().flat_map(|all| all.iter());

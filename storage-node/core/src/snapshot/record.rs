@@ -207,6 +207,8 @@ pub(super) struct Stream {
     /// Whether its time to live came from its bucket.
     #[prost(bool, tag = "24")]
     pub(super) has_default_ttl: bool,
+    #[prost(message, optional, boxed, tag = "25")]
+    pub(super) timers: Option<Box<super::timers::TimersRecord>>,
 }
 
 /// A snapshot of a stream; the bytes are in the stream `<name>//<upload>`.

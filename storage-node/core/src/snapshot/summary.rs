@@ -29,6 +29,8 @@ pub(super) struct Summary {
     /// If the group works in pieces, for each bucket in order: its records, streams and bytes.
     #[prost(uint64, repeated, tag = "8")]
     usage: Vec<u64>,
+    #[prost(uint64, tag = "9")]
+    timers: u64,
 }
 
 impl Summary {
@@ -44,22 +46,25 @@ impl Summary {
             first_deadline: state.stored.first_deadline.map(|(at, _)| at.0),
             used: shares.flatten().map(|share| share.used).collect(),
             usage: usage.flat_map(|usage| [usage.records, usage.used.streams, usage.used.bytes]).collect(),
+            timers: state.timers.pending as u64,
         }
     }
 
     pub(super) fn add_to(self, state: &mut State) -> Result<(), CodecError> {
-        let Summary { streams, kept, unoffloaded_bytes, turns, first_turn, first_deadline, used, usage } = self;
+        let Summary { streams, kept, unoffloaded_bytes, turns, first_turn, first_deadline, used, usage, timers } = self;
         let has_tables = state.needs_tables() || (streams == 0 && state.tables().is_some());
         if !has_tables
             || state.stream_count > 0
             || kept.max(turns) > streams
-            || streams.max(unoffloaded_bytes) >= 1 << 62
+            || streams.max(unoffloaded_bytes).max(timers) >= 1 << 62
         {
             return Err(CodecError::Damaged);
         }
         (state.stream_count, state.kept.count) = (streams as usize, kept as usize);
         let first_deadline = first_deadline.map(|at| (Millis(at), StreamId(0)));
         state.stored = StoredOrders { first_deadline, turns: turns as usize, first_turn };
+        state.timers.pending = timers as usize;
+        state.timers.first_stored = (timers > 0).then_some((Millis(0), StreamId(0)));
         state.packs.iter_mut().for_each(|packs| packs.bytes = unoffloaded_bytes);
         if state.works_in_pieces() && usage.len() != 3 * state.buckets.len() {
             return Err(CodecError::Damaged);

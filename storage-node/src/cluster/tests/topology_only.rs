@@ -59,6 +59,9 @@ impl v1::node_server::Node for TopologyOnly {
     async fn list_forks(&self, _: Request<v1::Target>) -> Result<Response<v1::ListForksReply>, Status> {
         no()
     }
+    async fn list_timers(&self, _: Request<v1::Target>) -> Result<Response<v1::ListTimersReply>, Status> {
+        no()
+    }
     async fn find(&self, _: Request<v1::FindRequest>) -> Result<Response<v1::FindReply>, Status> {
         no()
     }

@@ -21,6 +21,7 @@ fn stream(earliest: u64, tail: u64, retention: Retention) -> StreamInfo {
         former: Vec::new(),
         created: Default::default(),
         appended: Default::default(),
+        timers: 0,
         attributes: None,
     }
 }
