@@ -97,6 +97,17 @@ groups:
         annotations:
           summary: "subscriptions with the status failed: {{ $value }}"
           runbook_url: docs/runbook.md#subscriptionfails
+      # The gauge sees timers that do not fire, and the histogram those that fire between two scrapes.
+      - alert: TimersLate
+        expr: >
+          max by (job, instance) (ursula_node_timers_overdue_seconds) > 1
+          or histogram_quantile(0.99,
+          sum by (job, instance, le) (rate(ursula_node_timer_lateness_seconds_bucket[1m]))) > 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "timers at {{ $labels.instance }} are {{ $value | humanizeDuration }} late"
+          runbook_url: docs/runbook.md#timerslate
       - alert: QueueNearBound
         expr: ursula:queue_fill:ratio > 0.8
         for: 1m

@@ -134,6 +134,36 @@ tests:
               summary: a subscription has waited 6m 20s for a worker
               runbook_url: docs/runbook.md#workwaits
 
+  - name: TimersLate sees stuck and late timers, and ignores a short burst
+    interval: 5s
+    input_series:
+      - { series: 'ursula_node_timers_overdue_seconds{instance="stuck", core="0"}', values: "30x60" }
+      - { series: 'ursula_node_timers_overdue_seconds{instance="stuck", core="1"}', values: "5x60" }
+      - { series: 'ursula_node_timers_overdue_seconds{instance="late", core="0"}', values: "0x60" }
+      - { series: 'ursula_node_timers_overdue_seconds{instance="burst", core="0"}', values: "0x18 5+5x8 0x30" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="late", le="1"}', values: "0x60" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="late", le="2.5"}', values: "0+99x60" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="late", le="+Inf"}', values: "0+100x60" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="burst", le="1"}', values: "0x60" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="burst", le="2.5"}', values: "0x60" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="burst", le="+Inf"}', values: "0x18 900x40" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="prompt", le="1"}', values: "0+999x60" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="prompt", le="2.5"}', values: "0+1000x60" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="prompt", le="+Inf"}', values: "0+1000x60" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="unused", le="1"}', values: "0x60" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="unused", le="2.5"}', values: "0x60" }
+      - { series: 'ursula_node_timer_lateness_seconds_bucket{instance="unused", le="+Inf"}', values: "0x60" }
+    alert_rule_test:
+      - { alertname: TimersLate, eval_time: 115s }
+      - alertname: TimersLate
+        eval_time: 135s
+        exp_alerts: &late_timers
+          - exp_labels: { severity: warning, instance: stuck }
+            exp_annotations: { summary: timers at stuck are 30s late, runbook_url: "docs/runbook.md#timerslate" }
+          - exp_labels: { severity: warning, instance: late }
+            exp_annotations: { summary: timers at late are 2.5s late, runbook_url: "docs/runbook.md#timerslate" }
+      - { alertname: TimersLate, eval_time: 4m, exp_alerts: *late_timers }
+
   - name: SubscriptionFails, also when another gateway takes over
     interval: 5s
     input_series:
