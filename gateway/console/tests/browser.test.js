@@ -9,6 +9,7 @@ import { liveTests } from "./browser/live.js"
 import { outcomeTests } from "./browser/outcomes.js"
 import { runTests } from "./browser/runs.js"
 import { tableTests } from "./browser/table.js"
+import { timerTests } from "./browser/timers.js"
 import { transcriptTests } from "./browser/transcripts.js"
 import { workerTests } from "./browser/workers.js"
 import { workflowTests } from "./browser/workflow.js"
@@ -41,6 +42,7 @@ describe("in Chromium", { concurrency: 2, skip: !CHROMIUM && "there is no Chromi
     transcriptTests,
     liveTests,
     workerTests,
+    timerTests,
     contentTests,
     accessTests,
     appearanceTests,

@@ -14,6 +14,7 @@ import { entryOf, filterQuery, recordsIn, timeOf } from "./stream.js"
  * @property {number} bytes
  * @property {boolean} isClosed
  * @property {boolean} isFork
+ * @property {number} timers How many are pending.
  * @property {number | undefined} createdAt
  * @property {number | undefined} appendedAt
  * @property {string} attributes A JSON object.
@@ -55,6 +56,7 @@ export async function listStreams(server, request, signal) {
       bytes: Number(stream.get("bytes")),
       isClosed: stream.get("closed") === "true",
       isFork: stream.has("fork_offset"),
+      timers: Number(stream.get("timers") ?? 0),
       createdAt: timeOf(stringOf(stream.get("created_at"))),
       appendedAt: timeOf(stringOf(stream.get("appended_at"))),
       attributes: stream.get("attributes") ?? "{}",

@@ -1,7 +1,7 @@
 // The requests for one stream, and what their responses mean.
 
 import { textIn } from "../lib/format.js"
-import { fields, stringOf } from "../lib/json.js"
+import { elements, fields, stringOf } from "../lib/json.js"
 import { offsetAt } from "../lib/offsets.js"
 import { ApiError, hasStatus } from "./server.js"
 
@@ -34,6 +34,8 @@ import { ApiError, hasStatus } from "./server.js"
  * @property {string | undefined} problem
  * @property {number} skipped
  *
+ * @typedef {ReturnType<typeof timerOf>} Timer
+ * @typedef {{ now: number, timers: Timer[], incomplete: string | undefined }} Timers
  * @typedef {{ where: string[], contains: string[] }} Filter
  * @typedef {{ entries: Entry[], start: string, end: string, hasMore: boolean }} Page
  * @typedef {import("./server.js").Server} Server
@@ -93,6 +95,20 @@ function entriesIn(text, isJson) {
     if (own !== date) [date, time] = [own, Date.parse(own)]
     return { offset, next, time, kind: "json", text: line.slice(head.length, -1) }
   })
+}
+
+/** Its data, attributes and condition stay JSON. @param {string} text */
+function timerOf(text) {
+  const timer = fields(text)
+  return {
+    id: stringOf(timer.get("id")) ?? "",
+    dueAt: timeOf(stringOf(timer.get("due_at"))) ?? 0,
+    idleMs: Number(timer.get("idle_ms")) || undefined,
+    data: timer.get("data"),
+    attributes: timer.get("attributes") ?? "{}",
+    closes: timer.get("close") === "true",
+    condition: timer.get("while") ?? "{}",
+  }
 }
 
 /** A page finds texts also across deltas. @param {Filter} [filter] */
@@ -157,6 +173,17 @@ export class Stream {
   /** @param {string} body A merge patch. @param {AbortSignal} signal */
   async setAttributes(body, signal) {
     await this.server.send({ path: this.#pathBelow("__ds/attributes/"), method: "PATCH", body, isRepeatable: true }, signal)
+  }
+
+  /** One attempt, because a server may have no timers. @param {AbortSignal} signal @returns {Promise<Timers>} */
+  async timers(signal) {
+    const request = { path: this.#pathBelow("__ds/timers/"), isOptional: true, isRepeatable: false }
+    const list = fields((await this.server.send(request, signal)).text)
+    return {
+      now: timeOf(stringOf(list.get("now"))) ?? 0,
+      timers: elements(list.get("timers")).map(timerOf),
+      incomplete: stringOf(list.get("incomplete")),
+    }
   }
 
   /**

@@ -18,7 +18,12 @@ import { arrange, openAiTrace, openTelemetry } from "./traces.js"
  * @typedef {import("./model.js").Json} Json
  */
 
+/** The type of the event, and the attribute `error`, that the liveness timer of a dead writer leaves. */
+export const ABANDONED = "abandoned"
+export const ABANDONED_MEANING = "The writer gave no sign of life in time."
+
 const FORMATS = [
+  abandonment,
   agUi,
   aiSdk,
   claude,
@@ -81,6 +86,14 @@ function addEvent(run, event, json) {
     json,
     isError,
   )
+}
+
+/** An event with further members is the user's own. @type {import("./model.js").Format} */
+function abandonment(run, event) {
+  if (event.type !== ABANDONED || Object.keys(event).length > 1) return false
+  run.add("error", ABANDONED, ABANDONED_MEANING)
+  run.endAll()
+  return true
 }
 
 const others = () => ({ last: /** @type {import("./model.js").Item | undefined} */ (undefined), types: new Set() })

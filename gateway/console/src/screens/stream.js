@@ -14,6 +14,7 @@ import { heading, relativesOf } from "../stream/head.js"
 import { Inspector } from "../stream/inspector.js"
 import { eventList } from "../stream/list.js"
 import { Player } from "../stream/player.js"
+import { TimerPanel } from "../stream/timers.js"
 import { downloadStream } from "../stream/transfer.js"
 import { div, h, onSubmit, render, takesKeys, throttle } from "../ui/dom.js"
 import { filterOf, go, link, streamLink, withTyped } from "../ui/links.js"
@@ -91,6 +92,7 @@ export function streamScreen(context) {
     div("absent"),
     div("notices"),
   ]
+  const timers = new TimerPanel(player)
   const chips = div("chips filters")
   const left = h("section", { class: "pane", "aria-label": "Events" }, chips, events.element, run.element)
   const body = div("stream-body", div("stream-tools", tools, bar.element), div("panes", left, inspector.element))
@@ -148,6 +150,7 @@ export function streamScreen(context) {
     reader.isWanted ||= (chosenView ?? "events") !== "events"
     reader.update(player.at)
     drawHead()
+    timers.draw()
     const notice = player.notice instanceof Error ? failure(player.notice) : !!player.notice && div("callout", String(player.notice))
     render(notices, notice, !!error && failure(error), !!error && status !== "ready" && div("chips", filterChips(filter, linkWith)))
     body.hidden = status !== "ready"
@@ -226,6 +229,7 @@ export function streamScreen(context) {
     if (log.status !== "ready") return
     log.removeEventListener("change", watchDetails)
     poll(DETAILS_EVERY_MS, signal, readDetails, () => undefined)
+    timers.watch(signal)
   }
   document.addEventListener("keydown", onKey, { signal })
   addEventListener("resize", redraw, { signal })
@@ -244,5 +248,6 @@ export function streamScreen(context) {
     },
     stream.stateRequest(player.at, inspector.query.fold),
   ]
-  return { element: div("stream", head, notices, undo, absent, body), title: oneLine(name, 80), requests, draw: redraw }
+  const element = div("stream", head, timers.element, notices, undo, absent, body)
+  return { element, title: oneLine(name, 80), requests, draw: redraw }
 }

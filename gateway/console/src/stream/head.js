@@ -6,6 +6,7 @@ import { Stream, streamAt } from "../api/stream.js"
 import { count, cut, oneLine, size, visible } from "../lib/format.js"
 import { condition, fields, plain, stringOf } from "../lib/json.js"
 import { bytesAt } from "../lib/offsets.js"
+import { ABANDONED, ABANDONED_MEANING } from "../run/formats.js"
 import { div, h, span } from "../ui/dom.js"
 import { link, streamLink } from "../ui/links.js"
 import { attributeChips, badge, icon, statusBadge, userText } from "../ui/parts.js"
@@ -52,7 +53,8 @@ function causeOf(attributes) {
   const error = plain(attributes.get("error") ?? "")
   if (!error) return undefined
   const label = attributes.get("status") === '"failed"' ? "This run failed:" : "Error:"
-  const text = h("bdi", { tabindex: 0 }, visible(cut(error, CAUSE_LENGTH_MAX)))
+  const cause = error === ABANDONED ? `${error}. ${ABANDONED_MEANING}` : error
+  const text = h("bdi", { tabindex: 0 }, visible(cut(cause, CAUSE_LENGTH_MAX)))
   return div("callout bad cause", icon("alert"), h("strong", {}, label), text)
 }
 

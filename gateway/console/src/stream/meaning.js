@@ -1,7 +1,7 @@
 // What one event means by itself: its type, what it adds to a run, and whether it reports an error.
 
 import { firstMembers, isJson, stringOf } from "../lib/json.js"
-import { runOf, typeKeyOf } from "../run/formats.js"
+import { ABANDONED, runOf, typeKeyOf } from "../run/formats.js"
 
 /**
  * @typedef {import("../api/stream.js").Entry} Entry
@@ -16,8 +16,8 @@ import { runOf, typeKeyOf } from "../run/formats.js"
  * @property {string} format
  */
 
-/** Outside of the runs of agents, every error has this text in some case, so the server can search for them. */
-export const ERROR_WORD = "error"
+/** Outside of the runs of agents, every error has one of these texts in some case, so the server can search for it. */
+export const ERROR_WORDS = ["error", ABANDONED]
 const HUES = 6
 const FIELDS_MAX = 64
 /** Longer texts are not parsed as JSON. */

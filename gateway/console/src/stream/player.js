@@ -10,7 +10,7 @@ import { stateAt } from "../run/formats.js"
 import { causesIn } from "../run/model.js"
 import { RunReader } from "../run/reader.js"
 import { Log } from "./log.js"
-import { ERROR_WORD, meaningOf } from "./meaning.js"
+import { ERROR_WORDS, meaningOf } from "./meaning.js"
 
 /**
  * @typedef {import("../api/stream.js").Entry} Entry
@@ -259,18 +259,31 @@ export class Player extends EventTarget {
       if (failed) return this.selectItem(failed, true)
       if (items.length > 0 && isWhole) return this.tell("Nothing in this run has failed.")
       for (const [start, until] of [[from], [log.info.start, from]]) {
-        for (let [offset, hasMore] = [start, true]; hasMore;) {
-          const page = await this.stream.read({ offset, until, limit: 200, contains: ERROR_WORD, "ignore-case": "true" }, signal)
-          const found = page.entries.find((entry) => meaningOf(entry).isError)
-          if (found) {
-            this.notice = undefined
-            return this.#reveal(found.next, found)
-          }
-          ;[offset, hasMore] = [page.end, page.hasMore]
+        const found = await this.#firstError(start, until, signal)
+        if (found) {
+          this.notice = undefined
+          return this.#reveal(found.next, found)
         }
       }
       this.notice = "No event of this stream reports an error."
     })
+  }
+
+  /** @param {string | undefined} start @param {string | undefined} until @param {AbortSignal} signal */
+  async #firstError(start, until, signal) {
+    /** @type {Entry | undefined} */
+    let first
+    for (const contains of ERROR_WORDS) {
+      const query = { offset: start, until: first?.next ?? until, limit: 200, contains, "ignore-case": "true" }
+      for (;;) {
+        const page = await this.stream.read(query, signal)
+        const found = page.entries.find((entry) => meaningOf(entry).isError)
+        first = found ?? first
+        if (found || !page.hasMore) break
+        query.offset = page.end
+      }
+    }
+    return first
   }
 
   /** Steps forwards at the pace of the events. At the tail, it begins again at the start. */

@@ -1,6 +1,6 @@
 // The table of streams: what each column shows, and by what it sorts.
 
-import { dateTime, duration, hasRandomId, lasted, number, oneLine } from "../lib/format.js"
+import { count, dateTime, duration, hasRandomId, lasted, number, oneLine } from "../lib/format.js"
 import { shortName, size, withShortIds } from "../lib/format.js"
 import { condition, fields, plain } from "../lib/json.js"
 import { div, h, span } from "../ui/dom.js"
@@ -28,7 +28,7 @@ import { attributeChip, badge, foldedChips, hasEnded, icon, isInternal, statusBa
  * @property {boolean} [isOptional] Left out while no row has a value.
  */
 
-/** An open stream without an append for this time is called silent. */
+/** An open stream without an append for this time is called silent, unless it has a timer. */
 const ACTIVE_MS = 10_000
 /** A stream that was written faster was written at once, and has no duration. */
 const WRITING_MS_MIN = 50
@@ -160,14 +160,16 @@ function titleCell({ name, title, type, isFork, all }, { bucket }) {
 }
 
 /** @param {Row} row @param {Table} table */
-function statusCell({ all, isClosed, appendedAt = 0 }, { now }) {
+function statusCell({ all, isClosed, timers, appendedAt = 0 }, { now }) {
   const status = all.get("status")
   const own = statusBadge(status)
   if (hasEnded(status)) return own
   if (isClosed) return div("cell", own, badge("plain", "closed"))
   const silentMs = now - appendedAt
   if (silentMs < ACTIVE_MS) return own || badge("live", "active")
-  return div("cell", own, h("span", { class: "subtitle", title: `No append for ${duration(silentMs)}` }, "silent"))
+  // A list has only the count, which does not tell a wait from a liveness check.
+  const label = timers > 0 ? count(timers, "timer") : "silent"
+  return div("cell", own, h("span", { class: "subtitle", title: `No append for ${duration(silentMs)}` }, label))
 }
 
 /** @param {Row} row @param {Table} table */

@@ -31,6 +31,7 @@ const ICONS = {
   upload: "M8 10.5v-8M5 5.5l3-3 3 3M2.5 10.5v3h11v-3",
   download: "M8 2.5v8M5 7.5l3 3 3-3M2.5 10.5v3h11v-3",
   panel: "M2 3h12v10H2zM10 3v10",
+  clock: "M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2M8 5v3l2 1.5",
   check: "m3 8.5 3.5 3.5L13 4.5",
 }
 

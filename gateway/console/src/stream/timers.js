@@ -1,0 +1,130 @@
+// The pending timers of a stream in plain words. Changes of timers cause no event, so they are polled.
+
+import { hasStatus } from "../api/server.js"
+import { dateTime, lasted, oneLine } from "../lib/format.js"
+import { members } from "../lib/json.js"
+import { poll } from "../lib/tasks.js"
+import { div, h, render, span } from "../ui/dom.js"
+import { icon, note, userText } from "../ui/parts.js"
+
+/** @typedef {import("../api/stream.js").Timer} Timer */
+
+const READ_EVERY_MS = 2000
+const SECOND_MS = 1000
+const VALUE_LENGTH_MAX = 80
+/** The idle timer that our libraries renew while a writer lives. */
+const LIVENESS_ID = "alive"
+
+export class TimerPanel {
+  element = h("section", { class: "timers", "aria-label": "Timers", tabindex: 0 })
+  /** @type {import("../api/stream.js").Timers | undefined} */
+  #list
+  #readAt = 0
+  #isStale = false
+
+  /** @param {import("./player.js").Player} player */
+  constructor(player) {
+    this.player = player
+    player.log.addEventListener("replaced", () => (this.#list = undefined))
+  }
+
+  /** @param {AbortSignal} signal */
+  watch(signal) {
+    /** @param {unknown} error */
+    const onError = (error) => {
+      // The stream is gone, the token may not read it, or the gateway has no timers.
+      if (hasStatus(error, 400, 401, 403, 404, 410)) this.#list = undefined
+      this.#isStale = true
+    }
+    poll(READ_EVERY_MS, signal, () => this.#read(signal), onError)
+    poll(SECOND_MS, signal, async () => this.draw(), reportError)
+  }
+
+  /** @param {AbortSignal} signal */
+  async #read(signal) {
+    const { log, stream } = this.player
+    const isFinal = log.info?.isClosed && this.#list?.timers.length === 0
+    if (isFinal) return
+    this.#list = log.status === "ready" ? await stream.timers(signal) : undefined
+    this.#readAt = performance.now()
+    this.#isStale = false
+    this.draw()
+  }
+
+  draw() {
+    const { log, hasEnded } = this.player
+    if (!this.#list || log.status !== "ready") return render(this.element)
+    const { now, timers, incomplete } = this.#list
+    const pending = log.info?.isClosed ? [] : timers
+    const ageMs = performance.now() - this.#readAt
+    const ordered = pending.toSorted((a, b) => Number(isLiveness(a)) - Number(isLiveness(b)))
+    render(
+      this.element,
+      this.#isStale && pending.length > 0 && note(`The timers cannot be read. As of ${toSecond(now)}:`),
+      ordered.map((timer) => timerLine(timer, timeLeft(timer.dueAt - now, ageMs), hasEnded)),
+      incomplete && line("callout warn", "Timer ", userText(incomplete), " skipped a change that no longer fitted."),
+    )
+  }
+}
+
+/** @param {Timer} timer */
+const isLiveness = ({ id, idleMs }) => id === LIVENESS_ID && idleMs !== undefined
+
+/** @param {number} ms */
+const toSecond = (ms) => dateTime(ms).slice(0, -4)
+
+/** @param {string} style @param {import("../ui/dom.js").Child[]} words */
+const line = (style, ...words) => div(style, icon("clock"), span("", ...words))
+
+/** @param {string} text */
+const code = (text) => h("code", { title: oneLine(text, Infinity) }, h("bdi", {}, oneLine(text, VALUE_LENGTH_MAX)))
+
+/**
+ * Only the server can say that a timer is overdue: it may have fired since the last answer.
+ * @param {number} leftMs At that answer. @param {number} ageMs Of that answer.
+ */
+function timeLeft(leftMs, ageMs) {
+  if (leftMs < -SECOND_MS) return `overdue by ${lasted(-leftMs)}`
+  return leftMs > ageMs ? `in ${lasted(leftMs - ageMs)}` : "due"
+}
+
+/** @param {Timer} timer @param {string} left @param {boolean} hasEnded */
+function timerLine(timer, left, hasEnded) {
+  const id = h("strong", {}, userText(timer.id))
+  const time = `${toSecond(timer.dueAt)} (${left})`
+  const outcome = [...effectsOf(timer), ...conditionOf(timer)]
+  if (timer.idleMs !== undefined) {
+    const rule = ` fires after ${lasted(timer.idleMs)} without an append or a renewal, not before ${time}.`
+    if (isLiveness(timer)) return line("liveness muted", "Liveness check ", id, rule, outcome)
+    return line("callout", "Timer ", id, rule, outcome)
+  }
+  if (hasEnded) return line("callout", "Timer ", id, ` fires at ${time}.`, outcome)
+  return line("callout", "Waiting for ", id, ` until ${time}.`, outcome)
+}
+
+/** @param {Timer} timer */
+function effectsOf({ data, attributes, closes }) {
+  const effects = Array.from(members(attributes), ([key, value]) => {
+    if (value === "null") return span("", "removes ", code(key))
+    if (value[0] === "{") return span("", "merges ", code(value), " into ", code(key))
+    return span("", "sets ", code(key), " to ", code(value))
+  })
+  if (data !== undefined) effects.unshift(span("", "appends ", code(data)))
+  if (closes) effects.push(span("", "closes the stream"))
+  return sentence(" Then the server ", effects)
+}
+
+/** @param {Timer} timer */
+function conditionOf({ condition }) {
+  const values = Array.from(members(condition), ([key, value]) => {
+    return span("", code(key), " is ", value === "null" ? "absent" : code(value))
+  })
+  return sentence(" Only while ", values)
+}
+
+/** Nothing if there are no parts. @param {string} opening @param {HTMLElement[]} parts */
+function sentence(opening, parts) {
+  const last = parts.length - 1
+  const words = parts.flatMap((part, index) => [index === last ? " and " : ", ", part])
+  return parts.length > 0 ? [opening, ...words.slice(1), "."] : []
+}
