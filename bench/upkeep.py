@@ -378,4 +378,5 @@ def main() -> None:
         Benchmark(options, server, gateway, operations).run()
 
 
-main()
+if __name__ == "__main__":
+    main()
