@@ -108,6 +108,7 @@ export class Appender {
       seq: 0,
       body: encoder.body([part.content]),
       ifMatch: offset,
+      patienceMs: this.#target.patienceMs,
     }
     const post = () => http.sender.send(append)
     let appended: Appended

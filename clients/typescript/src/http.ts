@@ -68,6 +68,8 @@ export interface Source<H = Requests> {
   http: H
   /** Below the bucket. */
   path: string
+  /** Replaces that of the client for conditional appends, attributes and timers. */
+  patienceMs?: number
 }
 
 /** The source of each stream handle and each client, for `ursula-client/find`. The path of a client is empty. */
@@ -85,6 +87,8 @@ export interface Request {
   token?: string
   /** The request concerns the bucket itself, which `/v1/stream` does not stand for. */
   isBucket?: boolean
+  /** A success has no body, and no header of the protocol. */
+  isEmpty?: boolean
   /** Whether a second copy of the request has no effect, which is the default. */
   isRepeatable?: boolean
   /** Whether it is normally quick, and two copies may be in flight. By default, reads are. */
@@ -223,6 +227,7 @@ export class Http {
     const { root, bucket, streams } = address.known ?? (await connection.during(this.#resolve()))
     const response = await this.#fetch(root + (request.isBucket ? bucket : streams) + path, request, connection)
     const { status, headers } = response
+    if (request.isEmpty && !headers.has("content-type")) return response
     // A web server can have a page for every path.
     const isKnown = headers.has("stream-next-offset") || headers.has("stream-snapshot-offset") || status === 204
     if (isKnown || /^(application\/(x-nd)?json|text\/event-stream)/.test(headers.get("content-type") ?? "")) return response

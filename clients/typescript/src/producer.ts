@@ -31,6 +31,11 @@ export interface WriterOptions {
   patienceMs?: number
   /** Whether the first message creates a missing stream: true by default. */
   creates?: boolean
+  /**
+   * If the writer dies before `finish` or `release`, the server appends `{ type: "abandoned" }` after this time, and sets
+   * the attribute `status` to `failed`.
+   */
+  abandonAfterMs?: number
   /** Stops the writer. Messages that are not stored yet are lost. */
   signal?: AbortSignal
 }
@@ -129,6 +134,7 @@ export class Producer {
   /** Whether a call has thrown the failure, or the caller has stopped the writer. */
   #isReported = false
   #isFinished = false
+  #isPaused = false
   /** The first batches that are not known to be stored, and not sent yet, and the last that is not stored. */
   #unsettled: Batch | undefined
   #unsent: Batch | undefined
@@ -181,6 +187,24 @@ export class Producer {
 
   get url(): string {
     return this.#target.url()
+  }
+
+  /** The id and the epoch, once the server has accepted them. */
+  get identity(): { id: string; epoch: number } | undefined {
+    return this.#isConfirmed ? { id: this.name, epoch: this.#epoch } : undefined
+  }
+
+  /** Sends nothing before `prerequisite` resolves, and fails with it. Never rejects. */
+  async pauseUntil(prerequisite: Promise<void>): Promise<void> {
+    this.#isPaused = true
+    try {
+      await prerequisite
+      this.#isPaused = false
+      this.#pump()
+    } catch (error) {
+      this.#fail(error)
+      setTimeout(() => report(this))
+    }
   }
 
   get hasFailed(): boolean {
@@ -269,6 +293,7 @@ export class Producer {
   }
 
   #pump(): void {
+    if (this.#isPaused) return
     for (let batch = this.#unsent; batch && !this.#failure; batch = this.#unsent) {
       if (this.#inFlight === 0) this.#isOutOfOrder = false
       // The first append of an epoch decides whether another writer has taken over, and a closed stream refuses also the

@@ -22,6 +22,8 @@ import { listSnapshots, readSnapshot, readState } from "./snapshots.js"
 import type { FoldedState, SnapshotInfo, StoredSnapshot } from "./snapshots.js"
 import { State } from "./state.js"
 import type { Fold, StateOptions } from "./state.js"
+import { cancelTimer, listTimers, renewTimer, setTimer } from "./timers.js"
+import type { Timer, TimerList, TimerOptions } from "./timers.js"
 import { Writer } from "./writer.js"
 
 /** The settings and the first content of a new stream. */
@@ -73,7 +75,11 @@ export class Stream<T = unknown, S = never> {
    * A writer. The first message creates the stream if it does not exist. Writers that use a name one after the other, such as
    * the runs of a program, continue the stream; the later of two takes over. Without a name, writers are independent.
    */
-  writer(name?: string, options: WriterOptions = {}): Writer<T> {
+  writer(name?: string, options?: WriterOptions): Writer<T>
+  /** A writer without a name. */
+  writer(options: WriterOptions): Writer<T>
+  writer(name?: string | WriterOptions, options: WriterOptions = {}): Writer<T> {
+    if (typeof name === "object") return new Writer(this.#target, undefined, { ...name, ...options })
     return new Writer(this.#target, name, options)
   }
 
@@ -90,6 +96,26 @@ export class Stream<T = unknown, S = never> {
   /** Closes the stream after the earlier appends of this handle. Resolves with its end. */
   close(): Promise<string> {
     return this.#appender.close()
+  }
+
+  /** Sets a timer, in place of a pending one with this id. The stream must exist. */
+  async setTimer(id: string, { key, signal, ...timer }: Timer<T> & TimerOptions): Promise<void> {
+    await setTimer(this.#target, id, timer, { key, signal })
+  }
+
+  /** Cancels a timer, if it is pending. Only the stream tells whether it had fired. */
+  cancelTimer(id: string, { key, signal }: TimerOptions = {}): Promise<void> {
+    return cancelTimer(this.#target, id, { key, signal })
+  }
+
+  /** Restarts the time of an idle timer. Returns false if it is not pending. */
+  renewTimer(id: string, { signal }: RequestOptions = {}): Promise<boolean> {
+    return renewTimer(this.#target, id, { signal })
+  }
+
+  /** The pending timers. */
+  timers({ signal }: RequestOptions = {}): Promise<TimerList<T>> {
+    return listTimers(this.#target, { signal })
   }
 
   /** The messages up to the tail: an array if you await it, or one after the other in a `for await` loop. */

@@ -39,7 +39,7 @@ export class Subscription<T = unknown, S = never> {
    */
   async work(handler: LeasedHandler<T, S>, options: WorkOptions<T, S> = {}): Promise<void> {
     try {
-      await new Worker(new Endpoint(this.#http, this.#path), handler, options).run()
+      await new Worker(new Endpoint(this.#http, this.#path, this.id), handler, options).run()
     } catch (error) {
       if (!isOneOf(error, ["INVALID_REQUEST"])) throw error
       const info = await this.info(options).catch(() => undefined)

@@ -1,8 +1,11 @@
 // The writer that programs use. It encodes messages, and leaves their delivery to a producer.
 
 import type { Encoder } from "./encode.js"
+import { isOneOf, withOutcome } from "./errors.js"
+import { Keepalive, RUN_PATIENCE_MS } from "./keepalive.js"
 import { Producer } from "./producer.js"
 import type { Fence, Target, WriterOptions } from "./producer.js"
+import { IDLE_MS_MIN, wholeMs } from "./timers.js"
 
 export type { WriterOptions }
 
@@ -11,11 +14,23 @@ export class Writer<T> {
   readonly name: string
   readonly #producer: Producer
   readonly #encoder: Encoder
+  readonly #options: WriterOptions
+  #keepalive: Keepalive | undefined
+  /** Resolves when the timer of `abandonAfterMs` is set, or the writer has failed. */
+  readonly #started: Promise<void> | undefined
 
   constructor(target: Target, name: string | undefined, options: WriterOptions, fence?: Fence) {
-    this.#producer = new Producer(target, name, options, false, fence)
+    const { abandonAfterMs } = options
+    this.#options = { ...options }
+    if (abandonAfterMs !== undefined) this.#options.patienceMs ??= target.http.options.patienceMs ?? RUN_PATIENCE_MS
+    this.#producer = new Producer(target, name, this.#options, false, fence)
     this.#encoder = target.encoder
     this.name = this.#producer.name
+    if (abandonAfterMs === undefined) return
+    const idleMs = wholeMs("abandonAfterMs", abandonAfterMs, IDLE_MS_MIN)
+    this.#keepalive = keepaliveOf(target, new WeakRef(this), this.#producer, idleMs)
+    const started = start(this.#keepalive, target, this.#options).catch(withOutcome(false))
+    this.#started = this.#producer.pauseUntil(started)
   }
 
   /**
@@ -46,13 +61,48 @@ export class Writer<T> {
   }
 
   /** Resolves when all messages are stored, with an offset after them. Rejects if one was not stored. */
-  flush(): Promise<string> {
+  async flush(): Promise<string> {
+    if (this.#started) await this.#started
     return this.#producer.flush()
+  }
+
+  /** Like `flush`, and then cancels the timer of `abandonAfterMs`. The stream stays open. */
+  async release(): Promise<string> {
+    const next = await this.flush()
+    const { signal, patienceMs } = this.#options
+    await this.#keepalive?.cancel({ signal, patienceMs })
+    this.#keepalive = undefined
+    return next
   }
 
   /** Appends a last message, if there is one, and closes the stream. Rejects if any message was not stored. */
   async finish(last?: T): Promise<string> {
     if (last !== undefined) void this.append(last)
-    return this.#producer.close()
+    const next = await this.#producer.close()
+    this.#keepalive?.abort()
+    return next
   }
+}
+
+/** The reference is weak, so the renewals end with a writer that the program has dropped. */
+function keepaliveOf(target: Target, writer: WeakRef<object>, producer: Producer, idleMs: number): Keepalive {
+  return new Keepalive(target, {
+    timer: { idleMs, data: target.encoder.isJson ? { type: "abandoned" } : undefined },
+    isOver: () => producer.hasFailed || writer.deref() === undefined,
+    producer: () => producer.identity,
+  })
+}
+
+/** Creates a missing stream at once, because a run can die before its first message. */
+async function start(keepalive: Keepalive, target: Target, options: WriterOptions): Promise<void> {
+  const { signal, patienceMs, creates = true } = options
+  await target.http.creations.run(async () => {
+    try {
+      await keepalive.start({ signal, patienceMs })
+    } catch (error) {
+      if (!creates || !isOneOf(error, ["stream_not_found"])) throw error
+      await target.create(signal)
+      await keepalive.start({ signal, patienceMs })
+    }
+  })
 }

@@ -199,7 +199,7 @@ suite("find", () => {
     assert.deepEqual([forkedFrom, info.forkOffset], [`/default/${source.name}`, forkOffset])
     const [{ bytes, ...details } = assert.fail()] = await streams(u, { prefix })
     const same = { createdAt, appendedAt, next, forkedFrom, forkOffset, type: "application/json", isClosed: true, earliest: undefined }
-    assert.deepEqual([details, bytes], [{ name: fork.name, attributes: { b: 2 }, ...same }, 4])
+    assert.deepEqual([details, bytes], [{ name: fork.name, attributes: { b: 2 }, timers: 0, ...same }, 4])
     const plain = await source.fork(`${prefix}plain`)
     await plain.delete()
     await plain.append(1)

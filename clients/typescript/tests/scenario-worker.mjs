@@ -45,6 +45,16 @@ async function write(task, { id, target, data, finish }) {
   }
 }
 
+async function changeTimer(task, { do: action, id, timer, after_ms: afterMs, data }) {
+  try {
+    if (action === "set_timer") await task.setTimer(timer, { afterMs, data })
+    else await task.cancelTimer(timer)
+    report("wrote", { id })
+  } catch (error) {
+    report("wrote", { id, error: textOf(error) })
+  }
+}
+
 async function handle(task, lost) {
   calls += 1
   const id = calls
@@ -57,7 +67,8 @@ async function handle(task, lost) {
       if (command.do === "fail") throw new Error("scenario failure")
       if (command.do === "retry") throw new Retry({ afterMs: command.after_ms ?? undefined })
       if (command.do === "cancel") throw stop.signal.reason
-      await write(task, command)
+      if ("timer" in command) await changeTimer(task, command)
+      else await write(task, command)
     }
   } finally {
     lost.removeEventListener("abort", onLoss)

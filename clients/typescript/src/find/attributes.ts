@@ -40,8 +40,8 @@ export async function updateAttributes(
   return (await ask(source, { method: "PATCH", headers, body: toJson(patch, source.http.options.bigInts), signal })).etag
 }
 
-async function ask({ http, path }: Source, request: Request): Promise<Answer & { etag: string }> {
-  const answer = await http.send(`/__ds/attributes${path}`, request).catch((error) => {
+async function ask({ http, path, patienceMs }: Source, request: Request): Promise<Answer & { etag: string }> {
+  const answer = await http.send(`/__ds/attributes${path}`, { ...request, patienceMs }).catch((error) => {
     throw isOneOf(error, ["not_found"]) ? tooOld("attributes") : error
   })
   const etag = answer.headers.get("etag")

@@ -48,6 +48,8 @@ export interface StreamDetails<A = Record<string, unknown>> {
   /** Where the own messages of a fork begin. */
   forkOffset: string | undefined
   attributes: A
+  /** The number of pending timers. */
+  timers: number
 }
 
 /** What lies directly below a prefix. */
@@ -100,9 +102,9 @@ async function* list<A>(http: Requests, options: StreamsOptions): AsyncGenerator
 }
 
 function detailsOf<A>(entry: any): StreamDetails<A> {
-  const { name, content_type: type, bytes, tail: next, closed, earliest, attributes } = entry
+  const { name, content_type: type, bytes, tail: next, closed, earliest, attributes, timers = 0 } = entry
   if (!attributes) throw tooOld("lists with details")
   const [createdAt, appendedAt] = [entry.created_at, entry.appended_at].map((time) => (time ? new Date(time) : undefined))
   const history = { createdAt, appendedAt, forkedFrom: entry.forked_from, forkOffset: entry.fork_offset }
-  return { name, type, bytes, next, isClosed: closed === true, earliest, ...history, attributes }
+  return { name, type, bytes, next, isClosed: closed === true, earliest, ...history, attributes, timers }
 }

@@ -64,6 +64,7 @@ export class Endpoint {
   constructor(
     readonly http: Http,
     readonly path: string,
+    readonly id: string,
   ) {}
 
   /** The leases of up to so many streams; none if there is no work for this worker. */

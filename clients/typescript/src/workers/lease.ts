@@ -49,7 +49,7 @@ export class Lease {
     private readonly listener: LeaseListener,
   ) {
     const streams = claim.streams.filter((link) => link.has_pending).map((link) => link.path)
-    this.#holds = new Map(streams.map((stream) => [stream, new AbortController()]))
+    this.#holds = new Map(streams.map((stream) => [stream, checkedController(() => this.#checkClock())]))
     this.#unfinished = new Set(streams)
     this.#token = claim.token
     this.#extend(since)
@@ -77,9 +77,8 @@ export class Lease {
     return this.#holds.get(stream)!.signal
   }
 
-  /** Throws unless the worker holds this stream. Reads the clock, because a blocking handler delays the timer. */
+  /** Throws unless the worker holds this stream. */
   check(stream: string): void {
-    if (performance.now() >= this.#renewedAt + this.claim.lease_ttl_ms) this.#expire()
     this.lost(stream).throwIfAborted()
   }
 
@@ -222,6 +221,12 @@ export class Lease {
     this.#expiry = setTimeout(() => this.#expire(), Math.max(ms, 0))
   }
 
+  /** A blocking handler or a frozen process delays the timer. */
+  #checkClock(): void {
+    if (this.#isLost || this.isOver) return
+    if (performance.now() >= this.#renewedAt + this.claim.lease_ttl_ms) this.#expire()
+  }
+
   #expire(): void {
     this.lose(new UrsulaError("lease_lost", "the lease could not be renewed in time"))
     if (this.#onEnd) this.#close(true)
@@ -233,4 +238,21 @@ export class Lease {
     this.#onEnd?.(hasMoreWork)
     this.listener.onChange()
   }
+}
+
+/** A controller whose signal calls `check` before it says whether it is aborted. */
+function checkedController(check: () => void): AbortController {
+  const controller = new AbortController()
+  const { signal } = controller
+  let isAborted = false
+  signal.addEventListener("abort", () => (isAborted = true))
+  const get = () => {
+    check()
+    return isAborted
+  }
+  const throwIfAborted = () => {
+    if (get()) throw signal.reason
+  }
+  Object.defineProperties(signal, { aborted: { get }, throwIfAborted: { value: throwIfAborted } })
+  return controller
 }

@@ -1,15 +1,19 @@
-// The writers that a lease has for the messages of one stream.
+// The writers that a lease has for the messages of one stream, and the fence of its timers.
 
-import { UrsulaError } from "../errors.js"
+import { UrsulaError, isOneOf } from "../errors.js"
 import { sources } from "../http.js"
-import type { Http } from "../http.js"
+import type { Http, Source } from "../http.js"
+import { sourceOf } from "../names.js"
 import type { Fence, Target } from "../producer.js"
 import type { StreamOptions } from "../settings.js"
 import { Stream } from "../stream.js"
+import type { TimerCall } from "../timers.js"
 import { Writer } from "../writer.js"
 import { needsUpgrade } from "./endpoint.js"
 import type { Link } from "./endpoint.js"
 import type { Lease } from "./lease.js"
+
+export type TimerChange = (source: Source<Http>, call: TimerCall) => Promise<void>
 
 export class Outputs {
   /** By target. A second writer would repeat sequence 0, and the server would drop its messages as copies. */
@@ -44,6 +48,23 @@ export class Outputs {
     this.#writers.set(name, writer)
     this.#stops.push(stop)
     return writer
+  }
+
+  /** Changes a timer of the leased stream. Earlier messages are stored first, so the timer cannot overtake them. */
+  async changeTimer(change: TimerChange): Promise<void> {
+    const { http, lease, link } = this
+    if (link.producer_id === undefined) throw needsUpgrade("a timer")
+    await this.#writers.get(link.path)?.flush()
+    if (this.#isClosed) throw ended()
+    lease.check(link.path)
+    const { path } = sourceOf(http, link.path)
+    const producer = { id: link.producer_id, epoch: lease.claim.generation }
+    try {
+      await change({ http, path }, { producer, signal: lease.lost(link.path) })
+    } catch (error) {
+      if (isOneOf(error, ["producer_epoch_stale"])) lease.lose(error)
+      throw error
+    }
   }
 
   /** Resolves when all messages are stored. */

@@ -10,6 +10,7 @@ import type { Endpoint, Link } from "./endpoint.js"
 import type { Lease } from "./lease.js"
 import { Outputs } from "./outputs.js"
 import type { LeasedHandler, LeasedTask, Predicate, Task } from "./task.js"
+import { TaskTimers } from "./timers.js"
 
 /** What the leases of a worker have in common. */
 export interface Assignment<T, S> {
@@ -98,7 +99,7 @@ export class Runner<T, S> {
           await this.#acknowledgeEarlier(isRetried)
           lease.check(link.path)
           if (signal.aborted) return
-          await this.#call(leased(task, attempt, outputs), outputs)
+          await this.#call(task, attempt, outputs)
         }
       } catch (error) {
         return this.#blame(link.path, attempt, error)
@@ -121,17 +122,19 @@ export class Runner<T, S> {
     await this.#acknowledged
   }
 
-  async #call(task: LeasedTask<T, S>, outputs: Outputs): Promise<void> {
-    const { handler } = this.assignment
+  async #call(task: Task<T, S>, attempt: number | undefined, outputs: Outputs): Promise<void> {
+    const { handler, endpoint } = this.assignment
+    const timers = new TaskTimers(outputs, endpoint.id, task)
     try {
-      const result = await handler(task, this.lease.lost(task.stream))
+      const result = await handler(leased(task, attempt, outputs, timers), this.lease.lost(task.stream))
       if (result instanceof Retry) throw result
     } catch (error) {
       // The handler may have written why it fails. Its error is more important than that of a writer.
-      await outputs.flush().catch(() => {})
+      await Promise.allSettled([outputs.flush(), timers.flush()])
       throw error
     }
     await outputs.flush()
+    await timers.flush()
   }
 
   /** Counts an attempt, unless a stop or the loss of the lease has ended the handler. */
@@ -180,12 +183,22 @@ export class Runner<T, S> {
   }
 }
 
-function leased<T, S>(task: Task<T, S>, attempt: number | undefined, outputs: Outputs): LeasedTask<T, S> {
+function leased<T, S>(
+  task: Task<T, S>,
+  attempt: number | undefined,
+  outputs: Outputs,
+  timers: TaskTimers,
+): LeasedTask<T, S> {
   const getAttempt = () => {
     if (attempt === undefined) throw needsUpgrade("`attempt`")
     return attempt
   }
-  const members = { attempt: { get: getAttempt }, writer: { value: outputs.writer.bind(outputs) } }
+  const members = {
+    attempt: { get: getAttempt },
+    writer: { value: outputs.writer.bind(outputs) },
+    setTimer: { value: timers.set.bind(timers) },
+    cancelTimer: { value: timers.cancel.bind(timers) },
+  }
   return Object.defineProperties(task, members) as LeasedTask<T, S>
 }
 

@@ -2,6 +2,7 @@
 
 import type { Event } from "../events.js"
 import type { StreamOptions } from "../settings.js"
+import type { Timer } from "../timers.js"
 import type { Writer } from "../writer.js"
 
 /** A message, or the snapshot that replaces trimmed messages, with the name of its stream. */
@@ -16,6 +17,13 @@ export type LeasedTask<T = unknown, S = never> = Task<T, S> & {
    * flushes it after the handler. It stops with the lease, and the writer of the next holder fences it.
    */
   readonly writer: <M = unknown>(name: string, options?: StreamOptions) => Writer<M>
+  /**
+   * Sets a timer on the stream of this message, after all that `writer` has appended to that stream. If the message
+   * comes again, the same call changes nothing.
+   */
+  readonly setTimer: (id: string, timer: Timer) => Promise<void>
+  /** Cancels a timer in the same way. */
+  readonly cancelTimer: (id: string) => Promise<void>
 }
 
 /**
@@ -24,7 +32,7 @@ export type LeasedTask<T = unknown, S = never> = Task<T, S> & {
  */
 export type LeasedHandler<T = unknown, S = never> = (task: LeasedTask<T, S>, lost: AbortSignal) => unknown
 
-/** A handler that needs neither `attempt` nor `writer`. */
+/** A handler that needs no member of `LeasedTask`. */
 export type Handler<T = unknown, S = never> = (task: Task<T, S>, lost: AbortSignal) => unknown
 
 export type Predicate<T, S> = (task: Task<T, S>) => unknown

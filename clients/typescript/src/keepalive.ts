@@ -1,0 +1,145 @@
+// Renews the idle timer that marks a run as failed when its process dies. Writers and framework modules share it.
+
+import { Connection } from "./connection.js"
+import { UrsulaError, isOneOf } from "./errors.js"
+import type { Http, Source } from "./http.js"
+import { cancelTimer, renewTimer, setTimer } from "./timers.js"
+import type { Timer, TimerCall } from "./timers.js"
+
+export const ABANDONED = { status: "failed", error: "abandoned" } as const
+/** The default patience of a run. With that of a client, it would give up just before an outage of 5 minutes ends. */
+export const RUN_PATIENCE_MS = 600_000
+
+const ID = "alive"
+const RENEWALS_PER_IDLE_TIME = 3
+/** Keeps a long idle time within the range of `setTimeout`. */
+const INTERVAL_MS_MAX = 3_600_000
+const TIMEOUT_MS_MAX = 10_000
+/** There is no backoff: after an outage, the server waits for only one idle time. */
+const RETRY_MS = 1000
+/** The stream has ended, or belongs to a later writer. */
+const ENDED = ["stream_not_found", "stream_gone", "stream_closed", "bucket_not_found", "producer_epoch_stale"]
+
+export interface KeepaliveOptions {
+  timer: Timer & { idleMs: number }
+  /** Whether the run has ended without a call of `stop`. */
+  isOver?(): boolean
+  producer?(): TimerCall["producer"]
+  /** Tries to make the condition of the timer hold again. Returns whether it does. */
+  revive?(signal: AbortSignal): Promise<boolean>
+}
+
+export class Keepalive {
+  readonly #intervalMs: number
+  /** Whether the server has ever accepted the timer. */
+  #wasSet = false
+  /** Whether it may have done so. */
+  #mayBeSet = false
+  #isStopped = false
+  #next: ReturnType<typeof setTimeout> | undefined
+  #inFlight: Promise<void> | undefined
+  #connection: Connection | undefined
+
+  constructor(
+    private readonly source: Source<Http>,
+    private readonly options: KeepaliveOptions,
+  ) {
+    this.#intervalMs = Math.min(options.timer.idleMs / RENEWALS_PER_IDLE_TIME, INTERVAL_MS_MAX)
+  }
+
+  /** Sets the timer or throws, and renews it from then on. */
+  async start(call: TimerCall): Promise<void> {
+    await this.#set(call)
+    this.#schedule(this.#intervalMs)
+  }
+
+  /**
+   * The same in the background. It ends silently if the server or the token does not allow the timer.
+   * @param after the cancellation of an earlier timer, which must not hit this one
+   */
+  startIfPossible(after?: Promise<void>): void {
+    this.#inFlight = after ? after.then(() => this.#tick()) : this.#tick()
+  }
+
+  /** Ends the renewals and leaves the timer. Resolves when no request is in flight. */
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    clearTimeout(this.#next)
+    await this.#inFlight
+  }
+
+  /** Ends the renewals and a request in flight, after a close or a final status has cancelled the timer. */
+  abort(): void {
+    void this.stop()
+    this.#connection?.end()
+  }
+
+  /** Ends the renewals, and cancels the timer unless a later writer has it. */
+  async cancel(call: TimerCall = {}): Promise<void> {
+    // A renewal in flight could set the timer again.
+    await this.stop()
+    if (!this.#mayBeSet) return
+    try {
+      await cancelTimer(this.source, ID, { ...call, producer: this.options.producer?.() })
+    } catch (error) {
+      if (!isOneOf(error, ENDED)) throw error
+    }
+  }
+
+  #schedule(ms: number): void {
+    if (this.#isStopped) return
+    this.#next = setTimeout(() => (this.#inFlight = this.#tick()), Math.max(ms, 0))
+    // The renewals keep no process alive. In a browser, the handle is a number.
+    Object(this.#next).unref?.()
+  }
+
+  async #tick(): Promise<void> {
+    if (this.options.isOver?.()) return
+    const startedAt = performance.now()
+    const connection = new Connection()
+    this.#connection = connection
+    let intervalMs = this.#intervalMs
+    // A cluster below feature level 3 takes seconds to refuse the first request.
+    const timeoutMs = this.#wasSet ? Math.min(0.9 * intervalMs, TIMEOUT_MS_MAX) : TIMEOUT_MS_MAX
+    try {
+      await connection.within(timeoutMs, this.#renew(connection.signal))
+    } catch (error) {
+      if (isOneOf(error, ENDED)) return
+      if (!this.#wasSet && isLasting(error)) {
+        this.#mayBeSet = false
+        return
+      }
+      intervalMs = Math.min(intervalMs, RETRY_MS)
+    } finally {
+      connection.end()
+    }
+    this.#schedule(startedAt + intervalMs - performance.now())
+  }
+
+  /** Also sets a timer that is missing, as after the process was frozen. */
+  async #renew(signal: AbortSignal): Promise<void> {
+    const call = { signal, isSingleAttempt: true, producer: this.options.producer?.() }
+    if (this.#wasSet && (await renewTimer(this.source, ID, call))) return
+    if (this.#isStopped || (await this.#set(call))) return
+    if (!this.#isStopped && (await this.options.revive?.(signal))) await this.#set(call)
+  }
+
+  /** Returns false if the condition of the timer does not hold. */
+  async #set(call: TimerCall): Promise<boolean> {
+    this.#mayBeSet = true
+    try {
+      await setTimer(this.source, ID, { ...this.options.timer, attributes: ABANDONED }, call)
+    } catch (error) {
+      if (isOneOf(error, ["timer_condition_unmet"])) return false
+      throw error
+    }
+    this.#wasSet = true
+    return true
+  }
+}
+
+/** After a 401, the next attempt has a new token. */
+function isLasting(error: unknown): boolean {
+  if (!(error instanceof UrsulaError)) return false
+  return error.code === "upgrade_pending" || (error.retry === "no" && error.status !== 401)
+}
