@@ -20,6 +20,8 @@ const TIMES_DIGITS: Range<u64> = 56..59;
 const ERASURE_DIGITS: Range<u64> = 65..95;
 /// Seeds with these last two digits have [`Load::Chats`] and [`Load::OldPacks`].
 const CHAT_DIGITS: [u64; 5] = [16, 18, 23, 28, 96];
+/// Seeds with these last two digits have [`Load::Timers`].
+const TIMER_DIGITS: [u64; 8] = [11, 12, 15, 41, 52, 83, 98, 99];
 /// Seeds whose last two digits are a multiple of this have [`Load::OldPacks`], but not the long ones with features.
 const OLD_PACKS_EVERY: u64 = 3;
 /// Seeds with these last two digits start with [`AccidentKind::LastingFault`].
@@ -80,6 +82,8 @@ pub(crate) enum Load {
     OldPacks,
     /// Reads of old messages of chats that span many objects.
     Chats,
+    /// Timers that are set, replaced, cancelled, renewed and replayed.
+    Timers,
 }
 
 /// A common accident in a healthy cluster.
@@ -109,6 +113,8 @@ pub(crate) enum AccidentKind {
     LastingFault,
     /// The tables of one node become unreadable, with odd seeds those of two, and an operator repairs them.
     UnreadableTables,
+    /// The whole cluster is away for five minutes, and idle timers must mark only the dead run.
+    Outage,
 }
 
 /// A single fault that stays in place. Its node is the one that leads most groups.
@@ -164,6 +170,7 @@ impl Choice {
             (Load::Times, TIMES_DIGITS.contains(&(seed % 100))),
             (Load::OldPacks, has_chats || !has_features && (seed % 100).is_multiple_of(OLD_PACKS_EVERY)),
             (Load::Chats, has_chats),
+            (Load::Timers, TIMER_DIGITS.contains(&(seed % 100))),
         ];
         let accident = ACCIDENTS[(seed / ACCIDENT_EVERY) as usize % ACCIDENTS.len()];
         let loads = loads.into_iter().filter_map(|(load, is_chosen)| is_chosen.then_some(load));

@@ -9,6 +9,7 @@ mod island;
 mod kind;
 mod laggard;
 mod lasting;
+mod outage;
 mod sectors;
 mod upgrade;
 mod zone;

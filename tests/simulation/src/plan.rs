@@ -1,6 +1,7 @@
 //! What a seed determines before the simulation starts.
 
 mod history;
+mod timers;
 
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use ursula_storage_node::Work;
 use crate::choice::{AccidentKind, Choice, LastingFault, Load};
 use crate::clock;
 use crate::nemesis::Kind;
+pub(crate) use timers::{OUTAGE, Outage};
 
 /// Duration of other faults after an accident, which takes long itself.
 const TIME_AFTER_ACCIDENT: Duration = Duration::from_secs(2);
@@ -121,6 +123,8 @@ pub enum Accident {
     Lasting(LastingFault),
     /// The tables of one node or two become unreadable, and an operator repairs them.
     UnreadableTables,
+    /// The whole cluster is away for five minutes.
+    Outage(Outage),
 }
 
 /// A selection of disks.
@@ -210,6 +214,7 @@ impl Plan {
             features: None,
             deletions: None,
             mail: false,
+            timers: None,
         };
         let mut plan = Plan {
             seed,
@@ -288,6 +293,7 @@ impl Plan {
                 AccidentKind::DamagedRecords => Accident::DamagedRecords,
                 AccidentKind::LaggingFollower => Accident::LaggingFollower,
                 AccidentKind::UnreadableTables => Accident::UnreadableTables,
+                AccidentKind::Outage => Accident::Outage(Outage::of(seed)),
                 AccidentKind::LastingFault => Accident::Lasting(choice.lasting_fault(seed)),
             });
             plan.loss = None;
@@ -344,6 +350,12 @@ impl Plan {
         }
         if loads.contains(&Load::OldPacks) && accident.is_none() && !plan.converts {
             plan = plan.with_old_packs();
+        }
+        if loads.contains(&Load::Timers) {
+            plan = plan.with_timers();
+        }
+        if accident == Some(AccidentKind::Outage) {
+            plan = plan.with_outage();
         }
         if accident == Some(AccidentKind::LaggingFollower) {
             plan = plan.with_lagging_follower();
@@ -431,14 +443,26 @@ impl Plan {
     pub(crate) fn calm(&self) -> Duration {
         let of_features = self.load.features.map(|features| features.calm);
         let of_upgrade = self.upgrades().then_some(history::TIME_BEFORE_UPGRADE);
-        of_features.max(self.erasures.map(|erasures| erasures.calm)).max(of_upgrade).unwrap_or_default()
+        let of_timers = self.load.timers.map(|_| timers::TIME_BEFORE_FAULTS);
+        of_features.max(self.erasures.map(|erasures| erasures.calm)).max(of_upgrade).max(of_timers).unwrap_or_default()
     }
 
     /// The plan of the new cluster after a loss.
     pub(crate) fn after(&self, loss: Loss) -> Plan {
         let seed = self.seed | 1 << 63;
         let packs = self.packs.map(|packs| Packs { upgrades: false, ..packs });
-        Plan { seed, nodes: loss.nodes, groups: loss.groups, packs, loss: None, accident: None, ..self.clone() }
+        // Only a cluster with the latest feature level can take timers.
+        let converts = self.converts && self.load.timers.is_none();
+        Plan {
+            seed,
+            nodes: loss.nodes,
+            groups: loss.groups,
+            packs,
+            converts,
+            loss: None,
+            accident: None,
+            ..self.clone()
+        }
     }
 
     /// The zone of a node, if nodes have zones.

@@ -126,7 +126,8 @@ fn run(plan: &Plan) -> Outcome {
     world.add_gateways(plan);
     let orders = world.add_operator(plan.seed, "operator", hosts);
     world.sim.client(network::CLIENTS, run_load(plan.clone(), desk.clone()));
-    world.form(plan, &orders, plan.erasures.is_some() || plan.upgrades() || plan.load.chats);
+    let needs_level = plan.erasures.is_some() || plan.upgrades() || plan.load.chats || plan.load.timers.is_some();
+    world.form(plan, &orders, needs_level);
     desk.begin();
     let mut nemesis = Nemesis::new(plan, orders.clone(), world.gateway_clocks.clone());
     let loss = plan.loss.map(|loss| LossPlan::new(&mut world, plan, loss));

@@ -230,6 +230,34 @@ fn finds_persons_in_compressed_blocks_until_they_are_erased() {
     pinned("--load erasures,store --faults kill", 2, &["erased_from_compressed_blocks"]);
 }
 
+#[test]
+#[ignore = "slow"]
+fn checks_each_change_of_timers_and_fires_them_from_tables() {
+    let changes = ["cancelled_timers", "renewed_timers", "replayed_timer_changes", "stale_timer_changes"];
+    let effects = ["fired_idle_timers", "closes_by_timers", "waits_for_timers", "timers_from_tables"];
+    pinned("--load timers", 1, &[changes, effects].concat());
+}
+
+#[test]
+#[ignore = "slow"]
+fn checks_timers_through_an_upgrade_and_a_restore() {
+    pinned("--load timers,store,old-packs", 10, &["converted_objects", "fired_timers", "restored_timers"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn marks_only_the_dead_run_when_gateways_return_long_after_the_nodes() {
+    pinned("--accident outage", 2, &["outages_survived"]);
+}
+
+#[test]
+#[ignore = "nightly"]
+fn nightly_marks_only_the_dead_run_after_each_kind_of_outage() {
+    for seed in 1..=5 {
+        pinned("--accident outage --load timers", seed, &["outages_survived"]);
+    }
+}
+
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]

@@ -3,6 +3,7 @@
 mod acks;
 mod answer;
 mod client;
+mod idle_runs;
 mod ledger;
 mod live_runs;
 mod load;
@@ -16,11 +17,12 @@ mod store;
 mod violation;
 
 pub use client::{Connect, Gateways, Opening, Socket};
+pub use idle_runs::{IdleReport, IdleRuns};
 pub use ledger::{Ledger, Limits, Page, Promised, Restored, Shot, Since};
 pub use live_runs::{Freeze, LiveRuns};
 pub use load::{
     DeletionOptions, Ended, FOLD_SNAPSHOT_AFTER_BYTES, FeatureOptions, Found, Listener, LoadOptions, OFFLOADED, Packed,
-    Tasks,
+    Tasks, TimerOptions,
 };
 pub use model::{PERSON, PERSON_DIGITS};
 pub use nemesis::Kind;

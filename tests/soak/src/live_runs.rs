@@ -56,7 +56,7 @@ pub struct Freeze {
 
 impl LiveRuns {
     /// Runs until it is dropped. The last gateway gets no writer, because ops tell a gateway about new leaders.
-    pub async fn run(&self, gateways: Arc<Gateways>) {
+    pub async fn run(self, gateways: Arc<Gateways>) {
         succeed(&gateways, 0, &Request::new("PUT", BUCKET)).await;
         for run in 0..RUNS {
             succeed(&gateways, 0, &Request { headers: &[JSON], ..Request::new("PUT", &path(run)) }).await;

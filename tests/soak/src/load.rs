@@ -20,13 +20,15 @@ mod options;
 mod probe;
 mod publish;
 mod read;
+mod timers;
 mod write;
 
 pub use features::{FOLD_SNAPSHOT_AFTER_BYTES, Listener};
 pub use found::Found;
 pub use loss::{Ended, Packed};
-pub use options::{DeletionOptions, FeatureOptions, LoadOptions, OFFLOADED};
+pub use options::{DeletionOptions, FeatureOptions, LoadOptions, OFFLOADED, TimerOptions};
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -146,6 +148,8 @@ pub(crate) struct Shared {
     persons: Mutex<deletions::Persons>,
     /// The prefix and the streams that each seeker had at the end of the load.
     sought: Mutex<Vec<(String, Runs)>>,
+    /// The streams with timers, by name.
+    timed: Mutex<BTreeMap<String, timers::Run>>,
     /// Closed streams that are read again at the end of the run.
     kept: Mutex<Vec<Arc<Stream>>>,
     retiring: Mutex<JoinSet<()>>,
@@ -354,6 +358,7 @@ impl Tasks {
             mail: Mutex::default(),
             persons: Mutex::default(),
             sought: Mutex::default(),
+            timed: Mutex::default(),
             kept: Mutex::default(),
             retiring: Mutex::default(),
             ending: Mutex::default(),
@@ -414,6 +419,9 @@ async fn start_tasks(shared: &Arc<Shared>, listener: Listener) -> (JoinSet<()>, 
     }
     if shared.options.chats {
         writers.spawn(shared.clone().run_chats());
+    }
+    if let Some(options) = shared.options.timers {
+        writers.spawn(shared.clone().run_timers(options));
     }
     if shared.options.mail {
         writers.spawn(shared.clone().run_mail());

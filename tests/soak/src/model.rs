@@ -1,5 +1,5 @@
-//! The models of many-stream reads, states, subscriptions, quotas, deletions and finding. They get what clients sent and received, and do
-//! no I/O.
+//! The models of many-stream reads, states, subscriptions, quotas, deletions, finding and timers. They get what clients
+//! sent and received, and do no I/O.
 //!
 //! The first three compare responses with one [`History`].
 
@@ -11,6 +11,7 @@ mod quota;
 mod selection;
 mod state;
 mod subscription;
+pub(crate) mod timer;
 
 pub(crate) use deletion::{Owned, Person, Step};
 pub use deletion::{PERSON, PERSON_DIGITS};

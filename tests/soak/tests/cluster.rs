@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use ursula_soak::{FeatureOptions, Kind, LoadOptions, Program, RunOptions, run};
+use ursula_soak::{FeatureOptions, Kind, LoadOptions, Program, RunOptions, TimerOptions, run};
 use ursula_test_s3::S3;
 use ursula_tests::{Options, TypeScriptClient, program};
 
@@ -30,6 +30,7 @@ fn options(kinds: &[Kind], faults: usize, appends: u64) -> RunOptions {
             seekers: 1,
             parallel: true,
             features,
+            timers: Some(TimerOptions::default()),
             ..LoadOptions::default()
         },
         kinds: kinds.to_vec(),
@@ -46,9 +47,11 @@ fn options(kinds: &[Kind], faults: usize, appends: u64) -> RunOptions {
 fn good(options: RunOptions) {
     let lock = File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join("cluster.lock")).expect("a lock file");
     lock.lock().expect("the lock of the clusters");
+    let has_timers = options.load.timers.is_some() && options.cluster.earlier.is_none();
     let mut told = String::new();
     let report = run(options, &mut |line| told += &format!("{line}\n")).expect("it runs");
     assert!(report.good, "{told}{}", report.text());
+    assert!(!has_timers || report.text().contains("fired_timers"), "no timer has fired: {}", report.text());
 }
 
 #[test]
@@ -125,6 +128,7 @@ fn serves(command: String) {
         lives: 0,
         seekers: 0,
         features: None,
+        timers: None,
         ..options.load.clone()
     };
     good(RunOptions { load, program: Some(Program { command, messages: 200_000 }), ..options });

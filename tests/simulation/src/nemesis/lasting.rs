@@ -34,7 +34,7 @@ impl Nemesis {
     pub(super) fn leave_fault(&mut self, world: &mut World, desk: &LoadControl, fault: LastingFault) {
         let gateways = Arc::new(network::gateways(self.plan.gateways));
         let runs = LiveRuns::default();
-        let _running = start(world, runs.clone(), gateways.clone());
+        let _running = start(world, "live-runs", runs.clone().run(gateways.clone()));
         if let Err(violation) = self.check_progress(world, desk, &runs, &gateways, fault) {
             world.add_violation(&format!("{fault:?}: {violation}"));
         }
@@ -127,11 +127,11 @@ impl Nemesis {
 }
 
 /// Starts the runs on a host of their own. They end when the result is dropped.
-fn start(world: &mut World, runs: LiveRuns, gateways: Arc<Gateways>) -> oneshot::Sender<()> {
+pub(super) fn start(world: &mut World, host: &str, runs: impl Future<Output = ()> + 'static) -> oneshot::Sender<()> {
     let (running, stopped) = oneshot::channel();
-    world.sim.client("live-runs", async move {
+    world.sim.client(host, async move {
         tokio::select! {
-            () = runs.run(gateways) => {}
+            () = runs => {}
             _ = stopped => {}
         }
         Ok(())

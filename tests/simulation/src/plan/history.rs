@@ -48,9 +48,9 @@ impl Plan {
         self
     }
 
-    /// See [`Packs::upgrades`].
+    /// Whether the feature level rises just before the faults: see [`Packs::upgrades`]. Timers need that, too.
     pub(crate) fn upgrades(&self) -> bool {
-        self.packs.is_some_and(|packs| packs.upgrades)
+        self.packs.is_some_and(|packs| packs.upgrades) || self.converts && self.load.timers.is_some()
     }
 
     /// The `feature_level_max` of the first node at its first start.

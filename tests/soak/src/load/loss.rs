@@ -277,6 +277,9 @@ impl Ended {
         if packed.is_none() {
             shared.findings.check("finding after the loss", shared.judge_finding().await);
         }
+        if let Some(options) = shared.options.timers {
+            shared.judge_timers(options, packed.is_none()).await;
+        }
         if shared.options.deletions.is_some() {
             shared.findings.check("deletions after the loss", shared.judge_deletions().await);
         }

@@ -55,6 +55,24 @@ pub struct LoadOptions {
     pub deletions: Option<DeletionOptions>,
     /// Whether a subscription is used, to be checked after a restore.
     pub mail: bool,
+    /// The load of timers, if it runs. It begins when the cluster has feature level 3.
+    pub timers: Option<TimerOptions>,
+}
+
+/// The bucket of the load of timers, and what its model may assume.
+#[derive(Debug, Clone, Copy)]
+pub struct TimerOptions {
+    /// Whether the bucket has `Bucket-Ack: offloaded`. A loss of all nodes under load needs that.
+    pub offloaded: bool,
+    /// How long a leader may list a timer as due after the last fault.
+    pub late_max: Duration,
+}
+
+impl Default for TimerOptions {
+    /// For real processes, which may share a busy machine.
+    fn default() -> Self {
+        TimerOptions { offloaded: false, late_max: Duration::from_secs(10) }
+    }
 }
 
 /// The bucket of the load of deletions.
@@ -100,6 +118,7 @@ impl Default for LoadOptions {
             features: None,
             deletions: None,
             mail: false,
+            timers: None,
         }
     }
 }

@@ -6,6 +6,7 @@ mod quota;
 mod selection;
 mod state;
 mod subscription;
+mod timer;
 
 use super::*;
 use crate::violation::ViolationKind::*;
