@@ -7,6 +7,7 @@ mod finding;
 mod losses;
 mod model;
 mod operations;
+mod timers;
 mod work;
 
 use std::convert::Infallible;

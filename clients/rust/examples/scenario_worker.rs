@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Map, Value, from_value, json};
 use tokio::sync::{Notify, mpsc};
-use ursula_client::{Client, Event, Subscription, SubscriptionOptions};
+use ursula_client::{Client, Event, Subscription, SubscriptionOptions, Timer};
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -31,12 +31,14 @@ struct Options {
 
 /// A command for a handler.
 #[derive(Deserialize)]
-#[serde(tag = "do", rename_all = "lowercase")]
+#[serde(tag = "do", rename_all = "snake_case")]
 enum Command {
     Succeed,
     Fail,
     Retry { after_ms: f64 },
     Write { target: String, data: Value, finish: Option<bool> },
+    SetTimer { timer: String, after_ms: u64, data: Value },
+    CancelTimer { timer: String },
 }
 
 /// Where commands go.
@@ -189,9 +191,13 @@ async fn obey(id: u64, event: &Event, mut commands: mpsc::UnboundedReceiver<Comm
                 return Err(event.retry_after(pause).into());
             }
             Command::Write { target, data, finish } => {
-                let error = write(event, &target, &data, finish == Some(true)).await.err();
-                report(&json!({ "report": "wrote", "id": id, "error": error.map(|error| error.to_string()) }));
+                report_write(id, write(event, &target, &data, finish == Some(true)).await);
             }
+            Command::SetTimer { timer, after_ms, data } => {
+                let wanted = Timer::after(Duration::from_millis(after_ms)).data(&data);
+                report_write(id, event.set_timer(&timer, wanted).await);
+            }
+            Command::CancelTimer { timer } => report_write(id, event.cancel_timer(&timer).await),
         }
     }
     Ok(())
@@ -205,6 +211,10 @@ async fn write(event: &Event, target: &str, data: &Value, finishes: bool) -> Res
         writer.flush().await?;
     }
     Ok(())
+}
+
+fn report_write(id: u64, result: Result<(), impl ToString>) {
+    report(&json!({ "report": "wrote", "id": id, "error": result.err().map(|error| error.to_string()) }));
 }
 
 fn report(line: &Value) {

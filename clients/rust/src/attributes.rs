@@ -59,7 +59,7 @@ impl Stream {
     /// # Errors
     /// The stream is missing, the token does not permit reading, or the server has no attributes.
     pub async fn attributes(&self) -> Result<TaggedAttributes, Error> {
-        let request = Request::new(Method::GET, self.attributes_path().await?, Repeat::Read);
+        let request = Request::new(Method::GET, self.resource_path("attributes").await?, Repeat::Read);
         let response = self.transport().hedged().send(&request).await.map_err(explained)?;
         let data = serde_json::from_slice(&response.body).map_err(|error| {
             Error::malformed(format!("the server did not return attributes: {error}; check the URL"))
@@ -90,7 +90,7 @@ impl Stream {
     }
 
     async fn patch(&self, patch: String, condition: Option<&str>) -> Result<String, Error> {
-        let mut request = Request::new(Method::PATCH, self.attributes_path().await?, Repeat::Idempotent);
+        let mut request = Request::new(Method::PATCH, self.resource_path("attributes").await?, Repeat::Idempotent);
         request.headers.push(("content-type", "application/merge-patch+json".to_owned()));
         request.headers.extend(condition.map(|etag| ("if-match", etag.to_owned())));
         request.body = Bytes::from(patch);

@@ -32,6 +32,7 @@ pub struct Client {
     transport: Transport,
     bucket: Option<Arc<str>>,
     appends: Arc<Appends>,
+    has_default_patience: bool,
 }
 
 /// One page of a list of streams.
@@ -74,7 +75,7 @@ impl Client {
             authorities: Vec::new(),
             certificate: None,
             tls: None,
-            patience: PATIENCE,
+            patience: None,
             first_patience: FIRST_PATIENCE,
         }
     }
@@ -180,6 +181,11 @@ impl Client {
         Client { transport: self.transport.patient(), ..self.clone() }
     }
 
+    /// The same, unless the program has set a patience.
+    pub(crate) fn patient_by_default(self) -> Client {
+        if self.has_default_patience { self.patient() } else { self }
+    }
+
     /// A client whose caller retries.
     pub(crate) fn without_retries(&self) -> Client {
         Client { transport: self.transport.without_retries(), ..self.clone() }
@@ -214,7 +220,7 @@ pub struct ClientBuilder {
     authorities: Vec<PathBuf>,
     certificate: Option<(PathBuf, PathBuf)>,
     tls: Option<ClientConfig>,
-    patience: Duration,
+    patience: Option<Duration>,
     first_patience: Duration,
 }
 
@@ -260,7 +266,7 @@ impl ClientBuilder {
     /// How long a request is retried while the server is away or busy; 5 minutes by default. Readers that follow a stream wait
     /// without limit once the server has responded.
     pub fn patience(self, patience: Duration) -> ClientBuilder {
-        ClientBuilder { patience, ..self }
+        ClientBuilder { patience: Some(patience), ..self }
     }
 
     /// How long a connection is retried if the server has never responded, so that the address may be wrong; 5 seconds by default.
@@ -288,10 +294,15 @@ impl ClientBuilder {
                 files.config(base.starts_with("https:"))?
             }
         };
-        let options =
-            Options { tls, tokens: self.tokens, patience: self.patience, first_patience: self.first_patience };
+        let options = Options {
+            tls,
+            tokens: self.tokens,
+            patience: self.patience.unwrap_or(PATIENCE),
+            first_patience: self.first_patience,
+        };
         let transport = Transport::new(Address { url: base, bucket: self.bucket.clone() }, options);
-        Ok(Client { transport, bucket: self.bucket, appends: Arc::new(Appends::new()) })
+        let has_default_patience = self.patience.is_none();
+        Ok(Client { transport, bucket: self.bucket, appends: Arc::new(Appends::new()), has_default_patience })
     }
 }
 

@@ -7,6 +7,7 @@
 //! - [`ManyEvents`] follows many streams on one connection.
 //! - [`Stream::last`], [`Client::streams`], [`Client::search`] and a [`Filter`] find messages and streams.
 //! - [`Subscription`] hands each new message of many streams to one of several workers.
+//! - [`Timer`] lets the server change a stream later, exactly once.
 //! - [`State`] folds the messages of a stream into a value, at any position.
 //!
 //! Depends on the protocol only, not on code of the server.
@@ -33,6 +34,7 @@ mod state;
 mod stream;
 mod subscription;
 mod time;
+mod timer;
 mod tls;
 mod token;
 mod transport;
@@ -57,6 +59,7 @@ pub use subscription::{
     DeadLetter, EndOnError, ErrorPolicy, Leases, LinkedStream, RetryOnError, Subscription, SubscriptionInfo,
     SubscriptionOptions,
 };
+pub use timer::{PendingTimer, Timer, Timers};
 pub use tls::TlsProblem;
 pub use writer::{Progress, Writer, WriterOptions};
 

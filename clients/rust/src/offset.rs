@@ -41,6 +41,13 @@ impl Offset {
         &self.text
     }
 
+    /// The position within the stream as a decimal number. Unlike the whole offset, it stays the same after a restore.
+    pub(crate) fn stable_position(&self) -> &str {
+        let digits = self.known().split_once('_').map_or(self.known(), |(_, digits)| digits);
+        let number = digits.trim_start_matches('0');
+        if number.is_empty() { "0" } else { number }
+    }
+
     /// Whether the order of two offsets means something. A restore gives a stream offsets that begin with another number.
     pub(crate) fn is_comparable(&self, other: &Offset) -> bool {
         let [own, others] = [self, other].map(|offset| offset.known().split_once('_').map(|(number, _)| number));

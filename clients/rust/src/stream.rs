@@ -156,12 +156,17 @@ impl Stream {
         Ok(self.path())
     }
 
-    /// The path of the attributes.
-    pub(crate) async fn attributes_path(&self) -> Result<String, Error> {
+    /// A handle that retries without a time limit, unless the program has set one.
+    pub(crate) fn patient_by_default(self) -> Stream {
+        Stream { client: self.client.patient_by_default(), ..self }
+    }
+
+    /// The path of its `attributes` or `timers`.
+    pub(crate) async fn resource_path(&self, resource: &str) -> Result<String, Error> {
         // A proxy may resolve `..`, and so change the name.
         self.own_path()?;
         let segments: Vec<String> = self.name.split('/').map(encoded).collect();
-        Ok(format!("{}/__ds/attributes/{}", self.client.bucket_path().await?, segments.join("/")))
+        Ok(format!("{}/__ds/{resource}/{}", self.client.bucket_path().await?, segments.join("/")))
     }
 
     pub(crate) fn transport(&self) -> &Transport {

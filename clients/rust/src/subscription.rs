@@ -159,6 +159,7 @@ impl<P> Subscription<P> {
         let function = std::sync::Mutex::new(handler);
         let handler = Handler {
             client: self.client.clone(),
+            subscription: self.id.clone(),
             function: |event| (function.lock().unwrap_or_else(PoisonError::into_inner))(event),
             filter: self.filter.clone(),
             describe: P::DESCRIBE,

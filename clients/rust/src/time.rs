@@ -1,4 +1,4 @@
-//! Parses times as the server sends them, and as people type them (RFC 3339).
+//! Parses times as the server sends them, and as people type them, and formats them (RFC 3339).
 
 use std::time::{Duration, SystemTime};
 
@@ -26,6 +26,23 @@ pub(crate) fn parse(text: &str) -> Option<SystemTime> {
     };
     let seconds = days(year, month, day)? * DAY + seconds_of(clock)? - offset;
     at(seconds)?.checked_add(Duration::from_nanos(nanoseconds))
+}
+
+/// A time in UTC, rounded up to milliseconds, and not before 1970. `None` after the year 9999.
+pub(crate) fn format(time: SystemTime) -> Option<String> {
+    let total_ms = milliseconds_up(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
+    let seconds = i64::try_from(total_ms / 1000).ok()?;
+    let date = seconds / DAY;
+    let year = (1970..=9999).find(|year| days(*year, 12, 31) >= Some(date))?;
+    let month = (1..=12).rfind(|month| days(year, *month, 1) <= Some(date))?;
+    let day = date - days(year, month, 1)? + 1;
+    let clock = format!("{:02}:{:02}:{:02}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
+    Some(format!("{year}-{month:02}-{day:02}T{clock}.{:03}Z", total_ms % 1000))
+}
+
+/// Rounds up, so that no timer is early.
+pub(crate) fn milliseconds_up(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
 /// Parses a field of a response.

@@ -30,7 +30,7 @@ use self::retry::{AttemptError, Next, QUICK_FOR_REFUSED_READER};
 pub(crate) use self::retry::{Retries, quick_retries};
 pub(crate) use self::silence::Silence;
 use crate::address::{Address, Root};
-use crate::error::{Refusal, code};
+use crate::error::{Refusal, Retry, code};
 use crate::request::{Repeat, Request, Response, is_web_page};
 use crate::token::Tokens;
 use crate::{Error, ErrorKind, tls};
@@ -59,6 +59,7 @@ pub(crate) struct Transport {
     mode: Mode,
     retries: bool,
     patience: Duration,
+    awaits_upgrade: bool,
     shared: Arc<Shared>,
 }
 
@@ -104,7 +105,14 @@ impl Transport {
             has_responded: AtomicBool::new(false),
             speaks_http2: Mutex::default(),
         };
-        Transport { protocol: Protocol::Http1, mode: Mode::Plain, retries: true, patience, shared: Arc::new(shared) }
+        Transport {
+            protocol: Protocol::Http1,
+            mode: Mode::Plain,
+            retries: true,
+            patience,
+            awaits_upgrade: true,
+            shared: Arc::new(shared),
+        }
     }
 
     /// A transport for requests that are safe to repeat and normally quick. An overdue one gets a copy.
@@ -133,6 +141,11 @@ impl Transport {
     /// A transport that retries without a time limit.
     pub(crate) fn patient(&self) -> Transport {
         Transport { patience: Duration::MAX, ..self.clone() }
+    }
+
+    /// A transport for which `upgrade_pending` is a final answer.
+    pub(crate) fn without_awaiting_upgrade(self) -> Transport {
+        Transport { awaits_upgrade: false, ..self }
     }
 
     /// A transport whose caller retries. It still replaces a refused token.
@@ -331,7 +344,11 @@ impl Transport {
             return Ok(response);
         }
         let Response { status, headers, body } = whole(response).await?;
-        let error = AttemptError::Refused(Box::new(Refusal::parse(status, headers, &body)));
+        let mut refusal = Refusal::parse(status, headers, &body);
+        if !self.awaits_upgrade && refusal.code.as_deref() == Some(code::UPGRADE_PENDING) {
+            refusal.retry = Retry::No;
+        }
+        let error = AttemptError::Refused(Box::new(refusal));
         if error.blames_gateway() {
             self.hedger().pools.leave(&route);
         }

@@ -1,17 +1,20 @@
 //! Writers: each message is stored once and in order, or the writer reports an error.
 
 mod fence;
+mod liveness;
 mod pipeline;
 mod producer;
 mod queue;
 mod task;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
 
 pub(crate) use self::fence::Fence;
+use self::liveness::Liveness;
 use self::producer::Producer;
 pub(crate) use self::producer::{producer_request, tail_if_stored};
 use self::queue::{Form, Owner, Queue};
@@ -30,6 +33,7 @@ pub struct WriterOptions {
     joins: bool,
     buffer_bytes: usize,
     warns: bool,
+    abandon_after: Option<Duration>,
 }
 
 impl Default for WriterOptions {
@@ -41,6 +45,7 @@ impl Default for WriterOptions {
             joins: true,
             buffer_bytes: BUFFER_BYTES,
             warns: true,
+            abandon_after: None,
         }
     }
 }
@@ -86,6 +91,16 @@ impl WriterOptions {
     pub fn warns(self, warns: bool) -> WriterOptions {
         WriterOptions { warns, ..self }
     }
+
+    /// Lets the server mark the stream as failed once the writer has been gone for this time: it appends
+    /// `{"type":"abandoned"}` to a JSON stream, and sets the attributes `{"status":"failed","error":"abandoned"}`.
+    ///
+    /// The writer begins at once, also without a message. End it with [`Writer::finish`] or [`Writer::release`]: a
+    /// dropped writer counts as gone. It retries without a time limit, unless its client was given a patience.
+    #[must_use]
+    pub fn abandon_after(self, time: Duration) -> WriterOptions {
+        WriterOptions { abandon_after: Some(time), ..self }
+    }
 }
 
 /// What a writer has stored.
@@ -116,7 +131,9 @@ impl Writer {
 
     /// With a fence, the writer has its epoch, and lasts as long as its lease.
     pub(crate) fn with_fence(stream: Stream, options: WriterOptions, fence: Option<Arc<dyn Fence>>) -> Writer {
-        let WriterOptions { name, content_type, creates, joins, buffer_bytes, warns } = options;
+        let WriterOptions { name, content_type, creates, joins, buffer_bytes, warns, abandon_after } = options;
+        // A writer that gives up during an outage would be marked as gone.
+        let stream = if abandon_after.is_some() { stream.patient_by_default() } else { stream };
         let content_type = content_type.unwrap_or_else(|| stream.content_type().to_owned());
         let kind = ContentKind::of(&content_type);
         let form = match kind {
@@ -126,17 +143,24 @@ impl Writer {
             ContentKind::Text | ContentKind::Binary => Form::Records,
         };
         let epoch = fence.as_ref().map(|fence| fence.epoch());
+        let invalid = name.as_deref().and_then(|name| producer::check_name(name).err());
+        let idle = abandon_after.filter(|_| invalid.is_none());
+        let liveness = idle.map(|idle| Arc::new(Liveness::new(stream.clone(), content_type.clone(), creates, idle)));
         let owner = Owner {
             stream: stream.name().to_owned(),
             identity: name.as_ref().map(|name| format!("{} {} {name}", stream.transport().base(), stream.path())),
             warns,
             fence,
+            liveness: liveness.clone(),
         };
-        let invalid = name.as_deref().and_then(|name| producer::check_name(name).err());
-        let producer = Producer::new(stream, content_type, name, creates, epoch);
+        let producer = Producer::new(stream, content_type, name, creates, epoch, liveness);
         let queue = Queue::new(form, buffer_bytes, owner, producer);
         if let Some(error) = invalid {
             queue.fail(error);
+        }
+        if idle.is_some() {
+            // Outside of a runtime, the first call starts the writer.
+            let _ = queue.start();
         }
         Writer { queue, kind }
     }
@@ -195,6 +219,21 @@ impl Writer {
     pub async fn finish_with<T: Serialize + ?Sized>(self, last: &T) -> Result<Offset, Error> {
         let last = Encoded::one(self.kind, last)?;
         self.end(last).await
+    }
+
+    /// Ends the writer after all messages, and cancels the timer of [`WriterOptions::abandon_after`]. The stream stays
+    /// open.
+    ///
+    /// # Errors
+    /// If a message was not stored, or the timer was not cancelled.
+    pub async fn release(self) -> Result<Progress, Error> {
+        let progress = self.flush().await?;
+        if let Some(liveness) = &self.queue.owner.liveness {
+            self.queue.end();
+            self.queue.stopped().await;
+            liveness.cancel().await?;
+        }
+        Ok(progress)
     }
 
     /// What is stored so far.

@@ -16,7 +16,7 @@ fn printed(example: &str, server: &Server) -> String {
 fn the_examples_of_the_readme_run_twice() {
     let server = Server::dev();
     let [programs, outputs] = ["rust", "text"].map(|language| blocks("clients/rust/README.md", language));
-    for (index, name) in ["quickstart", "finding", "balance"].into_iter().enumerate() {
+    for (index, name) in ["quickstart", "finding", "balance", "approval"].into_iter().enumerate() {
         let source = fs::read_to_string(format!("{CLIENTS}/rust/examples/{name}.rs")).expect("a file");
         let (_, source) = source.split_once("\n\n").expect("a summary");
         assert_eq!(programs[index], source, "{name}");

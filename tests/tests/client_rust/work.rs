@@ -173,7 +173,7 @@ fn the_worker_of_the_documents_handles_messages() {
     let source = std::fs::read_to_string(format!("{CLIENTS}/rust/examples/worker.rs")).expect("a file");
     let (_, source) = source.split_once("\n\n").expect("a summary");
     let page = std::fs::read_to_string(format!("{CLIENTS}/../docs/subscriptions.md")).expect("a document");
-    assert_eq!(blocks("clients/rust/README.md", "rust")[3], source);
+    assert_eq!(blocks("clients/rust/README.md", "rust")[4], source);
     assert!(page.contains(&format!("```rust\n{source}```\n")), "the page has another worker");
     handles_a_message("worker");
     handles_a_message("earlier_worker");

@@ -116,6 +116,9 @@ pub struct StreamDetails {
     pub fork_offset: Option<Offset>,
     /// The attributes.
     pub attributes: Attributes,
+    /// The number of pending timers.
+    #[serde(default)]
+    pub timers: u32,
 }
 
 /// What is directly below a prefix, by name.

@@ -1,4 +1,4 @@
-//! What an event offers to the handler of a worker: its attempt, the loss of its lease, pauses and writers.
+//! What an event offers to the handler of a worker: its attempt, the loss of its lease, pauses, writers and timers.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Formatter};
@@ -12,8 +12,9 @@ use futures_util::future::BoxFuture;
 use super::api::{Link, needs_upgrade};
 use super::lease::Lease;
 use crate::error::code;
+use crate::timer::{ProducerEpoch, TimerApi};
 use crate::writer::Fence;
-use crate::{Client, Error, Event, Settings, Writer, WriterOptions};
+use crate::{Client, Error, Event, EventData, Settings, Stream, Timer, Writer, WriterOptions};
 
 /// The longest pause that the server accepts.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -79,9 +80,51 @@ impl Event {
         self.delivery()?.source.writer(target, settings)
     }
 
-    fn delivery(&self) -> Result<&Delivery, Error> {
-        self.delivery.as_deref().ok_or_else(|| Error::invalid("only the events of a worker have attempts and writers"))
+    /// Sets a timer on the stream of this event, after the messages of the lease's writer for that stream. Its
+    /// idempotency key comes from the event, so a handler that runs again sets nothing twice.
+    ///
+    /// # Errors
+    /// The event is not from a worker, the lease is lost, and those of [`Stream::set_timer`].
+    pub async fn set_timer(&self, id: &str, timer: Timer) -> Result<(), Error> {
+        let source = &self.delivery()?.source;
+        let own_key = self.timer_key(TimerCall::Set, id)?;
+        let key = timer.key.as_ref().unwrap_or(&own_key);
+        source.change_timer(source.timer_api(id)?.set(&timer, key).boxed()).await
     }
+
+    /// Cancels a timer of the stream of this event, in the same way.
+    ///
+    /// # Errors
+    /// Those of [`Event::set_timer`].
+    pub async fn cancel_timer(&self, id: &str) -> Result<(), Error> {
+        let source = &self.delivery()?.source;
+        let key = self.timer_key(TimerCall::Cancel, id)?;
+        source.change_timer(source.timer_api(id)?.cancel(&key).boxed()).await
+    }
+
+    /// Counts a call, and returns its key. Streams remember these keys, and all libraries use the same format.
+    fn timer_key(&self, call: TimerCall, id: &str) -> Result<String, Error> {
+        let delivery = self.delivery()?;
+        // The message after a snapshot has the same offset.
+        let kind = if matches!(self.data, EventData::Snapshot(_)) { "snapshot-" } else { "" };
+        let mut calls = lock(&delivery.timer_calls);
+        let count = calls.entry((call, id.to_owned())).or_default();
+        let key = format!("{}@{kind}{}#{count}", delivery.source.subscription, self.offset.stable_position());
+        *count += 1;
+        Ok(key)
+    }
+
+    fn delivery(&self) -> Result<&Delivery, Error> {
+        self.delivery
+            .as_deref()
+            .ok_or_else(|| Error::invalid("only the events of a worker have attempts, writers and timers"))
+    }
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum TimerCall {
+    Set,
+    Cancel,
 }
 
 /// One call of a handler.
@@ -89,11 +132,13 @@ pub(crate) struct Delivery {
     pub(super) source: Arc<Source>,
     pub(super) attempt: Option<u32>,
     retry_after: Mutex<Option<Duration>>,
+    /// The number of calls so far, for each id.
+    timer_calls: Mutex<BTreeMap<(TimerCall, String), u64>>,
 }
 
 impl Delivery {
     pub(super) fn new(source: Arc<Source>, attempt: Option<u32>) -> Delivery {
-        Delivery { source, attempt, retry_after: Mutex::default() }
+        Delivery { source, attempt, retry_after: Mutex::default(), timer_calls: Mutex::default() }
     }
 
     /// The pause that the handler has asked for.
@@ -114,6 +159,8 @@ impl Debug for Delivery {
 /// One stream of a lease, with the writers of its events.
 pub(super) struct Source {
     client: Client,
+    subscription: Arc<str>,
+    stream: Stream,
     pub(super) lease: Arc<Lease>,
     pub(super) link: Link,
     /// By target. A second writer would repeat sequence 0, and the server would drop its messages as duplicates.
@@ -121,8 +168,9 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn new(client: Client, lease: Arc<Lease>, link: Link) -> Source {
-        Source { client, lease, link, writers: Mutex::default() }
+    pub(super) fn new(client: Client, subscription: Arc<str>, lease: Arc<Lease>, link: Link) -> Source {
+        let stream = client.stream(&link.path);
+        Source { client, subscription, stream, lease, link, writers: Mutex::default() }
     }
 
     fn writer(&self, target: &str, settings: Settings) -> Result<Writer, Error> {
@@ -130,10 +178,39 @@ impl Source {
         let mut writers = lock(&self.writers);
         let writer = writers.entry(target.trim_matches('/').to_owned()).or_insert_with(|| {
             let stream = self.client.stream(target).with_settings(settings);
-            let fence = SourceFence { lease: self.lease.clone(), stream: self.link.path.clone() };
-            Writer::with_fence(stream, WriterOptions::default().name(producer_id), Some(Arc::new(fence)))
+            Writer::with_fence(stream, WriterOptions::default().name(producer_id), Some(Arc::new(self.fence())))
         });
         Ok(writer.share())
+    }
+
+    fn fence(&self) -> SourceFence {
+        SourceFence { lease: self.lease.clone(), stream: self.link.path.clone() }
+    }
+
+    fn timer_api<'a>(&'a self, id: &'a str) -> Result<TimerApi<'a>, Error> {
+        let producer_id = self.link.producer_id.clone().ok_or_else(|| Error::unsupported("timers"))?;
+        let producer = ProducerEpoch { id: producer_id, epoch: self.lease.generation };
+        Ok(TimerApi::new(&self.stream, id).fenced_by(Some(producer)))
+    }
+
+    /// Sends a request after the earlier messages for this stream, and only while the lease lasts.
+    async fn change_timer(&self, request: BoxFuture<'_, Result<(), Error>>) -> Result<(), Error> {
+        let writer = lock(&self.writers).get(self.link.path.trim_matches('/')).map(Writer::share);
+        if let Some(writer) = writer {
+            writer.flush().await?;
+        }
+        if self.lease.is_lost() {
+            return Err(Error::lease_lost());
+        }
+        let result = tokio::select! {
+            biased;
+            () = self.lease.lost() => Err(Error::lease_lost().uncertain()),
+            result = request => result,
+        };
+        if result.as_ref().is_err_and(|error| error.has_code(code::STALE_EPOCH)) {
+            self.fence().report_stale_epoch();
+        }
+        result
     }
 
     /// Waits until all writers have stored their messages or failed.

@@ -19,6 +19,7 @@ use crate::{Client, Error, Event, EventData, Events, Offset};
 /// The function of the program, with the options that decide about its calls.
 pub(super) struct Handler<F, S: Future<Output = ()>, E> {
     pub(super) client: Client,
+    pub(super) subscription: Arc<str>,
     pub(super) function: F,
     pub(super) filter: Option<Predicate>,
     /// Makes the text of an error for the log. Without it, errors end the worker.
@@ -61,7 +62,7 @@ where
 
     /// Handles the events of a stream until one fails. The error is that of a read.
     async fn handle_stream(&self, lease: &Arc<Lease>, link: &Link) -> Result<(), Error> {
-        let source = Arc::new(Source::new(self.client.clone(), lease.clone(), link.clone()));
+        let source = Arc::new(Source::new(self.client.clone(), self.subscription.clone(), lease.clone(), link.clone()));
         let mut pending = Pending::new(&self.client, lease, link);
         let is_retry = link.attempt.is_some_and(|attempt| attempt > 1);
         let mut attempt = link.attempt;

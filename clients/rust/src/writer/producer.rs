@@ -1,14 +1,18 @@
 //! The producer of a writer. Its epoch fences earlier instances; it is derived from the epoch that the server knows, never from the
 //! clock of this machine.
 
+use std::sync::Arc;
+
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::Method;
 
+use super::liveness::Liveness;
 use super::pipeline::{IN_FLIGHT_MAX, Target};
 use super::queue::Batch;
 use crate::error::code;
 use crate::request::{Repeat, Request};
+use crate::timer::ProducerEpoch;
 use crate::transport::Transport;
 use crate::{ContentKind, Error, Offset, Stream};
 
@@ -47,6 +51,7 @@ pub(super) struct Producer {
     /// Epochs that were drawn since an append was stored.
     claims: u32,
     has_stored: bool,
+    liveness: Option<Arc<Liveness>>,
 }
 
 impl Producer {
@@ -56,6 +61,7 @@ impl Producer {
         name: Option<String>,
         creates: bool,
         fixed_epoch: Option<u64>,
+        liveness: Option<Arc<Liveness>>,
     ) -> Producer {
         let is_shared = name.is_some();
         let name = name.unwrap_or_else(|| format!("ursula-{:032x}", rand::random::<u128>()));
@@ -73,6 +79,7 @@ impl Producer {
             is_epoch_fixed: fixed_epoch.is_some(),
             claims: 0,
             has_stored: false,
+            liveness,
         }
     }
 
@@ -221,6 +228,9 @@ impl Target for Producer {
 
     fn window(&mut self) -> BoxFuture<'_, usize> {
         (self.claims, self.creates, self.has_stored) = (0, false, true);
+        if let Some(liveness) = &self.liveness {
+            liveness.set_producer(ProducerEpoch { id: self.name.clone(), epoch: self.epoch });
+        }
         async {
             if !self.transport.keeps_order()
                 && let Some(in_order) = self.transport.in_order(&self.path).await

@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use super::fence::Fence;
+use super::liveness::Liveness;
 use super::pipeline::Target;
 use super::{Progress, task};
 use crate::error::warn;
@@ -54,6 +55,7 @@ pub(super) struct Owner {
     /// Whether a failure that no call has returned goes to standard error.
     pub(super) warns: bool,
     pub(super) fence: Option<Arc<dyn Fence>>,
+    pub(super) liveness: Option<Arc<Liveness>>,
 }
 
 /// The content of one append.
@@ -99,6 +101,8 @@ struct State {
     progress: Progress,
     /// What the pipeline waits for.
     wanted: Wanted,
+    /// Whether the timer of `abandon_after` has yet to be set.
+    lacks_timer: bool,
     /// Whether there will be no more messages.
     is_ended: bool,
     /// Whether an append will close the stream, and whether it is stored.
@@ -149,6 +153,7 @@ impl Queue {
             appended: 0,
             progress: Progress::default(),
             wanted: Wanted::Nothing,
+            lacks_timer: owner.liveness.is_some(),
             is_ended: false,
             is_closing: false,
             is_closed: false,
@@ -179,7 +184,8 @@ impl Queue {
         .await?
     }
 
-    fn start(self: &Arc<Queue>) -> Result<(), Error> {
+    /// Starts the task, unless it has been started.
+    pub(super) fn start(self: &Arc<Queue>) -> Result<(), Error> {
         let runtime = Handle::try_current().map_err(|_| Error::invalid("a writer needs a runtime of tokio"))?;
         let start = self.start.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(start) = start {
@@ -188,11 +194,15 @@ impl Queue {
         Ok(())
     }
 
-    /// Waits until everything that was appended is stored.
-    pub(super) async fn flush(&self) -> Result<Progress, Error> {
+    /// Waits until everything that was appended is stored, and the timer is set.
+    pub(super) async fn flush(self: &Arc<Queue>) -> Result<Progress, Error> {
+        if self.owner.liveness.is_some() && self.runtime.get().is_none() {
+            self.start()?;
+        }
         let appended = self.lock().appended;
         self.until(|state| {
-            let is_done = state.progress.messages >= appended && state.is_closing == state.is_closed;
+            let is_stored = state.progress.messages >= appended && state.is_closing == state.is_closed;
+            let is_done = is_stored && !state.lacks_timer;
             // The end of the runtime is no failure of a writer that has stored everything.
             let is_whole = is_done && state.progress.messages == state.appended;
             let failure = if is_whole { None } else { state.report() };
@@ -316,6 +326,12 @@ impl Queue {
         state.progress.next = Some(next);
         state.is_closed |= batch.closes;
         drop(state);
+        self.changed.notify_waiters();
+    }
+
+    /// Notes that the timer of `abandon_after` is set.
+    pub(super) fn timer_set(&self) {
+        self.lock().lacks_timer = false;
         self.changed.notify_waiters();
     }
 

@@ -36,7 +36,7 @@ pub(super) fn start(runtime: &Handle, target: impl Target, queue: Arc<Queue>) {
             earlier.stopped().await;
         }
         let queue = &task.0;
-        let sending = pipeline::send_all(target, queue);
+        let sending = send_and_renew(target, queue);
         let Some(fence) = &queue.owner.fence else { return queue.stop(sending.await.err()) };
         let failure = tokio::select! {
             biased;
@@ -49,6 +49,19 @@ pub(super) fn start(runtime: &Handle, target: impl Target, queue: Arc<Queue>) {
         }
         queue.stop(failure);
     });
+}
+
+/// Sends all messages. The timer of `abandon_after` is set before the first one, and renewed until the end.
+async fn send_and_renew(target: impl Target, queue: &Queue) -> Result<(), Error> {
+    let sending = pipeline::send_all(target, queue);
+    let Some(liveness) = &queue.owner.liveness else { return sending.await };
+    // The boxes keep the tasks of other writers small.
+    Box::pin(liveness.begin()).await?;
+    queue.timer_set();
+    tokio::select! {
+        sent = sending => sent,
+        never = Box::pin(liveness.keep()) => match never {},
+    }
 }
 
 /// Completes if the caller is in another runtime than `home`, and `home` runs no tasks: a runtime with one thread runs them only
