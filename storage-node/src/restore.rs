@@ -145,6 +145,8 @@ pub struct Backup {
     pub offloaded: BTreeSet<BucketName>,
     /// All stream ids in packs are lower.
     pub next_stream: StreamId,
+    /// The number of pending timers in the newest records of its streams.
+    pub pending_timers: usize,
     /// Missing packs and unreadable records. What only they contained is lost.
     pub damages: Vec<Damage>,
     /// If compaction has removed the state of the wanted time: the next time that may have it.
@@ -198,6 +200,7 @@ impl Backup {
             buckets: BTreeMap::new(),
             offloaded: BTreeSet::new(),
             next_stream: StreamId(1),
+            pending_timers: 0,
             damages: Vec::new(),
             next_point: None,
             catalogue: Arc::default(),
@@ -280,6 +283,11 @@ impl Backup {
 
     /// The feature level that the new cluster needs.
     pub fn feature_level(&self) -> FeatureLevel {
+        if self.pending_timers > 0 { FeatureLevel::UPKEEP } else { self.level_of_buckets() }
+    }
+
+    /// The feature level that the settings of the buckets need.
+    pub fn level_of_buckets(&self) -> FeatureLevel {
         let has_default_ttl = self.buckets.values().any(|settings| settings.default_ttl.is_some());
         if has_default_ttl { FeatureLevel::UPKEEP } else { FeatureLevel::FIRST }
     }

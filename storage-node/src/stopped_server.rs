@@ -20,6 +20,8 @@ pub struct StoppedServer {
     pub cluster: ClusterId,
     /// The number of erasures whose data may still be in its files and objects.
     pub pending_erasures: u64,
+    /// The number of pending timers, also of those that its object store lacks.
+    pub pending_timers: usize,
     groups: BTreeMap<GroupId, GroupProgress>,
     path: PathBuf,
     dir: ReadOnlyDir,
@@ -56,14 +58,16 @@ impl StoppedServer {
         let cluster = stored_cluster(path).map_err(|error| error.to_string())?;
         let cluster = cluster.ok_or_else(|| format!("no server has run in {}", path.display()))?;
         let (mut groups, mut pending_erasures) = (BTreeMap::new(), 0);
+        let mut pending_timers = 0;
         for group in (0..=dir.identity.groups).map(GroupId) {
             let state = dir
                 .state(group)
                 .map_err(|error| format!("cannot read group {group} in {}: {error}", path.display()))?;
             pending_erasures += state.purges().pending().count;
+            pending_timers += state.stats().timers;
             groups.insert(group, GroupProgress::of(group, &state));
         }
-        Ok(StoppedServer { cluster, pending_erasures, groups, path: path.to_owned(), dir })
+        Ok(StoppedServer { cluster, pending_erasures, pending_timers, groups, path: path.to_owned(), dir })
     }
 
     /// The cluster that a data directory belongs to, if that can be read.

@@ -110,7 +110,8 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
     }
     let (damages, damaged) = accepted_damage(found, flags, output).await?;
     let worker = flags.worker(output)?;
-    let (view, target) = new_cluster(&worker, flags, found.backup.cluster, found.backup.feature_level()).await?;
+    let needs = Needs { level_of_buckets: found.backup.level_of_buckets(), timers: found.backup.pending_timers };
+    let (view, target) = new_cluster(&worker, flags, found.backup.cluster, needs).await?;
     wait_for_clocks(&worker, &view, &found.backup).await?;
     let mut plan = Plan::new(&found.backup, &damaged, &view.cluster).map_err(failed)?;
     if !keeps_offsets {
@@ -161,24 +162,41 @@ async fn accepted_damage(
     )))
 }
 
+/// What needs a feature level in the new cluster.
+struct Needs {
+    level_of_buckets: FeatureLevel,
+    /// The number of pending timers.
+    timers: usize,
+}
+
+impl Needs {
+    fn check(&self, level: FeatureLevel) -> Result<(), Failure> {
+        let problem = if level < self.level_of_buckets {
+            format!("the settings of a bucket need feature level {}", self.level_of_buckets.0)
+        } else if self.timers > 0 && level < FeatureLevel::UPKEEP {
+            format!("pending timers ({}) need feature level {}", self.timers, FeatureLevel::UPKEEP.0)
+        } else {
+            return Ok(());
+        };
+        Err(Failure::refused(format!(
+            "{problem}, and nothing was restored: run all nodes with the version of this command and without \
+             `feature_level_max`"
+        )))
+    }
+}
+
 /// The new cluster and its store, if it can take the streams of the cluster `from`. Changes nothing.
 async fn new_cluster(
     worker: &Worker<'_>,
     flags: &RestoreFlags,
     from: ClusterId,
-    level: FeatureLevel,
+    needs: Needs,
 ) -> Result<(View, Store), Failure> {
     let view = look_with_level(worker, &flags.address).await?;
     if view.cluster.id == from {
         return Err(Failure::refused("the store belongs to this cluster: restore into a new cluster".to_owned()));
     }
-    if view.cluster.feature_level < level {
-        return Err(Failure::refused(format!(
-            "the settings of a bucket need feature level {}, and nothing was restored: run all nodes with the version \
-             of this command and without `feature_level_max`",
-            level.0
-        )));
-    }
+    needs.check(view.cluster.feature_level)?;
     // That group would refuse, too, but the groups before it would have stopped serving by then.
     let mut replicas = view.nodes.values().flatten().flat_map(|node| &node.hosted);
     if let Some(used) = replicas.find(|replica| replica.had_own_streams) {

@@ -318,6 +318,11 @@ impl Plan {
         } else if self.level >= FeatureLevel::FIRST {
             image.record_former();
         }
+        // Only keys are left here. Replicas of an earlier version would drop them, and so differ from the others.
+        if self.level < FeatureLevel::UPKEEP {
+            assert!(image.timers().is_empty(), "invariant: pending timers are restored only with their feature level");
+            image.forget_timers();
+        }
         image.relocate(id, 0);
         Ok(self.renumbered(image))
     }

@@ -90,6 +90,7 @@ impl Backup {
             self.catalogue.put(place, &image)?;
             self.catalogue.names.put(NAME, &name, &place_key(place))?;
             self.groups.entry(group).or_default().streams += 1;
+            self.pending_timers += image.timers().len();
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ mod extract;
 mod points;
 mod random;
 mod temporary;
+mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

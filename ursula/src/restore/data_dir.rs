@@ -15,7 +15,7 @@ use ursula_common::{Error, FeatureLevel, open_files};
 use ursula_storage_node::restore::{Backup, owner};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
 
-use super::{RestoreFlags, new_cluster, restore};
+use super::{Needs, RestoreFlags, new_cluster, restore};
 use crate::backup::{Found, Source, failed};
 use crate::cluster::change::Worker;
 use crate::dev::LOG_FILTER;
@@ -78,8 +78,9 @@ pub(super) async fn move_server(
     let mut server = StoppedServer::read(dir).map_err(|why| unusable(why, &from))?;
     let stored = read_store(&server, dir, &from).await?;
     let worker = flags.worker(output)?;
-    let level = stored.as_ref().map_or(FeatureLevel::FIRST, |found| found.backup.feature_level());
-    let (view, _) = new_cluster(&worker, flags, server.cluster, level).await?;
+    let level_of_buckets = stored.as_ref().map_or(FeatureLevel::FIRST, |found| found.backup.level_of_buckets());
+    let needs = Needs { level_of_buckets, timers: server.pending_timers };
+    let (view, _) = new_cluster(&worker, flags, server.cluster, needs).await?;
     // New packs would make it another restore than the one that an earlier run has begun.
     let found = match stored.filter(|found| server.is_final_in(&found.backup)) {
         Some(found) => found,
