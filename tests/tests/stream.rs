@@ -6,6 +6,7 @@ mod export;
 mod finding;
 mod inputs;
 mod resuming;
+mod timers;
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Output, Stdio};

@@ -27,6 +27,7 @@ mod snapshot;
 mod spool;
 mod state;
 mod terminal;
+mod timers;
 
 use std::process::ExitCode;
 
@@ -90,6 +91,9 @@ async fn dispatch(arguments: &StreamArguments, output: &Output) -> Result<(), Fa
             Some(patch) => attributes::change(&client.stream(name), &patch, flags).await?,
             None => return attributes::show(&client.stream(name), report.output).await,
         },
+        StreamCommand::SetTimer { name, flags, .. } => timers::set(&client.stream(name), flags).await?,
+        StreamCommand::CancelTimer { name, flags, .. } => timers::cancel(&client.stream(name), flags).await?,
+        StreamCommand::Timers { name, report } => return timers::list(&client.stream(name), report.output).await,
         StreamCommand::Read { name, offset, selection, flags } => {
             let sink = Sink::new();
             let reader = Reader::new(client, name, &sink, offset, selection);

@@ -40,6 +40,18 @@ pub(crate) fn future(text: &str) -> Result<String, Infallible> {
     Ok(upcoming(text, SystemClock.now()).map_or_else(|| text.to_owned(), |time| rfc3339(date_of(time))))
 }
 
+/// A duration, which must have a unit.
+pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
+    let millis = text.strip_suffix("ms").and_then(number).or_else(|| distance(text));
+    millis.map(Duration::from_millis).ok_or("use a whole number with a unit, such as 500ms, 30s, 10m, 1h30m or 7d")
+}
+
+/// A date and time, which must have a zone.
+pub(crate) fn with_zone(text: &str) -> Result<OffsetDateTime, &'static str> {
+    let known = "use a date and time with a zone, such as 2030-01-31T12:00:00Z or 2030-01-31T13:00:00+01:00";
+    OffsetDateTime::parse(text, &Rfc3339).map_err(|_| known)
+}
+
 /// The date of a time, which converts to the times of the client library.
 pub(crate) fn date_of(time: Millis) -> OffsetDateTime {
     (UNIX_EPOCH + Duration::from_millis(time.0.min(LAST_MS))).into()

@@ -1,6 +1,7 @@
 //! Moves `ursula dev` to a cluster with the commands of the manual. The cluster must answer as the server did.
 
 mod new_directory;
+mod timers;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

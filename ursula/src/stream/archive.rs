@@ -90,6 +90,9 @@ pub(super) struct Description {
     #[serde(default)]
     pub(super) settings: Kept,
     pub(super) attributes: Box<RawValue>,
+    /// The pending timers, as the API lists them. An import only counts them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) timers: Vec<Box<RawValue>>,
 }
 
 /// The lifetime, the retention and the fold of a stream, with the names of `ursula stream head`.

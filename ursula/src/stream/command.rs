@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use serde_json::value::RawValue;
 use ursula_client::{CreateOptions, Error, Offset};
 
-use super::{append, attributes, deleted, erase, export, grep, import, list, read, restore, snapshot, state};
+use super::{append, attributes, deleted, erase, export, grep, import, list, read, restore, snapshot, state, timers};
 use crate::format::Format;
 use crate::time_flag;
 
@@ -77,6 +77,31 @@ pub(super) enum StreamCommand {
         name: String,
         #[command(flatten)]
         flags: attributes::AttributeFlags,
+        #[command(flatten)]
+        report: Report,
+    },
+    /// Let the server append, change attributes or close later. Replaces a pending timer with the same id.
+    SetTimer {
+        /// The name of the stream.
+        name: String,
+        #[command(flatten)]
+        flags: timers::TimerFlags,
+        #[command(flatten)]
+        report: Report,
+    },
+    /// List the pending timers of a stream, one per line, the earliest first.
+    Timers {
+        /// The name of the stream.
+        name: String,
+        #[command(flatten)]
+        report: Report,
+    },
+    /// Cancel a timer, if it is pending.
+    CancelTimer {
+        /// The name of the stream.
+        name: String,
+        #[command(flatten)]
+        flags: timers::ChangeFlags,
         #[command(flatten)]
         report: Report,
     },
@@ -265,6 +290,9 @@ impl StreamCommand {
             StreamCommand::Ls { report, .. }
             | StreamCommand::Grep { report, .. }
             | StreamCommand::Attributes { report, .. }
+            | StreamCommand::SetTimer { report, .. }
+            | StreamCommand::Timers { report, .. }
+            | StreamCommand::CancelTimer { report, .. }
             | StreamCommand::Import { report, .. }
             | StreamCommand::Snapshots { report, .. }
             | StreamCommand::Create { report, .. }

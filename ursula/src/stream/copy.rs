@@ -12,6 +12,7 @@ use ursula_common::{ContentType, Offset};
 use super::http::reworded;
 use super::mark;
 use super::messages::MESSAGE_BYTES_MAX;
+use super::terminal::counted;
 use crate::failure::Failure;
 
 /// The length of a placeholder is the trimmed length modulo this number.
@@ -266,4 +267,10 @@ pub(super) fn fork_without_snapshot(name: &str) -> String {
         "{name} is a trimmed fork without a snapshot, and its copy has no source: if its client takes the earlier history from \
          the source, load the fork with that client and copy it again"
     )
+}
+
+/// The warning for pending timers. A copy gets none, because its source may still exist and fire them, too.
+pub(super) fn timers_not_set(source: &str, timers: u64) -> String {
+    let timers = counted(timers, "pending timer");
+    format!("{source} has {timers}, but copies get none: set those that you need with `ursula stream set-timer`")
 }

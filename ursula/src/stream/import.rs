@@ -18,7 +18,7 @@ use self::parse::{Activity, Item, Parser};
 use self::source::{Place, Source};
 use self::target::{Pass, Target};
 use super::archive::Totals;
-use super::copy::unlimited_ttl;
+use super::copy::{timers_not_set, unlimited_ttl};
 use super::terminal::{Meter, counted, printable};
 use crate::failure::{End, Failure};
 
@@ -57,6 +57,7 @@ struct Counts {
     /// Streams and records that the server lacked.
     new: Totals,
     trimmed: u64,
+    timers: u64,
     /// The lines of the streams, from the first pass.
     streams: Vec<(Activity, Place)>,
 }
@@ -69,7 +70,7 @@ pub(super) async fn import(client: &Client, flags: &ImportFlags) -> Result<(Stri
     let parser = &mut Parser::new(source, flags.new_prefix.clone(), !flags.no_settings);
     let mut run = Run { client, parser, meter, total: None, counts: Counts::default(), unlimited_ttl: None };
     run.items(Pass::Check).await.map_err(unchanged)?;
-    let Counts { read: total, trimmed, mut streams, .. } = std::mem::take(&mut run.counts);
+    let Counts { read: total, trimmed, timers, mut streams, .. } = std::mem::take(&mut run.counts);
     if trimmed > 0 && !run.parser.has_snapshots() {
         run.meter.say(&format!(
             "an export of version 1 has no snapshots, so the documents and states of {} lack their beginning: export again if \
@@ -96,9 +97,13 @@ pub(super) async fn import(client: &Client, flags: &ImportFlags) -> Result<(Stri
         text +=
             &format!(", of which {} and {} existed already", counted(streams, "stream"), counted(records, "record"));
     }
-    let value = json!({
+    let mut value = json!({
         "streams": read.streams, "records": read.records, "new_streams": new.streams, "new_records": new.records,
     });
+    if timers > 0 {
+        run.meter.say(&timers_not_set("the export", timers));
+        value["timers_not_set"] = timers.into();
+    }
     Ok((text, value))
 }
 
@@ -122,6 +127,7 @@ impl Run<'_> {
                     }
                     counts.streams.extend((pass == Pass::Check).then_some((wanted.activity, place)));
                     counts.trimmed += u64::from(wanted.positions.start > 0);
+                    counts.timers += wanted.timers;
                     let name = wanted.name.clone();
                     let opened = Target::open(self.client, *wanted, pass, self.meter).await;
                     let target = current.insert(opened.map_err(|failure| within(&name, failure))?);

@@ -1,5 +1,7 @@
 //! `ursula stream ls`: prints the names of streams, or their details.
 
+use std::num::NonZeroU32;
+
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
@@ -74,6 +76,8 @@ struct Details<'a> {
     forked_from: Option<&'a str>,
     fork_offset: Option<&'a Offset>,
     attributes: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timers: Option<NonZeroU32>,
 }
 
 /// Prints a line for each stream and folder.
@@ -157,6 +161,7 @@ fn line(stream: &StreamDetails, is_long: bool, format: Format) -> String {
             forked_from: stream.forked_from.as_deref(),
             fork_offset: stream.fork_offset.as_ref(),
             attributes: serde_json::from_str(attributes).ok(),
+            timers: NonZeroU32::new(stream.timers),
         }),
     }
 }

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::Method;
-use serde_json::value::RawValue;
+use serde_json::value::{RawValue, to_raw_value};
 use ursula_client::request::{Repeat, Request, Response, encoded};
 use ursula_client::{Client, ContentKind, Error, Info, Offset, Stream, StreamDetails};
 
@@ -15,6 +15,7 @@ use crate::stream::archive::{Description, Kept, Line, Record, SnapshotPart, begi
 use crate::stream::copy::fork_without_snapshot;
 use crate::stream::filter::unconfirmed;
 use crate::stream::sink::json_line;
+use crate::stream::timers::Listed;
 use crate::time_flag::rfc3339;
 
 /// The records of one request. The server also ends a page after 4 MiB of content.
@@ -33,6 +34,7 @@ pub(super) struct Reader<'a, T> {
 struct Begun {
     info: Info,
     snapshots: Snapshots,
+    timers: Vec<Box<RawValue>>,
     /// Its first records, unless it is empty.
     page: Option<Response>,
 }
@@ -41,7 +43,7 @@ impl<T: Target> Reader<'_, T> {
     /// Prints a stream up to the tail that it has now.
     pub(super) async fn stream(&mut self, listed: &StreamDetails, rank: Option<u64>) -> Result<(), Failure> {
         let stream = self.client.stream(&listed.name);
-        let Begun { info, snapshots, page } = match self.begin(&stream).await {
+        let Begun { info, snapshots, timers, page } = match self.begin(&stream, listed).await {
             Err(failure) if matches!(failure.code.as_deref(), Some("stream_not_found" | "stream_gone")) => {
                 self.target.say(&format!("{} was deleted during the export, and is left out", listed.name));
                 return Ok(());
@@ -58,7 +60,8 @@ impl<T: Target> Reader<'_, T> {
             self.target.say(&fork_without_snapshot(&listed.name));
         }
         self.target.totals().streams += 1;
-        self.target.write(json_line(&Line::Stream(Box::new(description(listed, &info, rank)?)))).await?;
+        let description = description(listed, &info, rank, timers)?;
+        self.target.write(json_line(&Line::Stream(Box::new(description)))).await?;
         let printed = self.records(&stream, &info, page, snapshots).await;
         // Forks of one source have the same offsets, so the server cannot tell that a page is meant to be of another one.
         if info.fork_offset.is_some() && stream.info().await.map_err(lost)?.created_at != info.created_at {
@@ -124,7 +127,9 @@ impl<T: Target> Reader<'_, T> {
     }
 
     /// Reads the beginning of a stream, until no new snapshot has trimmed it meanwhile.
-    async fn begin(&mut self, stream: &Stream) -> Result<Begun, Failure> {
+    async fn begin(&mut self, stream: &Stream, listed: &StreamDetails) -> Result<Begun, Failure> {
+        // Before the tail, so that the export cannot lack both a timer and its event.
+        let timers = if listed.timers > 0 { pending_timers(stream).await? } else { Vec::new() };
         for _ in 0..BEGIN_ATTEMPTS {
             let (first, mut snapshots) = (stream.info().await.map_err(lost)?, Snapshots::new());
             let mut info = first.clone();
@@ -151,7 +156,7 @@ impl<T: Target> Reader<'_, T> {
                 now.snapshot_offset.is_some() && now.snapshot_offset >= now.earliest_offset
             };
             if !lacks_snapshot && first.created_at == info.created_at {
-                return Ok(Begun { info, snapshots, page });
+                return Ok(Begun { info, snapshots, timers, page });
             }
         }
         Err(Failure::refused("its snapshots are replaced faster than they can be read: export again"))
@@ -212,7 +217,17 @@ impl<T: Target> Reader<'_, T> {
     }
 }
 
-fn description(listed: &StreamDetails, info: &Info, recent_rank: Option<u64>) -> Result<Description, Failure> {
+async fn pending_timers(stream: &Stream) -> Result<Vec<Box<RawValue>>, Failure> {
+    let found = stream.timers().await.map_err(lost)?;
+    found.timers.iter().map(|timer| to_raw_value(&Listed::of(timer)).map_err(invalid)).collect()
+}
+
+fn description(
+    listed: &StreamDetails,
+    info: &Info,
+    recent_rank: Option<u64>,
+    timers: Vec<Box<RawValue>>,
+) -> Result<Description, Failure> {
     Ok(Description {
         stream: listed.name.clone(),
         content_type: info.settings.content_type.clone().unwrap_or_default(),
@@ -226,6 +241,7 @@ fn description(listed: &StreamDetails, info: &Info, recent_rank: Option<u64>) ->
         fork_offset: info.fork_offset.clone(),
         settings: Kept::of(&info.settings),
         attributes: RawValue::from_string(listed.attributes.text().to_owned()).map_err(invalid)?,
+        timers,
     })
 }
 

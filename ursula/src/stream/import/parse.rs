@@ -61,6 +61,8 @@ pub(super) struct Wanted {
     /// Where the exported stream begins and ends.
     pub(super) positions: Range<u64>,
     pub(super) activity: Activity,
+    /// The number of its pending timers, which the copy does not get.
+    pub(super) timers: u64,
 }
 
 pub(super) struct Parser {
@@ -226,7 +228,16 @@ impl Parser {
             Some(Current { name: found.stream, kind, at, tail, time: None, has_snapshot_here: false, partial: None });
         self.totals.streams += 1;
         let settings = Settings { content_type: Some(found.content_type), ..settings };
-        Ok(Wanted { name, content_type, settings, attributes, is_closed: found.closed, positions: at..tail, activity })
+        Ok(Wanted {
+            name,
+            content_type,
+            settings,
+            attributes,
+            is_closed: found.closed,
+            positions: at..tail,
+            activity,
+            timers: found.timers.len() as u64,
+        })
     }
 
     fn record(&mut self, record: Record<'_>) -> Result<Stored, String> {

@@ -31,6 +31,8 @@ pub(super) struct Target<'a> {
     pub(super) settings: Settings,
     attributes: Option<Attributes>,
     is_closed: bool,
+    /// The number of its pending timers, which the copy does not get.
+    timers: u64,
     /// Whether it is a fork that begins after a trim of its source.
     is_cut_fork: bool,
     /// The positions in the source that the copy lacks.
@@ -61,6 +63,7 @@ impl<'a> Target<'a> {
             },
             attributes: stream.attributes().cloned(),
             is_closed: stream.is_closed(),
+            timers: stream.timers().len() as u64,
             is_cut_fork: stream.earliest().bytes() > 0
                 && stream.fork().is_some_and(|link| stream.earliest() <= link.at),
             missing: stream.earliest().bytes()..stream.tail().bytes(),
@@ -100,6 +103,9 @@ impl<'a> Target<'a> {
         }
         if self.is_cut_fork && self.published == 0 {
             say(&copy::fork_without_snapshot(&self.from));
+        }
+        if self.timers > 0 {
+            say(&copy::timers_not_set(&self.from, self.timers));
         }
         copy::next_millisecond().await;
         Ok(())
@@ -158,9 +164,13 @@ impl<'a> Target<'a> {
     }
 
     pub(super) fn value(&self) -> Value {
-        json!({
+        let mut value = json!({
             "from": self.from, "stream": self.name(), "records": self.records, "snapshots": self.published,
             "trimmed": self.copier.start() > 0,
-        })
+        });
+        if self.timers > 0 {
+            value["timers_not_set"] = self.timers.into();
+        }
+        value
     }
 }
