@@ -20,6 +20,7 @@ Fields = dict[str, Any]
 
 # How often a thread looks at `event.lost`.
 POLL_SECONDS = 0.02
+ENDS = ("succeed", "fail", "retry")
 
 output = threading.Lock()
 ids = itertools.count(1)
@@ -119,18 +120,37 @@ def commands_of(inbox: queue.Queue[Fields], event: WorkEvent, id: int) -> Iterat
         yield inbox.get()
 
 
+def change_in_thread(event: WorkEvent, command: Fields) -> None:
+    if command["do"] == "set_timer":
+        event.set_timer(command["timer"], after=command["after_ms"] / 1000, data=command["data"])
+    elif command["do"] == "cancel_timer":
+        event.cancel_timer(command["timer"])
+    elif command.get("finish"):
+        with event.writer(command["target"]) as writer:
+            writer.append(command["data"])
+    else:
+        event.writer(command["target"]).append(command["data"])
+
+
+async def change_in_task(event: AsyncWorkEvent, command: Fields) -> None:
+    if command["do"] == "set_timer":
+        await event.set_timer(command["timer"], after=command["after_ms"] / 1000, data=command["data"])
+    elif command["do"] == "cancel_timer":
+        await event.cancel_timer(command["timer"])
+    elif command.get("finish"):
+        async with event.writer(command["target"]) as writer:
+            await writer.append(command["data"])
+    else:
+        await event.writer(command["target"]).append(command["data"])
+
+
 def handle_in_thread(event: WorkEvent) -> None:
     inbox: queue.Queue[Fields] = queue.Queue()
     with handling(event, inbox.put) as id:
         commands = commands_of(inbox, event, id)
-        while (command := next(commands))["do"] == "write":
+        while (command := next(commands))["do"] not in ENDS:
             with writing(id):
-                writer = event.writer(command["target"])
-                if command.get("finish"):
-                    with writer:
-                        writer.append(command["data"])
-                else:
-                    writer.append(command["data"])
+                change_in_thread(event, command)
         end_handler(command)
 
 
@@ -138,14 +158,9 @@ async def handle_in_task(event: AsyncWorkEvent) -> None:
     inbox: asyncio.Queue[Fields] = asyncio.Queue()
     with handling(event, inbox.put_nowait) as id:
         try:
-            while (command := await inbox.get())["do"] == "write":
+            while (command := await inbox.get())["do"] not in ENDS:
                 with writing(id):
-                    writer = event.writer(command["target"])
-                    if command.get("finish"):
-                        async with writer:
-                            await writer.append(command["data"])
-                    else:
-                        await writer.append(command["data"])
+                    await change_in_task(event, command)
         except asyncio.CancelledError:
             report("lost", id=id)
             raise

@@ -12,9 +12,10 @@ from time import monotonic
 from typing import Any, TypeVar
 from unittest import mock
 
-from ursula_client import AsyncUrsula, ClosedError, UnavailableError, Ursula, dialer, live
+from ursula_client import AsyncUrsula, ClosedError, UnavailableError, Ursula, UrsulaError, dialer, live, reader
+from ursula_client.connection import TimedOut
 from ursula_client.hedging import heartbeats
-from ursula_client.retries import Failure
+from ursula_client.http import Untrusted
 from ursula_client.work import claims
 
 from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, set_hedge_delay, subscribe
@@ -287,9 +288,19 @@ class DeadGateway(ServerTest):
 
 
 class SlowReads(Gateways):
-    async def test_a_read_gets_more_time_after_a_timeout(self) -> None:
+    async def test_only_the_retry_of_a_read_gets_more_time(self) -> None:
         session = self.client._session
-        for seconds in ("0.01", "0.04"):
-            failure = await session.exchange("GET", "/v1/stream/run", {}, b"", 0.01)
-            assert isinstance(failure, Failure)
-            self.assertIn(f"no response within {seconds} s", failure.message)
+        session.timeout = 0.01
+        timeouts = []
+
+        async def send(method: str, target: str, headers: object, body: bytes, seconds: float, _: object) -> None:
+            timeouts.append(seconds)
+            raise TimedOut("scripted") if len(timeouts) % 2 else Untrusted("scripted")
+
+        self.patch(session.http, "send", send)
+        self.patch(reader, "SILENCE_SECONDS", 0.01)
+        self.patch(live, "SILENCE_SECONDS", 0.01)
+        for read in (self.stream.attributes(), anext(self.stream.read()), anext(self.stream.follow())):
+            with self.assertRaisesRegex(UrsulaError, "scripted"):
+                await read
+        self.assertEqual(timeouts, [0.01, 0.04] * 3)

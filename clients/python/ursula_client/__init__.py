@@ -26,6 +26,7 @@ from .settings import BucketOptions, StreamOptions
 from .state import MISSING, Change
 from .subscriptions import LinkedStream, SubscriptionInfo, SubscriptionOptions
 from .sync import State, Stream, Subscription, Ursula, Writer
+from .timers import Timer, TimerOptions, Timers
 from .work.event import AsyncWorkEvent, WorkEvent
 from .work.options import Retry
 
@@ -65,6 +66,9 @@ __all__ = [
     "Subscription",
     "SubscriptionInfo",
     "SubscriptionOptions",
+    "Timer",
+    "TimerOptions",
+    "Timers",
     "TooLargeError",
     "TrimmedError",
     "UnavailableError",

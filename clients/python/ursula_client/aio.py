@@ -49,7 +49,8 @@ class AsyncUrsula:
         token: an access token, or a function that returns one. It is called again before the token expires.
         bucket: the bucket of the streams: that of `url`, or else `default`.
         tls: a file with the certificate of a private authority, or a context for anything else.
-        retry_seconds: how long a request, a writer or a reader tries again without success.
+        retry_seconds: how long a request, a writer or a reader tries again without success. By default 120,
+            and 600 for a writer with `abandon_after`.
         timeout: how long a response or the function for the token can take, in seconds.
         proxy: the URL of a proxy for outgoing connections, or "" for none. By default `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` decide.
         json_default: returns what stands for a value that JSON does not have. After a `TypeError`, the built-in conversions apply.
@@ -62,7 +63,7 @@ class AsyncUrsula:
         token: Token = None,
         bucket: str | None = None,
         tls: ssl.SSLContext | str | None = None,
-        retry_seconds: float = 120.0,
+        retry_seconds: float | None = None,
         timeout: float = 30.0,
         proxy: str | None = None,
         json_default: JsonDefault = None,
@@ -253,13 +254,18 @@ class AsyncUrsula:
 
     async def _close(self, kind: type[BaseException] | None) -> None:
         outboxes = ending.unfinished(self._session)
+        keepalives = self._session.keepalives.copy()
         try:
             if ending.is_cancellation(kind):
                 await ending.last_attempt(outboxes)
             else:
                 await ending.or_last_attempt(ending.settle(outboxes), outboxes)
+            if kind is None and keepalives:
+                await asyncio.gather(*(keepalive.cancel() for keepalive in keepalives))
         finally:
-            self._session.http.close()
+            for keepalive in keepalives:
+                keepalive.stop()
+            self._session.close()
         # The event loop may end after this, and has to notice before.
         await asyncio.sleep(0)
         unnoticed, self._session.unnoticed = self._session.unnoticed, {}
@@ -391,4 +397,4 @@ class AsyncSubscription:
         return f"{self._client._bucket_path()}/__ds/subscriptions/{quote(self.name, safe='')}"
 
     def _source(self) -> Source:
-        return Source(self._session, self._client._bucket_path(), self._path, self._client.stream)
+        return Source(self._session, self._client._bucket_path(), self.name, self._path, self._client.stream)

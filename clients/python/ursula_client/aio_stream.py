@@ -1,20 +1,19 @@
-"""Streams and writers for asyncio. `sync_stream.py` offers the same for threads."""
+"""Streams for asyncio. `sync_stream.py` offers the same for threads."""
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from concurrent.futures import Future
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from datetime import datetime
-from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from urllib.parse import quote
 
-from . import attributes, descriptions, ending, events, finding
+from . import attributes, descriptions, events, finding, timers
 from .aio_state import AsyncState
+from .aio_writer import AsyncWriter as AsyncWriter
 from .appends import Appends
 from .attributes import Attributes
 from .descriptions import Folded, SnapshotInfo, StreamInfo
@@ -30,14 +29,12 @@ from .reader import Reader, offset_of, or_start, read_snapshot
 from .session import Answer
 from .settings import StreamOptions, header_text, override, stream_headers
 from .state import MISSING, Missing
+from .timers import Duration, Request, TimerOptions, Timers
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 S = TypeVar("S")
-
-# Appends between two pauses of a writer.
-BURST = 500
 
 
 @dataclass(slots=True)
@@ -62,9 +59,18 @@ class AsyncStream(Generic[T]):
 
     # Writing
 
-    def writer(self, name: str | None = None, *, buffer_bytes: int = BUFFER_BYTES) -> AsyncWriter[T]:
-        """A writer. Another one with the same name takes over, for example when a program starts again."""
-        return AsyncWriter(self, Outbox(self._target, name, buffer_bytes, is_writer=True))
+    def writer(
+        self,
+        name: str | None = None,
+        *,
+        buffer_bytes: int = BUFFER_BYTES,
+        abandon_after: Duration | None = None,
+    ) -> AsyncWriter[T]:
+        """A writer. Another one with the same name takes over, for example when a program starts again.
+
+        With `abandon_after`, the server marks the stream as abandoned that many seconds after the writer has died.
+        """
+        return AsyncWriter(self, Outbox(self._target, name, buffer_bytes, is_writer=True), abandon_after)
 
     async def append(self, data: T, *, if_match: Event | str | None = None) -> str:
         """Stores one message, and returns an offset after it. Creates a missing stream. Concurrent calls share requests.
@@ -173,6 +179,24 @@ class AsyncStream(Generic[T]):
         """Merges fields into the attributes; None removes one. Returns the new `etag`. With `if_match`, they must still have that one."""
         return await attributes.update(self._target, self._shared.encoder.encode_attributes(patch), condition(if_match))
 
+    # Timers
+
+    async def set_timer(self, id: str, *, key: str | None = None, **options: Unpack[TimerOptions]) -> None:
+        """Sets or replaces a timer, which fires once. A `key` that the stream knows changes nothing."""
+        await timers.ask(self._target, self._timer_setting(id, options, key))
+
+    async def cancel_timer(self, id: str, *, key: str | None = None) -> None:
+        """Cancels a timer if it is pending. The stream shows whether it has fired."""
+        await timers.ask(self._target, timers.cancellation(id, key))
+
+    async def renew_timer(self, id: str) -> bool:
+        """Restarts the time of an idle timer. Returns False if it is not pending."""
+        return await timers.renew(self._target, id)
+
+    async def timers(self) -> Timers:
+        """The pending timers."""
+        return await timers.read(self._target)
+
     # States and snapshots
 
     def state(self, fold: Callable[[S, T], S], initial: S, *, checkpoint: str | None = None) -> AsyncState[S]:
@@ -218,6 +242,9 @@ class AsyncStream(Generic[T]):
 
     def _filter(self, options: Mapping[str, Any]) -> str:
         return filter_query(options, self._shared.encoder)
+
+    def _timer_setting(self, id: str, options: TimerOptions, key: str | None) -> Request:
+        return timers.setting(id, timers.definition(options, self._shared.encoder), key)
 
     def _entry(self, data: Any) -> Entry:
         if self._is_json:
@@ -351,56 +378,6 @@ class AsyncStream(Generic[T]):
 
     async def _publish(self, offset: str, headers: Mapping[str, str], body: bytes, expected: tuple[str, ...]) -> Answer:
         return await self._session.ask("PUT", f"{self._path}/snapshot/{quote(offset)}", headers, body, expected=expected)
-
-
-class AsyncWriter(Generic[T]):
-    """Appends messages in the background, in order, each stored once. Made by `AsyncStream.writer`.
-
-    `append` returns when there is room for the message, `flush` when everything is stored. An error is raised by the next call, and at
-    the latest by `flush`, which the end of an `async with` block calls.
-    """
-
-    def __init__(self, stream: AsyncStream[T], outbox: Outbox) -> None:
-        self.stream = stream
-        self._outbox = outbox
-        self._burst = 0
-
-    async def append(self, data: T) -> None:
-        """Takes a message. Waits only while the buffer is full."""
-        await self._write(self.stream._entry(data))
-
-    async def append_many(self, messages: Iterable[T]) -> None:
-        """Takes messages that are stored in one append: all of them or none, and nothing between them."""
-        await self._write(self.stream._entry_of_many(messages))
-
-    async def flush(self) -> str | None:
-        """Returns when everything is stored, with the offset after it."""
-        if flushed := self._outbox.flushed():
-            await self._outbox.wait(flushed)
-        return self._outbox.offset
-
-    async def finish(self, data: T | Missing = MISSING) -> None:
-        """Stores everything, with a last message if there is one, and closes the stream."""
-        await self._write(self.stream._last_entry(data))
-        await self.flush()
-
-    async def __aenter__(self) -> AsyncWriter[T]:
-        return self
-
-    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        if ending.is_cancellation(kind):
-            await ending.last_attempt([self._outbox])
-        else:
-            await ending.or_last_attempt(self.flush(), [self._outbox])
-
-    async def _write(self, entry: Entry) -> None:
-        if room := self._outbox.write(entry):
-            await self._outbox.wait(room)
-        self._burst += 1
-        if self._burst == BURST:
-            # A loop of appends must not keep the event loop from sending them.
-            self._burst = 0
-            await asyncio.sleep(0)
 
 
 class StreamSource:

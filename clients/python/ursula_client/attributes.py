@@ -11,6 +11,8 @@ from .filters import unsupported
 from .producer import Target, stream_path
 from .session import Answer
 
+MERGE_PATCH = "application/merge-patch+json"
+
 
 @dataclass(slots=True)
 class Attributes:
@@ -22,14 +24,17 @@ class Attributes:
 
 
 async def read(target: Target) -> Attributes:
-    answer = await ask(target, "GET", {}, b"")
+    return of_answer(await ask(target, "GET", {}, b""))
+
+
+def of_answer(answer: Answer) -> Attributes:
     if not isinstance(data := answer.json(), dict):
         raise malformed("the attributes are no object")
     return Attributes(data, answer.header("etag"))
 
 
 async def update(target: Target, patch: str, condition: Mapping[str, str]) -> str:
-    headers = {"content-type": "application/merge-patch+json", **condition}
+    headers = {"content-type": MERGE_PATCH, **condition}
     try:
         return (await ask(target, "PATCH", headers, patch.encode())).header("etag")
     except ConflictError as error:
@@ -40,9 +45,12 @@ async def update(target: Target, patch: str, condition: Mapping[str, str]) -> st
         raise UnavailableError(f"{message} (outcome_unknown)", code="outcome_unknown", may_be_applied=True) from error
 
 
+def path_of(target: Target) -> str:
+    return stream_path(f"{target.bucket}/__ds/attributes", target.name)
+
+
 async def ask(target: Target, method: str, headers: Mapping[str, str], body: bytes) -> Answer:
-    path = stream_path(f"{target.bucket}/__ds/attributes", target.name)
-    answer = await target.session.ask(method, path, headers, body, expected=["not_found"])
+    answer = await target.session.ask(method, path_of(target), headers, body, expected=["not_found"])
     if answer.code:
         raise unsupported("attributes")
     return answer

@@ -58,6 +58,8 @@ class StreamDetails:
     forked_from: str | None
     fork_offset: str | None
     attributes: dict[str, Any]
+    timers: int = 0
+    """How many are pending."""
 
 
 @dataclass(slots=True)
@@ -145,6 +147,7 @@ def stream_details(entry: Mapping[str, Any]) -> StreamDetails:
         entry.get("forked_from"),
         entry.get("fork_offset"),
         entry["attributes"],
+        entry.get("timers", 0),
     )
 
 

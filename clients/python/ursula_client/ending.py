@@ -17,7 +17,7 @@ EXIT_SECONDS = 60.0
 GUARD = "ursula_client exit"
 
 before_exit: list[Callable[[], None]] = []
-"""Functions that wait for queues of their own, which feed the outboxes."""
+"""Functions that wait for queues of their own, which feed the outboxes. The last one runs first."""
 _guarded_generation = -1
 
 
@@ -81,7 +81,7 @@ def at_exit() -> None:
         else:
             await settle(outboxes, EXIT_SECONDS)
 
-    for function in before_exit:
+    for function in reversed(before_exit):
         function()
     if unfinished():
         asyncio.run(finish())

@@ -74,7 +74,8 @@ async def connections(
 async def connect(session: Session, attempts: Attempts, target: Callable[[], str], mode: str) -> Response:
     headers = {"accept": "text/event-stream"}
     while True:
-        response = await session.attempt("GET", f"{target()}&heartbeat={mode}", headers, seconds=SILENCE_SECONDS)
+        seconds = attempts.read_timeout(SILENCE_SECONDS)
+        response = await session.attempt("GET", f"{target()}&heartbeat={mode}", headers, seconds=seconds)
         if isinstance(response, Response):
             return response
         await attempts.failed(response, is_live=True)

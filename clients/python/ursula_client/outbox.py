@@ -88,7 +88,7 @@ class Outbox:
         self.session = target.session
         self.stream = target.name
         self._target, self._buffer_bytes, self._is_writer = target, buffer_bytes, is_writer
-        self._producer = Producer(target, name, outlives_stream=not is_writer, fence=fence)
+        self.producer = Producer(target, name, outlives_stream=not is_writer, fence=fence)
         self._fence = fence
         self._on_write = on_write
         self._is_json = is_json(target.content_type)
@@ -173,6 +173,10 @@ class Outbox:
         except BaseException as error:
             self._leave(future, error)
             raise
+
+    def outlast_outages(self) -> None:
+        """For a writer whose failure marks its run as failed."""
+        self._attempts.is_of_run = True
 
     def hurry(self) -> None:
         """Makes the sender try again at once, and give up soon."""
@@ -263,7 +267,7 @@ class Outbox:
 
     def begin_line(self, bytes_max: int) -> bytes | None:
         append = self._take()
-        line = self._producer.line_of(append) if append else None
+        line = self.producer.line_of(append) if append else None
         if line is None or len(line) > bytes_max:
             return None
         self._attempts.begin()
@@ -272,12 +276,12 @@ class Outbox:
     async def send_plain(self) -> Result:
         if self._append is None:
             raise UnavailableError("the writer has stopped", code="abandoned")
-        return await self._producer.send_plain(self._append)
+        return await self.producer.send_plain(self._append)
 
     def conclude(self, outcome: Outcome | Exception) -> None:
         self._cohort = None
         if isinstance(outcome, Stored):
-            self._producer.note_stored()
+            self.producer.note_stored()
             if self._settle(outcome.tail):
                 self._start()
         elif isinstance(outcome, Exception):
@@ -321,7 +325,7 @@ class Outbox:
             outcome = None
         while append := self._take():
             try:
-                offset = await self._producer.store(append, self._attempts, outcome)
+                offset = await self.producer.store(append, self._attempts, outcome)
             except asyncio.CancelledError:
                 # `asyncio.run` cancels all tasks at its end, and waits for them. The sender goes on while the server takes messages.
                 uncancel()

@@ -9,6 +9,7 @@ import os
 import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from concurrent.futures import Future
 from typing import Any, Generic, TypeVar
 
 from . import generation
@@ -71,6 +72,10 @@ class Portal:
             # After Ctrl-C, no thread waits for the result.
             loop.call_soon_threadsafe(call.cancel)
             raise
+
+    def submit(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+        """Runs a coroutine in the background. To cancel the future cancels it."""
+        return asyncio.run_coroutine_threadsafe(work, self._running())
 
     def finish(self, work: Coroutine[Any, Any, None]) -> None:
         """Runs the end of a block or of a generator, and waits for it where that is possible."""

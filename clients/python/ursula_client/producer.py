@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 import re
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
+from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
 from urllib.parse import quote
@@ -86,10 +88,16 @@ class Producer:
         self._line_start = wire.line_start(target.name, self._stamp.producer)
         self._needs_epoch = self._is_shared and not fence
         self._has_stored = False
+        self.precondition: Future[None] | None = None
+        """Must succeed before the first append is sent."""
+
+    def identity(self) -> dict[str, str]:
+        """The headers with which a successor fences other requests. The epoch is certain only after an append."""
+        return identity(self._stamp.producer, self._stamp.epoch) if self._has_stored else {}
 
     def line_of(self, append: Append) -> bytes | None:
         """The line for a first attempt, unless the append needs `store`."""
-        if self._needs_epoch or not fits_line(self._target, append):
+        if self._needs_epoch or self.precondition or not fits_line(self._target, append):
             return None
         if self._fence:
             try:
@@ -109,11 +117,16 @@ class Producer:
         """Returns an offset after the append. `outcome` is that of its line, if a cohort has sent one."""
         if self._fence:
             self._fence.check()
+        if self.precondition:
+            await asyncio.wrap_future(self.precondition)
+            self.precondition = None
         claims = 0
         while True:
             # An append with a later number fails in a new stream, so it must not create one.
             creates = self._stamp.seq == 0 and (self._outlives_stream or not self._has_stored)
-            result: Stored | Refused | None = await self._claim(append, creates) if self._needs_epoch else None
+            result: Stored | Refused | None = None
+            if self._needs_epoch:
+                result = await self._claim(append, creates, attempts)
             if result is None:
                 result = await send(self._target, append, self._stamp, attempts, creates, outcome)
                 outcome = None
@@ -148,11 +161,12 @@ class Producer:
             return error.again(f"{reason}: open a new writer ({error.code})")
         return error
 
-    async def _claim(self, append: Append, creates: bool) -> Refused | None:
+    async def _claim(self, append: Append, creates: bool, attempts: Attempts) -> Refused | None:
         """Draws an epoch after the current one, unless the stream is closed or missing."""
         # This number is never the next one, so the server refuses the append and returns the state of the producer.
         stamp = Stamp(self._stamp.producer, 0, NUMBER_MAX)
-        result = await send(self._target, Append(b"0", append.settings), stamp, Attempts(self._target.session), creates)
+        probes = Attempts(self._target.session, is_of_run=attempts.is_of_run)
+        result = await send(self._target, Append(b"0", append.settings), stamp, probes, creates)
         first = 1
         if isinstance(result, Refused):
             if result.failure.code not in ("producer_gap", "producer_epoch_stale"):
@@ -250,6 +264,10 @@ def check_creation(settings: Mapping[str, str], answer: Answer, may_be_applied: 
     if "stream-attributes" in settings and "stream-attributes" not in answer.headers and answer.code is None:
         message = "the stream exists, but without its attributes: the server is of an earlier version"
         raise UnsupportedError(message, may_be_applied=may_be_applied)
+
+
+def identity(producer: str, epoch: int) -> dict[str, str]:
+    return {"producer-id": producer, "producer-epoch": str(epoch)}
 
 
 def random_id() -> str:

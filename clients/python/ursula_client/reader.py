@@ -50,7 +50,8 @@ class Reader:
             # Without matches, nothing in the response would show that the scan has passed the end.
             until = f"&until={quote(end, safe='')}" if self._filter and end else ""
             target = f"{self._path}?format=records&{size}&offset={quote(self._position, safe='')}{until}{self._filter}"
-            response = await self._session.attempt("GET", target, {}, seconds=SILENCE_SECONDS)
+            seconds = self._attempts.read_timeout(SILENCE_SECONDS)
+            response = await self._session.attempt("GET", target, {}, seconds=seconds)
             if not isinstance(response, Response):
                 try:
                     await self._attempts.failed(response)

@@ -54,6 +54,7 @@ class Failure:
     forks: tuple[str, ...] = ()
     has_copy: bool = False
     """Whether the request was also sent on another connection, where it may be applied."""
+    is_timeout: bool = False
 
     @property
     def is_broken_path(self) -> bool:

@@ -8,9 +8,10 @@ import math
 import random
 import ssl
 from collections.abc import Callable, Collection, Coroutine, Mapping
+from contextlib import suppress
 from functools import partial
 from time import monotonic
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
 from . import retries
@@ -30,12 +31,17 @@ from .single_flight import SingleFlight
 from .tokens import Token as Token
 from .tokens import Tokens
 
+if TYPE_CHECKING:
+    from .keepalive.writers import WriterKeepalive
+
+RETRY_SECONDS = 120.0
+# The default for a writer whose run is marked as failed if it gives up.
+RUN_RETRY_SECONDS = 600.0
 # While nothing has ever listened at an address, it is probably wrong.
 FIRST_CONTACT_SECONDS = 5.0
 # A success within this time shows that some gateway works.
 RECENT_SUCCESS_SECONDS = 1.0
-# A read of old history can be slow. Reads that begin soon after the timeout of one get more time.
-AFTER_TIMEOUT_SECONDS = 10.0
+# A read of old history can be slow, so it gets more time after its timeout.
 SLOW_READ_EXTRA_FACTOR = 3
 # Shorter disturbances are not worth a line in the log.
 SILENT_RETRIES = 4
@@ -48,7 +54,8 @@ UNNOTICED_MAX = 100
 class Attempts:
     """The retries of one request. Also used by readers, whose responses can break at any time."""
 
-    def __init__(self, session: Session, method: str = "GET", repeatable: bool = True) -> None:
+    def __init__(self, session: Session, method: str = "GET", repeatable: bool = True, is_of_run: bool = False) -> None:
+        self.is_of_run = is_of_run
         self._session, self._repeatable = session, repeatable
         self._changes = method not in ("GET", "HEAD")
         self._backoff: Backoff | None = None
@@ -57,15 +64,22 @@ class Attempts:
         self._is_new_token = False
         self._may_be_applied = False
         self._is_in_flight = False
+        self._has_timed_out = False
 
     @property
     def may_be_applied(self) -> bool:
         """Whether an attempt without a clear response may have changed something."""
         return self._may_be_applied or self._is_in_flight
 
+    def read_timeout(self, seconds: float) -> float:
+        """The timeout of the next attempt of a GET that usually has `seconds`."""
+        if not self._has_timed_out:
+            return seconds
+        return seconds + min(SLOW_READ_EXTRA_FACTOR * seconds, self._session.retry_seconds)
+
     def aside(self) -> Attempts:
         """For a request between two attempts, whose errors say whether this one may be applied."""
-        other = Attempts(self._session)
+        other = Attempts(self._session, is_of_run=self.is_of_run)
         other._may_be_applied = self.may_be_applied
         return other
 
@@ -76,6 +90,7 @@ class Attempts:
 
     def succeeded(self) -> None:
         self._backoff = self._since = None
+        self._has_timed_out = False
         self._is_new_token = False
 
     def reset(self) -> None:
@@ -97,6 +112,7 @@ class Attempts:
         """
         session, now = self._session, asyncio.get_running_loop().time()
         self.end(failure)
+        self._has_timed_out |= failure.is_timeout
         verdict = retries.judge(failure, self._repeatable, session.tokens.can_renew and not self._is_new_token)
         self._is_new_token = verdict.then == "renew"
         if verdict.then == "renew":
@@ -106,7 +122,7 @@ class Attempts:
         others_succeed = monotonic() - session.succeeded_at < RECENT_SUCCESS_SECONDS
         wait = backoff.next_ms(failure, random.random(), is_live, others_succeed) / 1000
         self._since = self._since if self._since is not None else now
-        patience = session.retry_seconds
+        patience = session.run_retry_seconds if self.is_of_run else session.retry_seconds
         if not session.has_answered and failure.status is None and not failure.may_be_applied:
             patience = min(patience, FIRST_CONTACT_SECONDS)
         if verdict.then == "fail" or now + wait > self._since + patience:
@@ -129,7 +145,7 @@ class Session:
         token: Token,
         tls: ssl.SSLContext | str | None,
         proxy: str | None,
-        retry_seconds: float,
+        retry_seconds: float | None,
         timeout: float,
         before_start: Callable[[], None],
     ) -> None:
@@ -138,11 +154,11 @@ class Session:
         self.address = Address(base_url, bucket)
         self.tokens = Tokens(token, timeout)
         self.base_url = base_url.rstrip("/")
-        self.retry_seconds = retry_seconds
+        self.retry_seconds = RETRY_SECONDS if retry_seconds is None else retry_seconds
+        self.run_retry_seconds = RUN_RETRY_SECONDS if retry_seconds is None else retry_seconds
         self.timeout = timeout
         self.has_answered = False
         self.succeeded_at = -math.inf
-        self._read_timed_out_at = -math.inf
         self.warned = "", 0.0
         """The last warning about retries, and its time."""
         self._before_start = before_start
@@ -152,6 +168,8 @@ class Session:
         """The outboxes of writers whose error no call has raised yet, oldest first."""
         self.stranded: set[asyncio.Task[None]] = set()
         """Senders whose event loop has stopped for good."""
+        self.keepalives: set[WriterKeepalive] = set()
+        self._background: Session | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._resolving: SingleFlight[Failure | None] = SingleFlight()
         self._senders: dict[str, Sender] = {}
@@ -169,7 +187,31 @@ class Session:
         other.unnoticed, other._tasks, other._resolving, other._senders = {}, set(), SingleFlight(), {}
         other._cohorts = {}
         other.hedging = Policy()
+        other.keepalives = set()
+        other._background = None
         return other
+
+    def in_background(self, start: Callable[[Coroutine[Any, Any, None]], None]) -> Session:
+        """The session for requests that must go on while the program blocks its event loop."""
+        if self.has_own_loop:
+            return self
+        home = None
+        with suppress(RuntimeError):
+            home = asyncio.get_running_loop()
+        if self._background is None:
+            self._background = self.for_other_loop(start)
+            self._background.tokens = self.tokens.for_other_loop()
+        self._background.tokens.home = home
+        return self._background
+
+    def close(self) -> None:
+        """Closes idle connections, each in its own event loop."""
+        self.http.close()
+        if background := self._background:
+            background.start(background._close())
+
+    async def _close(self) -> None:
+        self.close()
 
     def start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
         """Runs something in the background. Returns its task, if that is in the event loop of the program."""
@@ -256,8 +298,6 @@ class Session:
                 return token
             headers = {**headers, "authorization": f"Bearer {token}"} if token else headers
         seconds = seconds or self.timeout
-        if method == "GET" and monotonic() - self._read_timed_out_at < AFTER_TIMEOUT_SECONDS:
-            seconds += min(SLOW_READ_EXTRA_FACTOR * seconds, self.retry_seconds)
         send = partial(self._transmit, method, target, headers, body, seconds)
         self.hedging.note_request()
         extra_seconds = allowance(method, target, headers, body)
@@ -274,7 +314,7 @@ class Session:
         try:
             response = await self.http.send(method, target, headers, body, seconds, transfer)
             self.has_answered = True
-            is_foreign_success = response.status < 300 and is_foreign(response)
+            is_foreign_success = response.status < 300 and is_foreign(method, target, response)
             if response.status >= 300 or (method != "GET" and not is_foreign_success):
                 await response.read()
             transfer.latency = monotonic() - transfer.sent_at
@@ -292,11 +332,11 @@ class Session:
         except ProxyRefused as error:
             return Failure(f"cannot connect to {self.base_url}: {error}", "no", False, "proxy_refused")
         except Lost as error:
-            if method == "GET" and isinstance(error, TimedOut):
-                self._read_timed_out_at = monotonic()
             if not transfer.is_aborted:
                 self.http.fail_over(transfer)
-            return retries.lost(f"no complete response from {self.base_url} ({error})")
+            failure = retries.lost(f"no complete response from {self.base_url} ({error})")
+            failure.is_timeout = isinstance(error, TimedOut)
+            return failure
         if is_foreign_success:
             response.close()
             # A proxy may have replaced the response of the server.
@@ -322,7 +362,8 @@ class Session:
         attempts = attempts or Attempts(self, method)
         while True:
             attempts.begin()
-            outcome = await self.exchange(method, target, headers or {}, body)
+            seconds = attempts.read_timeout(self.timeout) if method == "GET" else None
+            outcome = await self.exchange(method, target, headers or {}, body, seconds)
             if isinstance(outcome, Answer):
                 return outcome
             if outcome.code in expected and outcome.status is not None:
@@ -366,8 +407,10 @@ def missing_stream(method: str, root: str, target: str, has_token: bool) -> str:
     return f"the stream at {path} {reason} the token does not cover it: check the token's bucket and prefix (stream_not_found)"
 
 
-def is_foreign(response: Response) -> bool:
+def is_foreign(method: str, target: str, response: Response) -> bool:
     """Whether a success has none of the forms that Ursula uses, like the page that a web server has for every path."""
+    if method == "PUT" and "/__ds/timers/" in target:
+        return response.headers.get("content-length", "0") != "0" or "content-type" in response.headers
     if response.status == 204 or not response.headers.keys().isdisjoint(
         ("stream-next-offset", "stream-snapshot-offset", "stream-has-more")
     ):

@@ -42,7 +42,8 @@ class Ursula:
         token: an access token, or a function that returns one. It is called again before the token expires.
         bucket: the bucket of the streams: that of `url`, or else `default`.
         tls: a file with the certificate of a private authority, or a context for anything else.
-        retry_seconds: how long a request, a writer or a reader tries again without success.
+        retry_seconds: how long a request, a writer or a reader tries again without success. By default 120,
+            and 600 for a writer with `abandon_after`.
         timeout: how long a response or the function for the token can take, in seconds.
         proxy: the URL of a proxy for outgoing connections, or "" for none. By default `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` decide.
         json_default: returns what stands for a value that JSON does not have. After a `TypeError`, the built-in conversions apply.
@@ -55,7 +56,7 @@ class Ursula:
         token: Token = None,
         bucket: str | None = None,
         tls: ssl.SSLContext | str | None = None,
-        retry_seconds: float = 120.0,
+        retry_seconds: float | None = None,
         timeout: float = 30.0,
         proxy: str | None = None,
         json_default: JsonDefault = None,

@@ -9,7 +9,7 @@ from collections.abc import Callable, Generator, Iterable, Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from . import attributes
+from . import attributes, timers
 from .aio_stream import AsyncStream, AsyncWriter, checked_last, checked_limit, condition, one_end
 from .attributes import Attributes
 from .descriptions import Folded, SnapshotInfo, StreamInfo
@@ -23,6 +23,7 @@ from .portal import portal
 from .settings import StreamOptions
 from .state import MISSING, Missing
 from .sync_state import Blocking, State
+from .timers import Duration, TimerOptions, Timers
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -39,9 +40,18 @@ class Stream(Generic[T]):
 
     # Writing
 
-    def writer(self, name: str | None = None, *, buffer_bytes: int = BUFFER_BYTES) -> Writer[T]:
-        """A writer. Another one with the same name takes over, for example when a program starts again."""
-        return Writer(self, self._stream.writer(name, buffer_bytes=buffer_bytes))
+    def writer(
+        self,
+        name: str | None = None,
+        *,
+        buffer_bytes: int = BUFFER_BYTES,
+        abandon_after: Duration | None = None,
+    ) -> Writer[T]:
+        """A writer. Another one with the same name takes over, for example when a program starts again.
+
+        With `abandon_after`, the server marks the stream as abandoned that many seconds after the writer has died.
+        """
+        return Writer(self, self._stream.writer(name, buffer_bytes=buffer_bytes, abandon_after=abandon_after))
 
     def append(self, data: T, *, if_match: Event | str | None = None) -> str:
         """Stores one message, and returns an offset after it. Creates a missing stream. Concurrent calls share requests.
@@ -155,6 +165,24 @@ class Stream(Generic[T]):
             attributes.update(self._stream._target, self._stream._shared.encoder.encode_attributes(patch), condition(if_match))
         )
 
+    # Timers
+
+    def set_timer(self, id: str, *, key: str | None = None, **options: Unpack[TimerOptions]) -> None:
+        """Sets or replaces a timer, which fires once. A `key` that the stream knows changes nothing."""
+        portal.call(timers.ask(self._stream._target, self._stream._timer_setting(id, options, key)))
+
+    def cancel_timer(self, id: str, *, key: str | None = None) -> None:
+        """Cancels a timer if it is pending. The stream shows whether it has fired."""
+        portal.call(self._stream.cancel_timer(id, key=key))
+
+    def renew_timer(self, id: str) -> bool:
+        """Restarts the time of an idle timer. Returns False if it is not pending."""
+        return portal.call(self._stream.renew_timer(id))
+
+    def timers(self) -> Timers:
+        """The pending timers."""
+        return portal.call(self._stream.timers())
+
     # States and snapshots
 
     def state(self, fold: Callable[[S, T], S], initial: S, *, checkpoint: str | None = None) -> State[S]:
@@ -216,14 +244,19 @@ class Writer(Generic[T]):
         """Returns when everything is stored, with the offset after it."""
         if flushed := self._outbox.flushed():
             self._outbox.block(flushed)
+        elif self._writer._keepalive:
+            portal.call(self._writer._keepalive.begun())
         return self._outbox.offset
 
     def finish(self, data: T | Missing = MISSING) -> None:
         """Stores everything, with a last message if there is one, and closes the stream."""
         self._write(self._writer.stream._last_entry(data))
         self.flush()
+        self._writer._stop_renewing()
 
     def __enter__(self) -> Writer[T]:
+        if self._writer._keepalive:
+            portal.call(self._writer.__aenter__())
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:

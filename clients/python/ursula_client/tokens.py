@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import copy
 import inspect
 import json
 import math
@@ -37,6 +38,8 @@ class Tokens:
         self._token = None if callable(source) else trim(source or "")
         self._fetching: SingleFlight[str | Failure] = SingleFlight()
         self._refresh_at = math.inf
+        self.home: asyncio.AbstractEventLoop | None = None
+        """Where an `async` function runs, if not in the event loop of the request."""
         self._pause_seconds = PAUSE_SECONDS_MIN
         if self._token and not (self._token.isascii() and self._token.isprintable()):
             raise ValueError("the token cannot be sent: it has a line break, or another character that is not printable ASCII")
@@ -48,6 +51,11 @@ class Tokens:
     @property
     def has_token(self) -> bool:
         return bool(self._token)
+
+    def for_other_loop(self) -> Tokens:
+        other = copy.copy(self)
+        other._fetching = SingleFlight()
+        return other
 
     def forget(self) -> None:
         self._token = None
@@ -77,7 +85,7 @@ class Tokens:
 
     async def _fetch(self) -> str | Failure:
         assert self._function, "a fixed token is never forgotten"
-        calling = asyncio.ensure_future(call(self._function))
+        calling = asyncio.ensure_future(call(self._function, self.home))
         try:
             await asyncio.wait({calling}, timeout=self._timeout)
             if not calling.done() or calling.cancelled():
@@ -116,7 +124,7 @@ def unavailable(reason: str, cause: Exception | None = None) -> Failure:
     return Failure(f"the function for the token {reason}", "later", False, "token_unavailable", cause=cause)
 
 
-async def call(function: Callable[[], object]) -> object:
+async def call(function: Callable[[], object], home: asyncio.AbstractEventLoop | None) -> object:
     """Calls a function. One that blocks must hold up neither the event loop nor, like a thread of a pool, the end of the program."""
     result: Future[object] = Future()
 
@@ -139,4 +147,8 @@ async def call(function: Callable[[], object]) -> object:
             # No thread can start at the end of the program.
             run()
     found = await asyncio.wrap_future(result)
-    return await found if inspect.isawaitable(found) else found
+    if not inspect.isawaitable(found):
+        return found
+    if home is None or not home.is_running():
+        return await found
+    return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(asyncio.wait_for(found, None), home))

@@ -55,10 +55,19 @@ class Call:
         self.worker.send(command, id=self.id, **fields)
 
     async def write(self, target: str, data: Any, finish: bool = False) -> str | None:
+        return await self.change("write", target=target, data=data, finish=finish)
+
+    async def set_timer(self, timer: str, after_ms: int, data: Any) -> str | None:
+        return await self.change("set_timer", timer=timer, after_ms=after_ms, data=data)
+
+    async def cancel_timer(self, timer: str) -> str | None:
+        return await self.change("cancel_timer", timer=timer)
+
+    async def change(self, command: str, **fields: Any) -> str | None:
         """Returns the error, if there is one. A handler that was cancelled meanwhile reports none."""
         count = len(self.write_errors)
         can_be_cancelled = self.worker.library in ("asyncio", "rust")
-        self.worker.send("write", id=self.id, target=target, data=data, finish=finish)
+        self.worker.send(command, id=self.id, **fields)
         await self.worker.until("a write", lambda: len(self.write_errors) > count or self.is_lost and can_be_cancelled)
         return self.write_errors[count] if len(self.write_errors) > count else "cancelled"
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
@@ -12,9 +12,12 @@ from ..aio_stream import AsyncStream, AsyncWriter
 from ..encoding import JSON
 from ..errors import unsupported_by_gateway
 from ..events import Event, T
+from ..portal import portal
 from ..settings import StreamOptions
 from ..sync_stream import Stream, Writer
+from ..timers import TimerOptions, cancellation
 from .options import Flag
+from .timer_keys import TimerKeys
 from .writers import Writers
 
 if TYPE_CHECKING:
@@ -31,6 +34,7 @@ class Delivery:
     loss: threading.Event
     writers: Writers
     open_stream: Callable[..., AsyncStream]
+    timer_keys: TimerKeys
 
 
 class LeasedEvent(Event[T]):
@@ -56,6 +60,16 @@ class LeasedEvent(Event[T]):
         stream = self._delivery.open_stream(name, content_type, **settings)
         return self._delivery.writers.get(stream)
 
+    def _set_timer(self, id: str, options: TimerOptions) -> Coroutine[Any, Any, None]:
+        stream = self._delivery.open_stream(self.stream)
+        key = self._delivery.timer_keys.next("set", id)
+        return self._delivery.writers.change_timer(stream, stream._timer_setting(id, options, key))
+
+    def _cancel_timer(self, id: str) -> Coroutine[Any, Any, None]:
+        stream = self._delivery.open_stream(self.stream)
+        key = self._delivery.timer_keys.next("cancel", id)
+        return self._delivery.writers.change_timer(stream, cancellation(id, key))
+
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Event):
             return NotImplemented
@@ -80,6 +94,14 @@ class WorkEvent(LeasedEvent[T]):
         writer = self._writer(name, content_type, settings)
         return Writer(Stream(writer.stream), writer)
 
+    def set_timer(self, id: str, **options: Unpack[TimerOptions]) -> None:
+        """Sets a timer on the stream of the event, unless an earlier attempt on the event has made this call."""
+        portal.call(self._set_timer(id, options))
+
+    def cancel_timer(self, id: str) -> None:
+        """Cancels a timer on the stream of the event, unless an earlier attempt on the event has made this call."""
+        portal.call(self._cancel_timer(id))
+
 
 class AsyncWorkEvent(LeasedEvent[T]):
     """An event that a worker hands to its handler."""
@@ -94,6 +116,14 @@ class AsyncWorkEvent(LeasedEvent[T]):
     def writer(self, name: str, content_type: str = JSON, **settings: Unpack[StreamOptions]) -> AsyncWriter:
         """The writer of the lease for a stream. It is flushed before the event is done, and ends with the lease."""
         return self._writer(name, content_type, settings)
+
+    async def set_timer(self, id: str, **options: Unpack[TimerOptions]) -> None:
+        """Sets a timer on the stream of the event, unless an earlier attempt on the event has made this call."""
+        await self._set_timer(id, options)
+
+    async def cancel_timer(self, id: str) -> None:
+        """Cancels a timer on the stream of the event, unless an earlier attempt on the event has made this call."""
+        await self._cancel_timer(id)
 
 
 class ReadOnlyFlag:

@@ -20,6 +20,7 @@ from .event import Delivery, LeasedEvent
 from .lease import Lease, Link
 from .options import Options, Retry, UnusableFunctionError, call_handler, call_predicate, has_fields
 from .reporter import Reporter
+from .timer_keys import TimerKeys
 from .writers import Writers
 
 # How long a job keeps its stream after a failure for which the server makes no pause.
@@ -36,6 +37,7 @@ class Source:
 
     session: Session
     bucket: str
+    name: str
     path: str
     open_stream: Callable[..., AsyncStream]
 
@@ -190,7 +192,8 @@ class Job:
 
     async def _handle(self, event: Event) -> bool:
         worker = self._worker
-        delivery = Delivery(self._attempt, self.lease.loss, self._writers, worker.source.open_stream)
+        keys = TimerKeys(worker.source.name, event)
+        delivery = Delivery(self._attempt, self.lease.loss, self._writers, worker.source.open_stream, keys)
         leased = worker.runner.event_type._of(event, delivery)
         outcome = await worker.runner.call(partial(call_handler, worker.options.handler, leased))
         error = outcome.result if isinstance(outcome.result, Retry) else outcome.error

@@ -5,11 +5,12 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
-from .. import ending
+from .. import ending, timers
 from ..aio_stream import AsyncStream, AsyncWriter
 from ..errors import FencedError, unsupported_by_gateway
 from ..outbox import BUFFER_BYTES, Outbox
-from ..producer import Fence
+from ..producer import Fence, identity
+from ..session import Attempts, Session
 from .lease import Lease, Link
 
 
@@ -46,6 +47,22 @@ class Writers:
             if flushed := outbox.flushed():
                 await outbox.wait(flushed)
 
+    async def change_timer(self, stream: AsyncStream, request: timers.Request) -> None:
+        """Comes after what was written to the stream, and is fenced like that."""
+        if self._link.producer_id is None:
+            raise unsupported_by_gateway("a timer")
+        self._check()
+        if writer := self._writers.get(stream.name):
+            await writer.flush()
+        producer = identity(self._link.producer_id, self._lease.generation)
+        attempts = LeasedAttempts(stream._session, request.method, self._check)
+        try:
+            await timers.ask(stream._target, request, producer, attempts=attempts)
+        except FencedError as error:
+            if error.code == "producer_epoch_stale":
+                self._note_fenced()
+            raise
+
     async def settle(self, seconds: float | None) -> None:
         """Waits for the messages of a handler that has not succeeded."""
         await ending.settle(self._outboxes(), seconds)
@@ -70,3 +87,19 @@ class Writers:
 
     def _error(self) -> FencedError:
         return FencedError(f"the lease of {self._link.stream} is lost or has ended (lease_lost)", code="lease_lost")
+
+
+class LeasedAttempts(Attempts):
+    """Sends no attempt after the end of a lease."""
+
+    def __init__(self, session: Session, method: str, check: Callable[[], None]) -> None:
+        super().__init__(session, method)
+        self._check = check
+
+    def begin(self) -> None:
+        try:
+            self._check()
+        except FencedError as error:
+            error.may_be_applied = self.may_be_applied
+            raise
+        super().begin()

@@ -1,0 +1,202 @@
+"""Timers of streams and of writers. The scenarios for workers test those of handlers."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import signal
+from contextlib import suppress
+from datetime import datetime, timedelta, timezone
+from typing import Any
+from unittest import mock
+
+from ursula_client import (
+    MISSING,
+    AsyncUrsula,
+    ClosedError,
+    NotFoundError,
+    Stream,
+    UnsupportedError,
+    Ursula,
+    UrsulaError,
+    session,
+)
+from ursula_client.keepalive import renewal
+
+from .support import ServerTest, data_of, eventually, refusal
+
+HOUR = 3600
+TIMERS = "/__ds/timers/"
+WRITER = """
+    import sys
+    from ursula_client import Ursula
+
+    with Ursula(sys.argv[1]).stream(sys.argv[2]).writer(abandon_after=0.5):
+        print("open")
+        input()
+"""
+
+
+def ids(stream: Stream) -> list[str]:
+    return [timer.id for timer in stream.timers().timers]
+
+
+def await_renewal(stream: Stream) -> None:
+    [before] = eventually(lambda: stream.timers().timers)
+    eventually(lambda: any(timer.due_at > before.due_at for timer in stream.timers().timers))
+
+
+class Streams(ServerTest):
+    def test_a_timer_appends_patches_and_closes(self) -> None:
+        for data in (None, [1, 2]):
+            stream = self.stream()
+            stream.create()
+            stream.set_timer("end", after=0, data=data, attributes={"status": "late"}, close=True)
+            self.assertEqual(data_of(stream.follow()), [data])
+            self.assertEqual(stream.attributes().data, {"status": "late"})
+            self.assertRaises(ClosedError, stream.set_timer, "end", after=0, data=1)
+
+    def test_timers_are_listed_renewed_and_cancelled(self) -> None:
+        stream = self.stream()
+        stream.create(attributes={"run": 1})
+        at = datetime(2100, 1, 1, tzinfo=timezone(timedelta(hours=2)))
+        stream.set_timer("a&b +ü", at=at - timedelta(microseconds=1), data=None)
+        stream.set_timer("idle", idle=timedelta(hours=1), close=True, while_={"run": 1})
+        idle, fixed = stream.timers().timers
+        self.assertEqual((idle.idle, idle.data, idle.close, idle.while_), (HOUR, MISSING, True, {"run": 1}))
+        self.assertEqual((fixed.id, fixed.due_at, fixed.data), ("a&b +ü", at, None))
+        self.assertEqual([details.timers for details in self.client.streams(stream.name, order="name")], [2])
+        self.assertTrue(stream.renew_timer("idle"))
+        stream.cancel_timer("idle")
+        self.assertFalse(stream.renew_timer("idle"))
+        self.assertEqual(ids(stream), [fixed.id])
+
+    def test_a_retry_or_a_known_key_fires_nothing_again(self) -> None:
+        proxy = self.proxy()
+        stream = self.connect(proxy.url).stream(self.name())
+        stream.create()
+        proxy.script({"path": TIMERS, "fault": "drop-after", "times": 3})
+        for data, key in enumerate([None, "k", "k", None]):
+            stream.set_timer("t", after=0, data=data, key=key)
+            eventually(lambda: not ids(stream))
+        self.assertEqual(data_of(stream.read()), [0, 1, 3])
+
+    def test_invalid_timers_change_nothing(self) -> None:
+        stream = self.stream("text/plain")
+        self.assertRaises(NotFoundError, stream.set_timer, "t", after=1, close=True)
+        stream.create()
+        cases: dict[type[Exception], list[dict[str, Any]]] = {
+            TypeError: [{}, {"after": 1, "idle": 1}, {"after": "1"}, {"after": True}, {"at": 1}, {"after_ms": 1}],
+            ValueError: [{"after": -1}, {"after": math.nan}, {"at": datetime(2100, 1, 1)}],
+            UrsulaError: [{"idle": 0.01}, {"after": 1, "data": {}}, {"after": 1, "while_": {"a": 1}}],
+        }
+        for error, invalid in cases.items():
+            for options in invalid:
+                self.assertRaises(error, stream.set_timer, "t", close=True, **options)
+        self.assertRaises(ValueError, stream.writer, abandon_after=0)
+        self.assertEqual(ids(stream), [])
+
+    def test_a_server_without_timers_is_an_error(self) -> None:
+        proxy = self.proxy()
+        stream = self.connect(proxy.url).stream(self.name())
+        for fault in (refusal(404, "not_found"), refusal(503, "upgrade_pending", "later")):
+            proxy.script({**fault, "path": TIMERS, "times": 2})
+            self.assertRaises(UnsupportedError, stream.set_timer, "t", after=1, close=True)
+            with self.assertRaisesRegex(UnsupportedError, "no timers"), stream.writer(abandon_after=HOUR):
+                self.fail("the block has begun")
+        proxy.script({"fault": "status", "status": 200, "body": "<html>"})
+        self.assertRaisesRegex(UrsulaError, "check the URL", stream.set_timer, "t", after=1, close=True)
+
+
+class Writers(ServerTest):
+    def setUp(self) -> None:
+        super().setUp()
+        # Renewals are frequent, and no pause of a busy machine fires the timer.
+        patch = mock.patch.object(renewal, "RENEWALS", HOUR * 20)
+        patch.start()
+        self.addCleanup(patch.stop)
+
+    def await_silence(self) -> None:
+        eventually(lambda: not self.client._client._session.keepalives)
+
+    def test_a_frozen_or_killed_process_is_abandoned(self) -> None:
+        stream = self.stream()
+        process = self.python(WRITER, self.server.url, stream.name)
+        self.line_of(process)
+        process.send_signal(signal.SIGSTOP)
+        eventually(lambda: not ids(stream))
+        self.assertEqual(stream.attributes().data, {"status": "failed", "error": "abandoned"})
+        process.send_signal(signal.SIGCONT)
+        eventually(lambda: ids(stream))
+        process.kill()
+        eventually(lambda: data_of(stream.read(limit=2)) == [{"type": "abandoned"}] * 2)
+
+    def test_an_orderly_end_cancels_the_timer(self) -> None:
+        stream = self.stream("text/plain")
+        with stream.writer(abandon_after=HOUR) as writer:
+            self.assertIs(stream.timers().timers[0].data, MISSING)
+            writer.append("a")
+        self.assertEqual(ids(stream), [])
+        self.assertRaisesRegex(ValueError, "has ended", writer.__enter__)
+        with Ursula(self.server.url) as client:
+            writer = client.stream(stream.name, "text/plain").writer(abandon_after=HOUR)
+            writer.append("b")
+        self.assertEqual(ids(stream), [])
+        with stream.writer(abandon_after=HOUR) as writer:
+            writer.finish("c")
+        self.assertEqual(data_of(stream.read()), ["a", "b", "c"])
+        self.await_silence()
+
+    def test_a_writer_that_raises_or_is_dropped_leaves_the_timer(self) -> None:
+        raised = self.stream()
+        with suppress(KeyError), raised.writer(abandon_after=HOUR) as _kept:
+            raise KeyError
+        dropped = self.stream()
+        dropped.writer(abandon_after=HOUR).append(1)
+        self.await_silence()
+        self.assertEqual(ids(raised) + ids(dropped), ["alive"] * 2)
+
+    def test_a_fenced_writer_leaves_the_timer_of_its_successor(self) -> None:
+        stream = self.stream()
+        with stream.writer("w", abandon_after=HOUR) as first:
+            first.append(1)
+            first.flush()
+            second = stream.writer("w", abandon_after=1000 * HOUR)
+            second.append(2)
+            second.flush()
+        self.assertEqual(ids(stream), ["alive"])
+
+    def test_appends_and_renewals_outlast_an_outage(self) -> None:
+        proxy = self.proxy()
+        stream = self.stream()
+        with mock.patch.object(session, "RETRY_SECONDS", 0):
+            client = Ursula(proxy.url)
+        with client, client.stream(stream.name).writer(abandon_after=HOUR) as writer:
+            outage = refusal(503, "unavailable", "later")
+            proxy.script({**outage, "path": TIMERS, "times": 10}, {**outage, "times": 2})
+            writer.append(1)
+            writer.flush()
+            eventually(lambda: not proxy.report()["left"])
+            await_renewal(stream)
+
+    def test_the_timer_precedes_the_first_append_and_outlasts_a_blocked_loop(self) -> None:
+        proxy = self.proxy()
+        proxy.script({"path": TIMERS, "fault": "delay", "delay_ms": 300})
+        stream = self.stream()
+        loops = set()
+
+        async def token() -> str:
+            loops.add(asyncio.get_running_loop())
+            return ""
+
+        async def write() -> None:
+            async with AsyncUrsula(proxy.url, token=token) as client:
+                writer = client.stream(stream.name, ttl=2 * HOUR).writer(abandon_after=HOUR)
+                await writer.append(1)
+                await writer.flush()
+                self.assertEqual(ids(stream), ["alive"])
+                await_renewal(stream)
+            self.assertEqual(loops, {asyncio.get_running_loop()})
+
+        asyncio.run(write())
+        self.assertEqual((ids(stream), stream.info().ttl), ([], 2 * HOUR))

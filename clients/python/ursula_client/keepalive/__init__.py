@@ -1,0 +1,1 @@
+"""The idle timer that marks a stream as abandoned when its process has died."""

@@ -1,0 +1,109 @@
+"""The timer of a writer with `abandon_after`."""
+
+from __future__ import annotations
+
+import asyncio
+import weakref
+from collections.abc import Mapping
+from concurrent.futures import Future
+from dataclasses import replace
+
+from .. import producer, timers
+from ..encoding import Encoder
+from ..errors import NotFoundError
+from ..outbox import Outbox
+from ..portal import portal
+from ..producer import Target
+from ..session import Attempts
+from ..wire import Append
+from .renewal import ABANDONED, FINAL_CODES, ID, Keepalive
+
+IDLE_MS_MIN = 100
+
+
+class WriterKeepalive(Keepalive):
+    """Begins at once. Any event loop can call its public methods."""
+
+    def __init__(
+        self,
+        writer: object,
+        outbox: Outbox,
+        target: Target,
+        settings: Mapping[str, str],
+        idle: timers.Duration,
+    ) -> None:
+        idle_ms = timers.milliseconds("abandon_after", idle)
+        if idle_ms < IDLE_MS_MIN:
+            raise ValueError(f"abandon_after is at least {IDLE_MS_MIN / 1000} seconds, not {idle!r}")
+        options: timers.TimerOptions = {"idle": idle, "attributes": ABANDONED}
+        if target.is_json:
+            options["data"] = {"type": "abandoned"}
+        target = replace(target, session=target.session.in_background(portal.start))
+        super().__init__(target, idle_ms / 1000, timers.definition(options, Encoder(None)))
+        self._writer = weakref.ref(writer)
+        self._outbox = outbox
+        self.has_ended = False
+        self._begun: Future[None] = Future()
+        # A caller that is cancelled must not cancel this future.
+        self._begun.set_running_or_notify_cancel()
+        outbox.producer.precondition = self._begun
+        outbox.outlast_outages()
+        outbox.session.keepalives.add(self)
+        self._running = portal.submit(self._run(settings))
+
+    async def begun(self) -> None:
+        """Returns when the timer has been set, or raises."""
+        if not self._outbox.is_inherited:
+            await asyncio.wrap_future(self._begun)
+
+    def stop(self) -> None:
+        """Lets the timer fire."""
+        if not self.has_ended and not self._outbox.is_inherited:
+            portal.start(self._stop())
+        self.has_ended = True
+
+    async def cancel(self) -> None:
+        """The orderly end. It does nothing for a writer that has stopped or failed."""
+        is_orderly = not self.has_ended and not self._outbox.is_inherited and self._is_needed()
+        self.stop()
+        if is_orderly:
+            await asyncio.wrap_future(portal.submit(self._cancel()))
+
+    def _is_needed(self) -> bool:
+        return self._writer() is not None and not self._outbox.has_failed
+
+    def _producer_headers(self) -> Mapping[str, str]:
+        return self._outbox.producer.identity()
+
+    async def _run(self, settings: Mapping[str, str]) -> None:
+        try:
+            await self._begin(settings)
+        except Exception as error:
+            self._begun.set_exception(error)
+        else:
+            self._begun.set_result(None)
+            await self._keep()
+        finally:
+            self._outbox.session.keepalives.discard(self)
+
+    async def _begin(self, settings: Mapping[str, str]) -> None:
+        request = timers.setting(ID, self._definition)
+        try:
+            await self._ask(request)
+        except NotFoundError:
+            await producer.create(self._target, Append(b"", settings), self._attempts("PUT"))
+            await self._ask(request)
+
+    async def _stop(self) -> None:
+        self._stopped.set()
+
+    async def _cancel(self) -> None:
+        await asyncio.shield(asyncio.wrap_future(self._running))
+        await self.begun()
+        await self._ask(timers.cancellation(ID), FINAL_CODES)
+
+    async def _ask(self, request: timers.Request, expected: tuple[str, ...] = ()) -> None:
+        await timers.ask(self._target, request, self._producer_headers(), expected, self._attempts(request.method))
+
+    def _attempts(self, method: str) -> Attempts:
+        return Attempts(self._target.session, method, is_of_run=True)
