@@ -61,6 +61,7 @@ class Saver(Module):
 
 class Recorder(Module):
     framework, has_status, has_turns = "langgraph", True, False
+    own = ("run",)
 
     def open(self) -> None:
         self.graph = RecordedGraph(agent(), self.client, **self.options)
@@ -88,7 +89,7 @@ class Session(Module):
 
 
 class Traces(Module):
-    framework, has_status, own = "openai-agents", True, ("workflow", "model", "tokens")
+    framework, has_status, own = "openai-agents", True, ("workflow", "model", "tokens", "run")
 
     def open(self) -> None:
         self.processor = UrsulaTracingProcessor(self.client, **self.options)

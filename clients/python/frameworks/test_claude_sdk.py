@@ -102,13 +102,17 @@ class Scenarios(FrameworkTest):
         self.assertEqual(self.child(str(program), env=self.machine()).finish(), ["heard one edited"])
 
     def test_resumes_after_a_kill_in_the_middle_of_a_step(self) -> None:
-        agent = self.agent("new", "say:one", "say:hang")
+        with mock.patch.dict(os.environ, IDLE_SECONDS="2"):
+            agent = self.agent("new", "say:one", "say:hang")
         session = agent.wait_for("session")
         stream = self.transcript(session)
         eventually(lambda: list(stream.read(contains='"tool_result"')) and stream.attributes().data["status"] == "running")
+        eventually(lambda: stream.timers().timers)
         kill(agent)
+        eventually(lambda: stream.attributes().data.get("error") == "abandoned")
         self.assertEqual(self.answers(session, "say:again"), ["heard one hang again"])
         self.assertEqual(stream.attributes().data["status"], "done")
+        self.assertNotIn("error", stream.attributes().data)
 
     def test_continues_after_clear_and_forgets_a_deleted_session(self) -> None:
         old, _, new = printed(self.agent("new", "say:delegate", "/clear", "say:two").finish(), "session")

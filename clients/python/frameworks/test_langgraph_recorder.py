@@ -86,6 +86,7 @@ class RecorderTest(FrameworkTest):
             state = self.assert_loop_turns(work) if is_async else self.recorded(nested()).invoke(question("look up owl"))
             self.assertEqual(texts(state), ["look up owl", "", "OWL", "re: OWL"])
             name, events, attributes = self.last_run()
+            self.assertEqual(attributes.pop("run"), events[0]["runId"])
             self.assertEqual(attributes, {"title": "look up owl", "status": "done", "framework": "langgraph"})
             self.assertEqual([event["delta"] for event in events if "delta" in event][-2:], ["re: ", "OWL"])
             turns = self.conversation(name)

@@ -91,6 +91,7 @@ class Runs(TracingTest):
                 self.play(agent(chat=chat), "use weather", streamed, workflow_name="Forecast", group_id="chat")
                 self.assertEqual(self.shown(), [("user", "use weather"), ("weather", "sunny"), ("assistant", "seen 1")])
                 own = {"title": "use weather", "status": "done", "workflow": "Forecast", "group_id": "chat", "user": "ada"}
+                own["run"] = self.trace_id
                 self.assertEqual(self.attributes(), {"framework": "openai-agents", "model": "m", "tokens": 10, **own})
                 records = self.records()
                 self.assertEqual((records[0]["type"], records[-1]["type"]), ("trace_start", "trace_end"))
@@ -239,7 +240,7 @@ class Delivery(TracingTest):
         self.install(self.connect(proxy.url))
         for method in ("POST", "PATCH"):
             self.client.stream(self.prefix + method).create()
-            proxy.script({"method": method, **refusal(403, "forbidden")})
+            proxy.script({"method": method, "path": "^(?!.*/__ds/timers/)", **refusal(403, "forbidden")})
             with self.assertLogs("ursula_client", "ERROR"), self.assertRaisesRegex(UrsulaError, "forbidden"):
                 self.count(method, 1)
                 asyncio.run(self.processor.flush())

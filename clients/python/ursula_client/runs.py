@@ -120,8 +120,12 @@ async def label(stream: AsyncStream, wanted: Mapping[str, Any], maintained: Coll
             return
         has = {key for key, value in present.data.items() if provisional is None or (key, value) != ("title", provisional)}
         defaults = {key: value for key, value in wanted.items() if key not in has and key not in fixed}
+        patch = defaults | {key: value for key, value in fixed.items() if present.data.get(key) != value}
+        if patch.keys() & {"status", "error"}:
+            # The timer of the run may change both after the read.
+            patch |= {key: fixed[key] for key in ("status", "error") if key in fixed}
         try:
-            if patch := defaults | {key: value for key, value in fixed.items() if present.data.get(key) != value}:
+            if patch:
                 await stream.update_attributes(patch, if_match=present.etag if defaults else None)
             return
         except UrsulaError as error:
@@ -154,7 +158,7 @@ class Connection:
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Waits for the result in any event loop. A cancellation reaches the coroutine."""
-        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, portal._running()))
+        return await asyncio.wrap_future(portal.submit(work))
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
         """Returns at once. The coroutine reports its own errors."""

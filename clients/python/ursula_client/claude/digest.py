@@ -27,6 +27,10 @@ class Digest:
     title: str = ""
     prompts: int = 0
     status: runs.Status | None = None
+    run: str | None = None
+    """The `uuid` of the entry that has begun the last turn."""
+    expects_more: bool = False
+    """Whether the turn cannot be complete. An answer without a stop reason may be its end."""
     model: str = ""
     tokens: dict[str, int] = field(default_factory=dict)
     """By the id of an answer, each of whose blocks is an entry that repeats them."""
@@ -60,7 +64,14 @@ class Digest:
         if "subpath" in self.key or not entry.get("isSidechain"):
             if prompt := prompt_of(entry):
                 self.title, self.prompts = self.title or runs.title(prompt), self.prompts + 1
+            if ends_turn(entry):
+                self.expects_more = False
+            elif "tool_result" in _block_types(entry):
+                self.expects_more = self.status == "running"
             if status := status_after(entry):
+                if prompt or (status == "running" and self.run is None):
+                    self.run = uuid
+                self.expects_more = status == "running" and (bool(prompt) or is_unfinished(entry))
                 self.status, self.error = status, runs.text_of(_field(entry, "message", "content")) if status == "failed" else None
         if "subpath" not in self.key:
             self.summary = fold_session_summary(self.summary, self.key, [entry])  # type: ignore[list-item]
@@ -115,6 +126,25 @@ def prompt_of(entry: Entry) -> str:
     """The text that a user has sent to the model. The SDK also writes commands and notes as messages of the user."""
     text = _user_text(entry)
     return "" if text.startswith(("<command-", "<local-command-", "[Request interrupted")) else text
+
+
+def is_message(entry: Entry) -> bool:
+    """Whether the entry shows an agent at work, which a new title or a command does not."""
+    return status_after(entry) is not None or "tool_result" in _block_types(entry)
+
+
+def ends_turn(entry: Entry) -> bool:
+    """The SDK's program writes its costs when it exits in order."""
+    return entry.get("type") == "cost-state" or _field(entry, "attachment", "type") == "hook_stopped_continuation"
+
+
+def is_unfinished(answer: Entry) -> bool:
+    return any(kind in ("tool_use", "thinking", "redacted_thinking") for kind in _block_types(answer))
+
+
+def _block_types(entry: Entry) -> list[object]:
+    content = _field(entry, "message", "content")
+    return [block.get("type") for block in content if isinstance(block, dict)] if isinstance(content, list) else []
 
 
 def status_after(entry: Entry) -> runs.Status | None:

@@ -13,6 +13,7 @@ from claude_agent_sdk import SessionKey, SessionListSubkeysKey, SessionStore, Se
 from .. import runs
 from ..descriptions import StreamDetails
 from ..errors import UnavailableError, UrsulaError
+from ..keepalive import runs as keepalive
 from .summaries import summary_of
 from .transcript import FRAMEWORK, MISSING_STREAM, Transcript, log
 
@@ -84,6 +85,8 @@ class UrsulaSessionStore(SessionStore):
         # After a cancellation or Ctrl-C the program must not wait for a server. Each failed append is in the log.
         if error is None or isinstance(error, Exception):
             await self.flush()
+        else:
+            self._connection.start(keepalive.cancel_owned(self))
 
     def _folder(self, project_key: str) -> str:
         return f"{self._prefix}{runs.segment(project_key)}/"
@@ -168,6 +171,8 @@ class UrsulaSessionStore(SessionStore):
 
         keys = [transcript.key for transcript in self._transcripts.values() if transcript.backlog]
         results = await asyncio.gather(*map(drain, keys), return_exceptions=True)
+        # The entries do not show the end of a turn that the program has left, or whose budget is spent.
+        await keepalive.cancel_owned(self)
         loss, self._loss = self._loss, None
         if error := loss or next(filter(None, results), None):
             raise error
@@ -193,7 +198,8 @@ class UrsulaSessionStore(SessionStore):
     def _open(self, name: str, key: SessionKey) -> Transcript:
         id = key.get("subpath", key["session_id"])
         own = self._attributes | ({"long_id": id} if "~~" in runs.segment(id) else {})
-        return Transcript(self._connection.client.stream(name, attributes=runs.attributes(FRAMEWORK, own)), key, own)
+        stream = self._connection.client.stream(name, attributes=runs.attributes(FRAMEWORK, own))
+        return Transcript(stream, key, own, self)
 
     def _evict(self) -> None:
         count = uuids = 0

@@ -12,6 +12,7 @@ import asyncio
 import json
 import logging
 import random
+import weakref
 from collections import deque
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -23,9 +24,10 @@ from .. import parts, runs
 from ..aio import AsyncStream
 from ..encoding import JSON
 from ..errors import ConflictError, UrsulaError
+from ..keepalive import runs as keepalive
 from ..outbox import BATCH_BYTES
 from . import summaries
-from .digest import PART, Digest, Entry
+from .digest import PART, Digest, Entry, is_message
 from .summaries import STALE_OFFSET
 
 FRAMEWORK = "claude-agent-sdk"
@@ -53,7 +55,7 @@ class Chunk:
 class Transcript:
     """All methods but `enqueue` need the `lock`."""
 
-    def __init__(self, stream: AsyncStream[Any], key: SessionKey, attributes: Mapping[str, Any]) -> None:
+    def __init__(self, stream: AsyncStream[Any], key: SessionKey, attributes: Mapping[str, Any], store: object) -> None:
         self.stream, self.key = stream, key
         self.lock = asyncio.Lock()
         self.users = 0
@@ -64,6 +66,9 @@ class Transcript:
         self.loss: UrsulaError | None = None
         """Set if the backlog was dropped. Later entries would follow a gap."""
         self._attributes = attributes
+        self._store_ref = weakref.ref(store)
+        self._has_new_message = False
+        """Whether this process has stored a message since it has written the status."""
         self._labelled: int | None = None
         """The number of prompts when all attributes were last checked."""
         self._warned: set[str] = set()
@@ -81,7 +86,8 @@ class Transcript:
         if self.backlog:
             while self.backlog:
                 await self._store(self.backlog[0])
-                self.backlog.popleft()
+                stored = self.backlog.popleft()
+                self._has_new_message |= any(map(is_message, stored.entries))
             await self._label()
 
     async def load(self) -> list[Entry] | None:
@@ -99,6 +105,7 @@ class Transcript:
         except UrsulaError as error:
             if error.code not in MISSING_STREAM:
                 raise
+        keepalive.stop(self.stream)
         self.backlog = deque(chunk for chunk in self.backlog if chunk not in earlier)
         self.failed_batch = self.loss = None
         self._forget()
@@ -183,6 +190,11 @@ class Transcript:
     async def _label(self) -> None:
         """Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again."""
         patch = self.digest.outcome() | summaries.patch_of(self.digest)
+        if self.digest.status == "running" and not self._has_new_message:
+            # Renaming the session of a dead agent must not remove its mark.
+            del patch["status"], patch["error"]
+        elif self.digest.status and "run" not in self._attributes:
+            patch["run"] = self.digest.run
         try:
             if self._labelled != self.digest.prompts:
                 wanted = runs.attributes(FRAMEWORK, self._attributes, text=self.digest.title)
@@ -192,6 +204,18 @@ class Transcript:
                 await self.stream.update_attributes(patch)
         except UrsulaError as error:
             self._warn_once("the entries of %s are stored, but not its attributes: %s", error)
+        else:
+            self._note_labelled()
+        finally:
+            if not self.digest.expects_more:
+                keepalive.cancel(self.stream)
+
+    def _note_labelled(self) -> None:
+        if self.digest.status != "running":
+            keepalive.stop(self.stream)
+        elif self.digest.expects_more and self._has_new_message:
+            keepalive.begin(self.stream, self._attributes.get("run", self.digest.run), self._store_ref)
+        self._has_new_message = False
 
     def _warn_once(self, message: str, *details: object) -> None:
         """The cause usually lasts, and each turn would repeat the warning."""

@@ -21,7 +21,7 @@ from .. import runs
 from . import messages
 from .events import Translator
 from .listener import Listener
-from .run import OPEN, Run
+from .run import Run
 from .saver import UrsulaSaver
 from .threads import text_of
 
@@ -68,7 +68,7 @@ class RecordedGraph(Pregel[Any, Any, Any, Any]):
     def stream(self, input: Any, config: RunnableConfig | None = None, **options: Any) -> Generator[Any, None, None]:
         run, given = self._run(input, config)
         self._connection.call(run.begin(given))
-        OPEN.add(run)
+        run.open()
         try:
             chunks = self.graph.stream(input, with_listener(config, run.listener), **options)
             with closing(cast(Generator[Any, None, None], chunks)) as chunks:
@@ -84,7 +84,7 @@ class RecordedGraph(Pregel[Any, Any, Any, Any]):
     async def astream(self, input: Any, config: RunnableConfig | None = None, **options: Any) -> AsyncGenerator[Any, None]:
         run, given = self._run(input, config)
         await self._connection.run(run.begin(given))
-        OPEN.add(run)
+        run.open()
         try:
             chunks = self.graph.astream(input, with_listener(config, run.listener), **options)
             async with aclosing(cast(AsyncGenerator[Any, None], chunks)) as chunks:
@@ -109,7 +109,8 @@ class RecordedGraph(Pregel[Any, Any, Any, Any]):
         given = messages.messages_in(input.update if isinstance(input, Command) else input)
         saver = self.graph.checkpointer
         parent = {"parent": saver.stream_name(thread_id)} if isinstance(saver, UrsulaSaver) else {}
-        attributes = runs.attributes(messages.FRAMEWORK, parent | self._attributes, text=messages.first_question(given), status="running")
+        own = {"run": runs.segment(run_id), **parent, **self._attributes}
+        attributes = runs.attributes(messages.FRAMEWORK, own, text=messages.first_question(given), status="running")
         return Run(self._connection, self.stream_name(thread_id, run_id), attributes, Translator(thread_id, run_id)), given
 
     def _check_serializer(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import sys
+import weakref
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
@@ -13,6 +14,7 @@ from langchain_core.messages import BaseMessage
 from .. import ending, parts, runs
 from ..encoding import JSON
 from ..errors import ClosedError, ConflictError, UrsulaError, log
+from ..keepalive import runs as keepalive
 from ..outbox import BATCH_BYTES
 from ..portal import portal
 from .events import Translator, in_pieces, shortened
@@ -32,6 +34,7 @@ class Run:
         self._stream = connection.client.stream(name, attributes=attributes)
         self._writer = self._stream.writer()
         self.outbox = self._writer._outbox
+        self.outbox.outlast_outages()
         self._room: concurrent.futures.Future[str] | None = None
         """Done when the buffer has taken all events so far."""
         self._failure: Exception | None = None
@@ -47,9 +50,17 @@ class Run:
             raise error.again(f"the stream {self._stream.name} has an earlier run: each run needs its own run_id") from None
         self._enqueue(records[count:])
         try:
-            await runs.label(self._stream, self._attributes)
+            await runs.label(self._stream, self._attributes, ["run"])
         except UrsulaError as error:
             log.warning("the run in %s is recorded, but its attributes may be incomplete: %s", self._stream.name, error)
+
+    def open(self) -> None:
+        """From now on the run gets an end: from its caller, at the end of the program, or from the server."""
+        OPEN.add(self)
+        self._connection.start(self._keep_alive())
+
+    async def _keep_alive(self) -> None:
+        keepalive.begin(self._stream, self._attributes.get("run"), weakref.ref(self))
 
     def keep_up(self) -> concurrent.futures.Future[str] | None:
         """Raises if an event was not stored. Returns what to wait for if the buffer is full."""
@@ -77,7 +88,7 @@ class Run:
     def stop(self, error: BaseException | None) -> concurrent.futures.Future[None]:
         """Begins to store the end, unless that has begun."""
         if self._ended is None:
-            self._ended = asyncio.run_coroutine_threadsafe(self._end(error), portal._running())
+            self._ended = portal.submit(self._end(error))
             self._ended.add_done_callback(lambda _: OPEN.discard(self))
         return self._ended
 
@@ -88,6 +99,8 @@ class Run:
             if error is None:
                 raise
             log.error("the end of the run in %s was not stored: %s", self._stream.name, failure)
+        finally:
+            keepalive.stop(self._stream)
 
     async def _finish(self, attributes: Json) -> None:
         try:

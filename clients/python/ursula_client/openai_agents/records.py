@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import weakref
 from collections.abc import Mapping
 from typing import Any
 
@@ -25,6 +26,8 @@ class Recording:
         self.attributes = runs.attributes(FRAMEWORK, own)
         self.root: str | None = None
         """The span that stands for a resumed trace, whose start and end the SDK does not report."""
+        self.owner: weakref.ref[Any] | None = None
+        """The trace or the root while it runs. A program can drop it without finishing it."""
         self._has_full_input = has_full_input
         self._handled = handled
         """The exception that the program was handling at the start, which is no failure of the trace."""
@@ -43,12 +46,17 @@ class Recording:
         known = dict.fromkeys(["title", "workflow"] if self._needs_title else ["workflow"], runs.title(trace.name))
         if isinstance(group := exported.get("group_id"), str) and len(group) <= GROUP_LENGTH_MAX:
             known["group_id"] = group
-        self.attributes = {**known, **self.attributes, "status": "running"}
+        self.attributes = {**known, **self.attributes}
+        self._begin(trace, trace.trace_id)
         return [{"type": "trace_start", **exported}]
 
     def resume(self, root: Span[Any]) -> None:
         self.root = root.span_id
-        self.attributes = {**self.attributes, "status": "running"}
+        self._begin(root, root.span_id)
+
+    def _begin(self, owner: object, id: str) -> None:
+        self.owner = weakref.ref(owner)
+        self.attributes = {"run": runs.segment(id), **self.attributes, "status": "running"}
 
     def end(self, exception: BaseException | None) -> list[Record]:
         """`exception` is the one that is on its way through the caller: the SDK does not say how a trace has ended."""
@@ -60,6 +68,7 @@ class Recording:
         error = (self._error or type(exception).__name__) if status == "failed" else None
         outcome = {key: value for key, value in runs.outcome(self._model, self._tokens, error).items() if value}
         self.attributes = {**outcome, **self.attributes, "status": status}
+        self.owner = None
         errors = [{"type": "error", "errorText": error}] if error else []
         return [*errors, {"type": "trace_end", "status": status}]
 

@@ -9,11 +9,14 @@ import weakref
 from collections import deque
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from contextvars import Context
 from dataclasses import dataclass, field
 from typing import Any
 
 from .. import ending, generation, parts, runs
+from ..aio_stream import AsyncStream
 from ..errors import UnavailableError, UrsulaError, log
+from ..keepalive import runs as keepalive
 from ..outbox import BATCH_BYTES, Outbox
 
 # Streams with something to store, and how many of them have a request in flight.
@@ -34,6 +37,8 @@ class Batch:
     has_new_attributes: bool = False
     provisional: str | None = None
     """A title that they replace."""
+    owner: weakref.ref[Any] | None = None
+    """That of the run, while the attributes say `running`."""
     is_in_flight: bool = False
     outbox: Outbox | None = None
     done: concurrent.futures.Future[None] = field(default_factory=concurrent.futures.Future)
@@ -70,7 +75,15 @@ class Spool:
             self._reset()
         return self._lock
 
-    def put(self, name: str, records: list[bytes], attributes: Mapping[str, Any], are_new: bool, provisional: str | None) -> None:
+    def put(
+        self,
+        name: str,
+        records: list[bytes],
+        attributes: Mapping[str, Any],
+        are_new: bool,
+        provisional: str | None,
+        owner: weakref.ref[Any] | None,
+    ) -> None:
         """Returns at once. A full buffer drops the records, but keeps new attributes, so that the status is right in the end."""
         ending.guard_child_process()
         size = sum(map(len, records))
@@ -92,7 +105,11 @@ class Spool:
                 self._bytes += size
             if has_queue and are_new:
                 batch = self._open_batch(name, 0)
-                batch.attributes, batch.has_new_attributes = {**batch.attributes, **attributes}, True
+                # An error belongs to its status.
+                earlier = {key: value for key, value in batch.attributes.items() if key != "error"}
+                batch.attributes = {**earlier, **attributes}
+                batch.has_new_attributes = True
+                batch.owner = owner
                 batch.provisional = batch.provisional if provisional is None else provisional
             if fits:
                 return
@@ -153,7 +170,8 @@ class Spool:
             self._ready.append(name)
             if self._senders < SENDERS_MAX:
                 self._senders += 1
-                self._connection.start(self._send())
+                # The caller's context has its trace, which the renewals would then keep alive.
+                Context().run(self._connection.start, self._send())
         batches = self._batches[name]
         if not batches or batches[-1].is_in_flight or batches[-1].done.done() or not batches[-1].has_room(size):
             batches.append(Batch())
@@ -201,9 +219,21 @@ class Spool:
                 self.report(name, len(batch.records), error)
         try:
             if batch.has_new_attributes and not batch.done.done():
-                await runs.label(client.stream(name), batch.attributes, self._maintained, batch.provisional)
+                await self._label(client.stream(name), batch)
         except Exception as error:
             self.report(name, 0, error)
+
+    async def _label(self, stream: AsyncStream, batch: Batch) -> None:
+        try:
+            await runs.label(stream, {"error": None, **batch.attributes}, self._maintained, batch.provisional)
+            if batch.owner is None:
+                keepalive.stop(stream)
+        finally:
+            if batch.owner:
+                keepalive.begin(stream, batch.attributes.get("run"), batch.owner)
+            else:
+                # This has an effect only if the final status is lost.
+                keepalive.cancel(stream)
 
 
 _spools: weakref.WeakSet[Spool] = weakref.WeakSet()

@@ -44,7 +44,8 @@ class UrsulaTracingProcessor(TracingProcessor):
         # Invalid attributes are an error here, where the SDK does not catch it.
         self._attributes: dict[str, Any] = json.loads(self._encoder.encode_attributes(attributes or {}))
         self._prefix, self._full_input = prefix, full_input
-        self._spool = Spool(connection, buffer_bytes, {"workflow", "group_id"} - self._attributes.keys())
+        maintained = {"workflow", "group_id", "run", "error"} - self._attributes.keys()
+        self._spool = Spool(connection, buffer_bytes, maintained)
         self._running: dict[str, Recording] = {}
 
     def stream_name(self, trace_id: str) -> str:
@@ -112,7 +113,8 @@ class UrsulaTracingProcessor(TracingProcessor):
             records = []
             self._spool.report(name, 1, error)
         provisional = before.get("title") if before.get("title") != recording.attributes.get("title") else None
-        self._spool.put(name, records, recording.attributes, recording.attributes != before, provisional)
+        are_new = recording.attributes != before
+        self._spool.put(name, records, recording.attributes, are_new, provisional, recording.owner)
 
     def _pieces(self, record: bytes) -> list[bytes]:
         return [self._encode({"type": "part", **part}) for part in parts.split(record)] or [record]

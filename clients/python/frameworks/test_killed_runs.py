@@ -1,0 +1,145 @@
+"""The server marks the run of a dead process, and no other."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import signal
+from collections.abc import Callable
+from typing import Any
+from unittest import mock
+
+from agents import set_trace_processors, trace
+from harness import FrameworkTest, eventually, in_background, refusal
+from waiting_agents import AGENTS, CALL, KEY, PROMPT
+
+from tests.test_timers import HOUR, TIMERS, await_renewal, ids
+from ursula_client import Stream
+from ursula_client.claude import UrsulaSessionStore
+from ursula_client.keepalive import renewal
+from ursula_client.keepalive import runs as keepalive
+from ursula_client.openai_agents import UrsulaTracingProcessor
+
+ABANDONED = ("failed", "abandoned")
+LEAVING = """
+    import asyncio, sys
+    from ursula_client.claude import UrsulaSessionStore
+
+    store = UrsulaSessionStore(sys.argv[1], prefix=sys.argv[2])
+    asyncio.run(store.append({"project_key": "p", "session_id": "s"}, [{"type": "user", "message": {"content": "Hi"}}]))
+    input()
+"""
+
+
+class KilledRuns(FrameworkTest):
+    def setUp(self) -> None:
+        super().setUp()
+        self.prefix = f"{self.name()}/"
+        # Renewals are frequent, and no pause of a busy machine fires a timer.
+        for module, name, value in ((keepalive, "IDLE_SECONDS", HOUR), (renewal, "RENEWALS", HOUR * 20)):
+            patch = mock.patch.object(module, name, value)
+            patch.start()
+            self.addCleanup(patch.stop)
+
+    def recorded(self) -> Stream:
+        [name] = eventually(lambda: list(self.client.list(self.prefix)))
+        return self.client.stream(name)
+
+    def status(self) -> tuple[str, str | None]:
+        attributes = self.recorded().attributes().data
+        return attributes["status"], attributes.get("error")
+
+    def await_timer(self) -> None:
+        eventually(lambda: ids(self.recorded()))
+
+    def assert_has_ended(self, status: str) -> None:
+        eventually(lambda: not any(target.name.startswith(self.prefix) for target in keepalive._runs.copy()))
+        self.assertEqual((self.status(), ids(self.recorded())), ((status, None), []))
+
+    def run_all(self, url: str, tool: Callable[[], object]) -> None:
+        for name, agent in AGENTS.items():
+            with self.subTest(name), self.assertNoLogs("ursula_client"):
+                self.prefix = f"{self.name()}/"
+                asyncio.run(agent(url, self.prefix, tool))
+                self.assert_has_ended("done")
+
+    def test_a_frozen_run_comes_back_and_a_killed_one_does_not(self) -> None:
+        children = {name: self.child("waiting_agents.py", name, self.server.url, f"killed/{name}/") for name in AGENTS}
+        for name, child in children.items():
+            with self.subTest(name):
+                self.prefix = f"killed/{name}/"
+                child.wait_for("waiting")
+                self.await_timer()
+                child.process.send_signal(signal.SIGSTOP)
+                eventually(lambda: self.status() == ABANDONED)
+                child.process.send_signal(signal.SIGCONT)
+                eventually(lambda: self.status() == ("running", None) and ids(self.recorded()))
+                child.kill()
+                eventually(lambda: self.status() == ABANDONED)
+                self.assertEqual(child.errors(), "")
+
+    def test_a_run_is_renewed_while_its_tool_blocks_the_loop(self) -> None:
+        def tool() -> None:
+            gc.collect()
+            # The last appends of the run postpone the timer, too.
+            for _ in range(6):
+                await_renewal(self.recorded())
+
+        self.run_all(self.server.url, tool)
+
+    def test_a_final_status_removes_the_mark(self) -> None:
+        def tool() -> None:
+            self.await_timer()
+            self.recorded().update_attributes(renewal.ABANDONED)
+
+        with mock.patch.object(renewal, "RENEWALS", 1):
+            self.run_all(self.server.url, tool)
+
+    def test_a_refused_timer_is_neither_retried_nor_reported(self) -> None:
+        proxy = self.proxy()
+
+        def requests() -> list[Any]:
+            return [request for request in proxy.report()["requests"] if TIMERS in request["path"]]
+
+        for fault in (refusal(404, "not_found"), refusal(503, "upgrade_pending", "later"), refusal(403, "forbidden")):
+            proxy.script({**fault, "path": TIMERS, "times": 1000})
+            before = len(requests())
+            self.run_all(proxy.url, lambda: eventually(lambda: self.prefix in str(requests())))
+            self.assertEqual(len(requests()) - before, len(AGENTS))
+
+    def test_a_trace_whose_end_is_lost_is_not_marked(self) -> None:
+        processor = UrsulaTracingProcessor(self.client, prefix=self.prefix)
+        set_trace_processors([processor])
+        with trace("replaced"):
+            # A connection that is opened in the context of the trace would refer to it.
+            in_background(self.await_timer)()
+            set_trace_processors([])
+        gc.collect()
+        self.assert_has_ended("running")
+
+    def test_a_turn_that_ends_without_a_status_is_not_marked(self) -> None:
+        store = UrsulaSessionStore(self.client, prefix=self.prefix)
+        answer = {"type": "assistant", "message": {"content": [{"type": "text", "text": "Fine."}]}}
+        hook = {"type": "attachment", "attachment": {"type": "hook_stopped_continuation"}}
+        for last in list[Any]([answer, hook, {"type": "cost-state"}, None]):
+            asyncio.run(store.append(KEY, [PROMPT, CALL]))
+            self.await_timer()
+            asyncio.run(store.append(KEY, [last]) if last else store.flush())
+            self.assert_has_ended("running")
+
+    def test_the_end_of_the_program_cancels_the_timer(self) -> None:
+        process = self.python(LEAVING, self.server.url, self.prefix)
+        self.await_timer()
+        self.assertEqual(self.output_of(process, "\n"), ("", ""))
+        self.assert_has_ended("running")
+
+    def test_a_new_turn_removes_the_mark_and_a_rename_does_not(self) -> None:
+        store = UrsulaSessionStore(self.client, prefix=self.prefix)
+        self.client.stream(store.stream_name(KEY), attributes=renewal.ABANDONED).append(PROMPT)
+        rename: Any = {"type": "custom-title", "customTitle": "Mine"}
+        asyncio.run(store.append(KEY, [rename]))
+        self.assertEqual(self.status(), ABANDONED)
+        asyncio.run(store.append(KEY, [PROMPT | {"uuid": "2"}]))
+        self.await_timer()
+        self.assertEqual(self.status(), ("running", None))
+        self.assertEqual(self.recorded().timers().timers[0].while_, {"status": "running", "run": "2"})
