@@ -16,6 +16,7 @@ info:
       `Access-Control-Allow-Origin`, `Access-Control-Allow-Methods`, `Access-Control-Allow-Headers`, `Access-Control-Allow-Credentials`,
       `Access-Control-Allow-Private-Network`, `Access-Control-Expose-Headers`, `Access-Control-Max-Age`.
     - A request refuses a parameter of another request with 400 `invalid_query`. Only those for a stream itself, probes and the console ignore it.
+      Only timers read `key`.
     - `Content-Range` is refused: a body is always whole.
     - Every response in a bucket with quotas, or to a token with quotas, has `RateLimit-Policy` and `RateLimit`.
   license:
@@ -31,6 +32,8 @@ security:
 tags:
   - name: Streams
     description: Sequences of records that only grow.
+  - name: Timers
+    description: Changes that the server makes to a stream later.
   - name: Snapshots
     description: States that clients computed from a stream, up to an offset.
   - name: Subscriptions
@@ -146,7 +149,7 @@ paths:
             Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
             Producer-Epoch: { $ref: "#/components/headers/Producer-Epoch" }
             Producer-Seq: { $ref: "#/components/headers/Producer-Seq" }
-        "403":
+        "403": &fenced
           description: A newer instance of the producer has appended.
           headers:
             Producer-Epoch: { $ref: "#/components/headers/Producer-Epoch" }
@@ -733,6 +736,102 @@ paths:
         "404": { $ref: "#/components/responses/NotFound" }
         "410": { $ref: "#/components/responses/Gone" }
         "412": { $ref: "#/components/responses/PreconditionFailed" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+
+  /{bucket}/__ds/timers/{stream}:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+      - $ref: "#/components/parameters/stream"
+    put:
+      operationId: setTimer
+      tags: [Timers]
+      summary: Set a timer, in place of a pending one with its id
+      parameters: &timerChange
+        - &timerId
+          name: id
+          in: query
+          required: true
+          description: The name of the timer within its stream.
+          schema: { type: string, minLength: 1, maxLength: 128 }
+        - name: key
+          in: query
+          description: A request with the method, id and key of an earlier one changes nothing.
+          schema: { type: string, minLength: 1, maxLength: 2048 }
+        - &timerProducer
+          name: Producer-Id
+          in: header
+          description: The producer of `Producer-Epoch`.
+          schema: { type: string, minLength: 1, maxLength: 256 }
+        - &timerEpoch
+          name: Producer-Epoch
+          in: header
+          description: The request is refused if the stream has an append of a greater epoch.
+          schema: { $ref: "#/components/schemas/Number" }
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: "#/components/schemas/NewTimer" } } }
+      responses:
+        "201": { description: The timer is set. }
+        "200": { description: "The key is known, and nothing has changed." }
+        "403": *fenced
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/Conflict" }
+        "410": { $ref: "#/components/responses/Gone" }
+        "424":
+          description: The timer may have been set, and without a key a second copy could fire again.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+    get:
+      operationId: listTimers
+      tags: [Timers]
+      summary: List the pending timers of a stream
+      parameters: &timerChoice
+        - name: id
+          in: query
+          description: Only the timer with this id.
+          schema: { type: string, minLength: 1, maxLength: 128 }
+      responses: &timers
+        "200":
+          description: The timers, in the order in which they are due.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/TimerList" } } }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "410": { $ref: "#/components/responses/Gone" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+    head:
+      operationId: checkTimers
+      tags: [Timers]
+      summary: The same without a body
+      parameters: *timerChoice
+      responses: *timers
+    post:
+      operationId: renewTimer
+      tags: [Timers]
+      summary: Restart the time of a pending idle timer
+      parameters: [*timerId, *timerProducer, *timerEpoch]
+      responses:
+        "204": { description: The timer is renewed. }
+        "403": *fenced
+        "404": { $ref: "#/components/responses/NotFound" }
+        "410": { $ref: "#/components/responses/Gone" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+    delete:
+      operationId: cancelTimer
+      tags: [Timers]
+      summary: Cancel a timer
+      parameters: *timerChange
+      responses:
+        "204": { description: "The timer is cancelled, or was not pending." }
+        "403": *fenced
+        "404": { $ref: "#/components/responses/NotFound" }
+        "410": { $ref: "#/components/responses/Gone" }
         4XX: { $ref: "#/components/responses/InvalidRequest" }
         5XX: { $ref: "#/components/responses/Failure" }
 
@@ -2103,10 +2202,50 @@ components:
               forked_from: { type: string }
               fork_offset: { $ref: "#/components/schemas/Offset" }
               attributes: { $ref: "#/components/schemas/Attributes" }
+              timers: { type: integer, minimum: 1, description: "The number of pending timers, if there are any." }
               maybe_repeated: { type: boolean, description: "The stream has had an append since the list began, and an earlier page may have it." }
         folders: { type: array, items: { type: string }, description: With `delimiter`. }
         next: { type: string, description: "The list is not complete: send this as `after`." }
     Attributes: { type: object, additionalProperties: true, description: "Up to 4,096 bytes, nested at most 16 deep." }
+    NewTimer:
+      type: object
+      description: Has exactly one of `after_ms`, `at` and `idle_ms`. A stream has up to 16, with 4,096 bytes in all.
+      additionalProperties: false
+      properties:
+        after_ms: { type: integer, format: int64, minimum: 0, description: Fires after this time. }
+        at: { type: string, format: date-time, description: "Fires at this time, or at once if it has passed." }
+        idle_ms:
+          type: integer
+          format: int64
+          minimum: 100
+          description: Fires after this time without an append or a renewal.
+        data: { description: "What it appends: one message in a JSON stream, otherwise a string that is not empty." }
+        attributes: { type: object, additionalProperties: true, description: A merge patch for the attributes. }
+        close: { type: boolean, description: Closes the stream. }
+        while:
+          type: object
+          additionalProperties: true
+          description: The timer is cancelled as soon as the attributes lack these values. `null` means absent.
+        key: { type: string, minLength: 1, maxLength: 2048, description: The same as the parameter. }
+    TimerList:
+      type: object
+      required: [now, timers]
+      properties:
+        now: { type: string, format: date-time, description: The time of the clock that fires the timers. }
+        timers:
+          type: array
+          items:
+            type: object
+            required: [id, due_at]
+            properties:
+              id: { type: string }
+              due_at: { type: string, format: date-time }
+              idle_ms: { type: integer, format: int64 }
+              data: { description: As it was set. }
+              attributes: { $ref: "#/components/schemas/Attributes" }
+              close: { type: boolean }
+              while: { $ref: "#/components/schemas/Attributes" }
+        incomplete: { type: string, description: The id of the last timer that skipped a patch that no longer fitted. }
     DeletedList:
       type: object
       required: [bucket, streams]
