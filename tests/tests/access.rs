@@ -4,6 +4,7 @@ mod model;
 mod steps;
 mod strangers;
 mod tenants;
+mod timers;
 
 use std::time::Duration;
 

@@ -12,8 +12,8 @@ use serde_json::Value;
 use ursula_tests::{Response, Server};
 
 /// Parts of the document that a server without faults never shows.
-const OUT_OF_REACH: [&str; 6] =
-    ["append 424", "ready 503", "checkReady 503", "header retry-after", "callBack 200", "callBack 409"];
+const OUT_OF_REACH: [&str; 7] =
+    ["append 424", "setTimer 424", "ready 503", "checkReady 503", "header retry-after", "callBack 200", "callBack 409"];
 
 #[test]
 fn responses_are_as_the_document_says() {

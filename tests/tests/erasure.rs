@@ -3,6 +3,7 @@
 
 mod default_ttl;
 mod pieces;
+mod timers;
 
 use std::fs;
 use std::path::PathBuf;

@@ -56,6 +56,7 @@ mod storage_quotas;
 mod stream;
 mod subscriptions;
 mod tidy;
+mod timers;
 mod times;
 mod tokens;
 mod traces;

@@ -43,6 +43,7 @@ fn routes_support_exactly_the_methods_in_the_table() {
         let path = names.iter().fold(path.to_owned(), |path, (name, value)| path.replace(name, value));
         let path = if path.ends_with("/erasures") { path + "?all=true" } else { path };
         let path = if path.contains("/preview/") { path + "?fold=count" } else { path };
+        let path = if path.contains("/timers/") { path + "?id=t" } else { path };
         let path = path.replace("{offset}", &ursula_common::Offset(4).to_string());
         let headers = [(headers::CONTENT_TYPE, "application/json"), (headers::BUCKET_PUBLIC, "true")];
         let headers = HeaderMap::from_iter(headers.map(|(name, value)| (name, value.parse().expect("a value"))));
@@ -50,6 +51,9 @@ fn routes_support_exactly_the_methods_in_the_table() {
             let query = if method == "PUT" && path.contains("/folds/") { "?prefix=" } else { "" };
             let uri = format!("{path}{query}").parse().expect("a path");
             let parsed = parse(&Method::from_bytes(method.as_bytes()).expect("a method"), &uri, &headers);
+            if let Err(ProtocolError::Method { allow: named }) = parsed {
+                assert_eq!(named, allow, "{method} {uri}");
+            }
             match allow.split(", ").any(|allowed| allowed == method) {
                 true => assert!(parsed.is_ok(), "{method} {uri}: {parsed:?}"),
                 false => assert!(parsed.is_err(), "{method} {uri}"),

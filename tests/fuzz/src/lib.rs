@@ -6,6 +6,7 @@ mod memory;
 mod otlp;
 mod requests;
 mod subscriptions;
+mod timers;
 mod tokens;
 
 /// The memory that any input may take, and for each of its bytes. A tree of JSON values takes about 100.
@@ -23,13 +24,14 @@ pub struct Target {
 }
 
 /// All targets.
-pub static TARGETS: [Target; 9] = [
+pub static TARGETS: [Target; 10] = [
     requests::HEADS,
     requests::POSITIONS,
     requests::JSON,
     requests::LINES,
     otlp::BODIES,
     subscriptions::BODIES,
+    timers::BODIES,
     folds::BUILT_IN,
     folds::YJS,
     tokens::KEYS,

@@ -41,6 +41,7 @@ pub(crate) const HEADS: Target = Target {
         b"PATCH /shop/__ds/attributes/a\nif-match:\"0123456789abcdef\"",
 b"POST /shop/__ds/erasures?matching=true&within=a&where=%22/a=%22!=b&before=5&limit=9&after=AgE",
 b"PATCH /shop\nbucket-default-ttl:60",
+        b"PUT /shop/__ds/timers/a?id=%C3%BC&key=jobs@1%230\nproducer-id:p\nproducer-epoch:1",
         b"POST /shop/__ds/append?wait=100",
         b"GET /shop/a/bootstrap?format=json",
         b"GET /shop/a/snapshot?at=1900000000000",
@@ -86,7 +87,10 @@ fn head(input: &[u8]) -> bool {
             filter(&parts.filter, br#"{"a/b":[-2e3,"\u00dc"]}"#);
         }
         Request::PatchAttributes(parts) => assert!(is_of_client(&parts.key), "{parts:?}"),
-        Request::Delete(key) | Request::Attributes(key) | Request::Bootstrap(key, _) => {
+        Request::SetTimer(parts) | Request::CancelTimer(parts) | Request::RenewTimer(parts) => {
+            assert!(is_of_client(&parts.key), "{parts:?}")
+        }
+        Request::Delete(key) | Request::ListTimers(key, _) | Request::Attributes(key) | Request::Bootstrap(key, _) => {
             assert!(is_of_client(&key), "{key}")
         }
         _ => {}

@@ -12,14 +12,16 @@ use super::*;
 
 const STEPS: usize = 400;
 /// Members of responses that are random, or depend on when wakes are delivered.
-const VOLATILE: [&str; 17] = [
+const VOLATILE: [&str; 19] = [
     "appended_at",
     "created_at",
     "deadline",
     "deleted_at",
+    "due_at",
     "id",
     "kept_until",
     "next",
+    "now",
     "requested_at",
     "failure",
     "generation",

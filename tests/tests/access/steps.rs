@@ -138,7 +138,7 @@ impl Tenant {
             effect: Effect::None,
         };
         let at = |suffix: &str| format!("{stream}{suffix}");
-        match dice.below(50) {
+        match dice.below(52) {
             0..3 => Step { method: "PUT", body: message, needs: on(&["create"]), effect: writes, ..get },
             5 | 6 => {
                 let mut line = json!({ "stream": name, "data": { "m": text } });
@@ -249,6 +249,15 @@ impl Tenant {
                 let finds =
                     ["list&order=recent", "list&where=/m", "list&delimiter=/&limit=1", "contains=m", "where=/m&last=1"];
                 Step { path: format!("/{bucket}?{}", dice.pick(&finds)), needs: Vec::new(), ..get }
+            }
+            38 | 39 => {
+                let get = Step { path: format!("/{bucket}/__ds/timers/{name}?id=t"), ..get };
+                let body = json!({ "idle_ms": 3_600_000, "data": { "m": text } }).to_string();
+                match dice.pick(&["GET", "GET", "PUT", "PUT", "POST", "DELETE"]) {
+                    "GET" => get,
+                    "PUT" => Step { method: "PUT", body, needs: on(&["append"]), effect: writes, ..get },
+                    method => Step { method, needs: on(&["append"]), ..get },
+                }
             }
             _ => self.subscription_step(target, other, get, dice),
         }

@@ -1,5 +1,7 @@
 //! Requests that together reach every part of `docs/openapi.yaml`, in an order in which each finds what it needs.
 
+mod timers;
+
 use std::fmt;
 
 use serde_json::Value;
@@ -72,7 +74,8 @@ const JSON: &str = "Content-Type: application/json";
 
 pub(super) fn all() -> Vec<Request> {
     let of_streams = [health(), console(), buckets(), bucket_lists(), creates(), appends(), reads(), finds()];
-    of_streams.into_iter().chain([snapshots(), subscriptions(), folds(), deletes(), deletions()]).flatten().collect()
+    let others = [timers::all(), snapshots(), subscriptions(), folds(), deletes(), deletions()];
+    of_streams.into_iter().chain(others).flatten().collect()
 }
 
 fn console() -> Vec<Request> {
@@ -439,6 +442,7 @@ fn deletes() -> Vec<Request> {
     let gone = ["readStream", "describeStream", "deleteStream"].map(|operation| request(operation, "/shop/text", 410));
     requests.extend(gone);
     requests.extend(on_attributes("text", 410));
+    requests.extend(timers::each("text", 410));
     let newest = ["readNewestSnapshot", "describeNewestSnapshot"];
     requests.extend(newest.map(|operation| request(operation, "/shop/text/snapshot", 410)));
     let at = ["readSnapshot", "describeSnapshot", "deleteSnapshot"];

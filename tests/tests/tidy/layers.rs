@@ -40,7 +40,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
             "rejection headers query at status content fold_name path etag encoding body json_check response refuse",
             // Features, each with its parser and its responses.
             "access cors quota cursor sse records filter multipart attributes exists create append read describe snapshot",
-            "multi_append otlp bootstrap bucket list search follow fold deletion erasure control console health",
+            "multi_append otlp bootstrap bucket list search follow fold deletion erasure timers control console health",
             // The router.
             "respond request parameters router",
         ],

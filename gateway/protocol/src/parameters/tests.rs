@@ -12,7 +12,7 @@ const OFFSET: &str = "0000000000000000_0000000000000004";
 const IGNORING: [&str; 5] = ["/{bucket}/{stream}", "/v1/stream/{stream}", "/health", "/ready", "/console/{file}"];
 
 /// The queries that a route needs, or that make it another kind of request. All others have none.
-const FORMS: [(&str, &str, &[&str]); 8] = [
+const FORMS: [(&str, &str, &[&str]); 9] = [
     ("GET", "/{bucket}", &["", "list", "list&order=recent", "contains=x", "where=/x", "live=sse"]),
     ("DELETE", "/{bucket}/{stream}", &["before=0000000000000000_0000000000000009"]),
     ("GET HEAD", "/{bucket}/{stream}/snapshot", &["", "list", "at=9"]),
@@ -21,6 +21,7 @@ const FORMS: [(&str, &str, &[&str]); 8] = [
     ("GET HEAD", "/{bucket}/__ds/preview/{stream}", &["fold=merge"]),
     ("GET HEAD POST", "/{bucket}/__ds/erasures", &["stream=x", "prefix=x", "all=true", "matching=true&where=/x"]),
     ("GET HEAD", "/{bucket}/__ds/deleted", &["", "prefix=x"]),
+    ("PUT POST DELETE", "/{bucket}/__ds/timers/{stream}", &["id=x", "id=x&key=y"]),
 ];
 
 /// Values that are valid somewhere, and no default. One of them must have an effect, unless all are refused.
@@ -30,7 +31,7 @@ fn values(name: &str) -> &'static [&'static str] {
         "all" | "attributes" | "forks" | "ignore-case" | "opt-in" | "patch" | "pending_only" | "skip-refused" => {
             &["true"]
         }
-        "as" | "contains" | "missing" | "prefix" | "stream" | "within" => &["wait"],
+        "as" | "contains" | "key" | "missing" | "prefix" | "stream" | "within" => &["wait"],
         "at" | "cursor" | "id" | "last" | "limit" | "until" | "wait" => &["7"],
         "before" => &[OFFSET, "7"],
         "matching" => &["true"],
@@ -87,7 +88,12 @@ fn each_parameter_is_honoured_or_refused_on_our_routes() {
                 // Only an erasure by conditions refuses an unknown name.
                 let expected = (!form.contains("matching=true")).then(|| plain.clone());
                 assert_eq!(ask(method, path, &format!("{form}&colour=red")).ok(), expected);
-                let names = PARAMETERS.into_iter().filter(|name| *name != ACCESS_TOKEN);
+                let takes_key = form.starts_with("id=");
+                if !takes_key {
+                    assert_eq!(ask(method, path, &format!("{form}&key=of-a-proxy")).ok(), expected);
+                }
+                let names =
+                    PARAMETERS.into_iter().filter(|name| *name != ACCESS_TOKEN && (takes_key || *name != TIMER_KEY));
                 for pair in names.flat_map(|name| values(name).iter().map(move |value| format!("{name}={value}"))) {
                     // In both orders, so that neither of two values is lost.
                     for query in [format!("{form}&{pair}"), format!("{pair}&{form}")] {

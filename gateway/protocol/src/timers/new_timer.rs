@@ -8,7 +8,7 @@ use ursula_common::limits::{TIMER_IDLE_MS_MIN, TIMER_MS_MAX, TIMERS_BYTES_MAX};
 use ursula_common::verb::{ChangeTimer, Op, Timer, TimerChange, TimerTime};
 use ursula_common::{AttributePatch, ContentType, Error, Millis};
 
-use super::{TimerParts, invalid, is_valid_key};
+use super::parts::{TimerParts, invalid, is_valid_key};
 use crate::fold_name::plain_type;
 use crate::{Context, ProtocolError, Refusal, StoredBody, at};
 
@@ -177,7 +177,7 @@ fn date(value: &RawValue) -> Result<Millis, ProtocolError> {
 
 fn too_large(bytes: usize) -> Refusal {
     let message = format!(
-        "the timer has {bytes} bytes, and all timers of a stream together can have {TIMERS_BYTES_MAX}: give it less data"
+        "the timer has {bytes} bytes, and all timers of a stream can have {TIMERS_BYTES_MAX}: give it less data"
     );
     Refusal::from(Error::TooManyTimers).with_message(message)
 }

@@ -69,6 +69,11 @@ const RULES: &[(&str, &str, &str)] = &[
     ("GET", "/{bucket}/__ds/attributes/{stream}", "read"),
     ("HEAD", "/{bucket}/__ds/attributes/{stream}", "read"),
     ("PATCH", "/{bucket}/__ds/attributes/{stream}", "append"),
+    ("GET", "/{bucket}/__ds/timers/{stream}", "read"),
+    ("HEAD", "/{bucket}/__ds/timers/{stream}", "read"),
+    ("PUT", "/{bucket}/__ds/timers/{stream}", "append"),
+    ("POST", "/{bucket}/__ds/timers/{stream}", "append"),
+    ("DELETE", "/{bucket}/__ds/timers/{stream}", "append"),
     ("GET", "/{bucket}/__ds/deleted", "any"),
     ("HEAD", "/{bucket}/__ds/deleted", "any"),
     ("POST", "/{bucket}/__ds/undelete/{stream}", "delete+create"),
@@ -159,6 +164,7 @@ async fn every_route_needs_its_permission() {
             let at = at.replace("{fold}", if method == "PUT" { "usage?prefix=" } else { "usage" });
             let at = if at.ends_with("/erasures") { at + "?all=true" } else { at.replace("{erasure}", "00000001-5") };
             let at = if at.contains("/preview/") { at + "?fold=count" } else { at };
+            let at = if at.contains("/timers/") { at + "?id=t" } else { at };
             let at = at.replace("{signal}", "traces").replace("{folder}", "a");
             let is_bucket = !path.contains("{stream}");
             let ask = async |claims: Option<Value>| {

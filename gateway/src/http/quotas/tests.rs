@@ -27,15 +27,8 @@ async fn a_request_without_quotas_needs_no_memory() {
     let name = bucket("free");
     let unlimited = Limits::default();
     assert!(quotas.find(Traffic::Ordinary, None, None).is_none());
-    assert!(
-        quotas
-            .find(
-                Traffic::Ordinary,
-                Some((Owner::Subject(None, "a"), unlimited)),
-                Some((Owner::Bucket(&name), unlimited))
-            )
-            .is_none()
-    );
+    let token = Some((Owner::Subject(None, "a"), unlimited));
+    assert!(quotas.find(Traffic::Ordinary, token, Some((Owner::Bucket(&name), unlimited))).is_none());
     assert!(quotas.allowances.read().by_hash.is_empty());
 }
 
