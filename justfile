@@ -34,7 +34,7 @@ test *arguments:
     [ ! -f "${1:-none}/Cargo.toml" ] || { scope=(--manifest-path "$1/Cargo.toml") && shift; }
     cargo test "${scope[@]}" -- --include-ignored --skip nightly_ --skip manual_ "$@"
 
-# The tests of `python`, `typescript`, `console`, `workers` or `runtimes`; or `endurance`, workers on three nodes
+# The tests of `python`, `typescript`, `console`, `workers` or `runtimes`; on three nodes `runs`, `outage` or `endurance`
 test-suite name: build
     case {{ name }} in workers | endurance) cargo build --workspace --example scenario_worker ;; esac
     .ci/suite {{ name }} "${CARGO_TARGET_DIR:-target}/debug/ursula"

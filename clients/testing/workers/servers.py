@@ -74,9 +74,9 @@ async def until_ready(server: str) -> None:
 
 
 @contextlib.asynccontextmanager
-async def process(log: Path, *arguments: str) -> AsyncIterator[str]:
+async def process(log: Path, *arguments: str, listen: str = ANY_PORT) -> AsyncIterator[str]:
     """Runs a server, and yields its address as host:port."""
-    command = [URSULA, "--end-with", str(os.getpid()), *arguments, "--listen", ANY_PORT, "--operations-listen", ANY_PORT]
+    command = [URSULA, "--end-with", str(os.getpid()), *arguments, "--listen", listen, "--operations-listen", ANY_PORT]
     environment = {**os.environ, "RUST_LOG": "info", "NO_COLOR": "1"}
     pattern = r"streams on http://(\S+)\s" if arguments[0] == "dev" else r" listen=(\S+)\s"
     with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output, env=environment) as child:

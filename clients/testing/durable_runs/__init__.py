@@ -1,0 +1,1 @@
+"""Tests of the guide "A run that survives a deploy"."""

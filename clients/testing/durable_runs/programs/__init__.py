@@ -1,0 +1,1 @@
+"""Programs that are copied beside those of the guide, and run there."""

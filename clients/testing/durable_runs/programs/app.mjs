@@ -1,0 +1,41 @@
+// Replaces the guide's app.mjs: short times, and a model and a mail server that log each call to a file.
+
+import { existsSync, openSync, readFileSync, unlinkSync, writeSync } from "node:fs"
+import { setTimeout as sleep } from "node:timers/promises"
+import { ursula } from "ursula-client"
+
+const settings = JSON.parse(readFileSync("settings.json", "utf8"))
+const token = () => readFileSync(settings.token_file, "utf8").trim()
+
+export const client = ursula(`${settings.url}/${settings.bucket}`, settings.token_file ? { token } : {})
+export const APPROVAL_MS = settings.approval_seconds * 1000
+export const SLEEP_MS = settings.sleep_seconds * 1000
+export const LEASE_MS = settings.lease_seconds * 1000
+export const ATTEMPTS = settings.attempts
+const effects = openSync("effects.jsonl", "a")
+
+function logEffect(run, step, argument) {
+  const effect = { id: crypto.randomUUID(), run, step, argument }
+  const origin = { language: "typescript", pid: process.pid, time: Date.now() / 1000 }
+  writeSync(effects, `${JSON.stringify({ ...effect, ...origin })}\n`)
+  return effect.id
+}
+
+export async function* model(run) {
+  yield logEffect(run, "draft", run)
+  for (let count = 0; count < 3 || existsSync(`${run}.endless`); count++) {
+    await sleep(100)
+    yield ` ${count}`
+  }
+}
+
+export async function sendMail(text, run) {
+  const effect = logEffect(run, "send", text)
+  if (existsSync(`${run}.broken`)) throw new Error("planned failure")
+  if (existsSync(`${run}.flaky`)) {
+    unlinkSync(`${run}.flaky`)
+    throw new Error("planned failure")
+  }
+  await sleep(300)
+  return effect
+}

@@ -1,0 +1,50 @@
+"""Replaces the guide's app.py: short times, and a model and a mail server that log each call to a file."""
+
+import json
+import os
+import time
+from pathlib import Path
+from uuid import uuid4
+
+from ursula_client import Ursula
+
+settings = json.loads(Path("settings.json").read_text())
+
+
+def token():
+    return Path(settings["token_file"]).read_text().strip()
+
+
+client = Ursula(settings["url"], bucket=settings["bucket"], token=token if settings["token_file"] else None)
+APPROVAL_SECONDS = settings["approval_seconds"]
+SLEEP_SECONDS = settings["sleep_seconds"]
+LEASE_SECONDS = settings["lease_seconds"]
+ATTEMPTS = settings["attempts"]
+effects = os.open("effects.jsonl", os.O_WRONLY | os.O_APPEND)
+
+
+def log_effect(run, step, argument):
+    effect = {"id": str(uuid4()), "run": run, "step": step, "argument": argument}
+    origin = {"language": "python", "pid": os.getpid(), "time": time.time()}
+    os.write(effects, (json.dumps(effect | origin) + "\n").encode())
+    return effect["id"]
+
+
+def model(run):
+    yield log_effect(run, "draft", run)
+    count = 0
+    while count < 3 or Path(f"{run}.endless").exists():
+        time.sleep(0.1)
+        yield f" {count}"
+        count += 1
+
+
+def send_mail(text, run):
+    effect = log_effect(run, "send", text)
+    if Path(f"{run}.broken").exists():
+        raise ConnectionError("planned failure")
+    if Path(f"{run}.flaky").exists():
+        Path(f"{run}.flaky").unlink()
+        raise ConnectionError("planned failure")
+    time.sleep(0.3)
+    return effect

@@ -1,0 +1,108 @@
+"""A folder with the files of the guide, and the processes that run in it."""
+
+import asyncio
+import contextlib
+import itertools
+import json
+import os
+import re
+import shutil
+import sys
+from asyncio.subprocess import PIPE, Process
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from workers.servers import ROOT
+from workers.waiting import same, until
+
+GUIDE = ROOT / "docs/guides/durable-runs.md"
+BLOCK = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+LANGUAGES = ("python", "typescript")
+
+
+@dataclass(frozen=True)
+class Settings:
+    """What `programs/app.py` and `programs/app.mjs` read."""
+
+    url: str
+    bucket: str
+    token_file: str | None = None
+    approval_seconds: int = 6
+    sleep_seconds: int = 3
+    lease_seconds: int = 4
+    attempts: int = 6
+
+
+class Project(contextlib.AbstractAsyncContextManager):
+    def __init__(self, folder: Path, url: str) -> None:
+        self.folder = folder
+        self._logs: dict[Process, Path] = {}
+        self._numbers = itertools.count()
+        self.shown_output = ""
+        (folder / "node_modules").mkdir(parents=True)
+        (folder / "node_modules/ursula-client").symlink_to(ROOT / "clients/typescript")
+        for language, text in BLOCK.findall(GUIDE.read_text()):
+            if language == "text output":
+                self.shown_output += text
+                continue
+            name = re.match(r"(?:#|//) (\w+\.(?:py|mjs))\n", text)
+            assert name, f"this block of the guide names no file:\n{text}"
+            (folder / name[1]).write_text(text.replace("http://127.0.0.1:4437", url))
+
+    def replace_app(self, settings: Settings) -> None:
+        """The workers and the buttons stay as the guide has them."""
+        shutil.copytree(Path(__file__).parent / "programs", self.folder, dirs_exist_ok=True)
+        (self.folder / "settings.json").write_text(json.dumps(asdict(settings)))
+        (self.folder / "effects.jsonl").touch()
+        (self.folder / "runs").mkdir()
+
+    async def start(self, language: str, name: str, *arguments: str) -> Process:
+        command = [sys.executable, "-S", f"{name}.py"]
+        if language == "typescript":
+            command = ["node", "--liftoff-only", f"{name}.mjs"]
+        environment = {**os.environ, "PYTHONPATH": str(ROOT / "clients/python")}
+        path = self.folder / f"{name}-{language}-{next(self._numbers)}.log"
+        with path.open("w") as log:
+            process = await asyncio.create_subprocess_exec(
+                *command, *arguments, cwd=self.folder, env=environment, stdin=PIPE, stdout=PIPE, stderr=log
+            )
+        self._logs[process] = path
+        return process
+
+    def check_alive(self, process: Process) -> None:
+        assert process.returncode is None, f"a program has ended with {process.returncode}:\n{self.errors(process)}"
+
+    async def output(self, process: Process) -> str:
+        """Waits for a program to succeed."""
+        await until(f"the end of {self._logs[process].stem}", lambda: process.returncode is not None)
+        same(f"{self.errors(process)}\nthe exit code", process.returncode, 0)
+        output, _ = await process.communicate()
+        return output.decode()
+
+    def errors(self, process: Process) -> str:
+        return self._logs[process].read_text()[-3000:]
+
+    async def __aexit__(self, *_: object) -> None:
+        for process in list(self._logs):
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
+            await process.wait()
+
+
+class Buttons:
+    """The buttons of the guide in one language, pressed by `programs/press`."""
+
+    def __init__(self, project: Project, process: Process) -> None:
+        self._project = project
+        self._process = process
+        self._lock = asyncio.Lock()
+
+    async def press(self, button: str, run: str) -> bool:
+        """Returns whether the server has accepted it."""
+        assert self._process.stdin and self._process.stdout
+        async with self._lock:
+            self._process.stdin.write(f"{button} {run}\n".encode())
+            answer = (await self._process.stdout.readline()).decode().strip()
+        is_expected = answer in ("ok", "stream_closed", "timer_condition_unmet")
+        assert is_expected, f"{button} {run}: {answer}\n{self._project.errors(self._process)}"
+        return answer == "ok"

@@ -1,0 +1,84 @@
+"""Runs a test of the guide "A run that survives a deploy". The last lines of the output have the format of unittest."""
+
+import argparse
+import asyncio
+import compileall
+import contextlib
+import secrets
+import shutil
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+CLIENTS = Path(__file__).resolve().parents[2]
+sys.path[:1] = [str(CLIENTS / "testing"), str(CLIENTS / "python")]
+from workers.servers import cluster, sign  # noqa: E402
+
+from durable_runs import example, faults, outage  # noqa: E402
+from durable_runs.project import Settings  # noqa: E402
+
+
+async def test_faults(folder: Path, options: argparse.Namespace) -> None:
+    async with contextlib.AsyncExitStack() as stack:
+        url = options.url
+        token_file = options.token_file
+        if not url:
+            url, _ = await stack.enter_async_context(cluster(folder))
+            token_file = folder / "token"
+            token_file.write_text(sign(options.seconds + 3600, "create", "manage"))
+        settings = Settings(
+            url.rstrip("/"),
+            bucket=f"runs-{secrets.token_hex(4)}",
+            token_file=str(token_file.resolve()) if token_file else None,
+            lease_seconds=options.lease,
+            attempts=options.attempts,
+        )
+        print(f"seed {options.seed}, bucket {settings.bucket}", flush=True)
+        load = faults.Load(options.runs, options.seconds, options.concurrency, options.seed)
+        await faults.test(folder, settings, load)
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise ValueError(text)
+    return int(text)
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    tests = parser.add_subparsers(dest="test", required=True)
+    tests.add_parser("example", help=example.__doc__)
+    flags = tests.add_parser("faults", help=faults.__doc__)
+    flags.add_argument("--runs", type=positive, default=200)
+    flags.add_argument("--seconds", type=positive, default=40, help="runs begin during at least this time")
+    flags.add_argument("--concurrency", type=positive, default=32, help="the most runs at a time")
+    flags.add_argument("--lease", type=positive, default=Settings.lease_seconds, help="in seconds")
+    flags.add_argument("--attempts", type=positive, default=Settings.attempts, help="of each step")
+    flags.add_argument("--seed", type=int, default=1)
+    flags.add_argument("--url", help="a running server, instead of three new nodes")
+    flags.add_argument("--token-file", type=Path, help="for --url: a token with read, append, create and manage")
+    flags = tests.add_parser("outage", help=outage.__doc__)
+    flags.add_argument("--seconds", type=positive, default=300, help="how long all servers are down")
+    return parser.parse_args()
+
+
+def main() -> None:
+    options = parse()
+    began = time.monotonic()
+    # Otherwise each start of a Python program may compile the library again.
+    compileall.compile_dir(CLIENTS / "python/ursula_client", quiet=1)
+    folder = Path(tempfile.mkdtemp(prefix="durable-runs-"))
+    print(f"{options.test}: after a failure, the logs stay in {folder}", flush=True)
+    if options.test == "example":
+        asyncio.run(example.test(folder))
+    elif options.test == "faults":
+        asyncio.run(test_faults(folder, options))
+    else:
+        asyncio.run(outage.test(folder, options.seconds))
+    shutil.rmtree(folder)
+    print(f"Ran 1 test in {time.monotonic() - began:.0f}s\nOK")
+
+
+if __name__ == "__main__":
+    main()
