@@ -31,7 +31,9 @@ suite("ai-sdk", () => {
     backend.release()
     await shows([a, b, reloaded, open()], ["one", "re: one (1)", "hold", "re: hold (3)"])
     await backend.chats.flush()
-    assert.deepEqual((await attributes(stream)).attributes, { title: "one", status: "done", framework: "ai-sdk", user: "ann" })
+    const { run, ...others } = (await attributes(stream)).attributes
+    assert.deepEqual((await stream.read()).at(-1)?.data, { type: "chat-end", turn: run, status: "done" })
+    assert.deepEqual(others, { title: "one", status: "done", framework: "ai-sdk", user: "ann" })
     assert.equal(JSON.stringify(a.messages), JSON.stringify(await backend.chats.messages(a.id)))
   })
 

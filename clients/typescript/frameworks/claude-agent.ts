@@ -30,15 +30,20 @@ async function* messages(): AsyncGenerator<SDKUserMessage> {
 
 const tools = ["Agent", "Glob"]
 const resume = session === "new" ? undefined : session
-for await (const message of query({
-  prompt: messages(),
-  options: { sessionStore, sessionStoreFlush: "eager", resume, cwd, settingSources: [], tools, allowedTools: tools },
-})) {
-  if (message.type === "system" && message.subtype === "mirror_error") console.log("mirror error", message.error)
-  if (message.type !== "result") continue
-  console.log("session", message.session_id)
-  console.log("answer", message.subtype === "success" ? message.result : message.subtype)
-  endTurn()
+// SIGUSR2 aborts the agent, and the program ends without a flush.
+const abortController = new AbortController()
+process.on("SIGUSR2", () => abortController.abort())
+const options = { sessionStore, abortController, resume, cwd, settingSources: [], tools, allowedTools: tools }
+try {
+  for await (const message of query({ prompt: messages(), options: { ...options, sessionStoreFlush: "eager" } })) {
+    if (message.type === "system" && message.subtype === "mirror_error") console.log("mirror error", message.error)
+    if (message.type !== "result") continue
+    console.log("session", message.session_id)
+    console.log("answer", message.subtype === "success" ? message.result : message.subtype)
+    endTurn()
+  }
+  await sessionStore.flush()
+} catch (error) {
+  if (!abortController.signal.aborted) throw error
 }
 input.close()
-await sessionStore.flush()

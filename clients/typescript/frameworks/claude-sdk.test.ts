@@ -11,7 +11,7 @@ import { createInterface } from "node:readline"
 import { test } from "node:test"
 import { promisify } from "node:util"
 
-import { deleteSession } from "@anthropic-ai/claude-agent-sdk"
+import { deleteSession, renameSession } from "@anthropic-ai/claude-agent-sdk"
 import { ursula } from "ursula-client"
 import { UrsulaSessionStore } from "ursula-client/claude"
 import { attributes, read, streams } from "ursula-client/find"
@@ -97,18 +97,40 @@ test("a session with a subagent goes from TypeScript to Python and back, and is 
   assert.equal(texts.length, 8)
 })
 
-test("resumes after a kill in the middle of a step", async (t) => {
+test("is marked as failed after a kill in the middle of a step, and resumes", async (t) => {
   const project = new Project(t)
   const agent = project.agent("new", ["say:one", "say:hang"])
   const session = await sessionOf(agent)
   const stream = project.transcript(session)
   const isInStep = async () => (await read(stream, { contains: '"tool_result"' })).length > 0
   await eventually(async () => (await isInStep()) && (await attributes(stream)).attributes.status === "running")
+  await eventually(async () => (await stream.timers()).timers.length > 0)
   const children = readFileSync(`/proc/${agent.child.pid}/task/${agent.child.pid}/children`, "utf8").match(/\d+/g) ?? []
   agent.child.kill("SIGKILL")
   for (const pid of children) process.kill(Number(pid), "SIGKILL")
   assert.equal(await agent.ended, "SIGKILL")
+  // The same timer with less time.
+  for (const { id, dueAt: _, ...timer } of (await stream.timers()).timers) {
+    assert.equal(timer.idleMs, 30_000)
+    await stream.setTimer(id, { ...timer, idleMs: 100 })
+  }
+  await eventually(async () => (await attributes(stream)).attributes.status === "failed")
+  await renameSession(session, "killed", { sessionStore: new UrsulaSessionStore(client), dir: project.dir })
+  assert.equal((await attributes(stream)).attributes.error, "abandoned")
   assert.deepEqual(await project.answers(session, ["say:again"]), ["heard one hang again"])
+  assert.equal((await attributes(stream)).attributes.error, undefined)
+})
+
+test("an aborted agent leaves no timer when its process ends", async (t) => {
+  const project = new Project(t)
+  const agent = project.agent("new", ["say:one", "say:hang"])
+  const stream = project.transcript(await sessionOf(agent))
+  await eventually(async () => (await read(stream, { contains: '"tool_result"' })).length > 0)
+  await eventually(async () => (await stream.timers()).timers.length > 0)
+  agent.child.kill("SIGUSR2")
+  await agent.output()
+  assert.deepEqual((await stream.timers()).timers, [])
+  assert.notEqual((await attributes(stream)).attributes.status, "failed")
 })
 
 test("continues after /clear, and forgets a deleted session", async (t) => {

@@ -70,6 +70,7 @@ const MODULES: Module[] = [
   },
   {
     framework: "ai-sdk",
+    maintained: ["run"],
     open(client, options) {
       const chats = new UrsulaChats(client, options)
       const respond: typeof fetch = (_, init) => chats.respond(JSON.parse(String(init?.body)), () => words(1))
@@ -90,7 +91,7 @@ const MODULES: Module[] = [
   {
     framework: "claude-agent-sdk",
     folder: "project/",
-    maintained: ["summary_typescript"],
+    maintained: ["summary_typescript", "run"],
     deletes: true,
     open(client, options) {
       const store = new UrsulaSessionStore(client, options)
@@ -168,9 +169,13 @@ for (const { framework, folder = "", maintained = [], deletes, open } of MODULES
       await store.turn("one", "first")
       let parts = 0
       const halfway = (act: () => Promise<Response | void>): Store => {
+        let acted: ReturnType<typeof act> | undefined
         const send: typeof fetch = async (url, init) => {
-          const isThird = /ursula.part/.test(String(init?.body).slice(0, 99)) && ++parts === 3
-          return (isThird && (await act())) || fetch(url, init)
+          const isPart = /ursula.part/.test(String(init?.body).slice(0, 99))
+          const isCopy = init?.cache === "no-store"
+          if (isPart && !isCopy && ++parts === 3) acted = act()
+          // A hedged copy of the third part waits too.
+          return (isPart && (await acted)) || fetch(url, init)
         }
         parts = 0
         return open(ursula(server.url, { fetch: send }), { prefix })

@@ -3,6 +3,7 @@
 import { Connection } from "./connection.js"
 import { UrsulaError, isOneOf } from "./errors.js"
 import type { Http, Source } from "./http.js"
+import { unref } from "./runtime.js"
 import { cancelTimer, renewTimer, setTimer } from "./timers.js"
 import type { Timer, TimerCall } from "./timers.js"
 
@@ -19,6 +20,9 @@ const TIMEOUT_MS_MAX = 10_000
 const RETRY_MS = 1000
 /** The stream has ended, or belongs to a later writer. */
 const ENDED = ["stream_not_found", "stream_gone", "stream_closed", "bucket_not_found", "producer_epoch_stale"]
+
+/** The clients whose cluster was last found below feature level 3. Its next refusal is not worth a wait. */
+const notUpgraded = new WeakSet<Http>()
 
 export interface KeepaliveOptions {
   timer: Timer & { idleMs: number }
@@ -76,6 +80,7 @@ export class Keepalive {
 
   /** Ends the renewals, and cancels the timer unless a later writer has it. */
   async cancel(call: TimerCall = {}): Promise<void> {
+    if (!this.#wasSet && notUpgraded.has(this.source.http)) return this.abort()
     // A renewal in flight could set the timer again.
     await this.stop()
     if (!this.#mayBeSet) return
@@ -89,8 +94,7 @@ export class Keepalive {
   #schedule(ms: number): void {
     if (this.#isStopped) return
     this.#next = setTimeout(() => (this.#inFlight = this.#tick()), Math.max(ms, 0))
-    // The renewals keep no process alive. In a browser, the handle is a number.
-    Object(this.#next).unref?.()
+    unref(this.#next)
   }
 
   async #tick(): Promise<void> {
@@ -131,8 +135,10 @@ export class Keepalive {
       await setTimer(this.source, ID, { ...this.options.timer, attributes: ABANDONED }, call)
     } catch (error) {
       if (isOneOf(error, ["timer_condition_unmet"])) return false
+      if (isOneOf(error, ["upgrade_pending"])) notUpgraded.add(this.source.http)
       throw error
     }
+    notUpgraded.delete(this.source.http)
     this.#wasSet = true
     return true
   }

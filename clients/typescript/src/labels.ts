@@ -3,6 +3,7 @@
 import { isOneOf } from "./errors.js"
 import { attributes, updateAttributes } from "./find/attributes.js"
 import type { StoredAttributes } from "./find/attributes.js"
+import { ABANDONED } from "./keepalive.js"
 import { title } from "./runs.js"
 import type { Stream } from "./stream.js"
 
@@ -46,9 +47,23 @@ export async function label(stream: Stream<any, any>, labels: Labels, known?: St
   }
 }
 
+/** Maintains the attribute `run`, unless the caller's `own` attributes use that name. */
+export function runLabel(own: object | undefined, run: string | null): Labels["maintained"] {
+  return (own as Attributes | undefined)?.["run"] === undefined ? { run } : {}
+}
+
+/** Whether the timer of this run has marked it as failed. */
+export function isAbandoned(present: Attributes, run: unknown): boolean {
+  const isSameRun = JSON.stringify(present["run"]) === JSON.stringify(run)
+  return isSameRun && present["status"] === ABANDONED.status && present["error"] === ABANDONED.error
+}
+
 function patchOf(present: Attributes, { maintained, defaults, staleTitle }: Labels): Attributes {
   const lacking = Object.fromEntries(Object.entries(defaults).filter(([key]) => !Object.hasOwn(present, key)))
   const renewed = staleTitle && present["title"] === staleTitle ? { title: defaults["title"] ?? null } : {}
-  const wanted = Object.entries({ ...lacking, ...renewed, ...maintained })
+  const run = maintained["run"] ?? present["run"]
+  // The records of a killed run still say that it runs. Only its own renewal proves that.
+  const mark = maintained["status"] === "running" && isAbandoned(present, run) ? ABANDONED : {}
+  const wanted = Object.entries({ ...lacking, ...renewed, ...maintained, ...mark })
   return Object.fromEntries(wanted.filter(([key, value]) => value !== (present[key] ?? null)))
 }

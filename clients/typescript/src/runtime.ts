@@ -2,6 +2,7 @@
 
 interface Globals {
   process?: { versions?: { node?: string }; getBuiltinModule?(name: string): unknown }
+  Deno?: { unrefTimer?(id: number): void }
   setImmediate?: (callback: () => void) => unknown
 }
 
@@ -19,6 +20,12 @@ export function isolatesRequests(): boolean {
 /** A module of Node, without an import that a bundler would follow. Nothing before Node 20.16. */
 export function builtin<Module>(name: string): Module | undefined {
   return process?.getBuiltinModule?.(name) as Module | undefined
+}
+
+/** Lets the process end before this timeout. */
+export function unref(timeout: number | { unref?(): unknown }): void {
+  if (typeof timeout === "number") (globalThis as Globals).Deno?.unrefTimer?.(timeout)
+  else timeout.unref?.()
 }
 
 /** Calls back after the timers and sockets that are ready now. A page cannot wait for these: it may be closing. */

@@ -31,7 +31,7 @@ export async function clear(thread: Thread, threadId: string): Promise<void> {
       // The trim comes after the emptying run, so that the state which a fold publishes for it has no messages.
       const { next } = thread
       await thread.append(run([], { ursula: { cleared: true } }))
-      await updateAttributes(thread.stream, { title: null, status: null, run: null })
+      await updateAttributes(thread.stream, { title: null, status: null, run: null, error: null })
       await thread.stream.trim(next)
       // A fold that has stopped leaves its last state, with the old messages.
       for (const { offset } of await thread.stream.snapshots()) if (offset < next) await thread.stream.deleteSnapshot(offset)

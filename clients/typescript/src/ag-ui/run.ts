@@ -5,7 +5,9 @@ import type { AbstractAgent, BaseEvent, Message, RunAgentInput, TokenUsage } fro
 
 import { UrsulaError, isOneOf } from "../errors.js"
 import { attributes as readAttributes, updateAttributes } from "../find/attributes.js"
-import { defaultsOf, label } from "../labels.js"
+import type { Keepalive } from "../keepalive.js"
+import { defaultsOf, isAbandoned, label } from "../labels.js"
+import { extendPatience, keepAlive } from "../liveness.js"
 import { outcome, sum, textOf } from "../runs.js"
 import type { Status } from "../runs.js"
 import { isEnd, isEqual, replace, replaceMessages, runError } from "./events.js"
@@ -35,15 +37,18 @@ export interface Run {
 
 export async function record(run: Run): Promise<void> {
   const { thread, input, signal } = run
+  extendPatience(thread.stream)
   const { started, view } = await claim(run)
   run.deliver([started, ...replace({ messages: run.messages, state: input.state ?? {} }, view)])
   const recorder = new Recorder(thread, run.leaseMs, run.deliver)
   const failures: unknown[] = []
+  let keepalive: Keepalive | undefined
   let end: BaseEvent
   try {
     const text = textOf(view.messages.find(({ role }) => role === "user")?.content)
     const maintained = { framework: "ag-ui", status: "running", run: input.runId, error: null }
     await label(thread.stream, { maintained, defaults: defaultsOf(run.attributes, text) })
+    keepalive = keepAlive(thread.stream, input.runId, run.leaseMs)
     const ended = AbortSignal.any([signal, recorder.failure.signal])
     end = await withThread(run.agent, input.threadId, view, (agent) => drive(agent, input, recorder, ended))
   } catch (error) {
@@ -54,12 +59,20 @@ export async function record(run: Run): Promise<void> {
   try {
     await recorder.finish()
   } catch (error) {
+    void keepalive?.stop()
     // If only one event was refused, readers need not wait for the lease to expire.
     const isRefused = !(error instanceof UrsulaError) || ["body_too_large", "writer_full"].includes(error.code)
     if (isRefused) await thread.append([failed(error)]).then(run.deliver).then(() => setStatus(run, failed(error))).catch(() => {})
     throw error
   }
-  await setStatus(run, end).catch((error) => failures.push(error))
+  try {
+    await setStatus(run, end)
+    keepalive?.abort()
+  } catch (error) {
+    failures.push(error)
+    // The run has ended in order, although its status does not say so.
+    await keepalive?.cancel().catch(() => {})
+  }
   if (failures.length > 0) throw failures[0]
 }
 
@@ -138,8 +151,9 @@ async function setStatus({ thread: { stream }, input }: Run, end: BaseEvent): Pr
   for (;;) {
     try {
       const { attributes, etag } = await readAttributes(stream)
+      if (attributes["run"] !== input.runId) return
       // After a lost response, the status shows that the tokens were added.
-      if (attributes["run"] !== input.runId || attributes["status"] === status) return
+      if (attributes["status"] === status && !isAbandoned(attributes, input.runId)) return
       const error = status === "failed" ? String(end["message"]) : undefined
       const patch = { status, ...outcome(usage.at(-1)?.model, sum([attributes["tokens"], ...used]), error) }
       await updateAttributes(stream, patch, { ifMatch: etag })

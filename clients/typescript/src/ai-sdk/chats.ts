@@ -5,7 +5,9 @@ import type { UIMessage } from "ai"
 import type { Ursula } from "../client.js"
 import { isOneOf } from "../errors.js"
 import { updateAttributes } from "../find/attributes.js"
-import { defaultsOf, label } from "../labels.js"
+import type { StoredAttributes } from "../find/attributes.js"
+import { defaultsOf, label, runLabel } from "../labels.js"
+import { extendPatience, keepAlive } from "../liveness.js"
 import { VALUE_LENGTH_MAX } from "../parts.js"
 import { randomName } from "../producer.js"
 import { clientOf, idText, outcome, sum, title } from "../runs.js"
@@ -146,17 +148,28 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
 
   #start(id: string, log: Log, turn: Turn, messageId: string, generate: Generate): void {
     const { onError = console.error, waitUntil } = this.options
-    const fail = (error: unknown) => {
+    const fail = (error: unknown): undefined => {
       this.#unstored ??= { error }
       onError(error)
     }
     const run = async () => {
+      extendPatience(log.stream)
       const labelled = this.#patch(id, log).catch(fail)
-      await new Answer(log, turn, messageId, onError).run(generate).catch(fail)
-      await labelled
-      // A turn that still runs was not stored, which is reported already.
-      if (log.running === turn) return
-      await this.#label(id, log)
+      const started = labelled.then((stored) => keepAlive(log.stream, stored?.attributes["run"], turn.timeoutMs))
+      try {
+        await new Answer(log, turn, messageId, onError).run(generate).catch(fail)
+        const keepalive = await started
+        // A turn that still runs was not stored, which is reported already. Its timer marks it.
+        if (log.running === turn) return
+        await this.#label(id, log).catch(async (error) => {
+          // The turn has ended in order, although its status does not say so.
+          await keepalive.cancel().catch(() => {})
+          throw error
+        })
+        keepalive.abort()
+      } finally {
+        void (await started).stop()
+      }
       await log.save()
     }
     const answer: Promise<void> = run()
@@ -176,14 +189,16 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
     }
   }
 
-  async #patch(id: Id, { stream, messages, status, error, clearedQuestion }: Log): Promise<void> {
+  async #patch(id: Id, { stream, messages, turn, status, error, clearedQuestion }: Log): Promise<StoredAttributes> {
     const own = typeof this.options.attributes === "function" ? this.options.attributes(idText(id)) : this.options.attributes
     // The chunks have the model and the tokens only if the program adds them as metadata.
     const metadata = messages.flatMap(({ role, metadata }) => (role === "assistant" ? [Object(metadata)] : []))
     const tokens = metadata.map(({ totalUsage, usage }) => totalUsage ?? usage).flatMap((used) => [used?.inputTokens, used?.outputTokens])
     const cause = status === "failed" ? (error ?? "An error occurred.") : undefined
-    const maintained = { framework: "ai-sdk", status: status ?? null, ...outcome(metadata.at(-1)?.model, sum(tokens), cause) }
-    await label(stream, { maintained, defaults: defaultsOf(own, firstQuestion(messages)), staleTitle: title(clearedQuestion) })
+    const result = outcome(metadata.at(-1)?.model, sum(tokens), cause)
+    const maintained = { framework: "ai-sdk", status: status ?? null, ...runLabel(own, turn ?? null), ...result }
+    const defaults = defaultsOf(own, firstQuestion(messages))
+    return label(stream, { maintained, defaults, staleTitle: title(clearedQuestion) })
   }
 }
 

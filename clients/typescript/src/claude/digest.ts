@@ -16,6 +16,10 @@ export class Digest {
   readonly joiner = new Joiner()
   title = ""
   status: Status | undefined
+  /** The `uuid` of the last prompt, or else of the first entry that made the status `running`. */
+  run = ""
+  /** Whether more entries must come. The status can be `running` without that, after an orderly end. */
+  isWorking = false
   summary: Summary | undefined
   #model = ""
   /** By the id of an answer, each of whose blocks is an entry that repeats them. */
@@ -40,12 +44,14 @@ export class Digest {
   #note(entry: Entry): void {
     const uuid = uuidOf(entry)
     if (uuid) this.uuids.add(uuid)
-    if (entry.type === "user" || entry.type === "assistant") this.#count(entry)
+    if (isMessage(entry)) this.#count(entry)
     // Earlier versions of the SDK wrote the entries of subagents into their session.
     if (this.key.subpath !== undefined || !entry.isSidechain) {
       const status = statusAfter(entry)
       this.title ||= title(promptOf(entry))
       if (status) [this.status, this.#error] = [status, status === "failed" ? textOf(field(entry.message, "content")) : undefined]
+      if (status === "running" && (entry.type === "user" || !this.run)) this.run = uuidOf(entry)
+      this.isWorking = this.status === "running" && (needsMore(entry) ?? this.isWorking)
     }
     if (this.key.subpath === undefined) this.summary = this.fold(this.summary, this.key, [entry])
   }
@@ -80,6 +86,10 @@ export function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null && !Array.isArray(value)
 }
 
+export function isMessage({ type }: Entry): boolean {
+  return type === "user" || type === "assistant"
+}
+
 function uuidOf({ uuid }: Entry): string {
   return typeof uuid === "string" ? uuid : ""
 }
@@ -96,6 +106,21 @@ function userText(entry: Entry): string {
 function promptOf(entry: Entry): string {
   const text = userText(entry)
   return /^(<command-|<local-command-|\[Request interrupted)/.test(text) ? "" : text
+}
+
+/** Whether the agent must write more after this entry. Nothing if the entry does not tell. */
+function needsMore(entry: Entry): boolean | undefined {
+  // The SDK can write the text of the last answer without its stop reason.
+  if (entry.type === "assistant") return hasBlock(entry, ["tool_use", "thinking"])
+  if (promptOf(entry) || hasBlock(entry, ["tool_result"])) return true
+  // The SDK's program writes its costs when it exits.
+  if (entry.type === "cost-state" || field(entry.attachment, "type") === "hook_stopped_continuation") return false
+  return undefined
+}
+
+function hasBlock({ message }: Entry, types: unknown[]): boolean {
+  const content = field(message, "content")
+  return Array.isArray(content) && content.some((block) => types.includes(field(block, "type")))
 }
 
 /** Nothing if the entry does not tell. */

@@ -113,12 +113,14 @@ export class UrsulaSessionStore {
     await transcript.exclusively(() => transcript.delete(earlier))
   }
 
-  /** Stores the entries of failed appends, or throws. */
+  /** Stores the entries of failed appends, or throws. No session is marked as failed before its next message. */
   async flush(): Promise<void> {
     // Earlier calls of `append` wait for the same promise before they reach a backlog.
     await loadFold()
     const waiting = [...this.#transcripts.values()].filter(({ backlog }) => backlog.length > 0)
     const results = await Promise.allSettled(waiting.map((transcript) => transcript.exclusively(() => transcript.drain())))
+    const working = [...this.#transcripts.values()].filter(({ users, liveness }) => users > 0 || liveness.isActive)
+    await Promise.all(working.map((transcript) => transcript.exclusively(() => transcript.liveness.cancel())))
     const error = this.#loss ?? results.find((result) => result.status === "rejected")?.reason
     this.#loss = undefined
     if (error) throw error
@@ -173,8 +175,8 @@ export class UrsulaSessionStore {
   #evict(): void {
     let count = 0
     let uuids = 0
-    for (const [name, { users, backlog, digest }] of [...this.#transcripts].toReversed()) {
-      if (users > 0 || backlog.length > 0) continue
+    for (const [name, { users, backlog, digest, liveness }] of [...this.#transcripts].toReversed()) {
+      if (users > 0 || backlog.length > 0 || liveness.isActive) continue
       uuids += digest.uuids.size
       if (++count > IDLE_TRANSCRIPTS_MAX || uuids > IDLE_UUIDS_MAX) this.#transcripts.delete(name)
     }

@@ -8,10 +8,11 @@
 import { REQUEST_BYTES_MAX, byteLength } from "../encode.js"
 import { UrsulaError, isOneOf } from "../errors.js"
 import type { StoredAttributes } from "../find/attributes.js"
-import { defaultsOf, label } from "../labels.js"
+import { defaultsOf, label, runLabel } from "../labels.js"
 import { VALUE_LENGTH_MAX, isTooLarge, split, tooLarge } from "../parts.js"
 import type { Stream } from "../stream.js"
-import { Digest, PART, isObject } from "./digest.js"
+import { Digest, PART, isMessage, isObject } from "./digest.js"
+import { Liveness } from "./liveness.js"
 import type { Entry, FoldSummary, SessionKey } from "./sdk.js"
 import { STALE_OFFSET, patchOf } from "./summaries.js"
 
@@ -32,6 +33,7 @@ export class Transcript {
   /** How many calls of `exclusively` run or wait. */
   users = 0
   digest: Digest
+  readonly liveness: Liveness
   backlog: Chunk[] = []
   /** The JSON of the batch of the last append, if that has failed. The SDK sends it again. */
   failedBatch: string | undefined
@@ -48,6 +50,7 @@ export class Transcript {
     fold: FoldSummary,
   ) {
     this.digest = new Digest(key, fold)
+    this.liveness = new Liveness(stream)
   }
 
   /** Runs work after the work of earlier calls. */
@@ -70,8 +73,25 @@ export class Transcript {
   async drain(): Promise<void> {
     if (this.loss) throw this.loss
     if (this.backlog.length === 0) return
-    for (let chunk; (chunk = this.backlog[0]); this.backlog.shift()) await this.#store(chunk)
+    let hasMessage = false
+    for (let chunk; (chunk = this.backlog[0]); this.backlog.shift()) {
+      await this.#store(chunk)
+      hasMessage ||= chunk.entries.some(isMessage)
+    }
     await this.#label()
+    this.#updateTimer(hasMessage)
+  }
+
+  /** Only a message shows that the agent runs here: any process can add a title or a tag. */
+  #updateTimer(hasMessage: boolean): void {
+    const stored = this.#labelled?.attributes
+    if (this.digest.isWorking) {
+      if (hasMessage && stored) this.liveness.keep(stored["run"])
+    } else if (stored && stored["status"] !== "running") {
+      this.liveness.stop()
+    } else {
+      void this.liveness.cancel()
+    }
   }
 
   async load(): Promise<Entry[] | null> {
@@ -86,6 +106,7 @@ export class Transcript {
   /** Also drops the chunks that were in the backlog when the caller asked. */
   async delete(earlier: Chunk[]): Promise<void> {
     await this.stream.delete()
+    this.liveness.stop()
     this.backlog = this.backlog.filter((chunk) => !earlier.includes(chunk))
     this.failedBatch = this.loss = undefined
     this.#forget()
@@ -179,8 +200,9 @@ export class Transcript {
 
   /** Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again. */
   async #label(): Promise<void> {
-    const { title } = this.digest
+    const { title, run } = this.digest
     const maintained = { ...this.attributes.maintained, ...this.digest.outcome(), ...patchOf(this.digest) }
+    if (run) Object.assign(maintained, runLabel(this.attributes.own, run))
     try {
       this.#labelled = await label(this.stream, { maintained, defaults: defaultsOf(this.attributes.own, title) }, this.#labelled)
     } catch (error) {

@@ -1,0 +1,215 @@
+// Each module marks a killed run as failed, and no other. `claude-sdk.test.ts` kills the real Claude Agent SDK.
+import assert from "node:assert/strict"
+import { suite, test } from "node:test"
+
+import { ursula } from "ursula-client"
+import type { Stream, Ursula } from "ursula-client"
+import { UrsulaAgent } from "ursula-client/ag-ui"
+import { UrsulaSessionStore } from "ursula-client/claude"
+import { attributes, updateAttributes } from "ursula-client/find"
+
+import { Clock } from "../tests/lib/clock.js"
+import { Wire, serverWithoutTimers } from "../tests/lib/timers.js"
+import { Scripted, answer, gate, isPaused, say } from "./ag-ui-script.js"
+import { Backend, question } from "./ai-sdk-world.js"
+import { Program, Server, eventually, freshName, suiteOwner } from "./harness.js"
+import type { Owner } from "./harness.js"
+
+const server = await Server.start(suiteOwner())
+const old = await serverWithoutTimers(suiteOwner())
+const u = ursula(server.url)
+const LONG_MS = 900_000
+
+const freshId = () => freshName().replace("/", "-")
+const hasTimer = async (stream: Stream) => (await stream.timers()).timers.length > 0
+const keyOf = (sessionId: string) => ({ projectKey: "p", sessionId })
+const prompt = () => ({ type: "user", uuid: freshId(), message: { content: "one" } })
+const reply = (type: string, stop_reason: string | null) => {
+  return { type: "assistant", uuid: freshId(), message: { content: [{ type }], stop_reason } }
+}
+
+async function statusOf(stream: Stream): Promise<string> {
+  const { status, error } = (await attributes(stream)).attributes
+  return error === undefined ? `${status}` : `${status}: ${error}`
+}
+
+const becomes = (stream: Stream, status: string) => eventually(async () => (await statusOf(stream)) === status, status)
+
+interface Module {
+  prefix: string
+  /** Begins a run that waits for a slow tool. Returns a function that lets it end. */
+  begin(t: Owner, client: Ursula, id: string, leaseMs: number): Promise<() => Promise<unknown>>
+  /** The same in a process of its own. */
+  spawn?(t: Owner, id: string): Promise<Program>
+}
+
+const MODULES: Record<string, Module> = {
+  "AI SDK": {
+    prefix: "chats/",
+    async begin(t, client, id, timeoutMs) {
+      const backend = await Backend.start(t, client, { timeoutMs })
+      backend.holdsTools = true
+      await backend.chats.respond(question(id, "use server"), backend.generate)
+      await eventually(() => backend.held > 0)
+      return () => {
+        backend.release()
+        return backend.chats.flush()
+      }
+    },
+    async spawn(t, id) {
+      const program = Program.start(t, "ai-sdk-backend.ts", [server.url, "1000"])
+      await fetch(await program.reached("http"), { method: "POST", body: JSON.stringify(question(id, "hold")) })
+      return program
+    },
+  },
+  "AG-UI": {
+    prefix: "ag-ui/",
+    async begin(t, client, threadId, leaseMs) {
+      const { wait, open } = gate()
+      t.after(open)
+      const agent = new UrsulaAgent(client, { agent: new Scripted(answer(wait)), threadId, leaseMs })
+      const ended = say(agent, "one")
+      await eventually(() => isPaused(agent) && agent.messages.at(-2)?.content === "one")
+      return () => {
+        open()
+        return ended
+      }
+    },
+    async spawn(t, id) {
+      const program = Program.start(t, "ag-ui-agent.ts", [server.url, id, "1000", "hang"])
+      await program.reached("stored")
+      return program
+    },
+  },
+  Claude: {
+    prefix: "claude/p/",
+    async begin(_, client, id) {
+      const store = new UrsulaSessionStore(client)
+      await store.append(keyOf(id), [prompt()])
+      await store.append(keyOf(id), [reply("tool_use", "tool_use")])
+      return () => store.append(keyOf(id), [reply("text", "end_turn")])
+    },
+  },
+}
+
+suite("a process", { concurrency: true }, () => {
+  for (const [name, { prefix, begin, spawn }] of Object.entries(MODULES)) {
+    if (!spawn) continue
+    test(`of ${name} is marked while it is frozen and when it is killed, until the next run`, async (t) => {
+      const id = freshId()
+      const stream = u.stream(prefix + id)
+      const { child } = await spawn(t, id)
+      await eventually(() => hasTimer(stream))
+      child.kill("SIGSTOP")
+      await becomes(stream, "failed: abandoned")
+      child.kill("SIGCONT")
+      await becomes(stream, "running")
+      await eventually(() => hasTimer(stream))
+      child.kill("SIGKILL")
+      await becomes(stream, "failed: abandoned")
+      const end = await begin(t, u, id, LONG_MS)
+      await becomes(stream, "running")
+      await end()
+      assert.equal(await statusOf(stream), "done")
+    })
+  }
+})
+
+for (const [name, { prefix, begin }] of Object.entries(MODULES)) {
+  test(`${name}: a slow tool outlasts an outage of five minutes, and the renewals end with the run`, async (t) => {
+    const clock = new Clock(t, name === "Claude" ? 5000 : 200_000)
+    const wire = new Wire(server)
+    const id = freshId()
+    const stream = u.stream(prefix + id)
+    const end = await begin(t, wire.client, id, LONG_MS)
+    await eventually(() => hasTimer(stream))
+    const renewals = () => wire.timerRequests.filter((method) => method === "POST").length
+    wire.isDown = true
+    await eventually(() => {
+      if (renewals() === 0) clock.advance(20_000)
+      return renewals() > 1
+    })
+    clock.advance(330_000)
+    const before = renewals()
+    await eventually(() => renewals() > before)
+    const [pending] = (await stream.timers()).timers
+    wire.isDown = false
+    await eventually(async () => (await stream.timers()).timers[0]!.dueAt > pending!.dueAt)
+    assert.equal(await statusOf(stream), "running")
+    await end()
+    assert.equal(await statusOf(stream), "done")
+    const { length } = wire.timerRequests
+    clock.advance(LONG_MS)
+    assert.equal(await hasTimer(stream), false)
+    assert.equal(wire.timerRequests.length, length)
+  })
+
+  test(`${name}: the end of a run removes its mark`, async (t) => {
+    const id = freshId()
+    const stream = u.stream(prefix + id)
+    const end = await begin(t, u, id, LONG_MS)
+    await eventually(() => hasTimer(stream))
+    await updateAttributes(stream, { status: "failed", error: "abandoned" })
+    await end()
+    assert.equal(await statusOf(stream), "done")
+  })
+
+  test(`${name}: a server without timers gets one request, and nothing is logged`, async (t) => {
+    const logs = [t.mock.method(console, "warn"), t.mock.method(console, "error")]
+    const wire = new Wire(old)
+    const id = freshId()
+    const end = await begin(t, wire.client, id, LONG_MS)
+    await end()
+    assert.equal(await statusOf(wire.client.stream(prefix + id)), "done")
+    assert.deepEqual(wire.timerRequests, ["PUT"])
+    assert.deepEqual([wire.retries, ...logs.map(({ mock }) => mock.callCount())], [0, 0, 0])
+  })
+}
+
+test("AI SDK: a turn that waits for an approval has no timer", async (t) => {
+  const id = freshId()
+  const { chats, generate } = await Backend.start(t, u)
+  await chats.respond(question(id, "use guarded"), generate)
+  await chats.flush()
+  assert.equal(await statusOf(u.stream(`chats/${id}`)), "done")
+  assert.equal(await hasTimer(u.stream(`chats/${id}`)), false)
+})
+
+test("a program keeps its own attribute `run`, which is then the condition", async (t) => {
+  const id = freshId()
+  const options = { attributes: { run: 7 }, timeoutMs: LONG_MS }
+  const { chats, generate } = await Backend.start(t, u, options)
+  const store = new UrsulaSessionStore(u, options)
+  await chats.respond(question(id, "hold"), generate)
+  await store.append(keyOf(id), [prompt()])
+  for (const stream of [u.stream(`chats/${id}`), u.stream(`claude/p/${id}`)]) {
+    await eventually(() => hasTimer(stream))
+    assert.deepEqual((await stream.timers()).timers[0]?.while, { status: "running", run: 7 })
+  }
+  await chats.stop(id)
+  await Promise.all([chats.flush(), store.flush()])
+})
+
+const ORDERLY_ENDS = {
+  "an answer without a stop reason": reply("text", null),
+  "the exit of the SDK's program": { type: "cost-state" },
+  "a stop by a hook": { type: "attachment", attachment: { type: "hook_stopped_continuation" } },
+  flush: undefined,
+}
+for (const [name, entry] of Object.entries(ORDERLY_ENDS)) {
+  test(`Claude: ${name} cancels the timer, and only a message sets it again`, async () => {
+    const key = keyOf(freshId())
+    const wire = new Wire(server)
+    const store = new UrsulaSessionStore(wire.client)
+    const stream = u.stream(store.streamName(key))
+    await store.append(key, [prompt()])
+    await eventually(() => hasTimer(stream))
+    await (entry ? store.append(key, [entry]) : store.flush())
+    await store.append(key, [{ type: "last-prompt" }])
+    await eventually(async () => !(await hasTimer(stream)))
+    assert.deepEqual(wire.timerRequests, ["PUT", "DELETE"])
+    await store.append(key, [reply("tool_use", null)])
+    await eventually(() => hasTimer(stream))
+    await store.flush()
+  })
+}
