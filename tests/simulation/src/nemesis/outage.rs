@@ -94,11 +94,12 @@ impl Nemesis {
         }
     }
 
+    /// Messages wait until the end. Refusals would use up the ports, which turmoil keeps after a failed connection.
     fn separate_all(&mut self, world: &World, mut hosts: Vec<String>) {
         while let Some(host) = hosts.pop() {
             let alone = vec![host];
-            pairs(&alone, &hosts, |one, other| world.sim.partition(one, other));
-            self.later_by(world, OUTAGE, Action::Repair(alone, hosts.clone()));
+            pairs(&alone, &hosts, |one, other| world.sim.hold(one, other));
+            self.later_by(world, OUTAGE, Action::Release(alone, hosts.clone()));
         }
     }
 }
