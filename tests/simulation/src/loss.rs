@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use ursula_cold::retry::{RetryOptions, RetryingStore};
-use ursula_common::{BucketName, FeatureLevel, GroupId};
+use ursula_common::{BucketName, GroupId};
 use ursula_proto::admin::v1::DescribeRequest;
 use ursula_proto::{admin_client, node_client};
 use ursula_soak::Packed;
@@ -258,8 +258,8 @@ impl Job {
         let status = timeout(PATIENCE, node.describe(DescribeRequest {})).await.map_err(|_| "no answer")?;
         let cluster = status.map_err(|status| status.to_string())?.into_inner().known_cluster();
         let cluster = cluster.map_err(|error| error.to_string())?.ok_or("the node knows no cluster")?;
-        if cluster.feature_level < FeatureLevel::FIRST {
-            return Err("the node knows no feature level".to_owned());
+        if cluster.feature_level < backup.feature_level() {
+            return Err("the node does not know the feature level of the backup yet".to_owned());
         }
         let mut plan = restore::Plan::new(&backup, &BTreeSet::new(), &cluster).map_err(|error| error.to_string())?;
         plan.renumber();
