@@ -19,6 +19,7 @@ from ursula_client import (
     UnsupportedError,
     Ursula,
     UrsulaError,
+    runs,
     session,
 )
 from ursula_client.keepalive import renewal
@@ -178,6 +179,21 @@ class Writers(ServerTest):
             writer.flush()
             eventually(lambda: not proxy.report()["left"])
             await_renewal(stream)
+
+    def test_requests_of_framework_modules_outlast_an_outage(self) -> None:
+        proxy = self.proxy()
+        name = self.stream().name
+        with mock.patch.object(session, "RETRY_SECONDS", 0):
+            client = Ursula(proxy.url)
+        connection = runs.Connection(client)
+        stream = connection.client.stream(name)
+        outage = {**refusal(503, "unavailable", "later"), "times": 2}
+        proxy.script(outage)
+        connection.call(stream.append(1))
+        proxy.script(outage)
+        asyncio.run(connection.run(stream.attributes()))
+        proxy.script(outage)
+        self.assertRaises(UrsulaError, client.stream(name).attributes)
 
     def test_the_timer_precedes_the_first_append_and_outlasts_a_blocked_loop(self) -> None:
         proxy = self.proxy()

@@ -6,6 +6,7 @@ clients/testing/vectors/run_*.json test the names, ids and attributes, which are
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import copy
 import functools
 import hashlib
@@ -19,6 +20,7 @@ from .aio_stream import AsyncStream, Shared
 from .appends import Appends
 from .errors import UrsulaError
 from .portal import portal
+from .session import IS_IN_RUN
 from .sync import Ursula
 
 T = TypeVar("T")
@@ -154,15 +156,22 @@ class Connection:
 
     def call(self, work: Coroutine[Any, Any, T]) -> T:
         """Blocks the thread until the result is there."""
-        return portal.call(work)
+        return _context_of_run().run(portal.call, work)
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Waits for the result in any event loop. A cancellation reaches the coroutine."""
-        return await asyncio.wrap_future(portal.submit(work))
+        return await asyncio.wrap_future(_context_of_run().run(portal.submit, work))
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
         """Returns at once. The coroutine reports its own errors."""
-        portal.start(work)
+        _context_of_run().run(portal.start, work)
+
+
+def _context_of_run() -> contextvars.Context:
+    """The context for tasks whose requests outlast an outage."""
+    context = contextvars.copy_context()
+    context.run(IS_IN_RUN.set, True)
+    return context
 
 
 @functools.lru_cache(maxsize=16)

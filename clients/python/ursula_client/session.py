@@ -9,6 +9,7 @@ import random
 import ssl
 from collections.abc import Callable, Collection, Coroutine, Mapping
 from contextlib import suppress
+from contextvars import ContextVar
 from functools import partial
 from time import monotonic
 from typing import TYPE_CHECKING, Any
@@ -37,6 +38,8 @@ if TYPE_CHECKING:
 RETRY_SECONDS = 120.0
 # The default for a writer whose run is marked as failed if it gives up.
 RUN_RETRY_SECONDS = 600.0
+# Whether the current task works for the module of an agent framework, whose run fails if a request gives up.
+IS_IN_RUN = ContextVar("ursula_is_in_run", default=False)
 # While nothing has ever listened at an address, it is probably wrong.
 FIRST_CONTACT_SECONDS = 5.0
 # A success within this time shows that some gateway works.
@@ -55,7 +58,7 @@ class Attempts:
     """The retries of one request. Also used by readers, whose responses can break at any time."""
 
     def __init__(self, session: Session, method: str = "GET", repeatable: bool = True, is_of_run: bool = False) -> None:
-        self.is_of_run = is_of_run
+        self.is_of_run = is_of_run or IS_IN_RUN.get()
         self._session, self._repeatable = session, repeatable
         self._changes = method not in ("GET", "HEAD")
         self._backoff: Backoff | None = None
