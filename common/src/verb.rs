@@ -271,6 +271,10 @@ impl Op {
         match self {
             Op::Create(create) => create.body.len(),
             Op::Append(append) => append.body.len(),
+            Op::ChangeTimer(op) => match &op.change {
+                TimerChange::Set(timer) => timer.body.len(),
+                TimerChange::Cancel(_) | TimerChange::Renew(_) => 0,
+            },
             Op::FireTimer(fire) => fire.body.len(),
             _ => 0,
         }

@@ -62,7 +62,7 @@ pub struct ChangeTimer {
 /// What happens to a timer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TimerChange {
-    /// Sets a timer, in place of a pending one with its id.
+    /// Sets a timer, in place of a pending one with its id. If it is due already, it fires in the same step.
     Set(Timer),
     /// Cancels the timer with this id, if it is pending.
     Cancel(Arc<str>),

@@ -4,7 +4,7 @@
 use bytes::{Buf, Bytes};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
-use ursula_common::verb::Op;
+use ursula_common::verb::{Op, TimerChange};
 use ursula_common::{Millis, SessionId, wire};
 
 use crate::{CodecError, Command, Origin};
@@ -111,6 +111,10 @@ fn body(op: &mut Op) -> Option<&mut Bytes> {
     let body = match op {
         Op::Append(append) => &mut append.body,
         Op::Create(create) => &mut create.body,
+        Op::ChangeTimer(op) => match &mut op.change {
+            TimerChange::Set(timer) => &mut timer.body,
+            TimerChange::Cancel(_) | TimerChange::Renew(_) => return None,
+        },
         Op::FireTimer(fire) => &mut fire.body,
         _ => return None,
     };

@@ -33,12 +33,18 @@ pub(crate) fn change(state: &mut State, op: ChangeTimer, effects: &mut Vec<Effec
             if bucket.shares.lacks(ClusterQuota::Bytes, added_bytes) {
                 return Err(Error::QuotaPending);
             }
+            let pending = PendingTimer::new(timer.clone(), now, key_hash);
+            let is_due = pending.due(ALWAYS_AVAILABLE) <= now;
             update(state, &op.key, ALWAYS_AVAILABLE, |timers| {
                 timers.remove(&timer.id);
                 timers.pending.reserve_exact(1);
-                timers.pending.push(PendingTimer::new(timer, now, key_hash));
+                timers.pending.push(pending);
                 timers.remember(key_hash);
             });
+            // Otherwise the next request could replace a timer that its client takes for done.
+            if is_due {
+                perform(state, &op.key, timer, effects);
+            }
         }
     }
     state.mark_changed(&op.key);
@@ -143,9 +149,18 @@ pub(crate) fn fire(state: &mut State, op: FireTimer, effects: &mut Vec<Effect>) 
         update(state, &key, clock.available_since, |_| {});
         return Ok(Reply::Done);
     }
+    let is_incomplete = perform(state, &key, Timer { body, ..Timer::clone(&timer) }, effects);
+    state.mark_changed(&key);
+    Ok(Reply::TimerFired(TimerFired { late_ms: now.0 - due.0, is_incomplete }))
+}
+
+/// Removes a pending timer, and makes its changes. Its body must be a part of the current entry. Returns whether a change
+/// no longer fitted, and was skipped.
+fn perform(state: &mut State, key: &StreamKey, timer: Timer, effects: &mut Vec<Effect>) -> bool {
+    let Timer { id, body, attributes, close, .. } = timer;
     let empty = Append {
         key: key.clone(),
-        content_type: Some(stream.content_type.clone()),
+        content_type: state.stream(key).map(|stream| stream.content_type.clone()),
         body: Default::default(),
         close: false,
         producer: None,
@@ -154,19 +169,18 @@ pub(crate) fn fire(state: &mut State, op: FireTimer, effects: &mut Vec<Effect>) 
     };
     // The append comes before the removal, because a group may not reuse the quota that it has released.
     let mut is_incomplete = append::append(state, Append { body, ..empty.clone() }, Author::Timer, effects).is_err();
-    update(state, &key, clock.available_since, |timers| timers.remove(&timer.id));
-    if let Some(patch) = timer.attributes.clone() {
+    update(state, key, ALWAYS_AVAILABLE, |timers| timers.remove(&id));
+    if let Some(patch) = attributes {
         let patch = PatchAttributes { key: key.clone(), patch, expected_tag: None };
         is_incomplete |= attributes::patch(state, &patch, effects).is_err();
     }
+    if close {
+        is_incomplete |= append::append(state, Append { close, ..empty }, Author::Timer, effects).is_err();
+    }
     if is_incomplete {
-        update(state, &key, clock.available_since, |timers| timers.incomplete = Some(timer.id.clone()));
+        update(state, key, ALWAYS_AVAILABLE, |timers| timers.incomplete = Some(id));
     }
-    if timer.close {
-        append::append(state, Append { close: true, ..empty }, Author::Timer, effects)?;
-    }
-    state.mark_changed(&key);
-    Ok(Reply::TimerFired(TimerFired { late_ms: now.0 - due.0, is_incomplete }))
+    is_incomplete
 }
 
 /// Cancels the timers of a stream that is closed or ends.

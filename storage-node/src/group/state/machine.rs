@@ -73,6 +73,7 @@ impl StateMachine for GroupState {
         for command in commands {
             let appended_to = match &command.op {
                 Op::Append(append) if self.changes.is_some() => Some(append.key.clone()),
+                Op::ChangeTimer(change) if self.changes.is_some() => Some(change.key.clone()),
                 Op::FireTimer(fire) if self.changes.is_some() => Some(fire.key.clone()),
                 _ => None,
             };
