@@ -58,7 +58,8 @@ impl Group {
         let now = self.group_time();
         let lasts = |last: &Available| Some(last.term) == self.replica.led_term() && now.since(last.until) < OUTAGE_MIN;
         let current = self.timers.available.get().filter(lasts);
-        TimerClock { now, available_since: current.map_or(now, |period| period.since) }
+        // The clock may have jumped ahead and back without an entry in between.
+        TimerClock { now, available_since: current.map_or(now, |period| period.since.min(now)) }
     }
 
     /// For how long the oldest due timer has been waiting.
@@ -98,6 +99,8 @@ impl Group {
         let began = Instant::now();
         let clock = self.timer_clock();
         let limit = self.state.borrow().tables().store().shared.sizes.piece_streams.into();
+        // Timers also become overdue while their tables cannot be read.
+        self.timers.oldest_due.update(|known| known.or(Some(clock.now)));
         let keys = self.due_streams(clock.now, limit).await?;
         let ops: Vec<(FireTimer, Millis)> =
             self.ask(|streams| keys.iter().filter_map(|key| streams.timer_op(key, clock)).collect()).await?;
