@@ -5,6 +5,7 @@ mod buckets;
 mod clusters;
 mod erasures;
 mod kept_snapshots;
+mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;

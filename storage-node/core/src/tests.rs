@@ -22,6 +22,7 @@ mod random;
 mod replica;
 mod session;
 mod tables;
+mod timers;
 mod trim;
 mod upkeep;
 mod world;

@@ -27,7 +27,7 @@ pub(super) enum InFlight {
 pub(super) struct World {
     pub(super) groups: Vec<State>,
     /// For each group, or for none.
-    replicas: Vec<Replica>,
+    pub(super) replicas: Vec<Replica>,
     pub(super) now: Millis,
     pub(super) in_flight: Vec<InFlight>,
     /// Effects of the last command, without events.
@@ -218,6 +218,9 @@ pub(super) fn group_of(op: &Op) -> GroupId {
     match op {
         Op::Create(create) => home(&create.key),
         Op::Append(append) => home(&append.key),
+        Op::PatchAttributes(patch) => home(&patch.key),
+        Op::ChangeTimer(change) => home(&change.key),
+        Op::FireTimer(fire) => home(&fire.key),
         Op::Delete(key) | Op::Touch(key) | Op::Trim(Trim { key, .. }) => home(key),
         Op::Undelete(stream) | Op::Erase(stream) => home(&stream.key),
         Op::EraseUnchanged(erase) => home(&erase.stream.key),
