@@ -7,6 +7,7 @@ import { UrsulaError, isOneOf } from "../errors.js"
 import { pause } from "../http.js"
 import { isTooLarge } from "../parts.js"
 import { START } from "../position.js"
+import { confirmsSilence } from "../silence.js"
 import type { Stream } from "../stream.js"
 import { notesOf } from "./events.js"
 import { Splits, canSplit, hasNotice, splitEvents } from "./split.js"
@@ -168,10 +169,9 @@ export class Thread {
       const beatMs = (typeof leaseMs === "number" ? leaseMs : defaultMs) / BEATS_PER_LEASE
       const { next } = this
       await pause(beatMs, signal)
-      const asked = performance.now()
-      const isSilent = this.transcript.isRunning && this.next === next && (await this.stream.info({ signal })).next === next
-      // A slow response shows an outage, in which the run could not store anything either.
-      silent = isSilent && performance.now() - asked < beatMs ? silent + 1 : 0
+      const seemsSilent = this.transcript.isRunning && this.next === next
+      const isSilent = seemsSilent && (await confirmsSilence(this.stream, next, beatMs, signal))
+      silent = isSilent ? silent + 1 : 0
     }
     return "abandoned"
   }

@@ -3,10 +3,14 @@
 import type { Ursula } from "../client.js"
 import { isOneOf } from "../errors.js"
 import { pause } from "../http.js"
+import { RUN_PATIENCE_MS } from "../keepalive.js"
+import { confirmsSilence } from "../silence.js"
 import { Log } from "./log.js"
 import type { ChatStream, Turn } from "./log.js"
 
 const RETRY_MS = 2000
+/** The server must confirm a silence so many times in a row. */
+const CHECKS_PER_TIMEOUT = 3
 /** How far the clock of a page may be ahead of the server's before a new page takes a running answer for dead. */
 const CLOCK_SKEW_MS = 60_000
 /** A page looks for its own turn among so many, because the turn can end before the response of the backend arrives. */
@@ -18,12 +22,13 @@ export class Feed {
   log: Log | undefined
   /** Why the chat cannot be read at present. */
   failure: unknown
-  /** Whether the running turn has had no record for longer than its timeout. */
+  /** Whether the running turn has had no record for longer than its timeout, while the server has responded. */
   isSilent = false
   recent: Turn[] = []
   readonly #closed = new AbortController()
   readonly #waiters = new Set<() => void>()
   #timer: ReturnType<typeof setTimeout> | undefined
+  #checking: AbortController | undefined
 
   constructor(
     private readonly client: Ursula,
@@ -53,7 +58,7 @@ export class Feed {
 
   close(): void {
     this.#closed.abort()
-    clearTimeout(this.#timer)
+    this.#cancelCheck()
     for (const check of this.#waiters) check()
   }
 
@@ -68,7 +73,8 @@ export class Feed {
         })
         this.log = log
         this.failure = undefined
-        this.#changed(log, Date.now() - storedAt - CLOCK_SKEW_MS)
+        // A new page cannot know of an earlier outage, which the backend may have waited out.
+        this.#changed(log, Date.now() - storedAt - CLOCK_SKEW_MS - RUN_PATIENCE_MS)
         let isCut = false
         for await (const event of this.stream.follow({ from: log.next, signal })) {
           // A stream that appears without its beginning can be a fork, whose history only a load finds.
@@ -90,17 +96,37 @@ export class Feed {
 
   #changed({ running }: Log, silenceMs: number): void {
     if (this.#closed.signal.aborted) return
-    clearTimeout(this.#timer)
+    this.#cancelCheck()
     this.isSilent = false
     if (running) {
       if (this.recent.at(-1) !== running) this.recent = [...this.recent.slice(1 - RECENT_TURNS_MAX), running]
-      const expire = () => {
-        this.isSilent = true
-        this.#notify()
-      }
-      this.#timer = setTimeout(expire, Math.max(running.timeoutMs - Math.max(silenceMs, 0), 0))
+      const intervalMs = running.timeoutMs / CHECKS_PER_TIMEOUT
+      const isOverdue = silenceMs >= running.timeoutMs
+      const checks = isOverdue ? 1 : CHECKS_PER_TIMEOUT
+      this.#timer = setTimeout(() => this.#check(checks, intervalMs), isOverdue ? 0 : intervalMs)
     }
     this.#notify()
+  }
+
+  /** Makes the first of the remaining checks. After an outage, they all begin again. */
+  async #check(remaining: number, intervalMs: number): Promise<void> {
+    this.#checking = new AbortController()
+    const { signal } = this.#checking
+    const isConfirmed = await confirmsSilence(this.stream, this.log?.next, intervalMs, signal).catch(() => false)
+    if (signal.aborted) return
+    const checks = isConfirmed ? remaining - 1 : CHECKS_PER_TIMEOUT
+    if (checks > 0) {
+      this.#timer = setTimeout(() => this.#check(checks, intervalMs), intervalMs)
+    } else {
+      this.isSilent = true
+      this.#notify()
+    }
+  }
+
+  #cancelCheck(): void {
+    clearTimeout(this.#timer)
+    this.#checking?.abort()
+    this.#checking = undefined
   }
 
   #notify(): void {
