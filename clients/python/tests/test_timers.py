@@ -132,6 +132,34 @@ class Writers(ServerTest):
         process.kill()
         eventually(lambda: data_of(stream.read(limit=2)) == [{"type": "abandoned"}] * 2)
 
+    def test_a_final_status_stays_although_the_writer_lives_on(self) -> None:
+        proxy = self.proxy()
+        stream = self.stream()
+        stream.create(attributes={"status": "running"})
+        final = {"status": "failed", "error": "own"}
+        with suppress(KeyError), self.connect(proxy.url).stream(stream.name).writer(abandon_after=HOUR):
+            stream.update_attributes(final)
+            proxy.script({"path": TIMERS, "fault": "delay", "delay_ms": 1, "times": 8})
+            eventually(lambda: not proxy.report()["left"])
+            raise KeyError
+        self.assertEqual((ids(stream), stream.attributes().data), ([], final))
+
+    def test_a_new_or_recovered_writer_takes_back_the_mark(self) -> None:
+        running = {"status": "running"}
+        for before, after in ((renewal.ABANDONED, {}), (running, running)):
+            proxy = self.proxy()
+            stream = self.stream()
+            stream.create(attributes=before)
+            with self.connect(proxy.url).stream(stream.name).writer(abandon_after=HOUR):
+                self.assertEqual(stream.attributes().data, after)
+                put = {"path": TIMERS, "method": "PUT"}
+                # The answer to the request that takes back the mark is lost.
+                proxy.script({**put, "fault": "delay", "delay_ms": 1}, {**put, "fault": "drop-after"})
+                stream.set_timer("alive", after=0, attributes=renewal.ABANDONED)
+                await_renewal(stream)
+                self.assertEqual(stream.attributes().data, after)
+                self.assertEqual(stream.timers().timers[0].while_, after or None)
+
     def test_an_orderly_end_cancels_the_timer(self) -> None:
         stream = self.stream("text/plain")
         with stream.writer(abandon_after=HOUR) as writer:

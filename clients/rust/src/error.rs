@@ -32,6 +32,7 @@ pub(crate) mod code {
     pub(crate) const ATTRIBUTES_MISMATCH: &str = "attributes_mismatch";
     pub(crate) const OUTCOME_UNKNOWN: &str = "outcome_unknown";
     pub(crate) const INVALID_TIMER: &str = "invalid_timer";
+    pub(crate) const TIMER_CONDITION_UNMET: &str = "timer_condition_unmet";
     pub(crate) const TIMER_NOT_FOUND: &str = "timer_not_found";
     pub(crate) const UPGRADE_PENDING: &str = "upgrade_pending";
     pub(crate) const SUBSCRIPTION_NOT_FOUND: &str = "SUBSCRIPTION_NOT_FOUND";

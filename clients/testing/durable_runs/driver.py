@@ -5,7 +5,7 @@ import random
 from pathlib import Path
 
 from ursula_client import AsyncUrsula, Event
-from workers.waiting import until
+from workers.waiting import same, until
 
 from .checker import Run, Sample, milestone_of
 from .project import Buttons, Project, Settings
@@ -71,6 +71,8 @@ class User:
 
     async def _sample(self, event: Event) -> None:
         attributes = await self.stream.attributes()
+        error = "step send failed" if attributes.data["status"] == "failed" else None
+        same(f"the error of {self.run.name}", attributes.data.get("error"), error)
         info = await self.stream.info()
         self.run.samples.append(Sample(event.next, attributes.data["status"], info.tail))
 

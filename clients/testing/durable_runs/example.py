@@ -2,8 +2,9 @@
 
 from pathlib import Path
 
+from ursula_client import AsyncUrsula
 from workers.servers import single_server
-from workers.waiting import same
+from workers.waiting import same, until
 
 from .project import LANGUAGES, Project
 
@@ -14,6 +15,21 @@ async def test(folder: Path) -> None:
             demo = await project.start("python", "demo")
             worker = await project.start(language, "worker")
             same(f"the output with {language}", await project.output(demo), project.shown_output)
+            await check_foreign_events(url, f"runs/{language}")
             worker.terminate()
             await project.output(worker)
         await project.output(await project.start("python", "script"))
+
+
+async def check_foreign_events(url: str, name: str) -> None:
+    """Events without a type do not block a run."""
+    async with AsyncUrsula(url) as client:
+        run = client.stream(name)
+        messages = [{"comment": "hello"}, "text", None, {"type": "question", "content": "Write to Ada"}]
+        await run.create(messages=messages, attributes={"status": "running"})
+
+        async def is_waiting() -> bool:
+            attributes = await run.attributes()
+            return attributes.data["status"] == "waiting"
+
+        await until(f"the draft of {name}", is_waiting)

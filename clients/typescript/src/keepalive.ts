@@ -39,6 +39,8 @@ export class Keepalive {
   #wasSet = false
   /** Whether it may have done so. */
   #mayBeSet = false
+  /** Whether the last timer of a writer held only while the status was `running`. */
+  #hasCondition = false
   #isStopped = false
   #next: ReturnType<typeof setTimeout> | undefined
   #inFlight: Promise<void> | undefined
@@ -128,11 +130,27 @@ export class Keepalive {
     if (!this.#isStopped && (await this.options.revive?.(signal))) await this.#set(call)
   }
 
-  /** Returns false if the condition of the timer does not hold. */
+  /** Returns whether the timer is set. A writer takes back a mark, and spares a status that follows `running`. */
   async #set(call: TimerCall): Promise<boolean> {
+    const timer = { ...this.options.timer, attributes: ABANDONED }
+    // Framework modules have their own condition.
+    if (timer.while) return this.#setIfMet(timer, call)
+    const whileRunning = { ...timer, while: { status: "running" } }
+    if (await this.#setIfMet(whileRunning, call)) {
+      this.#hasCondition = true
+      return true
+    }
+    const attributes = { status: this.#hasCondition ? "running" : null, error: null }
+    const wasMarked = await this.#setIfMet({ afterMs: 0, attributes, while: ABANDONED }, call)
+    if (!this.#hasCondition) return this.#setIfMet(timer, call)
+    return wasMarked && this.#setIfMet(whileRunning, call)
+  }
+
+  /** Returns false if the condition of the timer does not hold. */
+  async #setIfMet(timer: Timer, call: TimerCall): Promise<boolean> {
     this.#mayBeSet = true
     try {
-      await setTimer(this.source, ID, { ...this.options.timer, attributes: ABANDONED }, call)
+      await setTimer(this.source, ID, timer, call)
     } catch (error) {
       if (isOneOf(error, ["timer_condition_unmet"])) return false
       if (isOneOf(error, ["upgrade_pending"])) notUpgraded.add(this.source.http)

@@ -14,6 +14,8 @@ const server = await Server.start(suiteOwner())
 const u = ursula(server.url)
 const HOUR_MS = 3_600_000
 const ABANDONED = { type: "abandoned" }
+const MARK = { status: "failed", error: "abandoned" }
+const RUNNING = { status: "running" }
 
 const dataOf = async (stream: Stream<any>) => (await stream.read()).map(({ data }) => data)
 const idsOf = async (stream: Stream<any>) => (await stream.timers()).timers.map(({ id }) => id)
@@ -141,6 +143,38 @@ suite("a writer with abandonAfterMs", () => {
       assert.deepEqual(await idsOf(stream), [])
       assert.equal((await stream.info()).isClosed, end === "finish")
       assert.equal(wire.timerRequests.length, length)
+    })
+  }
+
+  test("spares a final status although it lives on", async () => {
+    const wire = new Wire(server)
+    const stream = u.stream(freshName())
+    await stream.create({ attributes: RUNNING })
+    const writer = wire.client.stream(stream.name).writer({ abandonAfterMs: 900 })
+    await writer.flush()
+    const final = { status: "failed", error: "own" }
+    await stream.setTimer("end", { afterMs: 0, attributes: final })
+    const { length } = wire.timerRequests
+    await eventually(() => wire.timerRequests.length > length + 5)
+    assert.deepEqual(await idsOf(stream), [])
+    assert.deepEqual((await attributes(stream)).attributes, final)
+    await writer.release()
+  })
+
+  for (const [name, before, after] of [["marked", MARK, {}], ["running", RUNNING, RUNNING]] as const) {
+    test(`takes back the marks of a run that it found ${name}`, async (t) => {
+      const clock = new Clock(t, 200_000)
+      const stream = new Wire(server).client.stream(freshName())
+      await stream.create({ attributes: before })
+      const writer = stream.writer({ abandonAfterMs: 900_000 })
+      await writer.flush()
+      assert.deepEqual((await attributes(stream)).attributes, after)
+      await stream.setTimer("alive", { afterMs: 0, attributes: MARK })
+      clock.advance(330_000)
+      await eventually(async () => (await idsOf(stream)).length === 1)
+      assert.deepEqual((await attributes(stream)).attributes, after)
+      assert.deepEqual((await stream.timers()).timers[0]?.while ?? {}, after)
+      await writer.release()
     })
   }
 

@@ -86,6 +86,38 @@ fn a_living_writer_renews_its_timer_and_sets_it_again() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_writer_takes_back_a_mark_and_spares_a_final_status() {
+    let server = server_with_timers();
+    let runtime = Runtime::new().expect("a runtime");
+    let run = client(&server.base_url).stream("run");
+    let patch = |values| runtime.block_on(run.update_attributes(&values)).expect("a patch");
+    let attributes = || runtime.block_on(run.attributes()).expect("attributes").data.text().to_owned();
+    let mark = json!({ "status": "failed", "error": "abandoned" });
+    runtime.block_on(run.append(&0)).expect("it is stored");
+    patch(mark.clone());
+    let successor = watched(&run, HOUR);
+    runtime.block_on(successor.flush()).expect("a timer");
+    assert_eq!(attributes(), "{}");
+    assert_eq!(runtime.block_on(ids(&run)), ["alive"]);
+    runtime.block_on(successor.release()).expect("it ends");
+
+    patch(json!({ "status": "running" }));
+    let idle = Duration::from_millis(1500);
+    let writer = watched(&run, idle);
+    runtime.block_on(writer.flush()).expect("a timer");
+    patch(mark);
+    eventually("a new timer", || runtime.block_on(ids(&run)).pop());
+    eventually("a running run", || (attributes() == r#"{"status":"running"}"#).then_some(()));
+
+    patch(json!({ "status": "failed", "error": "own" }));
+    // The writer renews several times before this timer fires.
+    runtime.block_on(run.set_timer("later", Timer::after(idle).data(&1))).expect("it is set");
+    eventually("no timer", || runtime.block_on(ids(&run)).is_empty().then_some(()));
+    assert_eq!(attributes(), r#"{"error":"own","status":"failed"}"#);
+}
+
+#[test]
 fn an_orderly_end_cancels_the_timer_but_not_that_of_a_successor() {
     let server = server_with_timers();
     block(async {

@@ -79,7 +79,7 @@ class Keepalive:
 
     async def _restore(self) -> None:
         """The timer is gone, for example because the process was frozen."""
-        await self._set()
+        raise NotImplementedError
 
     async def _set(self) -> None:
         self._setting = self._setting or timers.setting(ID, self._definition)

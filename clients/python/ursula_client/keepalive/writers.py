@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 import weakref
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Future
 from dataclasses import replace
 
 from .. import producer, timers
 from ..encoding import Encoder
-from ..errors import NotFoundError
+from ..errors import NotFoundError, UrsulaError
 from ..outbox import Outbox
 from ..portal import portal
 from ..producer import Target
@@ -19,6 +20,8 @@ from ..wire import Append
 from .renewal import ABANDONED, FINAL_CODES, ID, Keepalive
 
 IDLE_MS_MIN = 100
+
+Send = Callable[[timers.Request], Awaitable[None]]
 
 
 class WriterKeepalive(Keepalive):
@@ -40,6 +43,10 @@ class WriterKeepalive(Keepalive):
             options["data"] = {"type": "abandoned"}
         target = replace(target, session=target.session.in_background(portal.start))
         super().__init__(target, idle_ms / 1000, timers.definition(options, Encoder(None)))
+        self._while_running = timers.definition({**options, "while_": {"status": "running"}}, Encoder(None))
+        self._has_condition = False
+        self._key: str | None = None
+        """Kept until a setting is complete, so that a delayed attempt has no effect."""
         self._writer = weakref.ref(writer)
         self._outbox = outbox
         self.has_ended = False
@@ -87,12 +94,45 @@ class WriterKeepalive(Keepalive):
             self._outbox.session.keepalives.discard(self)
 
     async def _begin(self, settings: Mapping[str, str]) -> None:
-        request = timers.setting(ID, self._definition)
         try:
-            await self._ask(request)
+            await self._set_for_status(self._ask)
         except NotFoundError:
             await producer.create(self._target, Append(b"", settings), self._attempts("PUT"))
-            await self._ask(request)
+            await self._set_for_status(self._ask)
+
+    async def _renew(self) -> None:
+        await super()._renew()
+        self._key = None
+
+    async def _restore(self) -> None:
+        await self._set_for_status(self._send)
+
+    async def _set_for_status(self, send: Send) -> None:
+        """Takes back a mark, and spares a status that follows `running`."""
+        if await self._set_if_met(send, "running", self._while_running):
+            self._has_condition = True
+        elif not self._has_condition:
+            await self._unmark(send, None)
+            await self._set_if_met(send, "always", self._definition)
+        elif await self._unmark(send, "running"):
+            await self._set_if_met(send, "running", self._while_running)
+        self._key = None
+
+    async def _unmark(self, send: Send, status: str | None) -> bool:
+        """Returns whether there was a mark. Unlike a patch, a timer is fenced and needs no read."""
+        options = {"after": 0, "attributes": {"status": status, "error": None}, "while_": ABANDONED}
+        return await self._set_if_met(send, "unmark", timers.definition(options, Encoder(None)))
+
+    async def _set_if_met(self, send: Send, step: str, definition: bytes) -> bool:
+        """Each step has its own key, because the server accepts a known key whatever the condition."""
+        self._key = self._key or secrets.token_hex(16)
+        try:
+            await send(timers.setting(ID, definition, f"{self._key}-{step}"))
+        except UrsulaError as error:
+            if error.code != "timer_condition_unmet":
+                raise
+            return False
+        return True
 
     async def _stop(self) -> None:
         self._stopped.set()

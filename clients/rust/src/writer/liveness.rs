@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::error::code;
@@ -30,8 +30,10 @@ pub(super) struct Liveness {
 struct State {
     /// Known after the first append. It keeps a fenced writer from changing the timer of its successor.
     producer: Option<ProducerEpoch>,
-    /// The key of a request that sets the timer, until the server has confirmed it.
+    /// The start of the keys of the requests that set the timer, until the server has answered them all.
     unconfirmed_key: Option<String>,
+    /// Whether the last timer held only while the status was `running`.
+    has_condition: bool,
 }
 
 impl Liveness {
@@ -99,13 +101,33 @@ impl Liveness {
     }
 
     async fn set(&self, api: &TimerApi<'_>) -> Result<(), Error> {
-        let mut timer = Timer::idle(self.idle).attributes(&json!({ "status": "failed", "error": "abandoned" }));
+        let mut timer = Timer::idle(self.idle).attributes(&mark());
         if ContentKind::of(&self.content_type) == ContentKind::Json {
             timer = timer.data(&json!({ "type": "abandoned" }));
         }
         let key = self.lock().unconfirmed_key.get_or_insert_with(random_key).clone();
-        api.set(&timer, &key).await?;
+        self.set_for_status(api, &timer, &key).await?;
         self.lock().unconfirmed_key = None;
+        Ok(())
+    }
+
+    /// Takes back a mark, and spares a status that follows `running`. Each body has its own key, because the server
+    /// accepts a known key whatever the condition.
+    async fn set_for_status(&self, api: &TimerApi<'_>, timer: &Timer, key: &str) -> Result<(), Error> {
+        let while_running = timer.clone().only_while(&json!({ "status": "running" }));
+        if set_if_met(api, &while_running, key).await? {
+            self.lock().has_condition = true;
+            return Ok(());
+        }
+        let had_condition = self.lock().has_condition;
+        let unmarked = json!({ "status": had_condition.then_some("running"), "error": null });
+        let unmark = Timer::after(Duration::ZERO).attributes(&unmarked).only_while(&mark());
+        let was_marked = set_if_met(api, &unmark, &format!("{key}-unmark")).await?;
+        if !had_condition {
+            api.set(timer, &format!("{key}-always")).await?;
+        } else if was_marked {
+            set_if_met(api, &while_running, key).await?;
+        }
         Ok(())
     }
 
@@ -119,6 +141,18 @@ impl Liveness {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn mark() -> Value {
+    json!({ "status": "failed", "error": "abandoned" })
+}
+
+/// Returns false if the condition of the timer does not hold.
+async fn set_if_met(api: &TimerApi<'_>, timer: &Timer, key: &str) -> Result<bool, Error> {
+    match api.set(timer, key).await {
+        Err(error) if error.has_code(code::TIMER_CONDITION_UNMET) => Ok(false),
+        set => set.map(|()| true),
     }
 }
 
