@@ -127,6 +127,10 @@ pub(crate) fn import(state: &mut State, more: More) -> Result<Reply, Error> {
             if !key.name.is_companion() {
                 stream.touched = state.now;
             }
+            // The lost cluster may have postponed idle timers by a clock that was ahead.
+            if let Some(timers) = stream.timers_mut() {
+                timers.reindex(state.now);
+            }
             stream.indexed = stream.due_at().unwrap_or_default();
             state.insert_unchanged(&key, stream);
         }

@@ -100,6 +100,11 @@ impl StreamTimers {
         }
     }
 
+    /// Sets `indexed` to the next deadline.
+    pub(crate) fn reindex(&mut self, available_since: Millis) {
+        self.indexed = self.next(available_since).map(|next| next.due(available_since)).unwrap_or_default();
+    }
+
     /// The bytes that the timers will append. They count in the quota from the start, so that no timer is refused later.
     pub(crate) fn body_bytes(&self) -> u64 {
         self.pending.iter().map(|pending| pending.timer.body.len() as u64).sum()

@@ -214,7 +214,8 @@ fn update(state: &mut State, key: &StreamKey, available_since: Millis, change: i
     let bytes_before = timers.body_bytes();
     let weight_before = timers.weight();
     change(&mut timers);
-    timers.indexed = timers.next(available_since).map(|next| next.due(available_since)).unwrap_or_default();
+    // The clock of the leader may have gone back since it made its op.
+    timers.reindex(available_since.min(state.now));
 
     let added_bytes = timers.body_bytes().saturating_sub(bytes_before);
     shares.add_bytes(added_bytes);

@@ -246,6 +246,12 @@ fn checks_timers_through_an_upgrade_and_a_restore() {
 
 #[test]
 #[ignore = "slow"]
+fn fires_a_restored_idle_timer_although_the_lost_cluster_was_ahead() {
+    pinned("--load timers", 1_798_900_605, &["restored_timers", "fired_idle_timers"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn marks_only_the_dead_run_when_gateways_return_long_after_the_nodes() {
     pinned("--accident outage", 2, &["outages_survived"]);
 }
