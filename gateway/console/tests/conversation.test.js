@@ -5,7 +5,7 @@ import { test } from "node:test"
 
 import { runOf } from "../src/run/formats.js"
 import { textOf } from "../src/run/model.js"
-import { ERROR_WORD, meaningOf } from "../src/stream/meaning.js"
+import { ERROR_WORDS, meaningOf } from "../src/stream/meaning.js"
 import { forSeeds } from "./lib/chance.js"
 
 const entryOf = (event) => ({ kind: "json", text: typeof event === "string" ? event : JSON.stringify(event) })
@@ -79,7 +79,7 @@ for (const [format, write] of Object.entries(WRITERS)) {
       assert.ok(turns.every((turn) => !turn.isOpen))
       const errors = events.map(entryOf).filter(isError)
       assert.equal(errors.length, turns.filter((turn) => turn.isFailed).length)
-      assert.ok(errors.every(({ text }) => text.toLowerCase().includes(ERROR_WORD)))
+      assert.ok(errors.every(({ text }) => ERROR_WORDS.some((word) => text.toLowerCase().includes(word))))
       // A window can begin anywhere.
       assert.ok(turnsOf(events.slice(chance.below(events.length))).length <= turns.length)
     }))
@@ -106,6 +106,16 @@ test("a snapshot of messages does not repeat what was streamed", () => {
       ["find", "{}", "found"],
     ],
   )
+})
+
+test("a message in chunks ends with its step", () => {
+  const begun = [
+    { type: "STEP_STARTED", stepName: "draft" },
+    { type: "TEXT_MESSAGE_CHUNK", messageId: "m", delta: "Dear" },
+  ]
+  const isOpen = (events) => turnsOf(events).find(({ kind }) => kind === "message").isOpen
+  assert.equal(isOpen(begun), true)
+  assert.equal(isOpen([...begun, { type: "STEP_FINISHED", stepName: "draft" }]), false)
 })
 
 test("a turn is open until it or its run ends", () => {

@@ -10,8 +10,15 @@ import { extend } from "./model.js"
  * @typedef {import("./model.js").Format} Format
  */
 
-/** The newest id of each kind, which chunks can leave out, and the open steps. */
-const memory = () => ({ message: "", reasoning: "", tool: "", steps: /** @type {Item[]} */ ([]), turn: "" })
+/** The newest id of each kind, which chunks can leave out, the open steps, and the texts that chunks have begun. */
+const memory = () => ({
+  message: "",
+  reasoning: "",
+  tool: "",
+  steps: /** @type {Item[]} */ ([]),
+  chunked: /** @type {Item[]} */ ([]),
+  turn: "",
+})
 
 /**
  * Adds a delta to the item with an id. The item begins here if its first events are missing.
@@ -38,6 +45,11 @@ export function agUi(run, event) {
   const state = run.memory(memory)
   const agent = event.subagentRunId ? run.find("span", `agent ${event.subagentRunId}`) : undefined
   run.parent = agent ?? state.steps.at(-1)
+  // No event of its own ends a text in chunks.
+  if (type.startsWith("STEP_")) {
+    for (const item of state.chunked) item.isOpen = false
+    state.chunked = []
+  }
   const [, family, phase] = /^(TEXT_MESSAGE|REASONING_MESSAGE|TOOL_CALL)_(START|CONTENT|ARGS|CHUNK|END)$/.exec(type) ?? []
   if (family) {
     const kind = family === "TOOL_CALL" ? "tool" : family === "TEXT_MESSAGE" ? "message" : "reasoning"
@@ -49,6 +61,7 @@ export function agUi(run, event) {
       const part = (/** @type {string} */ phase, more = {}) => ({ type: `TEXT_MESSAGE_${phase}`, messageId: id, ...more })
       item.edit = (delta) => [part("START", { role: item.title }), part("CONTENT", { delta }), part("END")]
     }
+    if (phase === "CHUNK" && isStart && kind !== "tool") state.chunked.push(item)
     if (phase === "END" && kind !== "tool") run.end(item)
   } else if (type === "TOOL_CALL_RESULT") {
     run.ids.add(event.messageId)
