@@ -9,7 +9,7 @@ import asyncio
 import itertools
 import logging
 import random
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any
 from unittest import mock
@@ -148,10 +148,10 @@ class Batching(ServerTest):
     def test_hundreds_of_writers_lose_nothing_without_saying_so(self) -> None:
         proxy, exchange, requests = self.proxy(), Session.exchange, itertools.count()
 
-        def hurry(session: Session, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Any:
+        def hurry(session: Session, method: str, target: str, *rest: Any) -> Any:
             """With the shortest time limit, the server leaves out results."""
             is_hurried = target.endswith("wait=100") and next(requests) % 3 == 0
-            return exchange(session, method, target[:-2] if is_hurried else target, headers, body)
+            return exchange(session, method, target[:-2] if is_hurried else target, *rest)
 
         logging.disable(logging.ERROR)
         self.addCleanup(logging.disable, logging.NOTSET)

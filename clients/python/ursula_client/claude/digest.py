@@ -135,7 +135,8 @@ def is_message(entry: Entry) -> bool:
 
 def ends_turn(entry: Entry) -> bool:
     """The SDK's program writes its costs when it exits in order."""
-    return entry.get("type") == "cost-state" or _field(entry, "attachment", "type") == "hook_stopped_continuation"
+    attachment: object = _field(entry, "attachment", "type")
+    return entry.get("type") == "cost-state" or attachment == "hook_stopped_continuation"
 
 
 def is_unfinished(answer: Entry) -> bool:
