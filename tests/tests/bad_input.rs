@@ -18,6 +18,7 @@ mod row;
 mod run;
 mod snapshots;
 mod subscriptions;
+mod timers;
 mod world;
 
 use std::collections::BTreeSet;
@@ -83,6 +84,7 @@ fn table() -> Vec<Row> {
         snapshots::rows(),
         folds::rows(),
         subscriptions::rows(),
+        timers::rows(),
         bodies::rows(),
         framing::rows(),
         oversized::rows(),

@@ -13,7 +13,7 @@ async fn fired() -> Old {
     let mut old = Old { slots: SlotTable::spread(1), ..Old::new() };
     old.create("a", None);
     old.append("a", "first;");
-    let time = TimerTime::After(0);
+    let time = TimerTime::After(1);
     let timer = Timer { id: "t".into(), time, body: text(EVENT), attributes: None, close: false, condition: None };
     let set = ChangeTimer {
         key: key("a"),
@@ -24,6 +24,7 @@ async fn fired() -> Old {
     };
     old.apply(GROUP, Op::ChangeTimer(Box::new(set)));
     assert!(old.pack_next(GROUP, 1 << 20, 100).await);
+    old.now.0 += 1;
     let clock = TimerClock { now: old.now, available_since: NOW };
     old.apply(GROUP, Op::FireTimer(FireTimer { key: key("a"), body: text(EVENT), clock }));
     assert!(old.pack_next(GROUP, 1 << 20, 100).await);
