@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from unittest import mock
 
 from ursula_client import AsyncStream, AsyncUrsula, ClosedError, FencedError, Stream, Writer
@@ -14,9 +14,9 @@ from .support import ServerTest, data_of, eventually
 EXCHANGE = Session.exchange
 
 
-def without_time_limit(session: Session, method: str, target: str, *rest: object) -> object:
+def without_time_limit(session: Session, method: str, target: str, headers: Mapping[str, str], body: bytes) -> object:
     """On a busy machine, the server would leave out results, and the client would send further requests."""
-    return EXCHANGE(session, method, target.partition("?wait=")[0], *rest)
+    return EXCHANGE(session, method, target.partition("?wait=")[0], headers, body)
 
 
 async def write_as_agent(stream: AsyncStream) -> None:
