@@ -1,4 +1,4 @@
-// The timers that one attempt of a handler sets and cancels. Each attempt has the same keys, so nothing is set twice.
+// Sets and cancels timers for a handler. Retries reuse the idempotency keys, so the server deduplicates them.
 
 import type { Event } from "../events.js"
 import { cancelTimer, setTimer } from "../timers.js"
