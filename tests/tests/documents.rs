@@ -1,4 +1,4 @@
-//! Runs every command of the documents, and compares its output with the one that is shown.
+//! Runs the commands of each document in their order, and compares their output with the one that is shown.
 //!
 //! - A `sh` block must succeed.
 //! - A `sh stays` block is one command that keeps running in a terminal of its own. Ctrl-C ends it at the next heading, or
@@ -9,12 +9,15 @@
 //! - A `text output` block is the whole output of the block before it; `...` stands for any text. In a section with a command that
 //!   stays, each of its lines must be a line of the output of that section.
 //!
+//! `documents/coverage.txt` lists all other blocks, each with its test or the reason why it has none.
+//!
 //! The programs are on `PATH`. Commands run in the root of the tree, or in an empty folder if they create files.
 //!
 //! Documents name ports that other servers may use. So `127.0.0.1` is replaced by another loopback address, in the text and
 //! in the default settings of the programs.
 
 mod clusters;
+mod coverage;
 mod hosts;
 mod servers;
 mod single_server;
@@ -26,12 +29,6 @@ use std::process::Command;
 use tempfile::TempDir;
 use ursula_tests::{Process, eventually, program};
 
-/// Blocks that are not run: document, first line, reason.
-const NOT_RUN: [(&str, &str, &str); 3] = [
-    ("README.md", "cargo test", "`.ci/run` runs it"),
-    ("bench/README.md", "cargo build --release -p ursula-bench", "a release build, and minutes on an idle machine"),
-    ("tests/js/README.md", "npm ci", "run by the test of the official suites"),
-];
 /// Documents whose commands create files.
 const IN_AN_EMPTY_FOLDER: [&str; 6] = [
     "docs/cluster.md",
@@ -41,9 +38,6 @@ const IN_AN_EMPTY_FOLDER: [&str; 6] = [
     "docs/reference/cluster.md",
     "docs/reference/security.md",
 ];
-/// Other languages of blocks. A command in an unknown language would not be run.
-/// The tests of the client libraries run programs.
-const LANGUAGES: [&str; 8] = ["", "html", "js", "json", "python", "rust", "text", "toml"];
 const FOLDERS: [&str; 7] = ["", "docs", "docs/adr", "docs/formats", "docs/reference", "bench", "tests/js"];
 /// Headers that `http` blocks leave out.
 const HEADERS_OF_EVERY_RESPONSE: [&str; 7] = [
@@ -88,7 +82,8 @@ fn sections(document: &Path) -> Vec<Vec<Block>> {
     let mut headings = 0;
     let mut open: Option<Block> = None;
     for (number, line) in text.lines().enumerate() {
-        match (&mut open, line.strip_prefix("```")) {
+        // A block in a list is indented.
+        match (&mut open, line.trim_start().strip_prefix("```")) {
             (None, Some(language)) => {
                 let place = format!("{}:{}", document.display(), number + 1);
                 open = Some(Block { language: language.trim().to_owned(), text: String::new(), place });
@@ -106,11 +101,6 @@ fn sections(document: &Path) -> Vec<Vec<Block>> {
     }
     assert!(open.is_none(), "{} ends within a block", document.display());
     sections
-}
-
-fn should_run(document: &Path, block: &Block) -> bool {
-    let first = block.text.lines().next().unwrap_or_default();
-    !NOT_RUN.iter().any(|(file, line, _)| Path::new(file) == document && *line == first)
 }
 
 /// Runs the commands of one document, at an address of its own.
@@ -187,7 +177,9 @@ impl Shell {
     fn run_section(&self, document: &Path, blocks: &[Block]) -> Vec<Process> {
         let mut terminals: Vec<Process> = Vec::new();
         let mut outputs: Vec<String> = Vec::new();
-        let mut blocks = blocks.iter().filter(|block| should_run(document, block)).peekable();
+        let exceptions = coverage::exceptions();
+        let should_run = |block: &&Block| !exceptions.iter().any(|listed| listed.covers(document, block));
+        let mut blocks = blocks.iter().filter(should_run).peekable();
         while let Some(block) = blocks.next() {
             let text = self.localize(&block.text);
             match block.language.as_str() {
@@ -210,14 +202,15 @@ impl Shell {
                     );
                 }
                 "text output" => {
-                    for line in text.lines().map(str::trim).filter(|line| !matches!(*line, "" | "...")) {
+                    for line in text.lines().map(single_spaced).filter(|line| !matches!(line.as_str(), "" | "...")) {
                         eventually(&format!("{line:?} of {}", block.place), || {
                             let mut all = terminals.iter().map(Process::output).chain(outputs.clone());
-                            all.any(|output| output.lines().any(|actual| matches(line, actual.trim()))).then_some(())
+                            let is_shown = |actual: &str| matches(&line, &single_spaced(actual));
+                            all.any(|output| output.lines().any(is_shown)).then_some(())
                         });
                     }
                 }
-                other => assert!(LANGUAGES.contains(&other), "{}: is {other:?} a command?", block.place),
+                other => assert_eq!(other, "json", "{}: is this a command?", block.place),
             }
         }
         terminals
@@ -234,6 +227,11 @@ impl Shell {
         assert!(may_be_refused || !was_refused, "{} was refused:\n{text}", block.place);
         text
     }
+}
+
+/// The padding of a column depends on its values, such as the replaced address.
+fn single_spaced(line: &str) -> String {
+    line.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 fn stop(terminals: Vec<Process>) {
@@ -291,20 +289,6 @@ fn commands_of_the_documents_work() {
         let shell = if creates_files { Shell::in_an_empty_folder() } else { Shell::new() };
         shell.run_document(&document);
     }
-}
-
-#[test]
-fn every_exception_is_needed() {
-    let mut run = 0;
-    let mut not_run = 0;
-    for document in documents() {
-        for block in sections(&document).iter().flatten().filter(|block| block.language.starts_with("sh")) {
-            assert!(matches!(block.language.as_str(), "sh" | "sh stays"), "{}", block.place);
-            *(if should_run(&document, block) { &mut run } else { &mut not_run }) += 1;
-        }
-    }
-    assert_eq!(not_run, NOT_RUN.len());
-    assert!(run > 5, "documents have commands: {run}");
 }
 
 #[test]

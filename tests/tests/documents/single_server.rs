@@ -1,11 +1,13 @@
 //! Runs the examples that need a server with settings or streams, or a home folder.
 
+use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
 use ursula_tests::{Server, blocks, example, program, raise_open_files, succeed};
 
 use super::hosts::shell;
+use super::{root, sections};
 
 fn run(server: &Server, script: &str) -> String {
     let folder = TempDir::new().expect("a folder");
@@ -14,9 +16,9 @@ fn run(server: &Server, script: &str) -> String {
     succeed(shell(folder.path(), &script).env("URSULA_URL", &server.base_url))
 }
 
-/// No stream matches the pattern, so the receiver is never called.
+/// The webhook comes after all other commands of its page. No event follows it, so the receiver is never called.
 #[test]
-#[ignore = "needs curl"]
+#[ignore = "needs curl and Python"]
 fn a_webhook_is_created_and_its_key_is_replaced() {
     const GUIDE: &str = "docs/subscriptions.md";
     // The server looks up the host of a new webhook.
@@ -25,6 +27,15 @@ fn a_webhook_is_created_and_its_key_is_replaced() {
         "[gateway]\nwebhook_loopback = true\n{}",
         localize(&blocks(GUIDE, "toml")[0])
     ));
+    let library = root().join("clients/python");
+    for block in sections(Path::new(GUIDE)).iter().flatten().take_while(|block| block.language != "toml") {
+        let script = match block.language.as_str() {
+            "sh" => block.text.clone(),
+            "python run" => format!("PYTHONPATH='{}' python3 -B <<'END'\n{}END", library.display(), block.text),
+            _ => continue,
+        };
+        run(&server, &script);
+    }
     assert!(run(&server, &localize(&example(GUIDE, "--webhook"))).starts_with("created"));
     let keys = || server.request("GET", "/v1/stream/__ds/jwks.json", &[], "").text().matches("\"kid\"").count();
     assert_eq!(keys(), 1);
