@@ -21,7 +21,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use ursula_common::task::spawn_local;
 use ursula_common::verb::Op;
-use ursula_common::{Clock, Error, GroupId};
+use ursula_common::{Error, GroupId};
 use ursula_proto::peer::v1::refused::Reason;
 use ursula_wal::RecoveredGroup;
 
@@ -52,7 +52,6 @@ pub(crate) struct CoreConfig {
     pub(crate) hot_bytes: usize,
     pub(crate) tables: Arc<SharedTables>,
     pub(crate) disk: Option<CoreDisk>,
-    pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) peers: Peers,
     pub(crate) signals: NodeSignals,
@@ -91,7 +90,6 @@ pub(crate) struct Core {
     /// When the syncs were last much slower than those of other nodes.
     slow_at: Cell<Option<Instant>>,
     directory: Directory,
-    clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     peers: Peers,
     signals: NodeSignals,
@@ -123,8 +121,7 @@ impl Core {
     /// # Errors
     /// If the log writer thread cannot be started.
     pub(crate) fn start(config: CoreConfig, directory: Directory) -> std::io::Result<Rc<Core>> {
-        let CoreConfig { index, data_groups, hot_bytes, tables, disk, clock, metrics, peers, signals, object_store } =
-            config;
+        let CoreConfig { index, data_groups, hot_bytes, tables, disk, metrics, peers, signals, object_store } = config;
         let scrub = disk.as_ref().map(|disk| (disk.dir.clone(), disk.scrub_bytes_per_second));
         let (hot, log, found) = match disk {
             None => (HotBuffer::new(hot_bytes), None, BTreeMap::new()),
@@ -152,7 +149,6 @@ impl Core {
             slowness: RefCell::default(),
             slow_at: Cell::default(),
             directory,
-            clock,
             metrics,
             peers,
             signals,

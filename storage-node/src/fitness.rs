@@ -6,6 +6,7 @@
 mod clocks;
 pub(crate) mod muting;
 pub(crate) mod syncs;
+mod trust;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +21,9 @@ use tracing::{info, warn};
 use ursula_common::metrics::Registry;
 use ursula_common::{Clock, GroupId, Millis, NodeId};
 
+pub(crate) use trust::Reading;
+use trust::Trust;
+
 /// How long a report of another node is valid. Each node is asked every second.
 const REPORT_VALID_FOR: Duration = Duration::from_secs(4);
 
@@ -32,7 +36,7 @@ pub(crate) enum Reason {
     DiskSlow,
     /// The node refuses appends; other nodes may accept them.
     DiskFull,
-    /// The clock differs from those of most other nodes, and streams of its groups would expire by it.
+    /// The clock differs from those of most other nodes.
     ClockWrong,
     /// The node cannot read the packs of a group, and could not add to them.
     HistoryUnreachable,
@@ -89,14 +93,15 @@ struct Peers {
     reports: BTreeMap<NodeId, PeerReport>,
     /// How many milliseconds the clock of this node is ahead of most peers.
     ahead_ms: i64,
+    trust: Trust,
 }
 
 /// The last report of another node.
 pub(crate) struct PeerReport {
     pub(crate) at: Instant,
     pub(crate) fit: bool,
-    /// How many milliseconds its clock is ahead of the clock of this node. Earlier versions do not report it.
-    pub(crate) ahead_ms: Option<i64>,
+    /// Earlier versions do not report it.
+    pub(crate) clock: Option<Reading>,
     /// The groups whose replicas there have lost data.
     pub(crate) damaged: BTreeSet<GroupId>,
     pub(crate) usual_sync: Option<Duration>,
@@ -105,7 +110,7 @@ pub(crate) struct PeerReport {
 impl PeerReport {
     /// A report of now without details.
     pub(crate) fn new(fit: bool) -> PeerReport {
-        PeerReport { at: Instant::now(), fit, ahead_ms: None, damaged: BTreeSet::new(), usual_sync: None }
+        PeerReport { at: Instant::now(), fit, clock: None, damaged: BTreeSet::new(), usual_sync: None }
     }
 
     fn is_valid(&self) -> bool {
@@ -183,6 +188,18 @@ impl Fitness {
         self.0.clock.now()
     }
 
+    /// The time for a group with other members, whose last entry has the time `last`. `None` until another node or
+    /// that entry has confirmed a clock.
+    pub(crate) fn agreed_time(&self, last: Millis) -> Option<Millis> {
+        let trust = self.peers().trust;
+        trust.time(self.now(), last)
+    }
+
+    /// Whether another node has reported since the start.
+    pub(crate) fn has_reports(&self) -> bool {
+        !self.peers().reports.is_empty()
+    }
+
     /// Logs and measures jumps of the system clock.
     pub(crate) fn watch_clock(&self) {
         let jumped_ms = self.0.clock.clock_jump_ms();
@@ -206,8 +223,12 @@ impl Fitness {
         let now = {
             let mut peers = self.peers();
             peers.reports.insert(node, report);
-            let clocks = peers.reports.values().filter(|report| report.is_valid()).filter_map(|report| report.ahead_ms);
-            peers.ahead_ms = clocks::ahead_of_most(peers.ahead_ms, clocks.collect());
+            let own = self.now();
+            let readings = peers.reports.values().filter(|report| report.is_valid()).filter_map(|report| report.clock);
+            let others: Vec<Millis> = readings.map(|reading| reading.now()).collect();
+            let differences = others.iter().map(|other| clocks::difference(*other, own)).collect();
+            peers.ahead_ms = clocks::ahead_of_most(peers.ahead_ms, differences);
+            peers.trust = peers.trust.after_report(own, peers.ahead_ms, &others);
             peers.ahead_ms
         };
         self.0.clock_ahead_seconds.set(now as f64 / 1000.0);

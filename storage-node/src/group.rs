@@ -18,6 +18,7 @@ pub(crate) mod state;
 pub(crate) mod store_check;
 mod stored;
 mod tables;
+mod time;
 mod timers;
 mod upkeep;
 
@@ -30,10 +31,11 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::{Lifetime, Op, OpResult, StreamInfo, TimerChange};
-use ursula_common::{Clock, Error, FeatureLevel, GroupId, InternalKind, Millis, SagaId, StreamKey};
+use ursula_common::{Error, FeatureLevel, GroupId, InternalKind, Millis, SagaId, StreamKey};
 use ursula_stream_core::{Answer, Command, Proposed, View};
 
 use crate::data_dir::DataDir;
+use crate::fitness::Fitness;
 use crate::metrics::Metrics;
 use crate::object_store::ObjectStore;
 use crate::proposal::{Proposal, ReplyTo};
@@ -110,7 +112,7 @@ pub(crate) struct Group {
     dir: Option<DataDir>,
     /// The object store, if there is one.
     object_store: Option<ObjectStore>,
-    clock: Arc<dyn Clock>,
+    fitness: Fitness,
     metrics: Arc<Metrics>,
 }
 
@@ -127,7 +129,7 @@ impl Group {
         replica: Replica<GroupState>,
         dir: Option<DataDir>,
         object_store: Option<ObjectStore>,
-        clock: Arc<dyn Clock>,
+        fitness: Fitness,
         metrics: Arc<Metrics>,
     ) -> Group {
         Group {
@@ -160,7 +162,7 @@ impl Group {
             reported_level: watch::channel(FeatureLevel::NONE).1,
             dir,
             object_store,
-            clock,
+            fitness,
             metrics,
         }
     }
@@ -173,11 +175,6 @@ impl Group {
         reported_level: watch::Receiver<FeatureLevel>,
     ) -> Group {
         Group { cluster, reported_level, ..self }
-    }
-
-    /// The time that stamps ops.
-    pub(crate) fn now(&self) -> Millis {
-        self.clock.now()
     }
 
     /// Queues an op for the next entry, or refuses it because of load. Apply decides everything else.
@@ -289,7 +286,7 @@ impl Group {
 
     /// If the stream is not in memory, the op loads it.
     fn touch_if(&self, key: &StreamKey, is_due: impl FnOnce(&View<'_>, Millis) -> bool) {
-        if self.state.borrow().streams().attempt(|streams| is_due(streams, self.clock.now())).unwrap_or(true) {
+        if self.state.borrow().streams().attempt(|streams| is_due(streams, self.now())).unwrap_or(true) {
             self.enqueue_own(Op::Touch(key.clone()));
         }
     }
@@ -336,10 +333,11 @@ impl Group {
             }
             self.proposing_since.set(Some(Instant::now()));
             self.replica.log_idle().await;
+            let at = self.time_of_next_entry().await;
             let batch = self.take_batch();
             // The group may have been closed in the meantime.
             if !batch.is_empty() {
-                self.propose(batch).await;
+                self.propose(batch, at).await;
                 applied();
             }
             self.proposing_since.set(None);
@@ -362,9 +360,8 @@ impl Group {
         batch
     }
 
-    async fn propose(&self, batch: Vec<Proposal>) {
+    async fn propose(&self, batch: Vec<Proposal>, at: Millis) {
         let reserved = body_bytes(&batch);
-        let at = self.clock.now();
         let mut replies = Vec::with_capacity(batch.len());
         let mut commands = Vec::with_capacity(batch.len());
         for Proposal { origin, op, encoded, reply, .. } in batch {

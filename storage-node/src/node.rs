@@ -162,7 +162,6 @@ impl Node {
                     failed: log_failed.clone(),
                     scrub_bytes_per_second: config.log_scrub_bytes_per_second,
                 }),
-                clock: platform.clock.clone(),
                 metrics: metrics.clone(),
                 peers: peers.clone(),
                 signals: signals.clone(),

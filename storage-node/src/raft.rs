@@ -303,7 +303,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     /// Whether this replica is the only member.
-    fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         let server = self.raft.server_metrics();
         let server = server.borrow_watched();
         server.membership_config.membership().nodes().count() == 1

@@ -80,8 +80,13 @@ impl Agent {
         if hosting.identity().cluster.is_none() {
             return;
         }
-        hosting.connect(&hosting.remembered());
+        let others = hosting.remembered();
+        hosting.connect(&others);
         let groups: BTreeSet<GroupId> = std::iter::once(GroupId::META).chain(hosting.stored()).collect();
+        // A replica may lead before the last one has started, and then needs the time of the others.
+        for peer in others {
+            self.follow_node(peer.node);
+        }
         for group in groups {
             self.host(group).await;
         }
@@ -184,9 +189,13 @@ impl Agent {
             stays
         });
         for node in ids {
-            let Agent { controller, tasks, nodes, .. } = self;
-            nodes.entry(node).or_insert_with(|| tasks.spawn(neighbours::follow(controller.clone(), node)));
+            self.follow_node(node);
         }
+    }
+
+    fn follow_node(&mut self, node: NodeId) {
+        let Agent { controller, tasks, nodes, .. } = self;
+        nodes.entry(node).or_insert_with(|| tasks.spawn(neighbours::follow(controller.clone(), node)));
     }
 
     /// Nodes that were removed from the cluster but are still members of a group that is hosted here.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
-use ursula_common::{Error, GroupId, NodeId};
+use tokio::time::{Instant, sleep, timeout};
+use ursula_common::{Error, GroupId, Millis, NodeId};
 use ursula_proto::{admin, admin_client, from_status, node_client, v1};
 
 use super::ClusterController;
-use crate::fitness::PeerReport;
+use crate::fitness::{PeerReport, Reading};
 use crate::replicas::Lead;
 
 /// Pause between attempts to reach a node.
@@ -18,6 +18,8 @@ const SILENT_MAX: Duration = Duration::from_secs(5);
 /// How often a node is asked for its fitness, and the longest wait for the reply.
 const CONDITION_INTERVAL: Duration = Duration::from_secs(1);
 const CONDITION_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval until the first node has replied. Until then, a leader may not know the time for its entries.
+const FIRST_CONDITION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs as long as the node is in the cluster.
 pub(super) async fn follow(controller: ClusterController, node: NodeId) {
@@ -25,21 +27,20 @@ pub(super) async fn follow(controller: ClusterController, node: NodeId) {
 }
 
 async fn follow_condition(controller: &ClusterController, node: NodeId) {
+    let fitness = controller.hosting().fitness();
     loop {
         if let Some(channel) = controller.hosting().channel(node) {
-            let (mut client, fitness) = (admin_client(channel), controller.hosting().fitness());
-            let asked = fitness.now();
+            let mut client = admin_client(channel);
+            let asked = Instant::now();
             let answer = timeout(CONDITION_TIMEOUT, client.condition(admin::v1::ConditionRequest {})).await;
             match answer.map(|answer| answer.map_err(|status| from_status(&status))) {
+                // This process was paused, so it is unknown when the other clock was read.
+                Ok(Ok(_)) if asked.elapsed() > CONDITION_TIMEOUT => {}
                 Ok(Ok(condition)) => {
                     let admin::v1::ConditionReply { unfit, clock_ms, damaged_groups, sync_us } = condition.into_inner();
-                    let answered = fitness.now();
-                    // The other clock was read between `asked` and `answered`. If this process was paused meanwhile,
-                    // the comparison is useless.
-                    let there = clock_ms.filter(|_| answered.since(asked) <= CONDITION_TIMEOUT);
-                    let here = u64::midpoint(asked.0, answered.0);
+                    let at = asked + asked.elapsed() / 2;
                     let report = PeerReport {
-                        ahead_ms: there.map(|there| there.wrapping_sub(here) as i64),
+                        clock: clock_ms.map(|time| Reading { time: Millis(time), at }),
                         damaged: damaged_groups.into_iter().map(GroupId).collect(),
                         usual_sync: sync_us.map(Duration::from_micros),
                         ..PeerReport::new(unfit.is_empty())
@@ -52,7 +53,7 @@ async fn follow_condition(controller: &ClusterController, node: NodeId) {
                 Ok(Err(_)) | Err(_) => {}
             }
         }
-        sleep(CONDITION_INTERVAL).await;
+        sleep(if fitness.has_reports() { CONDITION_INTERVAL } else { FIRST_CONDITION_INTERVAL }).await;
     }
 }
 

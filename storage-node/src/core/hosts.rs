@@ -232,10 +232,8 @@ impl Core {
         let (mut state, storage) = match &self.log {
             None => {
                 let tables = Tables::new(Arc::new(TableStore::in_memory(self.tables.clone())));
-                (
-                    GroupState::in_memory(id, self.data_groups, self.hot.clone(), tables, self.clock.now()),
-                    Storage::Memory,
-                )
+                let now = self.signals.fitness.now();
+                (GroupState::in_memory(id, self.data_groups, self.hot.clone(), tables, now), Storage::Memory)
             }
             Some(Log { dir, journal, record_index }) => {
                 let found = self.found.borrow().get(&id).cloned();
@@ -270,8 +268,8 @@ impl Core {
         state.borrow_mut().set_leadership_check(replica.prover());
         let dir = self.log.as_ref().map(|log| log.dir.clone());
         let object_store = self.object_store.clone().filter(|_| dir.is_some());
-        let (clock, metrics) = (self.clock.clone(), self.metrics.clone());
-        let group = Group::new(id, state, replica, dir, object_store.clone(), clock, metrics);
+        let fitness = self.signals.fitness.clone();
+        let group = Group::new(id, state, replica, dir, object_store.clone(), fitness, self.metrics.clone());
         let group =
             Rc::new(group.with_cluster(self.signals.cluster.subscribe(), self.signals.reported_level.subscribe()));
         let outbox = OutboxDispatcher::new(group.clone(), self.directory.clone());

@@ -1,8 +1,15 @@
 //! Finds out whether the clock of this node is wrong, by comparison with others. Pure.
 
+use ursula_common::Millis;
+
 /// Largest valid difference to most other clocks. Times to live are whole seconds, and a comparison is accurate to
 /// half the round trip.
 const AHEAD_MAX: i64 = 5000;
+
+/// How many milliseconds one time is ahead of another.
+pub(super) fn difference(one: Millis, other: Millis) -> i64 {
+    one.0.wrapping_sub(other.0) as i64
+}
 
 /// Whether a clock with this difference is wrong.
 pub(super) fn is_wrong(ahead_ms: i64) -> bool {

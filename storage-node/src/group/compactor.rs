@@ -157,7 +157,7 @@ impl Compactor {
 
     /// Deletes replaced objects after the grace period, once a newer pack records the replacement.
     async fn remove_replaced(&mut self, newest: u64) -> Result<(), Failed> {
-        let (now, grace) = (self.group.clock.now(), self.grace());
+        let (now, grace) = (self.group.now(), self.grace());
         let due: Vec<PackRef> = {
             let state = self.group.state.borrow();
             let replaced = || state.streams().replaced_objects();

@@ -173,7 +173,7 @@ impl Offloader {
         let Some(parts) = self.read(&plan).await else { return false };
         let id = PackId { group: self.group.id, first: plan.pack, last: plan.pack, nonce: runtime::random() };
         let prev = plan.prev.map(|prev| Link { id: PackId::of(self.group.id, &prev), hash: prev.hash });
-        let head = Head { cluster, id, made: self.group.clock.now(), as_of: plan.as_of, prev, merged: None };
+        let head = Head { cluster, id, made: self.group.now(), as_of: plan.as_of, prev, merged: None };
         let ends: Vec<Offset> = parts.iter().map(|part| part.end).collect();
         let version = self.group.pack_version();
         let (plan, packed) = match self.object_store.build(move || build(version, head, plan, parts)).await {

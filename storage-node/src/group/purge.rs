@@ -72,9 +72,7 @@ impl Group {
     /// What the group still has to do in the object store after the mark, and what its leader waits for.
     pub(crate) fn store_purge(&self) -> (StorePurge, Option<String>) {
         let store = self.state.borrow().streams().purge().store;
-        if matches!(store, StorePurge::Delete(until) if until.since(self.clock.now()) > FAR_AHEAD)
-            && self.replica.leads()
-        {
+        if matches!(store, StorePurge::Delete(until) if until.since(self.now()) > FAR_AHEAD) && self.replica.leads() {
             debug!(situation = "purges_ahead_of_the_clock", group = %self.id, "objects were replaced at a future time");
         }
         (store, self.purge.store_obstacle.borrow().clone())

@@ -37,7 +37,8 @@ async fn with_group(hot_bytes: usize, test: impl AsyncFnOnce(World)) {
         replica.initialize([NodeId(1)]).await.expect("a group");
         replica.wait_for_leadership().await.expect("a leader");
         let clock = Arc::new(ManualClock::at(Millis(1000)));
-        let group = Rc::new(Group::new(GROUP, state, replica, None, None, clock.clone(), metrics));
+        let fitness = Fitness::new(clock.clone(), &metrics.registry);
+        let group = Rc::new(Group::new(GROUP, state, replica, None, None, fitness, metrics));
         test(World { group, clock }).await;
     };
     LocalSet::new().run_until(run).await;
@@ -235,7 +236,7 @@ async fn limits_queued_bytes_by_queue_and_by_memory() {
 async fn retries_a_refused_expiry() {
     with_group(usize::MAX, async |world| {
         let created = world.enqueue(create(Lifetime::Ttl(10)));
-        world.group.propose(world.group.take_batch()).await;
+        world.group.propose(world.group.take_batch(), world.group.now()).await;
         created.await.expect("an answer").expect("created");
         let start = async || {
             world.group.start_upkeep();

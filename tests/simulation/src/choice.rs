@@ -99,6 +99,8 @@ pub(crate) enum AccidentKind {
     AllDisksHang,
     /// Clocks of nodes jump, one after the other.
     Clocks,
+    /// A node starts with a wrong clock, and must lead.
+    WrongClockAtStart,
     /// Leaders are killed, one after the other.
     Failovers,
     /// Only a node that is unfit to lead has the whole log.

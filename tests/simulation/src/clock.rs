@@ -31,6 +31,11 @@ impl SimulatedClock {
         SimulatedClock { steady: Some(Mutex::default()), ..SimulatedClock::default() }
     }
 
+    /// A new process starts with the time of its machine, however wrong that is.
+    pub(crate) fn start_process(&self) {
+        self.adopt_system_time();
+    }
+
     pub(crate) fn set_error_ms(&self, ms: i64) {
         self.wrong_by_ms.store(ms, Ordering::Relaxed);
     }

@@ -236,6 +236,7 @@ impl Machine {
             let log = if work == Work::Log { log_us.load(Ordering::Relaxed) } else { 0 };
             hangs.left(work) + hangs.delay(work) + Duration::from_micros(time.max(log))
         };
+        self.clock.start_process();
         let platform = Platform {
             clock: self.clock.clone(),
             io: Arc::new(self.disk.clone()),

@@ -1,6 +1,7 @@
 //! Injects faults and repairs them. The seed determines which, when and for how long.
 
 mod accident;
+mod clock;
 mod disk;
 mod election;
 mod failover;
@@ -362,20 +363,7 @@ impl Nemesis {
                 world.machines[index].set_disk_full(true);
                 self.later(world, HOLD_MS, Action::EmptyDisk(index));
             }
-            Kind::Clock => {
-                let ms = *CLOCK_JUMPS_MS.choose(&mut self.random).expect("some jumps");
-                let index = self.random.random_range(0..world.machines.len() + self.gateway_clocks.len());
-                let index = self.clock_to_jump(world, index);
-                self.note(world, format!("clock {index} is wrong by {ms} ms"));
-                if let Some(machine) = world.machines.get(index) {
-                    machine.clock.set_error_ms(ms);
-                    self.later(world, HOLD_MS, Action::Clock(index));
-                } else {
-                    let index = index - world.machines.len();
-                    self.gateway_clocks[index].set_error_ms(ms);
-                    self.later(world, HOLD_MS, Action::GatewayClock(index));
-                }
-            }
+            Kind::Clock => self.jump_one_clock(world),
             Kind::JumpIsolatedClocks => self.jump_isolated_clocks(world),
             Kind::KillGateway => {
                 let index = self.random.random_range(0..self.plan.gateways);

@@ -109,6 +109,8 @@ pub enum Accident {
     OlderCopies,
     /// Clocks of nodes jump, one after the other.
     Clocks,
+    /// A node starts with a wrong clock, and must lead.
+    WrongClockAtStart,
     /// Leaders are killed, one after the other.
     Failovers,
     /// Only a node that is unfit to lead has the whole log.
@@ -287,6 +289,7 @@ impl Plan {
                 AccidentKind::LeaderDiskHangs => hang(Disks::OfLeader),
                 AccidentKind::AllDisksHang => hang(Disks::All),
                 AccidentKind::Clocks => Accident::Clocks,
+                AccidentKind::WrongClockAtStart => Accident::WrongClockAtStart,
                 AccidentKind::Failovers => Accident::Failovers,
                 AccidentKind::UnfitSurvivor => Accident::UnfitSurvivor,
                 AccidentKind::DamagedLeader => Accident::DamagedLeader,
@@ -309,6 +312,10 @@ impl Plan {
             } else if matches!(accident, AccidentKind::UnfitSurvivor | AccidentKind::DamagedRecords) {
                 // These need two nodes that lead no streams, and that have all of them.
                 (plan.nodes, plan.groups) = (3, 1);
+            } else if accident == AccidentKind::WrongClockAtStart {
+                // One node must have the whole log of all streams.
+                plan.nodes = 3;
+                plan.groups = 1;
             }
         }
         if loads.contains(&Load::Features) && plan.loss.is_none() {

@@ -153,6 +153,14 @@ fn passes_when_a_purge_is_the_first_to_read_damaged_bytes() {
 
 #[test]
 #[ignore = "slow"]
+fn keeps_streams_with_lifetimes_when_a_leader_has_started_with_a_wrong_clock() {
+    for seed in 1..=2 {
+        pinned("--accident wrong-clock-at-start", seed, &["starts_with_a_wrong_clock"]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn passes_when_an_erasure_follows_a_leader_whose_clock_was_ahead() {
     pinned("--load erasures,store --faults clock", 373, &["purges_ahead_of_the_clock"]);
 }

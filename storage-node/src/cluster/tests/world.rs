@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use ursula_common::clock::ManualClock;
 use ursula_common::cluster::{Cluster, ClusterOp};
 use ursula_common::verb::{Op, OpResult};
-use ursula_common::{ClusterId, Error, FeatureLevel, GroupId, Millis, NodeId};
+use ursula_common::{Clock, ClusterId, Error, FeatureLevel, GroupId, Millis, NodeId};
 use ursula_proto::{AdminClient, NodeChannel, admin_client, admin_server, node_server};
 use ursula_stream_core::{Answer, Command, State};
 
@@ -24,7 +25,7 @@ use crate::replicas::{Lead, Leads, Progress, Refusals, ReplicaCommand, ReplicaSt
 
 pub(super) const GROUPS: u32 = 4;
 const ENTRIES: u64 = 1000;
-/// The time of correct clocks; it does not advance.
+/// The time of correct clocks when the first node starts.
 const NOW: u64 = 1_700_000_000_000;
 
 /// All nodes and groups. Cheap to clone.
@@ -36,6 +37,20 @@ struct Inner {
     nodes: BTreeMap<NodeId, Member>,
     groups: BTreeMap<GroupId, Group>,
     meta: Option<State>,
+    began: Option<Instant>,
+}
+
+/// A clock that advances with the paused time of a test.
+#[derive(Debug)]
+struct RunningClock {
+    at_begin: ManualClock,
+    began: Instant,
+}
+
+impl Clock for RunningClock {
+    fn now(&self) -> Millis {
+        self.at_begin.now().after(self.began.elapsed())
+    }
 }
 
 /// The stored state of a node, and whether it runs.
@@ -51,7 +66,7 @@ struct Member {
     up: bool,
     refuses_transfers: bool,
     controller: Option<ClusterController>,
-    clock: Arc<ManualClock>,
+    clock: Arc<RunningClock>,
     cluster: watch::Sender<Option<Arc<Cluster>>>,
     leads: watch::Sender<Leads>,
 }
@@ -83,6 +98,7 @@ impl World {
             feature_level: FeatureLevel::LATEST,
             zone: None,
         };
+        let began = *self.lock().began.get_or_insert_with(Instant::now);
         let member = Member {
             identity,
             peers: Vec::new(),
@@ -95,7 +111,7 @@ impl World {
             up: false,
             refuses_transfers: false,
             controller: None,
-            clock: Arc::new(ManualClock::at(Millis(NOW))),
+            clock: Arc::new(RunningClock { at_begin: ManualClock::at(Millis(NOW)), began }),
             cluster: watch::channel(None).0,
             leads: watch::channel(Leads::new()).0,
         };
@@ -215,7 +231,7 @@ impl World {
 
     /// Sets the clock of a node one hour ahead.
     pub(super) fn put_clock_ahead(&self, id: u64) {
-        self.lock().nodes[&NodeId(id)].clock.advance(Duration::from_secs(3600));
+        self.lock().nodes[&NodeId(id)].clock.at_begin.advance(Duration::from_secs(3600));
     }
 
     /// How often the controller asked a node to start a replica.
@@ -242,7 +258,7 @@ impl World {
 impl Inner {
     /// Simulates replication, elections and the notifications of nodes.
     fn tick(&mut self) {
-        let Inner { nodes, groups, meta } = self;
+        let Inner { nodes, groups, meta, .. } = self;
         for (id, group) in groups.iter_mut() {
             let runs = |node: &NodeId| nodes.get(node).is_some_and(|member| member.up && member.hosted.contains(id));
             let running = group.voters.iter().filter(|node| runs(node)).count();

@@ -13,6 +13,7 @@ use ursula_common::{Error, GroupId, Millis, NodeId, StreamKey};
 
 use super::*;
 use crate::directory::Request;
+use crate::fitness::Fitness;
 use crate::group::state::GroupState;
 use crate::hot::HotBuffer;
 use crate::metrics::Metrics;
@@ -38,7 +39,8 @@ async fn with_group(test: impl AsyncFnOnce(World)) {
         let replica = Replica::start(GROUP, state.clone(), Storage::Memory, peers).await.expect("a replica");
         replica.initialize([NodeId(1)]).await.expect("a group");
         replica.wait_for_leadership().await.expect("a leader");
-        let group = Rc::new(Group::new(GROUP, state, replica, None, None, Arc::new(SystemClock), metrics));
+        let fitness = Fitness::new(Arc::new(SystemClock), &metrics.registry);
+        let group = Rc::new(Group::new(GROUP, state, replica, None, None, fitness, metrics));
         let (mailbox, others) = mpsc::channel(8);
         let outbox = OutboxDispatcher::new(group.clone(), Directory::new(1, vec![mailbox]));
         test(World { group, outbox, others }).await;

@@ -40,6 +40,7 @@ impl Nemesis {
             Accident::Hang { disks, works, time } => self.hang(world, desk, disks, works, time),
             Accident::OlderCopies => self.restore_older_copies(world, desk),
             Accident::Clocks => self.jump_clocks(world),
+            Accident::WrongClockAtStart => self.start_with_wrong_clock(world, desk),
             Accident::Failovers => self.kill_leaders(world, desk),
             Accident::UnfitSurvivor => self.leave_unfit_survivor(world, desk),
             Accident::LaggingFollower => self.leave_followers_behind(world, desk),
