@@ -109,11 +109,9 @@ impl Nemesis<'_> {
         base.is_some_and(|base| Http::connect(base).request("GET", "/ready", &[], "").status == 200)
     }
 
-    /// Makes a clock wrong for a moment or until the next clock jump.
+    /// Makes a clock wrong for a moment or until the next clock jump or rolling change.
     pub(super) fn jump(&mut self) -> String {
-        if let Some(member) = self.wrong_clock.take() {
-            self.cluster.jump(member, 0);
-        }
+        self.correct_clock();
         // Leaders decide about expiry.
         let has_nodes = self.cluster.options().nodes > 0;
         let member =
@@ -128,5 +126,12 @@ impl Nemesis<'_> {
             self.wrong_clock = Some(member);
         }
         format!("{member} by {} s", ms / 1000)
+    }
+
+    /// Sets the clock right that the last jump has left wrong.
+    pub(super) fn correct_clock(&mut self) {
+        if let Some(member) = self.wrong_clock.take() {
+            self.cluster.jump(member, 0);
+        }
     }
 }

@@ -58,6 +58,8 @@ impl Nemesis<'_> {
 
     /// Restarts one member, and calls `change` while it is down.
     fn roll(&mut self, kind: Kind, member: Member, change: impl FnOnce(&mut Cluster)) {
+        // `status --check` rightly fails while a node has a wrong clock, so an operator would repair that first.
+        self.correct_clock();
         let restart = |cluster: &mut Cluster| {
             cluster.stop(member);
             change(cluster);
