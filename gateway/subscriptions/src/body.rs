@@ -12,7 +12,7 @@ use ursula_common::Offset;
 use crate::config::{self, Leases};
 use crate::error::{SubscriptionError, invalid};
 use crate::input::{self, parse};
-use crate::limits::STREAM_LEASES_MAX;
+use crate::limits::RENEWALS_MAX;
 
 const WORKER_BYTES_MAX: usize = 256;
 /// The longest pause that a worker can ask for: a day.
@@ -171,8 +171,8 @@ impl RenewBody {
     /// [`SubscriptionError::Invalid`].
     pub fn parse(body: &[u8]) -> Result<RenewBody, SubscriptionError> {
         let body: RenewBody = parse(body)?;
-        if body.leases.len() > STREAM_LEASES_MAX {
-            return Err(invalid(format!("a request can renew at most {STREAM_LEASES_MAX} leases")));
+        if body.leases.len() > RENEWALS_MAX {
+            return Err(invalid(format!("a request can renew at most {RENEWALS_MAX} leases")));
         }
         for lease in &body.leases {
             if !lease.done && (lease.stopped || !lease.failed.is_empty()) {

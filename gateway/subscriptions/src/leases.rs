@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::config::Kind;
 use crate::error::SubscriptionError;
-use crate::limits::{STREAM_LEASES_MAX, STREAM_WEBHOOKS_MAX};
+use crate::limits::{STREAM_LEASES_MAX, STREAM_WEBHOOKS_MAX, Tally, WORKER_LEASES_MAX};
 use crate::state::State;
 use crate::token::ClaimAccess;
 use crate::wake::{FailedDeliveries, Wake};
@@ -100,7 +100,7 @@ impl State {
         self.wake.as_ref().filter(|wake| wake.holder.is_none()).map(|_| self.generation)
     }
 
-    /// Whether as many streams have a wake of their own as the state can hold.
+    /// Whether as many streams have a wake of their own as a webhook can have.
     pub fn has_all_leases(&self) -> bool {
         self.leases.len() >= STREAM_LEASES_MAX
     }
@@ -125,10 +125,20 @@ impl State {
         }
         let room = STREAM_LEASES_MAX.saturating_sub(self.leases.len());
         if let Kind::PullWake(_) = self.config.kind {
-            return room;
+            return if room > 0 { room } else { self.room_for_short_names() };
         }
         let called = self.leases.values().filter(|lease| lease.failure.is_none()).count();
         room.min(STREAM_WEBHOOKS_MAX.saturating_sub(called))
+    }
+
+    /// How many more leases of workers fit into the state.
+    fn room_for_short_names(&self) -> usize {
+        let mut tally = Tally::default();
+        for lease in self.leases.values() {
+            tally.add(&lease.wake.stream);
+            tally.name_bytes += lease.wake.holder.as_deref().map_or(0, str::len);
+        }
+        if tally.exceeds(WORKER_LEASES_MAX) { 0 } else { WORKER_LEASES_MAX - tally.streams }
     }
 
     /// The failed deliveries that delay the wake of a generation.

@@ -6,8 +6,12 @@ pub const LINKS_MAX: usize = 32_768;
 pub(crate) const NAME_BYTES_MAX: usize = 4 << 20;
 /// Streams in a short list.
 pub const SHORT_LIST_MAX: usize = 256;
-/// Streams of one subscription that have a wake of their own at a time.
+/// Streams of one subscription that have a wake of their own at a time, however long their names are.
 pub(crate) const STREAM_LEASES_MAX: usize = 1024;
+/// The same for workers, while the names of a stream and its holder together have the average length.
+pub(crate) const WORKER_LEASES_MAX: usize = 8192;
+/// Leases in one request.
+pub(crate) const RENEWALS_MAX: usize = 1024;
 /// Streams of one subscription that its webhook is called for at a time, not counting those that wait for a retry.
 pub(crate) const STREAM_WEBHOOKS_MAX: usize = 64;
 /// Dead letters that wait to be handled again.

@@ -1,7 +1,7 @@
 //! Leases for single streams.
 
 use super::*;
-use crate::limits::{STREAM_LEASES_MAX, STREAM_WEBHOOKS_MAX};
+use crate::limits::{STREAM_LEASES_MAX, STREAM_WEBHOOKS_MAX, WORKER_LEASES_MAX};
 
 const SETTINGS: &str = r#""pattern":"*","leases":"stream""#;
 
@@ -92,14 +92,39 @@ fn a_worker_that_is_stopped_makes_no_attempt() {
     assert!(world.is_woken() && world.state.stalls.is_empty());
 }
 
-#[test]
-fn leases_and_webhooks_have_a_limit() {
-    let mut workers = world(pull(SETTINGS), STREAM_LEASES_MAX + 1);
-    let claims: Vec<_> = (0..4).flat_map(|_| workers.claim_many("a", 9999).expect("leases")).collect();
-    assert_eq!(claims.len(), STREAM_LEASES_MAX);
-    assert!(matches!(workers.claim("b"), Err(SubscriptionError::AlreadyClaimed { .. })));
-    assert_eq!(workers.finish(&claims[0]), Ok(true));
+/// Claims streams until the subscription refuses, and checks that it does so for lack of room.
+fn claim_all_leases(world: &mut World) -> Vec<Claimed> {
+    let mut claims = Vec::new();
+    while let Ok(further) = world.claim_many("a", 9999) {
+        claims.extend(further);
+    }
+    assert!(matches!(world.claim("b"), Err(SubscriptionError::AlreadyClaimed { .. })));
+    claims
+}
 
+#[test]
+#[ignore = "slow"]
+fn workers_hold_thousands_of_leases_up_to_a_limit() {
+    let mut workers = world(pull(SETTINGS), WORKER_LEASES_MAX + 1);
+    let claims = claim_all_leases(&mut workers);
+    assert_eq!(claims.len(), WORKER_LEASES_MAX);
+    assert_eq!(workers.finish(&claims[0]), Ok(true));
+}
+
+#[test]
+fn streams_with_long_names_get_fewer_leases() {
+    let mut workers = World::new(pull(SETTINGS), &[]);
+    for stream in 0..=STREAM_LEASES_MAX {
+        workers.put(&format!("{stream:01024}"), 10);
+    }
+    workers.check();
+    let claims = claim_all_leases(&mut workers);
+    assert_eq!(claims.len(), STREAM_LEASES_MAX);
+    assert_eq!(workers.finish(&claims[0]), Ok(true));
+}
+
+#[test]
+fn calls_of_webhooks_have_a_limit() {
     let mut hooks = world(webhook(SETTINGS), STREAM_WEBHOOKS_MAX + 1);
     let ids = |world: &World| world.state.wakes().map(|(_, wake)| wake.id.clone()).collect::<Vec<_>>();
     let before = ids(&hooks);
