@@ -71,15 +71,15 @@ test-release *flags: build
 bench *flags:
     cargo run --release -p ursula-bench -- {{ flags }}
 
-# Install other servers and compare them with ours: `just bench-peers --rows memory,fsync`, see bench/README.md
+# Install other servers and compare them with ours: `just bench-peers --rows in-memory,synced`, see bench/README.md
 bench-peers *flags:
     python3 bench/peers {{ flags }}
 
-# Compare our server with that of another commit: `just bench-against HEAD~3 --rows fsync`
+# Compare our server with that of another commit: `just bench-against HEAD~3 --rows synced`
 bench-against revision *flags:
     python3 bench/peers --against {{ revision }} {{ flags }}
 
-# Run a script in bench/ with a release build: access, costs, finding, fold_costs, freezes, runs, scrapes, subscriptions, tenants or times
+# Run a script in bench/ with a release build: `just measure freezes`, see bench/README.md
 measure script *flags:
     cargo build --release -p ursula
     python3 -B bench/{{ script }}.py {{ flags }}

@@ -16,7 +16,7 @@ from pathlib import Path
 import chart
 import report
 import summary
-from contests import CONTESTS, DEFAULT_CONTESTS, LOADS, Aim, Contest
+from contests import CONTESTS, LOADS, Aim, Contest
 from install import backend, install
 from servers import LIBRARIES, OURS, ROOT, SERVERS, TARGET, Running, scratch
 
@@ -56,23 +56,18 @@ def against(contest, commit, program):
     """The same contest with the server of another commit as the only peer, and without aims."""
     peer = f"{contest.ours}@{commit}"
     SERVERS[peer] = dataclasses.replace(SERVERS[contest.ours], program=program)
-    figures = dict.fromkeys((aim.load.split()[0], aim.figure) for aim in contest.aims)
+    figures = dict.fromkeys((aim.load, aim.figure) for aim in contest.aims)
     if ("append", "appends_per_s") in figures:
         figures["append", "server_cpu_us_per_append"] = None
-    name = lambda load: f"half {peer}" if load == "half" else load
-    return Contest(contest.ours, tuple(Aim(name(load), figure, (peer,)) for load, figure in figures))
+    return Contest(contest.ours, tuple(Aim(load, figure, (peer,)) for load, figure in figures))
 
 
-def measure(server, loads, seconds, peaks, generator, folder):
+def measure(server, loads, seconds, generator, folder):
     """Runs the loads on a newly started server, one after the other. A load that fails has no figures."""
     figures = {}
     with Running(SERVERS[server], folder) as running:
         for load in loads:
-            kind, *peer = load.split()
-            if peer and peer[0] not in peaks:
-                continue
-            half = round(peaks[peer[0]] / 2) if peer else None
-            arguments = LOADS[kind].format(seconds=seconds, half=half).split()
+            arguments = LOADS[load].format(seconds=seconds).split()
             pids = ",".join(map(str, running.pids()))
             program = [*backend(arguments[0]), *arguments[1:]] if arguments[0] in LIBRARIES else [*generator, *arguments]
             command = [*program, "--url", running.url, "--server-pid", pids, "--output", "json"]
@@ -81,9 +76,7 @@ def measure(server, loads, seconds, peaks, generator, folder):
                 print(f"  {server}: {load}: failed, so it has no figures: {output.stdout.strip()}", file=sys.stderr)
                 continue
             figures[load] = json.loads(output.stdout)
-            if load == "append":
-                peaks[server] = figures[load]["appends_per_s"]
-            names = ("appends_per_s", "tokens_per_s", "mb_per_s", "read_mib_per_s", "p50_ms", "p99_ms")
+            names = ("appends_per_s", "tokens_per_s", "mb_per_s", "p50_ms", "p99_ms")
             shown = {name: figures[load].get(name) for name in names}
             print(f"  {server}: {load}: {json.dumps({name: value for name, value in shown.items() if value})}", file=sys.stderr)
     return figures
@@ -91,24 +84,23 @@ def measure(server, loads, seconds, peaks, generator, folder):
 
 def measure_rounds(name, contest, options, generator):
     rounds = []
-    peaks: dict[str, float] = {}
     with scratch() as folder:
         for number in range(1, options.rounds + 1):
             print(f"{name}: round {number} of {options.rounds}", file=sys.stderr)
             # The order alternates, so that a machine that gets faster or slower favours no server.
             order = contest.servers() if number % 2 else contest.servers()[::-1]
-            rounds.append({server: measure(server, contest.loads(server), options.seconds, peaks, generator, folder) for server in order})
+            rounds.append({server: measure(server, contest.loads(server), options.seconds, generator, folder) for server in order})
     return rounds
 
 
 def parse_options():
     parser = argparse.ArgumentParser(prog="bench-peers", description="Measures this server and its peers alternately.")
-    parser.add_argument("--rows", type=lambda text: text.split(","), help=f"of {', '.join(CONTESTS)}; by default up to groups-32")
+    parser.add_argument("--rows", type=lambda text: text.split(","), help=f"of {', '.join(CONTESTS)}; by default all")
     parser.add_argument("--rounds", type=int, default=3, help="measurements of each server")
-    parser.add_argument("--seconds", type=int, default=5, help="duration of each load; with 2, the default rows take 12 minutes")
+    parser.add_argument("--seconds", type=int, default=5, help="duration of each load; with 2, all rows take 18 minutes")
     parser.add_argument("--against", metavar="REV", help="compare with the server of another commit instead of the peers")
     parser.add_argument("--plain", action="store_true", help="build our server without profile-guided optimisation, like the peers")
-    parser.add_argument("--results", default=ROOT / "bench" / "results", help="directory for the results")
+    parser.add_argument("--results", type=Path, default=ROOT / "bench" / "results.json", help="the file of results")
     parser.add_argument("--program", type=Path, metavar="PATH", help="measure this build of our server, and do not build one")
     parser.add_argument("--generator", type=Path, metavar="PATH", help="an ursula-bench to use instead of `ursula bench`")
     parser.add_argument("--summary", type=Path, metavar="RESULTS", help="measure nothing, and print this results file as one table")
@@ -132,7 +124,7 @@ def main():
         if options.chart:
             options.chart.write_text(chart.svg(rows), encoding="utf-8")
         return
-    chosen = {name: CONTESTS[name] for name in options.rows or DEFAULT_CONTESTS}
+    chosen = {name: CONTESTS[name] for name in options.rows or CONTESTS}
 
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped"))
     if options.program:
@@ -146,7 +138,7 @@ def main():
         chosen = {name: against(contest, *revision) for name, contest in chosen.items()}
     for package in {SERVERS[server].package for contest in chosen.values() for server in contest.servers()} - {None}:
         install(package)
-    for language in {LOADS[aim.load.split()[0]].split()[0] for contest in chosen.values() for aim in contest.aims} & LIBRARIES.keys():
+    for language in {LOADS[aim.load].split()[0] for contest in chosen.values() for aim in contest.aims} & LIBRARIES.keys():
         backend(language)
     program = SERVERS["ours-memory"].program
     generator = [options.generator.resolve()] if options.generator else [program, "bench"]
@@ -156,8 +148,8 @@ def main():
         rounds = measure_rounds(name, contest, options, generator)
         print(f"\n{name}\n\n{report.table(contest, rounds)}\n", flush=True)
         if not options.against:
-            path = report.save(options.results, name, contest, options.seconds, rounds, build)
-            print(f"saved in {path}", file=sys.stderr)
+            report.save(options.results, name, contest, options.seconds, rounds, build)
+            print(f"saved in {options.results}", file=sys.stderr)
 
 
 main()

@@ -31,29 +31,22 @@ class Contest:
     aims: tuple[Aim, ...]
 
     def servers(self):
-        """In the first round the peers come first, since half of their throughput is a load for ours."""
         return [*dict.fromkeys(peer for aim in self.aims for peer in aim.peers), self.ours]
 
     def loads(self, server):
         return dict.fromkeys(aim.load for aim in self.aims if server in (self.ours, *aim.peers))
 
 
-# {seconds} is the duration of each load. `half` is followed by the name of a peer: {half} is half of the throughput of that
-# peer when it was last measured. `node` and `python` are the agent backends; the others are commands of the load generator.
+# {seconds} is the duration of each load. `node` and `python` are the agent backends; the others are commands of the
+# load generator.
 LOADS = {
     "node-500": "node --runs 500 --seconds {seconds}",
     "node-50": "node --runs 50 --seconds {seconds}",
     "python-500": "python --runs 500 --seconds {seconds}",
     "lines": "append --streams 1000 --lines 250 --connections 4 --bytes 256 --warmup 1s --duration {seconds}s",
     "append": "append --streams 500 --connections 64 --bytes 256 --warmup 1s --duration {seconds}s",
-    "half": "append --streams 500 --connections 64 --bytes 256 --warmup 1s --duration {seconds}s --rate {half}",
     "batch": "append --streams 500 --connections 64 --bytes 256 --batch 100 --warmup 1s --duration {seconds}s",
-    "alone": "append --streams 1 --connections 1 --bytes 256 --warmup 1s --duration {seconds}s",
-    "sse": "sse --streams 1 --readers 1000 --rate 20 --bytes 256 --duration {seconds}s",
     "rooms": "sse --streams 100 --readers 1000 --rate 500 --bytes 256 --duration {seconds}s",
-    "catchup": "catchup --bytes-total 64MiB",
-    # 5 million appends.
-    "footprint": "append --streams 10000 --connections 64 --bytes 256 --warmup 0s --duration 250s --rate 20000",
     "footprint-short": "append --streams 10000 --connections 64 --bytes 256 --warmup 0s --duration 250s --stop-after 2000000",
 }
 
@@ -64,21 +57,10 @@ TITLES = {
     "python-500": "500 runs in Python",
     "lines": "1,000 streams with a message in flight",
     "append": "appends",
-    "half": "appends at half of the peer's rate",
     "batch": "batches of 100",
-    "alone": "appends of one client",
-    "sse": "1,000 readers of one stream",
     "rooms": "1,000 readers of 100 streams",
-    "catchup": "a read of 64 MiB",
-    "footprint": "5 million appends",
     "footprint-short": "2 million appends",
 }
-
-
-def appends(*peers, **bound):
-    """Throughput against the best peer, and latency at half of the throughput of each peer."""
-    half = (Aim(f"half {peer}", figure, (peer,), at_most=1) for peer in peers for figure in ("p50_ms", "p99_ms"))
-    return (Aim("append", "appends_per_s", peers, **bound), *half)
 
 
 def readers(load, peer):
@@ -96,7 +78,7 @@ def tokens(peer: str, cpu_at_most: float | None = None) -> tuple[Aim, ...]:
     )
 
 
-DEFAULT_CONTESTS = {
+CONTESTS = {
     "tokens": Contest("ours-fsync", tokens("redis-fsync", cpu_at_most=1.5)),
     "tokens-replicated": Contest("ours-cluster-8", tokens("nats-3")),
     "lines": Contest("ours-fsync", (Aim("lines", "messages_per_s", ("redis-fsync",), at_least=1),)),
@@ -113,58 +95,7 @@ DEFAULT_CONTESTS = {
     "live-replicated": Contest("ours-cluster-8", readers("rooms", "nats-3")),
     "groups-8": Contest("ours-cluster-8", (Aim("append", "server_cpu_us_per_append", ("ours-cluster-1",), at_most=1.3),)),
     "groups-32": Contest("ours-cluster-32", (Aim("append", "server_cpu_us_per_append", ("ours-cluster-1",), at_most=1.6),)),
-}
-
-CONTESTS = {
-    **DEFAULT_CONTESTS,
-    "fan-out": Contest("ours-memory", readers("sse", "redis-memory")),
-    "fan-out-replicated": Contest("ours-cluster-8", readers("sse", "nats-3")),
     "footprint-short": Contest(
         "ours-fsync", (Aim("footprint-short", "server_rss_after_mib", ("durable-streams-fsync",), at_most=2),)
-    ),
-    "memory": Contest(
-        "ours-memory",
-        (*appends("ursula-memory", at_least=1.8), Aim("append", "appends_per_s", ("durable-streams-memory",))),
-    ),
-    "fsync": Contest(
-        "ours-fsync",
-        (
-            *appends("ursula-fsync", at_least=4),
-            Aim("append", "appends_per_s", ("durable-streams-fsync",)),
-            Aim("append", "server_cpu_us_per_append", ("durable-streams-fsync",), at_most=1),
-            *appends("durable-streams-fsync", at_least=1)[1:],
-        ),
-    ),
-    "cluster": Contest(
-        "ours-cluster",
-        (
-            *appends("ursula-3", at_least=10),
-            *appends("ursula-3-groups-8", "ursula-3-groups-1", at_least=4),
-            *appends("ursula-3-gateway", "ursula-3-gateway-groups-1", at_least=6),
-            *appends("ursula-3-no-fsync", at_least=2.5),
-            Aim("append", "server_cpu_us_per_append", ("ours-fsync",), at_most=2.5),
-        ),
-    ),
-    "alone-memory": Contest("ours-memory", (Aim("alone", "p50_ms", ("durable-streams-memory",), at_most=1.2),)),
-    "alone-fsync": Contest("ours-fsync", (Aim("alone", "p50_ms", ("durable-streams-fsync",), at_most=1.2),)),
-    "sse": Contest(
-        "ours-memory",
-        (
-            Aim("sse", "p99_ms", ("ursula-memory",), at_most=0.6),
-            Aim("sse", "p99_ms", ("ursula-memory", "durable-streams-memory"), at_most=0.85),
-            Aim("sse", "server_cpu_us_per_event", ("ursula-memory",), at_most=0.5),
-            Aim("sse", "server_cpu_us_per_event", ("durable-streams-memory",), at_most=0.5),
-        ),
-    ),
-    "sse-cluster": Contest("ours-cluster", (Aim("sse", "p99_ms", ("ursula-3",), at_most=0.8),)),
-    "rooms": Contest(
-        "ours-memory", (Aim("rooms", "p99_ms", ("ursula-memory", "durable-streams-memory"), at_most=0.9),)
-    ),
-    "catchup": Contest(
-        "ours-memory",
-        (Aim("catchup", "read_mib_per_s", ("ursula-memory", "durable-streams-memory"), at_least=1.2),),
-    ),
-    "footprint": Contest(
-        "ours-fsync", (Aim("footprint", "server_rss_after_mib", ("durable-streams-fsync",), at_most=2),)
     ),
 }

@@ -50,10 +50,10 @@ def from_conda_forge(package: str, version: str, program: Path) -> None:
 
 
 def from_debian(package: str, version: str, program: Path) -> None:
-    """Unpacks the package of Debian 13, whose program needs only the C library and also runs on Debian 12."""
+    """Unpacks the package of Debian 14, whose program needs only the C library and also runs on Debian 12."""
     if not program.exists():
         with tempfile.TemporaryDirectory() as folder:
-            apt = apt_for_release("trixie", Path(folder), program)
+            apt = apt_for_release("forky", Path(folder), program)
             run(*apt, "update")
             run(*apt, "download", f"{package}={version}-*", cwd=folder)
             program.parents[2].mkdir(parents=True, exist_ok=True)

@@ -89,14 +89,12 @@ def provenance():
     }
 
 
-def save(folder, name, contest, seconds, rounds, build):
-    """Writes one file per day; a repeated contest replaces its earlier result."""
-    path = Path(folder, f"{datetime.datetime.now(datetime.UTC).date()}.json")
+def save(path: Path, name, contest, seconds, rounds, build):
+    """A repeated contest replaces its earlier result."""
     path.parent.mkdir(parents=True, exist_ok=True)
     known = json.loads(path.read_text()) if path.exists() else {}
     recorded = ("promise", "commands", "files", "environment", "arguments")
     servers = {name: {key: getattr(SERVERS[name], key) for key in recorded} for name in contest.servers()}
-    loads = {kind: LOADS[kind] for kind in {aim.load.split()[0] for aim in contest.aims}}
+    loads = {aim.load: LOADS[aim.load] for aim in contest.aims}
     known[name] = {**provenance(), "build": build, "servers": servers, "loads": loads, "seconds": seconds, "rounds": rounds}
     path.write_text(json.dumps(known, indent=1) + "\n")
-    return path

@@ -17,12 +17,12 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 OURS = TARGET / "deploy" / "ursula"
 PEERS = TARGET / "peers"
 
-# The first two are from the Rust crate registry, Redis is from conda-forge, and NATS from Debian.
-VERSIONS = {"durable-streams": "0.1.5", "ursula": "0.11.5", "redis-server": "8.8.0", "nats-server": "2.10.27"}
+# The first is from the Rust crate registry, Redis is from conda-forge, and NATS from Debian.
+VERSIONS = {"durable-streams": "0.1.5", "redis-server": "8.8.0", "nats-server": "2.15.1"}
 REDIS = PEERS / f"redis-{VERSIONS['redis-server']}" / "bin" / "redis-server"
 NATS = PEERS / f"nats-{VERSIONS['nats-server']}" / "usr" / "sbin" / "nats-server"
 # Only bench/freezes.py uses etcd, which is from Debian too.
-ETCD_VERSION = "3.5.16"
+ETCD_VERSION = "3.5.30"
 ETCD = PEERS / f"etcd-{ETCD_VERSION}" / "usr" / "bin" / "etcd"
 # Client libraries of Redis and NATS, from npm and PyPI.
 LIBRARIES = {"node": ("redis@6.4.0", "nats@2.29.3"), "python": ("redis[hiredis]==8.2.1", "nats-py==2.17.0")}
@@ -53,12 +53,10 @@ def ours(title, promise, command, **environment):
     return Server(OURS, promise, (command,), title=title, environment=environment)
 
 
-def our_cluster(groups=None):
-    """Without a number, `cluster local` chooses fewer groups than the default of a deployed cluster, which is 8."""
+def our_cluster(groups):
+    """A deployed cluster has 8 groups by default, and `cluster local` would choose fewer."""
     promise = "synced to disk on two of three nodes"
     command = "{program} cluster local --gateways 1 --dir {dir}/data --listen 127.0.0.1:{port0}"
-    if groups is None:
-        return ours("3 nodes", promise, command)
     return ours(f"3 nodes, {groups} group{'s' * (groups > 1)}", promise, command, URSULA_NODE_GROUPS=str(groups))
 
 
@@ -95,49 +93,18 @@ def durable_streams(promise, flags=""):
     return Server(PEERS / "bin" / "durable-streams-server", promise, (command,), package="durable-streams", title="`durable-streams`")
 
 
-def peer_ursula(promise, preset="tiny", nodes=1, groups=64, fsync=None, gateway=False):
-    """`ursula` from the registry. Its nodes redirect clients to the leader of a stream; its gateway forwards requests."""
-    ports = range(1, nodes + 1) if gateway else range(nodes)
-    peers = "".join(f'[[raft.peers]]\nnode_id = {id}\nurl = "http://127.0.0.1:{{port{port}}}"\n' for id, port in enumerate(ports, 1))
-    raft = f"[raft]\ngroup_count = {groups}\n{peers}[raft.wal]\npath = \"{{dir}}/data-%d\"\n"
-    raft += f'fsync = "{fsync}"\n' if fsync else ""
-    commands, files = [], {}
-    for id, port in enumerate(ports, 1):
-        files[f"{id}.toml"] = (
-            f'[server]\nlisten = "127.0.0.1:{{port{port}}}"\nadmin_listen = "127.0.0.1:{{port{port + 5}}}"\ncluster_id = "bench"\n'
-            + (raft % id if preset != "default" else "")
-        )
-        commands.append(f"{{program}} server --preset {preset} --node-id {id} --config {{dir}}/{id}.toml")
-    if gateway:
-        upstreams = " ".join(f"--upstream http://127.0.0.1:{{port{port}}}" for port in ports)
-        commands.append(f"{{program}} gateway --listen 127.0.0.1:{{port0}} --raft-group-count {groups} {upstreams}")
-    arguments = ("--root", "/bench-bucket", "--create-bucket")
-    return Server(PEERS / "bin" / "ursula", promise, tuple(commands), files, arguments, "ursula")
-
-
 DEV = "{program} dev --listen 127.0.0.1:{port0} --operations-listen 127.0.0.1:{port1} --node-operations-listen 127.0.0.1:{port2}"
 SERVERS = {
     "ours-memory": ours("in memory", "in memory", DEV),
     # Batches fill the default of 2 GiB within seconds. Redis has no limit.
     "ours-memory-8gib": ours("in memory", "in memory", DEV + f" --hot-bytes {8 << 30}"),
     "ours-fsync": ours("synced", "synced to disk", DEV + " --data-dir {dir}/data --store none"),
-    "ours-cluster": our_cluster(),
     **{f"ours-cluster-{groups}": our_cluster(groups) for groups in (1, 8, 32)},
     "redis-memory": redis("in memory", "appendonly no\n"),
     "redis-fsync": redis("synced to disk", "appendonly yes\nappendfsync always\n"),
     "nats-fsync": nats_synced(),
     "nats-3": nats(streams=1),
     "nats-3-streams-3": nats(streams=3),
-    "ursula-memory": peer_ursula("in memory", preset="default"),
-    "ursula-fsync": peer_ursula("synced to disk", fsync="always"),
-    "ursula-3": peer_ursula("synced to disk on two of three nodes", nodes=3, fsync="always"),
-    "ursula-3-groups-8": peer_ursula("synced to disk on two of three nodes", nodes=3, groups=8, fsync="always"),
-    "ursula-3-groups-1": peer_ursula("synced to disk on two of three nodes", nodes=3, groups=1, fsync="always"),
-    "ursula-3-gateway": peer_ursula("synced to disk on two of three nodes", nodes=3, groups=8, fsync="always", gateway=True),
-    "ursula-3-gateway-groups-1": peer_ursula(
-        "synced to disk on two of three nodes", nodes=3, groups=1, fsync="always", gateway=True
-    ),
-    "ursula-3-no-fsync": peer_ursula("in the page cache of two of three nodes", nodes=3),
     "durable-streams-memory": durable_streams("in the page cache", "--durability memory"),
     "durable-streams-fsync": durable_streams("synced to disk"),
 }

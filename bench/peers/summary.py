@@ -22,7 +22,6 @@ FIGURES = {
     "messages_per_s": Figure("", " messages/s", True),
     "tokens_per_s": Figure("", " tokens/s", True),
     "client_cpu_us_per_token": Figure("CPU of the client for each token", " µs"),
-    "read_mib_per_s": Figure("", " MiB/s", True),
     "p50_ms": Figure("p50", " ms"),
     "p99_ms": Figure("p99", " ms"),
     "server_cpu_us_per_append": Figure("CPU for each", " µs"),
@@ -60,7 +59,7 @@ def rows(path, names=None):
 def row(aim, ours, result):
     figure, ratio = FIGURES[aim.figure], compare(aim, ours, result["rounds"])
     peer = ratio.peer if ratio else aim.peers[0]
-    load = TITLES[aim.load.split()[0]] + (f": {figure.name}" if figure.name else "")
+    load = TITLES[aim.load] + (f": {figure.name}" if figure.name else "")
     own, other = (result["servers"].get(server, {}).get("promise", SERVERS[server].promise) for server in (ours, peer))
     guarantee = own if own == other else f"{own}; peer: {other}"
 
