@@ -78,7 +78,7 @@ class Writers(ServerTest):
         second.append(2)
         second.flush()
         first.append(3)
-        self.assertRaises(FencedError, first.flush)
+        self.assertRaisesRegex(FencedError, "another writer has taken over, so this one must stop", first.flush)
         self.assertRaises(FencedError, first.append, 4)
         self.assertEqual(self.data(stream), [1, 2])
 

@@ -248,7 +248,11 @@ async def send_plain(target: Target, append: Append, stamp: Stamp) -> Result:
 
 
 def error_of(refused: Refused, stamp: Stamp, attempts: Attempts) -> UrsulaError:
-    return refused.failure.error(attempts.may_be_applied or refused.supersedes(stamp))
+    is_superseded = refused.supersedes(stamp)
+    if is_superseded and refused.failure.code == "producer_epoch_stale":
+        # The server advises a greater epoch, which would fence the successor.
+        refused.failure.message = "another writer has taken over, so this one must stop (producer_epoch_stale)"
+    return refused.failure.error(attempts.may_be_applied or is_superseded)
 
 
 async def create(target: Target, append: Append, attempts: Attempts) -> None:

@@ -377,8 +377,9 @@ impl Refusal {
                     status if status.is_server_error() => Retry::IfIdempotent,
                     _ => Retry::No,
                 };
-                let advice = match status {
-                    StatusCode::PAYLOAD_TOO_LARGE => "raise the body limit of the proxy in front of it",
+                let advice = match status.as_u16() {
+                    413 => "raise the body limit of the proxy in front of it",
+                    502..=504 => "a proxy has reached none",
                     _ => "check the URL",
                 };
                 (None, format!("the response {status} does not come from a gateway: {advice}"), retry, Vec::new())

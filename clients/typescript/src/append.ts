@@ -64,6 +64,8 @@ export interface LineResult {
 
 /** A longer append gains nothing from sharing a request. */
 const LINE_LENGTH_MAX = 64 << 10
+/** The server advises a greater epoch, which would fence the successor. */
+const FENCED = "another writer has taken over, so this one must stop"
 
 export function plainRequest({ author, epoch, seq, body, closes, ifMatch, signal }: Append): Post {
   const headers: Record<string, string> = {
@@ -128,8 +130,11 @@ export function lineError(result: LineResult): UrsulaError {
 export function outcomeOf(append: Append, error: unknown): Appended {
   if (!(error instanceof UrsulaError)) throw error
   const { tail, epoch = -1, seq = -1 } = error.reported
-  // The server keeps only the newest epoch, so it cannot tell.
-  if (epoch > append.epoch) throw amended(error, { mayBeApplied: true })
+  if (epoch > append.epoch) {
+    const message = error.code === "producer_epoch_stale" ? FENCED : error.message
+    // The server keeps only the newest epoch, so it cannot tell.
+    throw amended(error, { message, mayBeApplied: true })
+  }
   const isStored = error.code === "stream_closed" && epoch === append.epoch && seq >= append.seq
   if (isStored && tail !== undefined) return { tail, isDuplicate: true }
   throw error

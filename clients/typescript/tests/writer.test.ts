@@ -119,7 +119,7 @@ suite("writer", () => {
     const second = run.writer("job")
     await second.append("second run")
     first.append("too late")
-    await assert.rejects(first.flush(), { code: "producer_epoch_stale" })
+    await assert.rejects(first.flush(), { code: "producer_epoch_stale", message: /^another writer has taken over/ })
     assert.throws(() => first.append("later"), { code: "producer_epoch_stale" })
     await assert.rejects(first.finish(), { code: "producer_epoch_stale" })
     await run.writer("job").append("third run")

@@ -60,6 +60,15 @@ fn retries_only_if_that_is_safe() {
 }
 
 #[test]
+fn a_proxy_without_a_gateway_is_no_wrong_url() {
+    for status in [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT] {
+        let error = Error::foreign(status);
+        assert!(error.message().ends_with("a proxy has reached none"), "{error}");
+    }
+    assert!(Error::foreign(StatusCode::NOT_FOUND).message().ends_with("check the URL"));
+}
+
+#[test]
 fn the_backoff_grows_up_to_a_limit() {
     for case in vectors("retries")["backoff"].as_array().expect("cases") {
         let number = |name: &str| case[name].as_u64().expect("a number");

@@ -190,9 +190,16 @@ pub(crate) fn tail_if_stored(refusal: Error, epoch: u64, number: u64) -> Result<
     if refusal.has_code(code::STREAM_CLOSED) && last(EPOCH) == Some(epoch) && last("producer-seq") >= Some(number) {
         return refusal.next_offset().ok_or(refusal);
     }
+    if last(EPOCH) <= Some(epoch) {
+        return Err(refusal);
+    }
     // The server remembers nothing of earlier epochs.
-    let is_fenced = last(EPOCH) > Some(epoch);
-    Err(if is_fenced { refusal.hiding_copy() } else { refusal })
+    let fenced = refusal.hiding_copy();
+    if !fenced.has_code(code::STALE_EPOCH) {
+        return Err(fenced);
+    }
+    // The server advises a greater epoch, which would fence the successor.
+    Err(fenced.reworded("another writer has taken over, so this one must stop"))
 }
 
 /// Checks that a name can be a producer id.
