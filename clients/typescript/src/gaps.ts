@@ -41,14 +41,14 @@ export class Gaps {
     this.#store()
   }
 
-  /** Forgets the gap of a stream. Returns whether it may have reached this offset. */
-  close(stream: string, offset: string): boolean {
-    const isListed = offset <= (this.#listed.get(stream) ?? "")
+  /** Forgets the gap of a stream. Returns its last possible end, or an empty text if there was none. */
+  close(stream: string): string {
+    const end = this.#listed.get(stream) ?? ""
     if (this.#listed.delete(stream)) this.#store()
-    if (!this.#unlisted || this.#settled.has(stream)) return isListed
+    if (!this.#unlisted || this.#settled.has(stream)) return end
     if (this.#settled.size >= STREAMS_MAX) this.#settled.clear()
     this.#settled.add(stream)
-    return isListed || offset <= this.#unlisted
+    return end > this.#unlisted ? end : this.#unlisted
   }
 
   #store(): void {

@@ -57,7 +57,12 @@ const SELECTION_BYTES_MAX = 60 << 10
 /** How often streams are read on a server that cannot follow many of them. */
 const POLL_MS = 1000
 
-export async function* followMany<T>(http: Requests, options: FollowManyOptions): AsyncGenerator<StreamEvent<T>, void> {
+/** @param isFiltered whether `http` adds a filter to each request */
+export async function* followMany<T>(
+  http: Requests,
+  options: FollowManyOptions,
+  isFiltered = false,
+): AsyncGenerator<StreamEvent<T>, void> {
   const { signal, prefix = "", from = "now" } = options
   const streams = options.streams?.filter((name) => name.startsWith(prefix))
   const selection = streams ? select(streams) : `&prefix=${encodeURIComponent(prefix)}`
@@ -74,7 +79,7 @@ export async function* followMany<T>(http: Requests, options: FollowManyOptions)
       const stream = record.stream ?? ""
       if (wanted?.has(stream) === false || !received.add(stream, record)) return
       const found = { ...message<T>(record), stream }
-      if (received.afterTrim(stream, record.offset)) found.afterTrim = true
+      if (received.afterTrim(stream, record.offset, isFiltered)) found.afterTrim = true
       return found
     }
     if (kind === "control") {

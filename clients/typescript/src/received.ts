@@ -97,13 +97,15 @@ export class Received {
   }
 
   /** Whether a new message is the first one after messages that were trimmed before they arrived. */
-  afterTrim(stream: string, offset: string): boolean {
-    return this.#gaps.close(stream, offset)
+  afterTrim(stream: string, offset: string, isFiltered: boolean): boolean {
+    const end = this.#gaps.close(stream)
+    // With a filter, the first match can come any number of messages after the gap.
+    return end !== "" && (isFiltered || offset <= end)
   }
 
   /** Returns whether a change is new. Of the changes that the program does not want, only deletions need a mark. */
   change(kind: string, stream: string, offset: string, isWanted?: boolean): boolean {
-    if (kind !== "trimmed") this.#gaps.close(stream, offset)
+    if (kind !== "trimmed") this.#gaps.close(stream)
     else if (offset > (this.#last.get(stream)?.next ?? "")) this.#gaps.open(stream, offset)
     const awaited = this.#awaited.get(stream)?.changes ?? []
     const repeated = awaited.find((change) => change[0] === kind && change[1] === offset)

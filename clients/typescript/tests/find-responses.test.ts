@@ -112,3 +112,17 @@ test("invalid arguments send nothing", async () => {
   await fails(TypeError, () => streams(stream as never))
   assert.deepEqual([await streams(u, { limit: 0 }), await search(u, { contains: "x", limit: 0 })], [[], []])
 })
+
+test("the first match after a trim has afterTrim, also if messages that do not match lie between them", async () => {
+  const event = (kind: string, stream: string, offset: number) => {
+    return `event: ${kind}\ndata:${line({ stream, offset: `${offset}`, next: `${offset + 1}`, data: 1 })}\n`
+  }
+  const body = event("trimmed", "a", 3) + event("data", "b", 0) + event("data", "a", 5) + event("data", "a", 7)
+  for (const [options, expected] of [[{ contains: "1" }, true], [{ attributes: true }, false]] as const) {
+    const seen: boolean[] = []
+    for await (const found of follow(scripted([{ ...EVENTS, "stream-has-more": "false" }, body]), options)) {
+      if (found.kind === "data" && seen.push(found.afterTrim ?? false) === 3) break
+    }
+    assert.deepEqual(seen, [false, expected, false])
+  }
+})

@@ -99,8 +99,9 @@ async function* followMatches(source: Source, options: FindFollowOptions): Async
 
 async function* followBucket(http: Requests, options: FindFollowManyOptions): AsyncGenerator<unknown, void> {
   const { changes, attributes } = options
-  const parameters = filterQuery(options) + (attributes ? "&attributes=true" : "")
-  for await (const event of followMany(adding(http, parameters), { ...options, changes: changes || attributes })) {
+  const filter = filterQuery(options)
+  const requests = adding(http, filter + (attributes ? "&attributes=true" : ""))
+  for await (const event of followMany(requests, { ...options, changes: changes || attributes }, filter !== "")) {
     if (changes || ["data", "attributes"].includes(event.kind)) yield event
   }
 }
