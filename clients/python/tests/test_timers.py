@@ -208,6 +208,21 @@ class Writers(ServerTest):
             eventually(lambda: not proxy.report()["left"])
             await_renewal(stream)
 
+    def test_refused_renewals_cause_one_warning_each_time_and_an_outage_none(self) -> None:
+        proxy = self.proxy()
+        stream = self.stream()
+        outage = refusal(503, "unavailable", "later")
+        expired = refusal(401, "token_expired")
+        with self.connect(proxy.url).stream(stream.name).writer(abandon_after=HOUR):
+            with self.assertLogs("ursula_client") as logs:
+                for fault in (outage, expired, expired):
+                    proxy.script({**fault, "path": TIMERS, "times": 7})
+                    eventually(lambda: not proxy.report()["left"])
+                    await_renewal(stream)
+                    await_renewal(stream)
+            self.assertEqual(len(logs.output), 2, logs.output)
+            self.assertRegex(logs.output[0], f"cannot renew the timer of {stream.name}.*token_expired")
+
     def test_requests_of_framework_modules_outlast_an_outage(self) -> None:
         proxy = self.proxy()
         name = self.stream().name

@@ -18,6 +18,8 @@ const INTERVAL_MS_MAX = 3_600_000
 const TIMEOUT_MS_MAX = 10_000
 /** There is no backoff: after an outage, the server waits for only one idle time. */
 const RETRY_MS = 1000
+/** The number of refused renewals that causes a warning. Fewer can come from a token that is being replaced. */
+const WARN_REFUSALS = 3
 /** The stream has ended, or belongs to a later writer. */
 const ENDED = ["stream_not_found", "stream_gone", "stream_closed", "bucket_not_found", "producer_epoch_stale"]
 
@@ -41,6 +43,8 @@ export class Keepalive {
   #mayBeSet = false
   /** Whether the last timer of a writer held only while the status was `running`. */
   #hasCondition = false
+  /** Since the last successful renewal. */
+  #refusals = 0
   #isStopped = false
   #next: ReturnType<typeof setTimeout> | undefined
   #inFlight: Promise<void> | undefined
@@ -109,17 +113,30 @@ export class Keepalive {
     const timeoutMs = this.#wasSet ? Math.min(0.9 * intervalMs, TIMEOUT_MS_MAX) : TIMEOUT_MS_MAX
     try {
       await connection.within(timeoutMs, this.#renew(connection.signal))
+      this.#refusals = 0
     } catch (error) {
       if (isOneOf(error, ENDED)) return
       if (!this.#wasSet && isLasting(error)) {
         this.#mayBeSet = false
         return
       }
+      this.#noteFailure(error)
       intervalMs = Math.min(intervalMs, RETRY_MS)
     } finally {
       connection.end()
     }
     this.#schedule(startedAt + intervalMs - performance.now())
+  }
+
+  /** Warns once of refusals. An outage does not count, because it fires no timer. */
+  #noteFailure(error: unknown): void {
+    if (!(error instanceof UrsulaError)) return
+    const isRefused = error.status >= 400 && error.status < 500
+    if (!isRefused && error.code !== "token_unavailable") return
+    this.#refusals += 1
+    if (this.#refusals !== WARN_REFUSALS) return
+    const name = decodeURIComponent(this.source.path.slice(1))
+    console.warn(`ursula: cannot renew the timer of ${name}, so its run may be marked as abandoned: ${error.message}`)
   }
 
   /** Also sets a timer that is missing, as after the process was frozen. */

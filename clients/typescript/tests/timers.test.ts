@@ -178,6 +178,25 @@ suite("a writer with abandonAfterMs", () => {
     })
   }
 
+  test("warns once each time that its renewals are refused, and not of an outage", async (t) => {
+    const warn = t.mock.method(console, "warn", () => {})
+    const statuses = [503, 503, 503, 503, 204, 401, 401, 401, 401, 401, 204, 401, 401, 401, 204, 204]
+    const send: typeof fetch = async (input, init) => {
+      // Only renewals are a `POST`. None of them reaches the server, so the test does not depend on the timer.
+      if (init?.method !== "POST") return fetch(input, init)
+      const status = statuses.shift() ?? 204
+      if (status === 204) return new Response(null, { status })
+      const error = status === 401 ? { code: "token_expired", retry: "no" } : { code: "overloaded", retry: "later" }
+      return Response.json({ error }, { status })
+    }
+    const { name } = await created()
+    const writer = ursula(server.url, { fetch: send }).stream(name).writer({ abandonAfterMs: 300 })
+    await eventually(() => statuses.length === 0)
+    await writer.release()
+    const warning = `ursula: cannot renew the timer of ${name}, so its run may be marked as abandoned: token_expired`
+    assert.deepEqual(warn.mock.calls.flatMap((call) => call.arguments), [warning, warning])
+  })
+
   test("leaves the timer to a writer that has taken over", async () => {
     const stream = await created()
     const first = stream.writer("w", { abandonAfterMs: HOUR_MS })

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Mapping
 
 from .. import timers
-from ..errors import UrsulaError
+from ..errors import UrsulaError, log
 from ..producer import Target
 from ..retries import Answer
 
@@ -18,6 +18,8 @@ RETRY_SECONDS = 1.0
 TIMEOUT_SECONDS = 5.0
 # A renewal that hangs leaves time for another one.
 TIMEOUT_FRACTION = 0.2
+# The number of refused renewals that causes a warning. Fewer can come from a token that is being replaced.
+WARN_REFUSALS = 3
 # The stream has ended, or belongs to a successor. Every other error may pass.
 FINAL_CODES = (
     "bucket_not_found",
@@ -39,6 +41,8 @@ class Keepalive:
         self._setting: timers.Request | None = None
         """Kept for its key until it succeeds, so that a delayed attempt has no effect."""
         self._stopped = asyncio.Event()
+        self._refusals = 0
+        """Since the last successful renewal."""
 
     def _is_needed(self) -> bool:
         raise NotImplementedError
@@ -53,11 +57,23 @@ class Keepalive:
         while await self._pause(pause):
             try:
                 await self._renew()
+                self._refusals = 0
                 pause = interval
             except UrsulaError as error:
                 if error.code in FINAL_CODES:
                     self._stopped.set()
+                else:
+                    self._note_failure(error)
                 pause = min(RETRY_SECONDS, interval)
+
+    def _note_failure(self, error: UrsulaError) -> None:
+        """Warns once of refusals. An outage does not count, because it fires no timer."""
+        if error.status not in range(400, 500) and error.code != "token_unavailable":
+            return
+        self._refusals += 1
+        if self._refusals == WARN_REFUSALS:
+            message = "cannot renew the timer of %s, so its run may be marked as abandoned: %s"
+            log.warning(message, self._target.name, error)
 
     async def _pause(self, seconds: float) -> bool:
         """Returns whether to go on."""

@@ -1,4 +1,4 @@
-"""The timers of the runs of agent frameworks. They never delay a run, and report nothing.
+"""The timers of the runs of agent frameworks. They never delay or fail a run.
 
 A final status cancels a timer in the server. All functions but `cancel_all` need the library's event loop.
 """

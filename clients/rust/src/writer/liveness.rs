@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::error::code;
+use crate::error::{code, warn};
 use crate::timer::{ProducerEpoch, TimerApi, random_key};
 use crate::{ContentKind, Error, Stream, Timer};
 
@@ -16,6 +16,8 @@ const TIMER_ID: &str = "alive";
 const RENEWALS: u32 = 3;
 /// The longest time from the beginning of a failed renewal to the next one, unless it took longer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of refused renewals that causes a warning. Fewer can come from a token that is being replaced.
+const WARN_REFUSALS: u32 = 3;
 
 /// The timer of one writer.
 pub(super) struct Liveness {
@@ -63,15 +65,25 @@ impl Liveness {
     pub(super) async fn keep(&self) -> Infallible {
         let interval = self.idle / RENEWALS;
         let mut next = Instant::now() + interval;
+        let mut refusals = Refusals::default();
         loop {
             sleep_until(next).await;
             let began = Instant::now();
             next = match timeout(interval * 4 / 5, self.renew()).await {
-                Ok(Ok(())) => began + interval,
+                Ok(Ok(())) => {
+                    refusals = Refusals::default();
+                    began + interval
+                }
                 Ok(Err(error)) if has_stream_ended(&error) => return std::future::pending().await,
                 // This can pass: a writer that the stream has forgotten draws a new epoch.
                 Ok(Err(error)) if error.has_code(code::STALE_EPOCH) => began + interval,
-                Ok(Err(_)) | Err(_) => began + interval.min(RETRY_INTERVAL),
+                Ok(Err(error)) => {
+                    if let Some(warning) = refusals.note(self.stream.name(), &error) {
+                        warn(&warning);
+                    }
+                    began + interval.min(RETRY_INTERVAL)
+                }
+                Err(_) => began + interval.min(RETRY_INTERVAL),
             };
         }
     }
@@ -141,6 +153,23 @@ impl Liveness {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Counts the refused renewals since the last success.
+#[derive(Default)]
+pub(super) struct Refusals(u32);
+
+impl Refusals {
+    /// Returns a warning once. An outage does not count, because it fires no timer.
+    pub(super) fn note(&mut self, stream: &str, error: &Error) -> Option<String> {
+        let is_refused = error.status().is_some_and(|status| status.is_client_error());
+        if !is_refused && !error.has_code(code::TOKEN_UNAVAILABLE) {
+            return None;
+        }
+        self.0 = self.0.saturating_add(1);
+        let warning = || format!("cannot renew the timer of {stream}, so its run may be marked as abandoned: {error}");
+        (self.0 == WARN_REFUSALS).then(warning)
     }
 }
 

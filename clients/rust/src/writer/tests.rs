@@ -1,6 +1,10 @@
-//! Messages that a writer refuses before it sends anything.
+//! Messages that a writer refuses before it sends anything, and what it reports.
 
+use http::{HeaderMap, HeaderValue, StatusCode};
+
+use super::liveness::Refusals;
 use super::*;
+use crate::error::Refusal;
 use crate::message::{LEVELS_MAX, levels};
 use crate::{APPEND_BYTES_MAX, Client};
 
@@ -49,4 +53,24 @@ fn a_writer_without_a_runtime_is_an_error() {
     let writer = writer(WriterOptions::default());
     let appended = futures_util::FutureExt::now_or_never(writer.append(&1)).expect("an answer");
     assert!(appended.expect_err("no runtime").message().contains("needs a runtime"));
+}
+
+#[test]
+fn refused_renewals_cause_one_warning_and_an_outage_none() {
+    let mut refusals = Refusals::default();
+    let statuses = [[StatusCode::SERVICE_UNAVAILABLE; 4], [StatusCode::UNAUTHORIZED; 4]].concat();
+    let note = |status: StatusCode| refusals.note("a", &Error::foreign(status)).is_some();
+    let warned: Vec<bool> = statuses.into_iter().map(note).collect();
+    assert_eq!(warned, [false, false, false, false, false, false, true, false]);
+}
+
+#[test]
+fn a_fenced_writer_is_not_advised_to_raise_its_epoch() {
+    let mut headers = HeaderMap::new();
+    headers.insert("producer-epoch", HeaderValue::from(2));
+    let body = br#"{"error":{"code":"producer_epoch_stale","message":"raise Producer-Epoch","retry":"no"}}"#;
+    let refusal = Error::refused(Refusal::parse(StatusCode::FORBIDDEN, headers, body));
+    let fenced = tail_if_stored(refusal, 1, 0).expect_err("it is fenced");
+    assert_eq!(fenced.message(), "another writer has taken over, so this one must stop (producer_epoch_stale)");
+    assert!(fenced.may_be_applied());
 }
