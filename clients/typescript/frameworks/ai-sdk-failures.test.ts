@@ -159,6 +159,27 @@ suite("ai-sdk: failures", () => {
     await shows([tab], ["hold", "re: hold (1)"])
   })
 
+  test("a fork in the middle of an answer shows that answer as stopped", async (t) => {
+    const { id, stream, open } = await world(t, server, { timeoutMs: 900_000 })
+    const tab = open()
+    void tab.sendMessage({ text: "hold" })
+    await shows([tab], ["hold", "re: hold"], "streaming")
+    await stream.fork(`chats/${id}-fork`)
+    await shows([open({ id: `${id}-fork` })], ["hold", "re: hold"])
+  })
+
+  test("closing a chat stops its answer in all pages and in its status", async (t) => {
+    const { backend, stream, open, status } = await world(t, server, { timeoutMs: 900_000 })
+    const tab = open()
+    void tab.sendMessage({ text: "hold" })
+    await shows([tab], ["hold", "re: hold"], "streaming")
+    await stream.close()
+    await shows([tab, open()], ["hold", "re: hold"])
+    backend.release()
+    await assert.rejects(backend.chats.flush(), { code: "stream_closed" })
+    await status("stopped")
+  })
+
   test("a snapshot replaces the chunks of earlier answers, also after a trim", async (t) => {
     const { id, backend, stream, open } = await world(t, server)
     await backend.chats.respond(question(id, "long"), () => words(2000))

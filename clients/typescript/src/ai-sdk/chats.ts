@@ -157,7 +157,13 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
       const labelled = this.#patch(id, log).catch(fail)
       const started = labelled.then((stored) => keepAlive(log.stream, stored?.attributes["run"], turn.timeoutMs))
       try {
-        await new Answer(log, turn, messageId, onError).run(generate).catch(fail)
+        await new Answer(log, turn, messageId, onError).run(generate).catch(async (error) => {
+          fail(error)
+          if (!isOneOf(error, ["stream_closed"])) return
+          // The close has cancelled the timer, so the status must come from here.
+          await log.catchUp()
+          await log.stopOrphan()
+        })
         const keepalive = await started
         // A turn that still runs was not stored, which is reported already. Its timer marks it.
         if (log.running === turn) return

@@ -82,7 +82,10 @@ export class Feed {
           await log.take(event)
           this.#changed(log, 0)
         }
-        if (!isCut) return
+        if (isCut) continue
+        await log.stopOrphan(signal)
+        this.#changed(log, 0)
+        return
       } catch (error) {
         if (signal.aborted) return
         if (log?.next !== undefined && isOneOf(error, DELETED)) continue

@@ -102,6 +102,12 @@ export class Log {
    * @throws if the chat is a fork that has lost its history
    */
   static async load(client: Ursula, stream: ChatStream, signal?: AbortSignal, onEvent?: OnEvent): Promise<Log> {
+    const log = await Log.#read(client, stream, signal, onEvent)
+    await log.stopOrphan(signal)
+    return log
+  }
+
+  static async #read(client: Ursula, stream: ChatStream, signal?: AbortSignal, onEvent?: OnEvent): Promise<Log> {
     let log = new Log(stream)
     try {
       const snapshot = await stream.snapshot(undefined, { signal })
@@ -128,6 +134,18 @@ export class Log {
       await log.catchUp(signal, onEvent)
     }
     return log
+  }
+
+  /** Stops a turn that no backend can continue, because the stream is closed, or is a fork from within that turn. */
+  async stopOrphan(signal?: AbortSignal): Promise<void> {
+    if (!this.running) return
+    try {
+      const { next, isClosed, forkOffset } = await this.stream.info({ signal })
+      if (next === this.next && (isClosed || next === forkOffset)) await this.#end("stopped")
+    } catch (error) {
+      // The next read or append meets a deletion, too.
+      if (!isOneOf(error, [...MISSING, "stream_gone"])) throw error
+    }
   }
 
   /** Begins at the earliest record. A read from the start would leave out those before the snapshot of a fold. */
