@@ -1,7 +1,7 @@
 // Keeps the timer of one transcript while its agent works in this process.
 //
-// The SDK does not tell a store that an agent has ended, and an aborted one writes nothing. So `flush` and the normal
-// end of the process cancel the timer.
+// The SDK does not tell a store that an agent has ended, and an aborted one writes nothing. So `flush`, the garbage
+// collection of the store and the normal end of the process cancel the timer.
 
 import type { Keepalive } from "../keepalive.js"
 import { keepAlive } from "../liveness.js"
@@ -13,13 +13,19 @@ const EXIT_MS = 5000
 
 const { process } = globalThis as { process?: Partial<Record<"on" | "off", (event: string, act: () => void) => void>> }
 const active = new Set<Liveness>()
+const owners = new FinalizationRegistry<Liveness>((liveness) => void liveness.cancel())
 
 export class Liveness {
   #current: { run: unknown; keepalive: Keepalive } | undefined
   /** The last cancellation, while it is in flight. */
   #cancelling: Promise<void> | undefined
 
-  constructor(private readonly stream: Stream<any, any>) {}
+  constructor(
+    private readonly stream: Stream<any, any>,
+    owner: object,
+  ) {
+    owners.register(owner, this)
+  }
 
   get isActive(): boolean {
     return this.#current !== undefined || this.#cancelling !== undefined

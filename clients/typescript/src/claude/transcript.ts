@@ -50,7 +50,7 @@ export class Transcript {
     fold: FoldSummary,
   ) {
     this.digest = new Digest(key, fold)
-    this.liveness = new Liveness(stream)
+    this.liveness = new Liveness(stream, this)
   }
 
   /** Runs work after the work of earlier calls. */
