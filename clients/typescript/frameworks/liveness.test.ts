@@ -1,6 +1,8 @@
 // Each module marks a killed run as failed, and no other. `claude-sdk.test.ts` kills the real Claude Agent SDK.
 import assert from "node:assert/strict"
 import { suite, test } from "node:test"
+import { setFlagsFromString } from "node:v8"
+import { runInNewContext } from "node:vm"
 
 import { ursula } from "ursula-client"
 import type { Stream, Ursula } from "ursula-client"
@@ -12,7 +14,7 @@ import { Clock } from "../tests/lib/clock.js"
 import { Wire, serverWithoutTimers } from "../tests/lib/timers.js"
 import { Scripted, answer, gate, isPaused, say } from "./ag-ui-script.js"
 import { Backend, question } from "./ai-sdk-world.js"
-import { Program, Server, eventually, freshName, suiteOwner } from "./harness.js"
+import { PATIENCE_MS, Program, Server, eventually, freshName, suiteOwner } from "./harness.js"
 import type { Owner } from "./harness.js"
 
 const server = await Server.start(suiteOwner())
@@ -166,6 +168,53 @@ for (const [name, { prefix, begin }] of Object.entries(MODULES)) {
   })
 }
 
+suite("AG-UI: a thread whose run the server has marked", () => {
+  /** A run without a stated lease has that of its reader. */
+  async function marked(): Promise<{ threadId: string; stream: Stream }> {
+    const threadId = freshId()
+    const stream = u.stream(`ag-ui/${threadId}`)
+    const messages = [{ type: "RUN_STARTED", threadId, runId: "r" }]
+    await stream.create({ messages, attributes: { status: "failed", error: "abandoned", run: "r" } })
+    return { threadId, stream }
+  }
+
+  /** A client for which the last append is older than any lease. */
+  const later = ursula(server.url, {
+    fetch: async (input, init) => {
+      const isList = String(input).includes("/__ds/timers/") && init?.method === "GET"
+      return isList ? Response.json({ now: "2200-01-01T00:00:00Z", timers: [] }) : fetch(input, init)
+    },
+  })
+
+  test("is read and continued without a wait", { timeout: PATIENCE_MS }, async () => {
+    const { threadId, stream } = await marked()
+    const agent = new UrsulaAgent(later, { agent: new Scripted(answer()), threadId, leaseMs: LONG_MS })
+    const codes: unknown[] = []
+    await agent.connectAgent({}, { onRunErrorEvent: ({ event }) => void codes.push(event.code) })
+    assert.deepEqual(codes, ["abandoned"])
+    await say(agent, "one")
+    assert.equal(await statusOf(stream), "done")
+  })
+
+  test("is followed if the run has appended within its lease", async () => {
+    const { threadId, stream } = await marked()
+    let checks = 0
+    const send: typeof fetch = async (input, init) => {
+      const isAfterList = checks > 0 || String(input).includes("/__ds/timers/")
+      const response = await fetch(input, init)
+      if (isAfterList && !String(input).includes("live=")) checks += 1
+      return response
+    }
+    const agent = new UrsulaAgent(ursula(server.url, { fetch: send }), { threadId, leaseMs: LONG_MS })
+    const types: string[] = []
+    const connected = agent.connectAgent({}, { onEvent: ({ event }) => void types.push(event.type) })
+    await eventually(() => checks >= 2)
+    await stream.append({ type: "RUN_FINISHED", threadId, runId: "r" })
+    await connected
+    assert.equal(types.at(-1), "RUN_FINISHED")
+  })
+})
+
 test("AI SDK: a turn that waits for an approval has no timer", async (t) => {
   const id = freshId()
   const { chats, generate } = await Backend.start(t, u)
@@ -188,6 +237,22 @@ test("a program keeps its own attribute `run`, which is then the condition", asy
   }
   await chats.stop(id)
   await Promise.all([chats.flush(), store.flush()])
+})
+
+test("Claude: a store that is dropped without a flush cancels its timer", async () => {
+  setFlagsFromString("--expose-gc")
+  const collect: () => void = runInNewContext("gc")
+  const id = freshId()
+  const stream = u.stream(`claude/p/${id}`)
+  const stores = [new UrsulaSessionStore(u)]
+  await stores[0]!.append(keyOf(id), [prompt()])
+  await eventually(() => hasTimer(stream))
+  stores.pop()
+  await eventually(async () => {
+    collect()
+    return !(await hasTimer(stream))
+  })
+  assert.equal(await statusOf(stream), "running")
 })
 
 const ORDERLY_ENDS = {

@@ -4,7 +4,9 @@ import { EventType } from "@ag-ui/client"
 import type { BaseEvent, Message } from "@ag-ui/client"
 
 import { UrsulaError, isOneOf } from "../errors.js"
+import { attributes } from "../find/attributes.js"
 import { pause } from "../http.js"
+import { isAbandoned } from "../labels.js"
 import { isTooLarge } from "../parts.js"
 import { START } from "../position.js"
 import { confirmsSilence } from "../silence.js"
@@ -139,6 +141,8 @@ export class Thread {
   /** Follows the stream. */
   async watch({ signal, until, onEvents, leaseMs }: WatchOptions): Promise<Watched> {
     if (until()) return "reached"
+    // If this check fails, the wait decides.
+    if (leaseMs !== undefined && (await this.#isMarked(leaseMs, signal).catch(() => false))) return "abandoned"
     const done = new AbortController()
     const both = AbortSignal.any([signal, done.signal])
     const follow = async (): Promise<Watched> => {
@@ -165,8 +169,7 @@ export class Thread {
   /** Resolves when an open run has stored nothing for a whole lease in which the server has responded. It compares no clocks. */
   async #expiry(defaultMs: number, signal: AbortSignal): Promise<Watched> {
     for (let silent = 0; silent < BEATS_PER_LEASE; ) {
-      const { leaseMs } = notesOf(this.transcript.open[0])
-      const beatMs = (typeof leaseMs === "number" ? leaseMs : defaultMs) / BEATS_PER_LEASE
+      const beatMs = this.#leaseMs(defaultMs) / BEATS_PER_LEASE
       const { next } = this
       await pause(beatMs, signal)
       const seemsSilent = this.transcript.isRunning && this.next === next
@@ -174,5 +177,23 @@ export class Thread {
       silent = isSilent ? silent + 1 : 0
     }
     return "abandoned"
+  }
+
+  /** Whether the server has seen the lease of the open run expire, so that no reader need wait for that again. */
+  async #isMarked(defaultMs: number, signal: AbortSignal): Promise<boolean> {
+    if (!this.transcript.isRunning) return false
+    const runId = this.transcript.open[0]?.["runId"]
+    const stored = await attributes(this.stream, { signal })
+    if (!isAbandoned(stored.attributes, runId)) return false
+    // The mark stays for a moment when its run recovers, or when a new run has the same id.
+    const { now } = await this.stream.timers({ signal })
+    const info = await this.stream.info({ signal })
+    const silenceMs = Number(now) - Number(info.appendedAt)
+    return info.next === this.next && !info.isClosed && silenceMs >= this.#leaseMs(defaultMs)
+  }
+
+  #leaseMs(defaultMs: number): number {
+    const { leaseMs } = notesOf(this.transcript.open[0])
+    return typeof leaseMs === "number" ? leaseMs : defaultMs
   }
 }
