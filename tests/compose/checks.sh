@@ -9,7 +9,7 @@ ln -s /usr/bin/docker "$WORK/bin/docker"
 export PATH=$WORK/bin:$PATH:/usr/sbin:/sbin DOCKER_HOST=unix://$WORK/docker.sock DOCKER_BUILDKIT=1 DOCKER_CONFIG=$WORK
 export COMPOSE_DOCKER_CLI_BUILD=1 URSULA_BINARIES=prebuilt COMPOSE_FILE=compose.yaml:tests/compose/official.yaml
 url=https://127.0.0.1:4437
-passed=0 load=
+title=containers passed=0 load=
 
 end() {
   status=$?
@@ -22,9 +22,9 @@ end() {
   docker-compose down --volumes --timeout 3 >/dev/null 2>&1
   kill "$engine" && wait "$engine" 2>/dev/null
   case $status in
-    0) echo "containers: $passed passed, 0 failed" ;;
-    "$NO_ENGINE") echo "containers: left out, no engine can start here; logs are in $LOGS" ;;
-    *) echo "containers: $passed passed, 1 failed; logs are in $LOGS" ;;
+    0) echo "$title: $passed passed, 0 failed" ;;
+    "$NO_ENGINE") echo "$title: left out, no engine can start here; logs are in $LOGS" ;;
+    *) echo "$title: $passed passed, 1 failed; logs are in $LOGS" ;;
   esac
   exit "$status"
 }

@@ -21,7 +21,7 @@ REST_SECONDS = (2, 6)
 
 
 class Fleet:
-    def __init__(self, project: Project, settings: Settings, seed: int) -> None:
+    def __init__(self, project: Project, settings: Settings, seed: int, rest: tuple[int, int] = REST_SECONDS) -> None:
         self.freezes: list[Freeze] = []
         self.faults: Counter[str] = Counter()
         self.has_faults = True
@@ -29,6 +29,7 @@ class Fleet:
         self._project = project
         self._settings = settings
         self._seed = seed
+        self._rest_seconds = rest
 
     async def run(self) -> None:
         places = enumerate(LANGUAGES * WORKERS_PER_LANGUAGE)
@@ -46,7 +47,7 @@ class Fleet:
             fault = next(faults)
             worker = await self._inject(fault, worker, language)
             self.faults[f"{fault} {language}"] += 1
-            await asyncio.sleep(chance.uniform(*REST_SECONDS))
+            await asyncio.sleep(chance.uniform(*self._rest_seconds))
         # A worker that still streams the tokens of a stopped run would never end.
         worker.terminate()
         await self._project.output(worker)

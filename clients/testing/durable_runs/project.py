@@ -27,6 +27,10 @@ class Settings:
     url: str
     bucket: str
     token_file: str | None = None
+    token_url: str | None = None
+    """A backend that has a token for each program below this URL."""
+    ca_file: str | None = None
+    """For Python. Node reads NODE_EXTRA_CA_CERTS."""
     approval_seconds: int = 6
     sleep_seconds: int = 3
     lease_seconds: int = 4

@@ -39,6 +39,14 @@ async def test_faults(folder: Path, options: argparse.Namespace) -> None:
         await faults.test(folder, settings, load)
 
 
+async def test_compose(folder: Path, options: argparse.Namespace) -> None:
+    # Only this test needs the packages of requirements.txt.
+    from durable_runs import compose
+
+    load = compose.Load(options.seconds, options.rate, options.lifetime, options.seed)
+    await compose.test(folder, options.ca.resolve(), options.key, load)
+
+
 def positive(text: str) -> int:
     if int(text) < 1:
         raise ValueError(text)
@@ -60,7 +68,17 @@ def parse() -> argparse.Namespace:
     flags.add_argument("--token-file", type=Path, help="for --url: a token with read, append, create and manage")
     flags = tests.add_parser("outage", help=outage.__doc__)
     flags.add_argument("--seconds", type=positive, default=300, help="how long all servers are down")
-    return parser.parse_args()
+    flags = tests.add_parser("compose", help="Started by `tests/compose/run --runs`.")
+    flags.add_argument("--seconds", type=positive, default=1800, help="runs begin during this time")
+    flags.add_argument("--rate", type=float, default=3, help="new runs in a second")
+    flags.add_argument("--lifetime", type=positive, default=180, help="of runs and traces, in seconds")
+    flags.add_argument("--seed", type=int, default=1)
+    flags.add_argument("--ca", type=Path, required=True, help="the certificate of the authority")
+    flags.add_argument("--key", type=Path, required=True, help="the key that signs tokens")
+    options = parser.parse_args()
+    if options.test == "compose" and not options.rate > 0:
+        parser.error("--rate must be above 0")
+    return options
 
 
 def main() -> None:
@@ -74,6 +92,8 @@ def main() -> None:
         asyncio.run(example.test(folder))
     elif options.test == "faults":
         asyncio.run(test_faults(folder, options))
+    elif options.test == "compose":
+        asyncio.run(test_compose(folder, options))
     else:
         asyncio.run(outage.test(folder, options.seconds))
     shutil.rmtree(folder)

@@ -2,8 +2,10 @@
 
 import json
 import os
+import sys
 import time
 from pathlib import Path
+from urllib.request import urlopen
 from uuid import uuid4
 
 from ursula_client import Ursula
@@ -12,10 +14,14 @@ settings = json.loads(Path("settings.json").read_text())
 
 
 def token():
+    if settings["token_url"]:
+        with urlopen(f"{settings['token_url']}/{Path(sys.argv[0]).stem}") as response:
+            return response.read().decode()
     return Path(settings["token_file"]).read_text().strip()
 
 
-client = Ursula(settings["url"], bucket=settings["bucket"], token=token if settings["token_file"] else None)
+has_token = settings["token_url"] or settings["token_file"]
+client = Ursula(settings["url"], bucket=settings["bucket"], token=token if has_token else None, tls=settings["ca_file"])
 APPROVAL_SECONDS = settings["approval_seconds"]
 SLEEP_SECONDS = settings["sleep_seconds"]
 LEASE_SECONDS = settings["lease_seconds"]

@@ -1,0 +1,279 @@
+"""The runs of the guide on compose.yaml, with TLS, short-lived tokens, traces, expiry and the loss of a zone."""
+
+import asyncio
+import contextlib
+import inspect
+import itertools
+import json
+import time
+from asyncio.subprocess import Process
+from collections import defaultdict
+from collections.abc import Coroutine
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from ursula_client import AsyncStream, AsyncUrsula, NotFoundError, UrsulaError
+from workers.servers import CLOCK_ALLOWANCE_SECONDS
+from workers.waiting import same, until
+
+from . import zone
+from .backend import RUNS_BUCKET, TOKEN_SECONDS, TRACES_BUCKET, Backend
+from .checker import Run, check_all
+from .driver import PLANS, User
+from .faults import check_coverage
+from .fleet import Fleet
+from .monitor import SAMPLE_SECONDS, SERVERS, Memory, query
+from .project import LANGUAGES, Buttons, Project, Settings
+from .traces import Recorder
+
+URL = "https://127.0.0.1:4437"
+LEASE_SECONDS = 10
+REST_SECONDS = (5, 15)
+# Less than the loss of the zone in a test of 30 minutes, so no run can wait for its return.
+RUN_SECONDS_MAX = 150
+# An election, the leases of the lost gateway, and a sleep.
+STALL_SECONDS_MAX = 30
+# Reads renew a lifetime only once a second. A worker can read a run after the test has, when it wakes from a freeze.
+EXPIRY_EARLY_SECONDS = 2
+EXPIRY_LATE_SECONDS = 60
+# The rules that a lost zone triggers look back two minutes.
+ALERT_SECONDS = 150
+STREAMS = "sum by (instance) (ursula_node_streams)"
+# The wake stream, and internal ones such as the state of the subscription.
+STREAMS_LEFT_MAX = 10
+
+
+@dataclass(frozen=True)
+class Load:
+    seconds: int
+    runs_per_second: float
+    lifetime_seconds: int
+    seed: int
+
+
+class Application:
+    def __init__(self, project: Project, backend: Backend, settings: Settings, load: Load) -> None:
+        assert settings.ca_file
+        self._project = project
+        self._backend = backend
+        self._settings = settings
+        self._load = load
+        connect = partial(AsyncUrsula, URL, tls=settings.ca_file)
+        self._reader = connect(bucket=RUNS_BUCKET, token=partial(backend.token, "follow"))
+        self._operator = connect(bucket=RUNS_BUCKET, token=partial(backend.token, "operator"))
+        self._traces = connect(bucket=TRACES_BUCKET, token=partial(backend.token, "operator"))
+        self._forgetful_reader = connect(bucket=RUNS_BUCKET, token=backend.token("follow"))
+        self._recorder = Recorder(URL, settings.ca_file, backend)
+        self._fleet = Fleet(project, settings, load.seed, REST_SECONDS)
+        # These get no faults, so they outlive their tokens, and a leak shows.
+        self._programs: dict[str, Process] = {}
+        self._runs: list[Run] = []
+        self._lifetimes: list[float] = []
+        self._lost: list[str] = []
+        self._alerts: dict[str, float] = {}
+        self._began = time.time()
+
+    async def run(self) -> None:
+        for client in (self._operator, self._traces):
+            await client.create_bucket(default_ttl=self._load.lifetime_seconds)
+        for name, language in itertools.product(("worker", "press", "follow"), LANGUAGES):
+            self._programs[f"{name} {language}"] = await self._project.start(language, name)
+        self._memory = Memory({name: program.pid for name, program in self._programs.items()})
+        fetches = self._backend.fetches
+        await until("the programs to start", lambda: min(fetches["worker"], fetches["follow"]) >= len(LANGUAGES))
+        self._began = time.time()
+        await together(
+            self._play_all(),
+            self._fleet.run(),
+            self._lose_zone(),
+            self._memory.watch(self._load.seconds),
+            self._report(),
+            self._check_token_expires(),
+        )
+
+    async def judge(self) -> None:
+        """Gives all verdicts, also after one has failed."""
+        verdicts = {
+            "every run has ended rightly": self._check_runs,
+            "runs have ended all the time": self._check_progress,
+            "the readers of all runs have every event once and in order": self._check_followers,
+            "the oldest workers still get work": self._check_workers,
+            "runs and traces have expired, and no node keeps them": self._check_expiry,
+            "only the lost zone has restarted": self._check_restarts,
+            "memory is level": self._memory.check,
+            "no alert remains": self._check_alerts,
+        }
+        failed = []
+        for name, check in verdicts.items():
+            try:
+                result = check()
+                if inspect.isawaitable(result):
+                    await result
+                print(f"ok   {name}")
+            except AssertionError as error:
+                print(f"FAIL {name}: {error}")
+                failed.append(name)
+        same("failed verdicts", failed, [])
+
+    async def _play_all(self) -> None:
+        buttons = [Buttons(self._project, self._programs[f"press {language}"]) for language in LANGUAGES]
+
+        async def play(number: int, plan: str) -> None:
+            await asyncio.sleep(number / self._load.runs_per_second)
+            run = Run(f"runs/{number}-{plan}", plan)
+            self._runs.append(run)
+            # Faults seek busy workers, so they would use up all attempts of the last few runs.
+            self._fleet.has_faults = number < count - 1
+            # Each plan gets the buttons of both languages.
+            language = number // len(PLANS) % len(buttons)
+            await self._play(User(run, self._reader, buttons[language], self._settings))
+
+        count = int(self._load.seconds * self._load.runs_per_second)
+        await together(*map(play, range(count), itertools.cycle(PLANS)))
+        self._fleet.is_needed = False
+
+    async def _play(self, user: User) -> None:
+        """The whole life of a run and of its trace."""
+        run = user.run
+        both = together(user.play(self._project), self._recorder.record(user))
+        try:
+            _, trace = await asyncio.wait_for(both, RUN_SECONDS_MAX)
+        except TimeoutError:
+            history = [f"{event.time} {event.data}" for event in run.events]
+            raise AssertionError("\n".join([f"{run.name} has not ended", *history])) from None
+        read_at = time.time()
+        stored = [(event.next, event.data) async for event in user.stream.read()]
+        same(f"the stored events of {run.name}", stored, [(event.next, event.data) for event in run.events])
+        stream = self._traces.stream(trace.name)
+        trace_read_at = await trace.check(stream)
+        await together(self._until_expired(user.stream, read_at), self._until_expired(stream, trace_read_at))
+
+    async def _until_expired(self, stream: AsyncStream, read_at: float) -> None:
+        lifetime = self._load.lifetime_seconds
+        earliest = lifetime - EXPIRY_EARLY_SECONDS
+        await asyncio.sleep(read_at + earliest - 2 - time.time())
+        with contextlib.suppress(NotFoundError):
+            # HEAD does not renew the lifetime.
+            while await stream.info():
+                assert time.time() < read_at + lifetime + EXPIRY_LATE_SECONDS, f"{stream.name} does not expire"
+                await asyncio.sleep(3)
+        age = time.time() - read_at
+        assert age >= earliest, f"{stream.name} is gone {age:.1f} s after its last read"
+        self._lifetimes.append(age)
+
+    async def _lose_zone(self) -> None:
+        """Also notes the alerts at the end of the load, or later if the rules need more time."""
+        await asyncio.sleep(self._load.seconds / 3)
+        self._lost = await zone.lose(self._load.seconds / 10)
+        await asyncio.sleep(max(ALERT_SECONDS, self._began + self._load.seconds - time.time()))
+        self._alerts = await query("ALERTS", "alertname")
+
+    async def _report(self) -> None:
+        for second in itertools.count():
+            if not self._fleet.is_needed:
+                return
+            for program in self._programs.values():
+                self._project.check_alive(program)
+            if second % 60 == 0:
+                ended = sum(bool(run.find("RUN_FINISHED")) for run in self._runs)
+                streams = await query(STREAMS)
+                alerts = await query('ALERTS{alertstate="firing"}', "alertname")
+                print(
+                    f"{time.time() - self._began:4.0f} s: {ended} of {len(self._runs)} runs have ended,",
+                    f"{max(streams.values()):.0f} streams exist, {len(self._lifetimes)} have expired",
+                    *alerts,
+                    flush=True,
+                )
+            await asyncio.sleep(1)
+
+    async def _check_token_expires(self) -> None:
+        """Otherwise the programs would pass without renewing theirs."""
+        await asyncio.sleep(TOKEN_SECONDS + CLOCK_ALLOWANCE_SECONDS + 2)
+        try:
+            await self._forgetful_reader.folders("runs/")
+        except UrsulaError as error:
+            same("the error of an old token", error.code, "token_expired")
+        else:
+            raise AssertionError("an old token is accepted")
+
+    def _check_runs(self) -> None:
+        counts = check_all(self._runs, self._project.folder, self._fleet.freezes, self._settings)
+        counts.update(self._fleet.faults)
+        counts.update({f"tokens for {program}": number for program, number in self._backend.fetches.items()})
+        for name, number in sorted(counts.items()):
+            print(f"{number:7} {name}")
+        check_coverage(counts)
+
+    def _check_progress(self) -> None:
+        # A stop needs no worker.
+        endings = [run.events[-1].time for run in self._runs if run.status != "stopped"]
+        times = sorted(ending.timestamp() - self._began for ending in endings if ending)
+        # After the load, only the slowest runs are left.
+        times = [moment for moment in times if moment < self._load.seconds]
+        stall, start = max((end - start, start) for start, end in itertools.pairwise([0, *times, self._load.seconds]))
+        print(f"the longest time in which no worker has ended a run: {stall:.1f} s, from {start:.0f} s")
+        assert stall <= STALL_SECONDS_MAX, f"that is more than {STALL_SECONDS_MAX} s"
+
+    def _check_followers(self) -> None:
+        for language in LANGUAGES:
+            followed = defaultdict(list)
+            for line in (self._project.folder / f"followed-{language}.jsonl").read_text().splitlines():
+                name, data = json.loads(line)
+                followed[name].append(data)
+            for run in self._runs:
+                same(f"{run.name} in {language}", followed[run.name], [event.data for event in run.events])
+
+    def _check_workers(self) -> None:
+        effects = map(json.loads, (self._project.folder / "effects.jsonl").read_text().splitlines())
+        last_third = self._began + self._load.seconds * 2 / 3
+        pids = [effect["pid"] for effect in effects if effect["time"] > last_third]
+        for language in LANGUAGES:
+            count = pids.count(self._programs[f"worker {language}"].pid)
+            print(f"the oldest worker in {language} has {count} of the {len(pids)} effects in the last third")
+            assert count, "it has stopped working"
+
+    async def _check_expiry(self) -> None:
+        ages = f"{min(self._lifetimes):.0f} to {max(self._lifetimes):.0f} s"
+        print(f"{len(self._lifetimes)} streams were gone {ages} after their last read")
+        same("the streams beside the runs", [name async for name in self._operator.list()], ["wakes"])
+        same("the lifetime of the wake stream", (await self._operator.stream("wakes").info()).ttl, None)
+        same("the traces", [name async for name in self._traces.list()], [])
+        # Prometheus must have scraped the nodes again.
+        await asyncio.sleep(2 * SAMPLE_SECONDS)
+        streams = await query(STREAMS)
+        print("streams of the nodes:", *(f"{count:.0f}" for count in streams.values()))
+        same("the nodes that answer", len(streams), 3)
+        assert max(streams.values()) <= STREAMS_LEFT_MAX, "a node keeps expired streams"
+
+    async def _check_restarts(self) -> None:
+        restarts = await query(f"changes(process_start_time_seconds{SERVERS}[{self._range()}]) > 0")
+        same("the restarts", restarts, dict.fromkeys(self._lost, 1))
+
+    async def _check_alerts(self) -> None:
+        fired = await query(f'count_over_time(ALERTS{{alertstate="firing"}}[{self._range()}])', "alertname")
+        print("alerts that have fired:", *sorted(fired))
+        same("the alerts at the end of the load", list(self._alerts), [])
+        same("the alerts after the last expiry", list(await query("ALERTS", "alertname")), [])
+
+    def _range(self) -> str:
+        return f"{time.time() - self._began:.0f}s"
+
+
+async def together(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
+    """Unlike `gather`, ends the others after a failure, so that their errors do not bury the first one."""
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(coroutine) for coroutine in coroutines]
+    return [task.result() for task in tasks]
+
+
+async def test(folder: Path, ca_file: Path, key_file: Path, load: Load) -> None:
+    backend = Backend(key_file)
+    with backend.serve() as token_url:
+        settings = Settings(URL, RUNS_BUCKET, token_url=token_url, ca_file=str(ca_file), lease_seconds=LEASE_SECONDS)
+        async with Project(folder, URL) as project:
+            project.replace_app(settings)
+            application = Application(project, backend, settings, load)
+            await application.run()
+            await application.judge()
