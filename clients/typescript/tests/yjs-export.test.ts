@@ -5,11 +5,16 @@ import { before, suite, test } from "node:test"
 import { promisify } from "node:util"
 
 import { YjsProvider, readHistory } from "ursula-client/yjs"
+import type { YjsHistory } from "ursula-client/yjs"
 import * as Y from "yjs"
 
 import { Server, clientOf, eventually, freshName, suiteOwner } from "./lib/processes.js"
 
 const TEXT = "Typed letter by letter, with a snapshot after every tenth."
+
+function textsOf(history: YjsHistory): string[] {
+  return history.versions.map((_, version) => history.at(version).getText("body").toString())
+}
 
 suite("yjs: export and import", () => {
   const owner = suiteOwner()
@@ -46,8 +51,11 @@ suite("yjs: export and import", () => {
       assert.equal(text, TEXT)
       const history = await readHistory(client, `${to}note`)
       assert.equal(history.isComplete, keepsHistory)
-      const texts = history.versions.map((_, version) => history.at(version).getText("body").toString())
-      const typed = Array.from(TEXT, (_, last) => TEXT.slice(0, last + 1))
+      const texts = textsOf(history)
+      assert.deepEqual(texts, textsOf(await readHistory(client, `${from}note`)))
+      // A snapshot also has the stored edits that its editor has not read back yet, and later versions build on it.
+      const first = keepsHistory ? 1 : (texts[0]?.length ?? 0)
+      const typed = Array.from(TEXT, (_, last) => TEXT.slice(0, Math.max(last + 1, first)))
       assert.deepEqual(texts, keepsHistory ? typed : typed.slice(-texts.length))
     })
   }
