@@ -34,7 +34,7 @@ class Worker:
         """Those that the server may still count."""
         self._just_ended: set[Lease] = set()
         self._queued: deque[tuple[Lease, Link]] = deque()
-        """The streams that have no slot yet."""
+        """The streams that have no job yet. Only those of a lease of the whole subscription wait for a slot."""
         self._jobs: set[Job] = set()
         self._tasks: set[asyncio.Task[None]] = set()
         self._claiming: asyncio.Task[None] | None = None
@@ -134,8 +134,10 @@ class Worker:
     async def _claim(self, slots: int) -> None:
         for lease in await self._claims.claim(slots, self._note_overtaken):
             self._leases.add(lease)
-            self._queued.extend((lease, link) for link in lease.links)
-            if lease.links:
+            # No slot may be left if an overdue claim and its successor have both brought work.
+            has_slot = len(self._jobs) + len(self._queued) < self.options.concurrency
+            if lease.links and has_slot:
+                self._queued.extend((lease, link) for link in lease.links)
                 self.reporter.hold(lease)
             else:
                 self.reporter.end(lease)

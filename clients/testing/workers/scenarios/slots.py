@@ -30,6 +30,19 @@ async def leaves_to_others_what_it_cannot_begin(world: World) -> None:
     same("events", sorted(first.events() + second.events()), list(range(6)))
 
 
+@scenario()
+async def gives_back_what_an_overdue_claim_brings_to_a_full_worker(world: World) -> None:
+    await world.subscribe()
+    await world.backlog(4)
+    overdue = world.relay.hold("/claim$", responses=True, times=1)
+    first = await world.worker(concurrency=2)
+    await first.take(2)
+    overdue.open()
+    second = await world.worker(concurrency=8)
+    await second.take(2)
+    same("events", sorted(first.events() + second.events()), list(range(4)))
+
+
 @scenario("stream", "whole", "older")
 async def keeps_the_order_of_each_stream(world: World) -> None:
     await world.subscribe()
