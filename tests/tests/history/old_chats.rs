@@ -100,13 +100,15 @@ impl World {
     /// Appends records of zeros, and waits until the log has lost all earlier records.
     fn write_zeros(&self, records: usize) {
         let log = fs::read_dir(self.cluster.data_folder(1).join("log")).expect("a log").flatten();
-        let segments = log.map(|file| file.path()).filter(|path| path.extension() == Some("log".as_ref()));
-        let newest = segments.max().expect("a segment");
+        let segments: Vec<PathBuf> =
+            log.map(|file| file.path()).filter(|path| path.extension() == Some("log".as_ref())).collect();
+        assert!(!segments.is_empty());
         for _ in 0..records {
             self.must("POST", ZEROS, &[BINARY], vec![0; ZEROS_BYTES]);
         }
         self.pack(1);
-        eventually("a log without the old records", || (!newest.exists()).then_some(()));
+        // The first segment can outlast later ones, because it also has entries of the meta group.
+        eventually("a log without the old records", || segments.iter().all(|path| !path.exists()).then_some(()));
     }
 
     fn restart(&mut self) {
@@ -126,8 +128,10 @@ impl World {
         let before = self.s3.faults().round_trips();
         let records = self.records(path, query);
         let round_trips = (self.s3.faults().round_trips() - before) as usize;
-        let gets = sum(&self.cluster, "ursula_node_pack_gets_total") as usize;
-        assert!(gets > 0, "only the store has {path}");
+        // The node updates this metric periodically.
+        let gets = eventually(&format!("GETs, because only the store has {path}"), || {
+            Some(sum(&self.cluster, "ursula_node_pack_gets_total") as usize).filter(|gets| *gets > 0)
+        });
         Cold { records, gets, round_trips }
     }
 
