@@ -127,8 +127,10 @@ pub(crate) fn import(state: &mut State, more: More) -> Result<Reply, Error> {
             if !key.name.is_companion() {
                 stream.touched = state.now;
             }
-            // The lost cluster may have postponed idle timers by a clock that was ahead.
             if let Some(timers) = stream.timers_mut() {
+                // Packs lack the last renewals.
+                timers.postpone(state.now);
+                // The lost cluster may have ordered them by a clock that was ahead.
                 timers.reindex(state.now);
             }
             stream.indexed = stream.due_at().unwrap_or_default();

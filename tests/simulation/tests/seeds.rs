@@ -260,6 +260,12 @@ fn fires_a_restored_idle_timer_although_the_lost_cluster_was_ahead() {
 
 #[test]
 #[ignore = "slow"]
+fn restarts_the_idle_time_of_restored_timers() {
+    pinned("--load timers", 1_798_820_354, &["restored_timers", "fired_idle_timers"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn marks_only_the_dead_run_when_gateways_return_long_after_the_nodes() {
     pinned("--accident outage", 2, &["outages_survived"]);
 }
