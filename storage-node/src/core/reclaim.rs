@@ -84,8 +84,8 @@ impl Core {
             let Some(done) = unneeded.get(&segment) else { return false };
             groups.iter().all(|group| done.contains(group) && durable.contains(group))
         };
-        let log = dir.log().clone();
-        for segment in dir.blocking(move || log.remove(is_unneeded)).await? {
+        let files = dir.clone();
+        for segment in dir.blocking(move || files.remove_segments(is_unneeded)).await? {
             debug!(%segment, "a log segment had only deleted records");
         }
         Ok(search)

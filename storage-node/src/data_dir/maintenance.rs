@@ -83,13 +83,7 @@ impl DataDir {
                 let needs = needs[core_of(group, needs.len())].as_ref();
                 needs.is_none_or(|needs| needs.has(segment, group))
             };
-            // Without the damaged segment, the next process would take a lost replica for a new one, and let it vote.
-            let has_all_replicas = needs.iter().flatten().any(|needs| needs.has_all_replicas);
-            let evidence = inner.lost_records.filter(|_| !has_all_replicas).map(|damage| damage.segment);
-            let unneeded = |segment, groups: &[GroupId]| {
-                Some(segment) != evidence && !groups.iter().any(|group| has(segment, *group))
-            };
-            inner.log.remove(unneeded)?;
+            dir.remove_segments(|segment, groups| !groups.iter().any(|group| has(segment, *group)))?;
             // This also runs on a nearly full disk: these files are its reserve.
             while inner.log.prepare_spare()? {}
             // Each summary reads a segment, so only some are made in a round.
@@ -97,6 +91,20 @@ impl DataDir {
             (0..room).try_for_each(|_| inner.log.summarize().map(drop))
         })
         .await
+    }
+
+    /// Removes the segments that are unneeded for all groups that may have data in them, and returns them. Blocks.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub(crate) fn remove_segments(
+        &self,
+        is_unneeded: impl Fn(SegmentId, &[GroupId]) -> bool,
+    ) -> io::Result<Vec<SegmentId>> {
+        // Without the damaged segment, the next process would take a lost replica for a new one, and let it vote.
+        let has_all_replicas = self.needs().iter().flatten().any(|needs| needs.has_all_replicas);
+        let evidence = self.0.lost_records.filter(|_| !has_all_replicas).map(|damage| damage.segment);
+        self.0.log.remove(|segment, groups| Some(segment) != evidence && is_unneeded(segment, groups))
     }
 
     fn needs(&self) -> MutexGuard<'_, Vec<Option<LogNeeds>>> {

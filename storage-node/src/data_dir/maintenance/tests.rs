@@ -124,6 +124,8 @@ async fn keeps_the_damage_that_hides_a_replica_until_its_repair() {
         world.put(H);
         world.dir.need(0, LogNeeds { has_all_replicas: false, ..world.needs(&[]) });
         assert!(world.left().await.contains(&1));
+        let removed = world.dir.remove_segments(|_, _| true).expect("a disk");
+        assert!(!removed.contains(&SegmentId(1)), "also on a full disk");
     }
     let world = World::on(io);
     world.dir.need(0, world.needs(&[]));
