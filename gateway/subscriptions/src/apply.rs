@@ -56,26 +56,32 @@ impl State {
                 Arc::make_mut(self.sweep.get_or_insert_default()).advance(&window, Millis(horizon));
                 self.replace_cursors(&streams, cursors);
             }
-            Event::Replaying { stream, replay } if replay.messages.is_empty() => self.replays.remove(&stream),
-            Event::Replaying { stream, replay } => self.replays.insert(stream, replay),
+            Event::Replaying { stream, replay } => {
+                if replay.messages.is_empty() {
+                    self.replays.remove(&stream);
+                } else {
+                    self.replays.insert(stream, replay);
+                }
+            }
             Event::Replayed(stream, until) => self.replayed = Some((stream, until)),
         }
     }
 
     /// Applies a record to the wake of one stream, or without a generation to that of the subscription.
     fn apply_to_wake(&mut self, lease: Option<u64>, event: Event) {
-        let (wake, failure) = match lease.map(|generation| self.leases.get_mut(&generation).map(Arc::make_mut)) {
-            None => (self.wake.as_mut(), &mut self.failure),
-            Some(Some(lease)) => (Some(&mut lease.wake), &mut lease.failure),
-            Some(None) => (None, &mut None),
+        let mut changed = lease.and_then(|generation| self.leases.get(generation)).cloned();
+        let (wake, failure) = match &mut changed {
+            Some(changed) => (Some(&mut changed.wake), &mut changed.failure),
+            None if lease.is_none() => (self.wake.as_mut(), &mut self.failure),
+            None => (None, &mut None),
         };
         match event {
             Event::Woken { id, at, stream, snapshot } => {
                 self.generation += 1;
                 let wake = Wake { id, since: at, stream, snapshot: Arc::new(snapshot), ..Wake::default() };
-                self.set_wake(lease, Some(wake));
+                return self.set_wake(lease, Some(wake));
             }
-            Event::Ended => self.set_wake(lease, None),
+            Event::Ended => return self.set_wake(lease, None),
             Event::Delivered { until } => {
                 *failure = None;
                 if let Some(wake) = wake {
@@ -112,7 +118,10 @@ impl State {
                     self.apply_note(note);
                 }
             }
-            other => self.apply(other),
+            other => return self.apply(other),
+        }
+        if let Some((generation, changed)) = lease.zip(changed) {
+            self.leases.insert(generation, changed);
         }
     }
 
@@ -121,10 +130,10 @@ impl State {
             self.wake = wake;
             return;
         };
-        match wake {
-            Some(wake) => self.leases.insert(generation, Arc::new(StreamLease { wake, failure: None })),
-            None => self.leases.remove(&generation),
-        };
+        self.leases.remove(generation);
+        if let Some(wake) = wake {
+            self.leases.insert(generation, StreamLease { wake, failure: None });
+        }
     }
 
     fn apply_note(&mut self, note: Note) {
@@ -160,10 +169,13 @@ impl State {
     }
 
     fn end_pauses(&mut self) {
-        let of_streams = self.leases.values_mut().flat_map(|lease| &mut Arc::make_mut(lease).failure);
-        for failure in of_streams.chain(&mut self.failure) {
-            failure.retry_at = 0;
-        }
+        let end_pause = |failure: &mut Option<FailedDeliveries>| {
+            if let Some(failure) = failure {
+                failure.retry_at = 0;
+            }
+        };
+        self.leases.change_all(|lease| end_pause(&mut lease.failure));
+        end_pause(&mut self.failure);
         self.stalls.retry_at = 0;
         for stalled in self.stalls.streams.values_mut() {
             stalled.retry_at = 0;

@@ -18,15 +18,6 @@ pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// More than any other pause, and than the usual difference between the clocks of gateways.
 const PAUSE_MAX: Duration = Duration::from_secs(180);
 
-/// What is due next.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Due {
-    /// The delivery of the wake, at this time.
-    Delivery(Millis),
-    /// The end of the lease: see [`State::lease_left`].
-    Expiry,
-}
-
 /// What wakes a worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Delivery {
@@ -88,12 +79,11 @@ pub struct DeadLetter {
 }
 
 impl State {
-    /// What is due next for the wakes that are under way, with their generations.
-    pub fn dues(&self) -> impl Iterator<Item = (u64, Due)> {
-        self.wakes().filter_map(|(generation, wake)| {
-            let retry_at = Millis(self.failure_of(generation).map_or(0, |failure| failure.retry_at));
-            let due = if wake.is_delivered { wake.until.map(|_| Due::Expiry) } else { Some(Due::Delivery(retry_at)) };
-            Some((generation, due?))
+    /// The generations of the wakes that are not delivered yet, and when each delivery is due.
+    pub fn undelivered(&self) -> impl Iterator<Item = (u64, Millis)> {
+        self.waiting_wakes().filter(|(_, wake)| !wake.is_delivered).map(|(generation, _)| {
+            let retry_at = self.failure_of(generation).map_or(0, |failure| failure.retry_at);
+            (generation, Millis(retry_at))
         })
     }
 
@@ -115,15 +105,14 @@ impl State {
 
     /// The streams whose next messages have had all attempts. A lower limit does not take one away from its holder.
     fn given_up(&self) -> impl Iterator<Item = (&Arc<str>, &Stalled)> {
-        let handed_out = self.handed_out();
         let all = self.stalls.streams.iter().filter(|(_, stalled)| self.is_given_up(stalled));
-        all.filter(move |(name, _)| !handed_out.contains(name))
+        all.filter(|(name, _)| !self.is_handed_out(name))
     }
 
     /// The delivery of a wake that is under way. `id` is that of the subscription.
     pub fn delivery(&self, generation: u64, id: &str, tails: &Tails) -> Option<Delivery> {
         let wake = self.wake_of(generation).filter(|wake| !wake.is_delivered)?;
-        let pending_only = self.short_list.is_some() || self.leases.contains_key(&generation);
+        let pending_only = self.short_list.is_some() || self.leases.get(generation).is_some();
         Some(match &self.config.kind {
             Kind::Webhook(url) => Delivery::Webhook {
                 url: url.clone(),

@@ -3,33 +3,55 @@
 //! A generation names a wake. With leases for single streams, the wake of the subscription has no lease: it only tells workers that
 //! some stream is free, and ends with the next claim.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::Kind;
 use crate::error::SubscriptionError;
-use crate::limits::{STREAM_LEASES_MAX, STREAM_WEBHOOKS_MAX, Tally, WORKER_LEASES_MAX};
+use crate::limits::{STREAM_LEASES_MAX, STREAM_WEBHOOKS_MAX, WORKER_LEASES_MAX};
+use crate::sharded::ShardedMap;
 use crate::state::State;
+use crate::stream_leases::StreamLeases;
 use crate::token::ClaimAccess;
 use crate::wake::{FailedDeliveries, Wake};
 
 /// For how long a gateway has seen each lease without a renewal. Leases end by this, so no clocks are compared.
 #[derive(Debug, Clone, Default)]
 pub struct LeaseAges {
-    /// By generation: [`Wake::until`], and when it was first seen.
-    seen: BTreeMap<u64, (u64, Duration)>,
+    /// By generation.
+    seen: ShardedMap<u64, Seen>,
+    /// The leases of single streams, and the generation, of the state at the last look.
+    leases: StreamLeases,
+    generation: u64,
     now: Duration,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Seen {
+    /// [`Wake::until`], which each renewal changes.
+    until: u64,
+    /// When that value was first seen.
+    since: Duration,
+    /// When the lease ends without a renewal.
+    end: Duration,
 }
 
 impl LeaseAges {
     /// The ages after a look at a state. `now` is from a monotonic clock.
     #[must_use]
     pub fn after(&self, state: &State, now: Duration) -> LeaseAges {
-        let leases = state.wakes().filter_map(|(generation, wake)| Some((generation, wake.until?)));
-        let seen =
-            leases.map(|(generation, until)| (generation, (until, self.since(generation, until).unwrap_or(now))));
-        LeaseAges { seen: seen.collect(), now }
+        let mut seen = self.seen.clone();
+        // A new length in the settings changes every lease of a stream, too.
+        let of_streams = state.leases.differing_generations(&self.leases);
+        for generation in of_streams.into_iter().chain([self.generation, state.generation]) {
+            let Some(until) = state.wake_of(generation).and_then(|wake| wake.until) else {
+                seen.remove(&generation);
+                continue;
+            };
+            let since = self.since(generation, until).unwrap_or(now);
+            let end = since.saturating_add(state.lease_length(generation));
+            seen.insert(generation, Seen { until, since, end });
+        }
+        LeaseAges { seen, leases: state.leases.clone(), generation: state.generation, now }
     }
 
     /// The number of leases.
@@ -37,21 +59,39 @@ impl LeaseAges {
         self.seen.len()
     }
 
+    /// The time until the first lease ends.
+    pub fn shortest_left(&self) -> Option<Duration> {
+        let first = self.seen.values().map(|seen| seen.end).min()?;
+        Some(first.saturating_sub(self.now))
+    }
+
+    /// The generations whose leases had run out at the last look.
+    pub(crate) fn ended(&self) -> impl Iterator<Item = u64> {
+        self.seen.iter().filter(|(_, seen)| seen.end <= self.now).map(|(generation, _)| *generation)
+    }
+
     fn since(&self, generation: u64, until: u64) -> Option<Duration> {
-        self.seen.get(&generation).filter(|(seen, _)| *seen == until).map(|(_, since)| *since)
+        self.seen.get(&generation).filter(|seen| seen.until == until).map(|seen| seen.since)
     }
 }
 
 impl State {
     /// The wakes that are under way, with their generations.
-    pub fn wakes(&self) -> impl Iterator<Item = (u64, &Wake)> {
-        let of_streams = self.leases.iter().map(|(generation, lease)| (*generation, &lease.wake));
+    pub(crate) fn wakes(&self) -> impl Iterator<Item = (u64, &Wake)> {
+        let of_streams = self.leases.iter().map(|(generation, lease)| (generation, &lease.wake));
         of_streams.chain(self.wake.iter().map(|wake| (self.generation, wake)))
+    }
+
+    /// Those of them that no worker has yet.
+    pub fn waiting_wakes(&self) -> impl Iterator<Item = (u64, &Wake)> {
+        let of_streams = self.leases.unsettled().map(|(generation, lease)| (generation, &lease.wake));
+        let all = of_streams.chain(self.wake.iter().map(|wake| (self.generation, wake)));
+        all.filter(|(_, wake)| wake.until.is_none())
     }
 
     /// The wake of a generation, if it is under way.
     pub fn wake_of(&self, generation: u64) -> Option<&Wake> {
-        let of_stream = self.leases.get(&generation).map(|lease| &lease.wake);
+        let of_stream = self.leases.get(generation).map(|lease| &lease.wake);
         of_stream.or(self.wake.as_ref().filter(|_| generation == self.generation))
     }
 
@@ -60,13 +100,8 @@ impl State {
         self.wake.is_none() && self.room() > 0
     }
 
-    /// The streams that have a wake of their own.
-    pub fn leased_streams(&self) -> BTreeMap<&Arc<str>, &Wake> {
-        self.leases.values().map(|lease| (&lease.wake.stream, &lease.wake)).collect()
-    }
-
     /// How much longer the lease of a generation lasts; `None` if it has none.
-    pub fn lease_left(&self, generation: u64, ages: &LeaseAges) -> Option<Duration> {
+    pub(crate) fn lease_left(&self, generation: u64, ages: &LeaseAges) -> Option<Duration> {
         let since = ages.since(generation, self.wake_of(generation)?.until?).unwrap_or(ages.now);
         Some(self.lease_length(generation).saturating_sub(ages.now.saturating_sub(since)))
     }
@@ -105,9 +140,9 @@ impl State {
         self.leases.len() >= STREAM_LEASES_MAX
     }
 
-    /// The streams that any wake has handed out.
-    pub(crate) fn handed_out(&self) -> BTreeSet<&Arc<str>> {
-        self.wakes().flat_map(|(_, wake)| wake.snapshot.keys()).collect()
+    /// Whether any wake has handed out this stream.
+    pub(crate) fn is_handed_out(&self, name: &str) -> bool {
+        self.leases.has_stream(name) || self.wake.as_ref().is_some_and(|wake| wake.snapshot.contains_key(name))
     }
 
     pub(crate) fn lease_length(&self, generation: u64) -> Duration {
@@ -125,24 +160,17 @@ impl State {
         }
         let room = STREAM_LEASES_MAX.saturating_sub(self.leases.len());
         if let Kind::PullWake(_) = self.config.kind {
-            return if room > 0 { room } else { self.room_for_short_names() };
+            if room > 0 || self.leases.tally().exceeds(WORKER_LEASES_MAX) {
+                return room;
+            }
+            return WORKER_LEASES_MAX - self.leases.len();
         }
-        let called = self.leases.values().filter(|lease| lease.failure.is_none()).count();
+        let called = self.leases.iter().filter(|(_, lease)| lease.failure.is_none()).count();
         room.min(STREAM_WEBHOOKS_MAX.saturating_sub(called))
-    }
-
-    /// How many more leases of workers fit into the state.
-    fn room_for_short_names(&self) -> usize {
-        let mut tally = Tally::default();
-        for lease in self.leases.values() {
-            tally.add(&lease.wake.stream);
-            tally.name_bytes += lease.wake.holder.as_deref().map_or(0, str::len);
-        }
-        if tally.exceeds(WORKER_LEASES_MAX) { 0 } else { WORKER_LEASES_MAX - tally.streams }
     }
 
     /// The failed deliveries that delay the wake of a generation.
     pub(crate) fn failure_of(&self, generation: u64) -> Option<&FailedDeliveries> {
-        self.leases.get(&generation).map_or(&self.failure, |lease| &lease.failure).as_ref()
+        self.leases.get(generation).map_or(&self.failure, |lease| &lease.failure).as_ref()
     }
 }

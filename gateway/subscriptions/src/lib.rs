@@ -15,14 +15,13 @@
 //! | files | own |
 //! |---|---|
 //! | `limits`, `error`, `input`, `pauses`, `pattern`, `config`, `patch`, `linked`, `body` | settings and requests |
-//! | `tail`, `cursors`, `by_name`, `sweep`, `stalls`, `replay`, `wake`, `token` | the parts of a state |
+//! | `tail`, `cursors`, `sharded`, `sweep`, `stalls`, `replay`, `wake`, `stream_leases`, `token` | the parts of a state |
 //! | `state`, `position`, `leases`, `event`, `apply` | the state and its log |
 //! | `tails`, `work`, `links`, `view`, `delivery` | the streams, and what follows from them and a state |
 //! | `transition` | decisions |
 
 mod apply;
 mod body;
-mod by_name;
 mod config;
 mod cursors;
 mod delivery;
@@ -38,8 +37,10 @@ mod pattern;
 mod pauses;
 mod position;
 mod replay;
+mod sharded;
 mod stalls;
 mod state;
+mod stream_leases;
 mod sweep;
 mod tail;
 mod tails;
@@ -55,7 +56,7 @@ pub use body::{
 };
 pub use config::{Config, DeadLetterConfig, Kind, Leases, MOST_LEASE_MS, Start, SubscriptionId};
 pub use cursors::{Cursor, CursorMap};
-pub use delivery::{DeadLetter, Delivery, Due, Report};
+pub use delivery::{DeadLetter, Delivery, Report};
 pub use error::SubscriptionError;
 pub use event::{Event, Note, decode, encode};
 pub use leases::LeaseAges;
@@ -66,6 +67,7 @@ pub use pattern::Pattern;
 pub use replay::{Replay, ReplayedMessage};
 pub use stalls::Stalled;
 pub use state::{State, Status};
+pub use stream_leases::StreamLeases;
 pub use sweep::Window;
 pub use tail::Tail;
 pub use tails::Tails;

@@ -1,12 +1,11 @@
 //! The state of a subscription: what the records in its log add up to.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use ursula_common::Millis;
 
-use crate::by_name::ByName;
 use crate::config::{Config, Leases};
 use crate::cursors::Cursor;
 use crate::error::SubscriptionError;
@@ -14,11 +13,13 @@ use crate::limits::{LINKS_MAX, NAME_BYTES_MAX, SHORT_LIST_MAX};
 use crate::linked::Linked;
 use crate::pattern::Pattern;
 use crate::replay::Replay;
+use crate::sharded::ByName;
 use crate::stalls::Stalls;
+use crate::stream_leases::StreamLeases;
 use crate::sweep::{Sweep, Window};
 use crate::tail::Tail;
 use crate::token::Secret;
-use crate::wake::{FailedDeliveries, StreamLease, Wake};
+use crate::wake::{FailedDeliveries, Wake};
 
 /// The configuration, the cursors and the current wake of a subscription. A clone shares everything that can be large.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,8 +51,8 @@ pub struct State {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wake: Option<Wake>,
     /// The wakes of single streams, by generation.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) leases: BTreeMap<u64, Arc<StreamLease>>,
+    #[serde(default, skip_serializing_if = "StreamLeases::is_empty")]
+    pub leases: StreamLeases,
     /// The last deliveries, if they failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<FailedDeliveries>,
@@ -98,7 +99,7 @@ impl State {
             retired: 0,
             generation: 0,
             wake: None,
-            leases: BTreeMap::new(),
+            leases: StreamLeases::default(),
             failure: None,
             stalls: Stalls::default(),
             sweep: None,
@@ -201,7 +202,7 @@ impl State {
     }
 
     pub(crate) fn failures(&self) -> impl Iterator<Item = &FailedDeliveries> {
-        self.failure.iter().chain(self.leases.values().flat_map(|lease| &lease.failure))
+        self.failure.iter().chain(self.leases.unsettled().flat_map(|(_, lease)| &lease.failure))
     }
 
     /// The streams whose cursor, attempts or replay differ in another state, perhaps several times.

@@ -6,8 +6,8 @@
 mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 use std::sync::Arc;
+use std::{iter, mem};
 
 use ursula_common::{Millis, Offset};
 
@@ -30,9 +30,8 @@ pub(crate) type Stream<'a> = (&'a Arc<str>, &'a Tail);
 #[derive(Debug, Clone, Default)]
 pub struct Tails {
     sizes: Sizes,
-    /// The state that the indexes were made for, and the streams that its wakes have.
+    /// The state that the indexes were made for.
     settled: Option<State>,
-    handed_out: BTreeSet<Arc<str>>,
     /// Streams that are linked by name, or about to be.
     named: Arc<BTreeSet<Arc<str>>>,
 
@@ -48,9 +47,9 @@ pub struct Tails {
     /// Streams with a cursor beyond their end, or with attempts on a message that no longer exists.
     inconsistent: BTreeSet<Arc<str>>,
 
-    /// The streams with work that are not stalled, in the order in which they began to wait.
+    /// The streams with work that are neither stalled nor leased, in the order in which they began to wait.
     queue: BTreeSet<Turn>,
-    /// Those of them whose position needs a search.
+    /// The streams with a turn whose position needs a search.
     unlocated: BTreeSet<Turn>,
     /// Counts the calls of [`Tails::complete`].
     round: u64,
@@ -75,6 +74,8 @@ struct Entry {
     tail: Tail,
     class: Class,
     turn: Option<Turn>,
+    /// Whether it has a lease of its own. It keeps its turn then, but is not in the queue.
+    is_leased: bool,
     /// The position at which it waits, if that is known.
     waits_at: Option<Offset>,
 }
@@ -131,7 +132,7 @@ impl Tails {
     pub fn insert(&mut self, name: Arc<str>, tail: Tail) {
         let entry = match self.take(&name).filter(|before| before.tail.id == tail.id) {
             Some(before) => Entry { tail: Tail { found: tail.found.or(before.tail.found), ..tail }, ..before },
-            None => Entry { tail, class: Class::Idle, turn: None, waits_at: None },
+            None => Entry { tail, class: Class::Idle, turn: None, is_leased: false, waits_at: None },
         };
         self.gone.remove(&name);
         self.kept.remove(&name);
@@ -214,14 +215,14 @@ impl Tails {
         self.all.get_key_value(name).map(|(name, entry)| (name, &entry.tail))
     }
 
-    /// The streams with work that are not stalled, the longest waiting first. `state` may be that of a decision in the
-    /// making: the streams that it has moved come last.
+    /// The streams with work that are not stalled, the longest waiting first. Leased ones may be missing. `state` may be
+    /// that of a decision in the making: the streams that it has moved come last.
     pub(crate) fn waiting<'a>(&'a self, state: &'a State) -> impl Iterator<Item = Stream<'a>> {
         let keeps_turn = |(name, tail): &Stream<'_>| {
             let entry = &self.all[*name];
             entry.turn.is_some() && entry.waits_at == state.position(name, tail).known()
         };
-        let queued = self.queue.iter().filter_map(|turn| self.stream(&turn.name)).filter(keeps_turn);
+        let queued = self.queue_of(state).filter_map(|turn| self.stream(&turn.name)).filter(keeps_turn);
         let changed = self.settled.iter().flat_map(|settled| BTreeSet::from_iter(state.differences(settled)));
         let moved = changed.filter_map(|name| self.stream(&name)).filter(move |stream| !keeps_turn(stream));
         queued.chain(moved).filter(|(name, tail)| !state.stalls.streams.contains(name) && state.has_work(name, tail))
@@ -231,18 +232,34 @@ impl Tails {
         self.inconsistent.iter()
     }
 
+    /// The queue, and at their places in it the streams whose leases a decision in the making has ended.
+    fn queue_of<'a>(&'a self, state: &State) -> impl Iterator<Item = &'a Turn> {
+        let differing = self.settled.iter().flat_map(|settled| state.leases.differing_streams(&settled.leases));
+        let entries = differing.filter_map(|name| self.all.get(&name)).filter(|entry| entry.is_leased);
+        let released: BTreeSet<&Turn> = entries.filter_map(|entry| entry.turn.as_ref()).collect();
+        let mut released = released.into_iter().peekable();
+        let mut queued = self.queue.iter().peekable();
+        iter::from_fn(move || {
+            let earlier = released.next_if(|turn| queued.peek().is_none_or(|next| turn < next));
+            earlier.or_else(|| queued.next())
+        })
+    }
+
     /// Notes what is different in a newer state.
     fn follow(&mut self, state: &State) {
-        let handed_out: BTreeSet<Arc<str>> = state.handed_out().into_iter().cloned().collect();
-        self.changed.extend(handed_out.symmetric_difference(&self.handed_out).cloned());
-        self.handed_out = handed_out;
         let Some(before) = self.settled.replace(state.clone()) else {
             let names = state.cursors.names().chain(state.stalls.streams.names()).chain(state.replays.names());
-            self.changed.extend(names.cloned());
+            let handed_out = state.wakes().flat_map(|(_, wake)| wake.snapshot.keys());
+            self.changed.extend(names.chain(handed_out).cloned());
             self.open_window(state);
             return;
         };
         self.changed.extend(state.differences(&before));
+        self.changed.extend(state.leases.differing_streams(&before.leases));
+        for (one, other) in [(state, &before), (&before, state)] {
+            let handed_out = one.wake.iter().flat_map(|wake| wake.snapshot.keys());
+            self.changed.extend(handed_out.filter(|name| !other.is_handed_out(name)).cloned());
+        }
         let moves = |state: &State| state.sweep.as_ref().map(|sweep| sweep.moves);
         if state.horizon != before.horizon {
             self.changed.extend(self.unlocated.iter().map(|turn| turn.name.clone()));
@@ -280,7 +297,7 @@ impl Tails {
         let is_in_state = state.has_cursor(&name)
             || state.stalls.streams.contains(&name)
             || state.replays.contains(&name)
-            || self.handed_out.contains(&name);
+            || state.is_handed_out(&name);
         let tail = self.get(&name);
         if state.has_outdated_stall(&name, tail) || tail.is_some_and(|tail| state.is_beyond(&name, tail)) {
             self.inconsistent.insert(name.clone());
@@ -302,7 +319,7 @@ impl Tails {
             true if is_in_state || is_named => Class::Pending,
             true if self.window.contains(&name) => Class::Found,
             true => return,
-            false if is_listed || self.handed_out.contains(&name) => Class::Idle,
+            false if is_listed || state.is_handed_out(&name) => Class::Idle,
             false if is_in_state => Class::Retirable,
             false => {
                 self.passed += usize::from(entry.class == Class::Idle);
@@ -317,6 +334,7 @@ impl Tails {
             entry.turn = Some(Turn { round: self.round, appended: entry.tail.appended, name: name.clone() });
         }
         entry.waits_at = position;
+        entry.is_leased = state.leases.has_stream(&name);
         self.put(name, entry);
     }
 
@@ -332,7 +350,9 @@ impl Tails {
         if entry.class == Class::Found {
             self.found.insert(name.clone());
         }
-        self.queue.extend(entry.turn.clone());
+        if !entry.is_leased {
+            self.queue.extend(entry.turn.clone());
+        }
         if entry.waits_at.is_none() {
             self.unlocated.extend(entry.turn.clone());
         }

@@ -107,6 +107,10 @@ impl World {
         assert_eq!(State::fold(None, decode(&whole).expect("a state")), Some(state.clone()));
         self.state = state;
         self.ages = self.ages();
+        let left = self.state.wakes().filter_map(|(generation, _)| self.state.lease_left(generation, &self.ages));
+        let left: Vec<Duration> = left.collect();
+        assert_eq!(self.ages.count(), left.len());
+        assert_eq!(self.ages.shortest_left(), left.into_iter().min());
         answer
     }
 
@@ -119,8 +123,8 @@ impl World {
         self.state.lease_left(self.state.generation, &self.ages())
     }
 
-    fn due(&self) -> Option<Due> {
-        self.state.dues().last().map(|(_, due)| due)
+    fn due(&self) -> Option<Millis> {
+        self.state.undelivered().last().map(|(_, due)| due)
     }
 
     fn delivery(&self) -> Option<Delivery> {

@@ -101,7 +101,7 @@ impl<'a> Transition<'a> {
 
     /// Adds a record about the wake of a generation.
     fn emit_for(&mut self, generation: u64, event: Event) {
-        let is_of_stream = self.state.leases.contains_key(&generation);
+        let is_of_stream = self.state.leases.get(generation).is_some();
         self.emit(if is_of_stream { Event::Lease { generation, event: Box::new(event) } } else { event });
     }
 
@@ -117,9 +117,10 @@ impl<'a> Transition<'a> {
     }
 
     fn expire(&mut self) {
-        let generations = self.state.wakes().map(|(generation, _)| generation);
-        for generation in generations.filter(|generation| self.is_expired(*generation)).collect::<Vec<_>>() {
-            self.end(generation, Ending::Abandoned);
+        for generation in self.ages.ended() {
+            if self.is_expired(generation) {
+                self.end(generation, Ending::Abandoned);
+            }
         }
     }
 

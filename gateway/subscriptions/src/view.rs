@@ -125,9 +125,8 @@ impl View {
         signing: Option<Signing>,
         created_at: String,
     ) -> View {
-        let leased = state.leased_streams();
         let link = |Link { path, link_type, acked_offset, .. }: Link| {
-            let holder = leased.get(&path).and_then(|wake| wake.holder.clone());
+            let holder = state.leases.wake_of_stream(&path).and_then(|wake| wake.holder.clone());
             let stalled = state.stalls.streams.get(&path).filter(|stalled| stalled.attempts > 0);
             let attempts = stalled.map(|stalled| stalled.attempts);
             let retry_at = stalled.map(|stalled| stalled.retry_at).filter(|at| *at > 0 && holder.is_none());
@@ -149,7 +148,7 @@ impl View {
             wake_stream: state.config.wake_stream_name().cloned(),
             lease_ttl_ms: state.config.lease_ttl_ms,
             leases: state.config.leases,
-            leased_streams: state.has_stream_leases().then_some(leased.len()),
+            leased_streams: state.has_stream_leases().then_some(state.leases.len()),
             created_at,
             status: state.status(),
             failure: state.failure_reason(),

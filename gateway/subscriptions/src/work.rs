@@ -101,8 +101,7 @@ impl State {
 
     /// The streams with work that have no lease and are not stalled, the longest waiting first.
     fn fresh<'a>(&'a self, tails: &'a Tails) -> impl Iterator<Item = Stream<'a>> {
-        let leased = self.leased_streams();
-        tails.waiting(self).filter(move |(name, _)| !leased.contains_key(name))
+        tails.waiting(self).filter(|(name, _)| !self.leases.has_stream(name))
     }
 
     fn located<'a>(&'a self, tails: &'a Tails) -> impl Iterator<Item = Stream<'a>> {
@@ -112,10 +111,10 @@ impl State {
     /// The stalled streams that have no lease and get another attempt. At most one suspect stream is leased at a time,
     /// so that a poison message does not turn the messages of the other streams of its worker into dead letters.
     fn retries(&self) -> impl Iterator<Item = (&Arc<str>, &Stalled)> {
-        let held = self.leased_streams();
-        let has_suspect = held.keys().filter_map(|name| self.stalls.streams.get(name)).any(|it| it.is_suspect);
+        let mut suspects = self.stalls.streams.iter().filter(|(_, stalled)| stalled.is_suspect);
+        let has_suspect = suspects.any(|(name, _)| self.leases.has_stream(name));
         self.stalls.streams.iter().filter(move |(name, stalled)| {
-            let must_wait = held.contains_key(name) || has_suspect && stalled.is_suspect;
+            let must_wait = self.leases.has_stream(name) || has_suspect && stalled.is_suspect;
             !must_wait && !self.is_given_up(stalled)
         })
     }

@@ -1,12 +1,10 @@
 //! The check of one subscription: ends a lease that was not renewed, begins a wake, and tidies up. It reads everything that it needs.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::debug;
 use ursula_common::Millis;
-use ursula_subscriptions::{Delivery, Due, Linked, State, SubscriptionError, Tails};
+use ursula_subscriptions::{Delivery, Linked, State, StreamLeases, SubscriptionError, Tails};
 
 use super::RequestError;
 use super::store::{Needs, Store, SubscriptionKey};
@@ -18,7 +16,7 @@ pub(super) struct Checked {
     /// Whether a new message can begin a wake.
     pub(super) is_idle: bool,
     /// The streams with a wake of their own, whose new messages cannot.
-    pub(super) leased: BTreeSet<Arc<str>>,
+    pub(super) leases: StreamLeases,
     /// Why the status is `failed`.
     pub(super) failure: Option<String>,
     /// When the oldest wake began that waits for a worker.
@@ -43,7 +41,8 @@ pub(super) async fn check(store: &Store, key: &SubscriptionKey) -> Result<Option
         debug!(bucket = %key.bucket, subscription = %key.id, %error, "the log of a subscription stays long");
     }
     let (state, now) = (&known.state, store.now());
-    let is_due = state.has_room() || due_in(store, key, state, now).any(|(_, time)| time.is_zero());
+    let has_expired_lease = store.lease_ages(key, state).shortest_left() == Some(Duration::ZERO);
+    let is_due = state.has_room() || has_expired_lease || state.undelivered().any(|(_, due)| due <= now);
     let may_tidy =
         state.cursor_count() >= store.sizes.batch || state.dead_letter(now).is_some() || state.has_foreign_pause(now);
     if !is_due && !may_tidy {
@@ -59,20 +58,13 @@ pub(super) async fn check(store: &Store, key: &SubscriptionKey) -> Result<Option
     }
 }
 
-/// For the generation of each wake, the time until its delivery or the end of its lease.
-fn due_in(store: &Store, key: &SubscriptionKey, state: &State, now: Millis) -> impl Iterator<Item = (u64, Duration)> {
-    let ages = store.lease_ages(key, state);
-    state.dues().filter_map(move |(generation, due)| match due {
-        Due::Delivery(at) => Some((generation, at.since(now))),
-        Due::Expiry => Some((generation, state.lease_left(generation, &ages)?)),
-    })
-}
-
 impl Checked {
     fn new(store: &Store, key: &SubscriptionKey, state: &State, tails: Option<&Tails>) -> Checked {
         let (now, mut deliveries) = (store.now(), Vec::new());
         let mut times = Vec::from_iter(state.next_check(tails.unwrap_or(&Tails::default())).map(|at| at.since(now)));
-        for (generation, time) in due_in(store, key, state, now) {
+        times.extend(store.lease_ages(key, state).shortest_left());
+        for (generation, due) in state.undelivered() {
+            let time = due.since(now);
             let delivery =
                 tails.filter(|_| time.is_zero()).and_then(|tails| state.delivery(generation, key.id.as_str(), tails));
             match delivery.zip(state.wake_of(generation)) {
@@ -81,13 +73,12 @@ impl Checked {
                 None => times.push(time),
             }
         }
-        let waiting = state.wakes().filter(|(_, wake)| wake.until.is_none());
         Checked {
             linked: state.linked(),
             is_idle: state.has_room(),
-            leased: state.leased_streams().into_keys().cloned().collect(),
+            leases: state.leases.clone(),
             failure: state.failure_reason(),
-            waiting_since: waiting.map(|(_, wake)| Millis(wake.since)).min(),
+            waiting_since: state.waiting_wakes().map(|(_, wake)| Millis(wake.since)).min(),
             due_in: times.into_iter().min(),
             deliveries,
         }

@@ -160,7 +160,7 @@ impl Scheduler {
             for (key, checked) in self.watched.selecting(&bucket, name) {
                 let task = Task::Check(key.clone());
                 // A running check may find the subscription idle or with other links, and may not have seen this change.
-                let can_wake = checked.is_idle && checked.linked.contains(name) && !checked.leased.contains(name);
+                let can_wake = checked.is_idle && checked.linked.contains(name) && !checked.leases.has_stream(name);
                 if can_wake || self.queue.is_running(&task) {
                     self.queue.enqueue(task);
                 }

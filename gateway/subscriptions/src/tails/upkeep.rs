@@ -114,6 +114,6 @@ impl Tails {
     /// only to streams that came later, and never to more than a window.
     fn had_turns(&self) -> bool {
         let mut older = self.queue.iter().take_while(|turn| turn.round <= self.barrier);
-        older.all(|turn| self.handed_out.contains(&turn.name))
+        older.all(|turn| self.settled.as_ref().is_some_and(|state| state.is_handed_out(&turn.name)))
     }
 }

@@ -173,14 +173,14 @@ fn the_event_of_a_wake_is_delivered_and_then_waits_for_a_claim() {
     let mut world = world();
     world.check();
     let wake_id = world.state.wake.as_ref().expect("a wake").id.clone();
-    assert_eq!(world.due(), Some(Due::Delivery(Millis(0))));
+    assert_eq!(world.due(), Some(Millis(0)));
     let delivery = world.delivery().expect("a delivery");
     let Delivery::Event { stream, event, .. } = delivery else { panic!("{delivery:?}") };
     assert_eq!((&*stream, &*event.stream, event.generation, event.ts), ("wake/all", "events/a", 1, 5));
     let failed = Report::Failed { reason: "it does not exist".to_owned(), retry_after: None };
     world.decide(|transition| transition.report(&wake_id, failed));
     assert_eq!(world.state.status(), Status::Failed);
-    let Some(Due::Delivery(at)) = world.due() else { panic!("it is tried again") };
+    let Some(at) = world.due() else { panic!("it is tried again") };
     assert!((805..=1205).contains(&at.0), "{at:?}");
     world.decide(|transition| transition.report(&wake_id, Report::Accepted));
     assert_eq!((world.state.status(), world.due()), (Status::Active, None));

@@ -42,6 +42,6 @@ fn a_pause_of_a_clock_that_is_far_ahead_ends() {
         world.decide(|transition| transition.report(&id, report));
         world.clock_error_ms = 0;
         world.check();
-        assert_eq!(world.due() != Some(Due::Delivery(Millis(0))), is_kept, "{clock_error_ms} ms, {asked_s} s");
+        assert_eq!(world.due() != Some(Millis(0)), is_kept, "{clock_error_ms} ms, {asked_s} s");
     }
 }

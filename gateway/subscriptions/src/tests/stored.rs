@@ -61,7 +61,7 @@ fn leases_of_single_streams_keep_their_form() {
     let state = State::fold(Some(first), events).expect("a state");
     let leases = r#""leases":{"1":{"wake":{"id":"wake_1","#;
     assert!(String::from_utf8_lossy(&encode(&[Event::whole(&state)])).contains(leases));
-    assert_eq!((state.generation, state.leased_streams().len()), (2, 1));
+    assert_eq!((state.generation, state.leases.len()), (2, 1));
 }
 
 #[test]

@@ -92,6 +92,20 @@ fn a_worker_that_is_stopped_makes_no_attempt() {
     assert!(world.is_woken() && world.state.stalls.is_empty());
 }
 
+#[test]
+fn a_stream_has_its_turn_again_in_the_decision_that_ends_its_lease() {
+    let mut world = world(pull(SETTINGS), 3);
+    let [_, second] = &world.claim_many("a", 2).expect("leases")[..] else { panic!("two streams") };
+    let body = ClaimBody { worker: "b".into(), pending_only: true, max_streams: 3.try_into().ok() };
+    let claimed = world.decide(|transition| {
+        transition.withdraw(Some(&second.token));
+        transition.claim(body)
+    });
+    let claimed = claimed.expect("leases");
+    assert_eq!(stream(&claimed), "1");
+    assert_eq!(claimed.further.iter().map(stream).collect::<Vec<_>>(), ["2"]);
+}
+
 /// Claims streams until the subscription refuses, and checks that it does so for lack of room.
 fn claim_all_leases(world: &mut World) -> Vec<Claimed> {
     let mut claims = Vec::new();

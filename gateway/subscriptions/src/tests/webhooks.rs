@@ -27,7 +27,7 @@ impl World {
     fn fail(&mut self, wake_id: &str, retry_after: Option<Duration>) -> u64 {
         self.report(wake_id, Report::Failed { reason: "500".to_owned(), retry_after });
         match self.due() {
-            Some(Due::Delivery(at)) => at.0 - self.now,
+            Some(at) => at.0 - self.now,
             other => panic!("{other:?}"),
         }
     }
@@ -91,7 +91,7 @@ fn attempts_wait_longer_each_time_also_across_wakes() {
     }
     assert_eq!(world.fail(&wake_id, Some(Duration::from_secs(500))), 500_000, "the receiver may ask for more time");
     world.decide(|transition| transition.confirm(&webhook(r#""pattern":"events/*""#))).expect("the same");
-    assert_eq!(world.due(), Some(Due::Delivery(Millis(0))), "a confirmed subscription is tried at once");
+    assert_eq!(world.due(), Some(Millis(0)), "a confirmed subscription is tried at once");
     world.report(&wake_id, Report::Accepted);
     assert_eq!(world.state.failure, None);
 }
@@ -137,7 +137,7 @@ fn a_request_that_is_too_large_is_repeated_with_ever_shorter_lists() {
     let too_large = || Report::TooLarge("413".to_owned());
     let mut lengths = Vec::new();
     for _ in 0..3 {
-        assert_eq!((world.state.status(), world.due()), (Status::Active, Some(Due::Delivery(Millis(0)))));
+        assert_eq!((world.state.status(), world.due()), (Status::Active, Some(Millis(0))));
         let (wake_id, _, _, links) = world.request();
         lengths.push(links.len());
         world.report(&wake_id, too_large());

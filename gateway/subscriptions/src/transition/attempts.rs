@@ -61,7 +61,7 @@ impl<'a> Transition<'a> {
 
     /// Ends the wake of a stream whose webhook fails, so that another stream gets its place. That is no attempt.
     pub(super) fn give_way(&mut self, generation: u64, pause: Duration) {
-        let Some(lease) = self.state.leases.get(&generation) else { return };
+        let Some(lease) = self.state.leases.get(generation) else { return };
         let Some(stream) = self.unfinished(&lease.wake, &lease.wake.stream) else { return };
         let (cursor, attempts) = self.attempts_on(stream);
         self.remember(stream.0, self.stalled(cursor, attempts.unwrap_or_default(), pause, true), Duration::ZERO);

@@ -133,7 +133,7 @@ impl<'a> Transition<'a> {
             // The window of a gateway may end at an erased name. This makes it search again.
             sweep.moves += 1;
         }
-        state.leases.retain(|_, lease| !is_gone(&lease.wake.stream));
+        state.leases.remove_if(is_gone);
         // A lease goes on with its other streams. Any other wake begins again if work remains.
         state.wake = state.wake.take().and_then(|mut wake| {
             if is_gone(&wake.stream) || wake.snapshot.keys().any(|name| is_gone(name)) {

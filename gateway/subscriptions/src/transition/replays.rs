@@ -53,8 +53,7 @@ impl Transition<'_> {
             return;
         }
         let before = self.state.clone();
-        let handed_out = before.handed_out();
-        for (name, replay) in before.replays.iter().filter(|(name, _)| !handed_out.contains(name)) {
+        for (name, replay) in before.replays.iter().filter(|(name, _)| !before.is_handed_out(name)) {
             let tail = self.tails.get(name);
             let is_left = |message: &ReplayedMessage| {
                 let until = tail.and_then(|tail| message.until.in_stream(tail));

@@ -83,8 +83,8 @@ impl Transition<'_> {
         }
         let mut state = self.state.clone();
         if config.leases != before.leases || config.lease_ttl_ms != before.lease_ttl_ms {
-            let of_streams = state.leases.values_mut().map(|lease| &mut Arc::make_mut(lease).wake);
-            for wake in of_streams.chain(&mut state.wake).filter(|wake| !wake.snapshot.is_empty()) {
+            state.leases.change_all(|lease| lease.wake.ttl_ms = lease.wake.ttl_ms.or(Some(before.lease_ttl_ms)));
+            if let Some(wake) = state.wake.as_mut().filter(|wake| !wake.snapshot.is_empty()) {
                 wake.ttl_ms.get_or_insert(before.lease_ttl_ms);
             }
         }

@@ -150,7 +150,7 @@ impl World {
             failure: None,
             waiting_since: None,
             due_in: None,
-            leased: BTreeSet::new(),
+            leases: state.leases.clone(),
             deliveries: Vec::from_iter(delivery),
         }))
     }
