@@ -90,8 +90,13 @@ groups:
         annotations:
           summary: "a subscription has waited {{ $value | humanizeDuration }} for a worker"
           runbook_url: docs/runbook.md#workwaits
+      # A busy subscription always has some events that are retried. That is no failure while most leases succeed.
       - alert: SubscriptionFails
-        expr: max(ursula_gateway_subscriptions_failing) > 0
+        expr: >
+          max(ursula_gateway_subscriptions_stuck) > 0
+          or max(ursula_gateway_subscriptions_failing) > 0
+          unless sum(rate(ursula_gateway_subscription_claims_total[2m]))
+          > 2 * sum(rate(ursula_gateway_subscription_wakes_without_progress_total[2m]))
         for: 5m
         labels: { severity: warning }
         annotations:

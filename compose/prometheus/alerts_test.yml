@@ -179,6 +179,26 @@ tests:
               summary: "subscriptions with the status failed: 2"
               runbook_url: docs/runbook.md#subscriptionfails
 
+  - name: SubscriptionFails for a stuck subscription or if most leases fail, but not for some retries
+    interval: 5s
+    input_series:
+      - { series: 'ursula_gateway_subscriptions_failing{job="gateways", instance="a"}', values: "1x480" }
+      - { series: 'ursula_gateway_subscriptions_stuck{job="gateways", instance="a"}', values: "0x119 1x119 0x240" }
+      - { series: 'ursula_gateway_subscription_claims_total{job="gateways", instance="a"}', values: "0+10x480" }
+      - series: 'ursula_gateway_subscription_wakes_without_progress_total{job="gateways", instance="a"}'
+        values: "0+1x359 360+9x120"
+    alert_rule_test:
+      - { alertname: SubscriptionFails, eval_time: 9m }
+      - alertname: SubscriptionFails
+        eval_time: 19m
+        exp_alerts: &one_fails
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "subscriptions with the status failed: 1"
+              runbook_url: docs/runbook.md#subscriptionfails
+      - { alertname: SubscriptionFails, eval_time: 29m }
+      - { alertname: SubscriptionFails, eval_time: 39m, exp_alerts: *one_fails }
+
   - name: RestartsOften with three starts, but not with one
     interval: 5s
     input_series:

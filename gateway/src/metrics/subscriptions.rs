@@ -13,6 +13,8 @@ ursula_common::metrics! {
             "Subscriptions of the cluster; 0 in gateways that do not wake workers at present";
         pub(crate) failing: Gauge = "ursula_gateway_subscriptions_failing",
             "Subscriptions with the status failed: deliveries fail, or workers make no progress";
+        pub(crate) stuck: Gauge = "ursula_gateway_subscriptions_stuck",
+            "Failed subscriptions whose deliveries or dead letters fail, or with 30 attempts on one event";
         pub(crate) oldest_wake: Gauge = "ursula_gateway_subscription_oldest_wake_seconds",
             "Age of the oldest wake that no worker has taken";
         pub(crate) cached_bytes: Gauge = "ursula_gateway_subscription_cache_bytes",

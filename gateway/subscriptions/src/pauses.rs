@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// From this many attempts on, the next wake waits and the subscription shows `failed`. A lost worker causes fewer.
 pub(crate) const ATTEMPTS_TOLERATED: u32 = 3;
+/// From this many attempts on, a failure is unlikely to end by itself. Their pauses take about 23 minutes.
+pub(crate) const ATTEMPTS_STUCK: u32 = 30;
 /// The attempts on a message before it becomes a dead letter, unless the subscription says otherwise.
 pub(crate) const DEFAULT_ATTEMPTS: u32 = 5;
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);

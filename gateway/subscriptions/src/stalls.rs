@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::cursors::Cursor;
-use crate::pauses::{self, ATTEMPTS_TOLERATED};
+use crate::pauses::{self, ATTEMPTS_STUCK, ATTEMPTS_TOLERATED};
 use crate::sharded::ByName;
 
 /// The wakes without progress of one subscription.
@@ -81,6 +81,11 @@ impl Stalls {
     /// The count that a subscription shows.
     pub(crate) fn count(&self) -> u32 {
         self.streams.values().map(|stalled| stalled.attempts).fold(self.wakes, u32::max)
+    }
+
+    /// Whether a message keeps failing, or cannot be moved to the dead-letter stream.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.count() >= ATTEMPTS_STUCK || self.streams.values().any(|stalled| stalled.error.is_some())
     }
 
     /// Why the subscription counts as failed.

@@ -129,11 +129,20 @@ impl State {
     /// Why the status is [`Status::Failed`].
     pub fn failure_reason(&self) -> Option<String> {
         let undelivered = self.failures().next().map(|failure| failure.reason.clone());
-        // With leases for single streams, only an overflow pauses all wakes.
-        let has_overflowed = self.has_stream_leases() && self.stalls.retry_at > 0;
         let overflow =
-            has_overflowed.then(|| format!("more than {} streams wait for a retry", self.stalls.streams.len()));
+            self.has_overflowed().then(|| format!("more than {} streams wait for a retry", self.stalls.streams.len()));
         undelivered.or(overflow).or_else(|| self.stalls.reason())
+    }
+
+    /// Whether the status is [`Status::Failed`] for another reason than the first retries of events. A busy subscription
+    /// has those all the time.
+    pub fn is_stuck(&self) -> bool {
+        self.failures().next().is_some() || self.has_overflowed() || self.stalls.is_stuck()
+    }
+
+    /// With leases for single streams, only an overflow pauses all wakes.
+    fn has_overflowed(&self) -> bool {
+        self.has_stream_leases() && self.stalls.retry_at > 0
     }
 
     /// The pattern, if there is one.

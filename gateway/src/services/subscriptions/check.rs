@@ -19,6 +19,7 @@ pub(super) struct Checked {
     pub(super) leases: StreamLeases,
     /// Why the status is `failed`.
     pub(super) failure: Option<String>,
+    pub(super) is_stuck: bool,
     /// When the oldest wake began that waits for a worker.
     pub(super) waiting_since: Option<Millis>,
     /// The time until the next check, if nothing happens before.
@@ -78,6 +79,7 @@ impl Checked {
             is_idle: state.has_room(),
             leases: state.leases.clone(),
             failure: state.failure_reason(),
+            is_stuck: state.is_stuck(),
             waiting_since: state.waiting_wakes().map(|(_, wake)| Millis(wake.since)).min(),
             due_in: times.into_iter().min(),
             deliveries,

@@ -72,6 +72,7 @@ pub(super) enum Action {
 pub(super) struct Counts {
     pub(super) subscriptions: usize,
     pub(super) failing: usize,
+    pub(super) stuck: usize,
     pub(super) running: usize,
     /// When the oldest wake began that no worker has taken.
     pub(super) oldest_wake: Option<Millis>,

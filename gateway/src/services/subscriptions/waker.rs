@@ -149,6 +149,7 @@ impl Waker {
         let metrics = &self.metrics.subscriptions;
         metrics.known.set(counts.subscriptions as f64);
         metrics.failing.set(counts.failing as f64);
+        metrics.stuck.set(counts.stuck as f64);
         metrics.checks.set(counts.running as f64);
         self.oldest_wake.store(counts.oldest_wake.map_or(0, |since| since.0), Ordering::Relaxed);
     }

@@ -70,6 +70,21 @@ fn a_stream_that_fails_pauses_no_other() {
 }
 
 #[test]
+fn a_subscription_is_stuck_only_after_many_attempts_on_one_message() {
+    let mut world = world(pull(SETTINGS), 1);
+    for attempts in 1..=30 {
+        let claimed = world.claim("a").expect("a lease");
+        world.release(&claimed).expect("it has the lease");
+        assert_eq!(world.state.status() == Status::Failed, attempts >= 3);
+        assert_eq!(world.state.is_stuck(), attempts == 30);
+        world.now += 100_000;
+    }
+    let claimed = world.claim("a").expect("a lease");
+    world.finish(&claimed).expect("it has the lease");
+    assert!(!world.state.is_stuck());
+}
+
+#[test]
 fn a_message_that_crashes_its_workers_is_the_only_dead_letter() {
     let mut world = world(pull(&format!(r#"{SETTINGS},"dead_letter":{{"stream":"d/d","max_attempts":3}}"#)), 9);
     for _ in 0..12 {

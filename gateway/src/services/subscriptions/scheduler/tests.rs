@@ -148,6 +148,7 @@ impl World {
             linked: state.linked(),
             is_idle,
             failure: None,
+            is_stuck: false,
             waiting_since: None,
             due_in: None,
             leases: state.leases.clone(),

@@ -28,6 +28,7 @@ pub(super) struct WatchedSet {
     index: SelectionIndex<Arc<Selection>>,
     wakes: BTreeSet<(Millis, SubscriptionKey)>,
     failing: usize,
+    stuck: usize,
 }
 
 impl WatchedSet {
@@ -55,6 +56,7 @@ impl WatchedSet {
         }
         self.wakes.extend(checked.waiting_since.map(|at| (at, key.clone())));
         self.failing += usize::from(checked.failure.is_some());
+        self.stuck += usize::from(checked.is_stuck);
         let (delivering, just_ended) = before.map(|before| (before.delivering, before.just_ended)).unwrap_or_default();
         self.all.insert(key.clone(), Watched { checked, selection, delivering, just_ended });
         is_new
@@ -105,7 +107,7 @@ impl WatchedSet {
 
     pub(super) fn counts(&self) -> Counts {
         let oldest_wake = self.wakes.first().map(|(since, _)| *since);
-        Counts { subscriptions: self.all.len(), failing: self.failing, running: 0, oldest_wake }
+        Counts { subscriptions: self.all.len(), failing: self.failing, stuck: self.stuck, running: 0, oldest_wake }
     }
 
     /// Removes everything but the entry of the index.
@@ -115,6 +117,7 @@ impl WatchedSet {
             self.wakes.remove(&(at, key.clone()));
         }
         self.failing -= usize::from(watched.checked.failure.is_some());
+        self.stuck -= usize::from(watched.checked.is_stuck);
         Some(watched)
     }
 
