@@ -42,8 +42,8 @@ pub(super) async fn check(store: &Store, key: &SubscriptionKey) -> Result<Option
         debug!(bucket = %key.bucket, subscription = %key.id, %error, "the log of a subscription stays long");
     }
     let (state, now) = (&known.state, store.now());
-    let has_expired_lease = store.lease_ages(key, state).shortest_left() == Some(Duration::ZERO);
-    let is_due = state.has_room() || has_expired_lease || state.undelivered().any(|(_, due)| due <= now);
+    let has_expired_lease = || store.lease_ages(key, state).shortest_left() == Some(Duration::ZERO);
+    let is_due = state.has_room() || has_expired_lease() || state.undelivered().any(|(_, due)| due <= now);
     let may_tidy =
         state.cursor_count() >= store.sizes.batch || state.dead_letter(now).is_some() || state.has_foreign_pause(now);
     if !is_due && !may_tidy {
