@@ -71,6 +71,10 @@ test-release *flags: build
 bench *flags:
     cargo run --release -p ursula-bench -- {{ flags }}
 
+# All figures of docs/benchmarks.md, with the deployment build: `just bench-release --parts freezes`
+bench-release *flags: deploy
+    python3 -B bench/release.py {{ flags }}
+
 # Install other servers and compare them with ours: `just bench-peers --rows in-memory,synced`, see bench/README.md
 bench-peers *flags:
     python3 bench/peers {{ flags }}
@@ -138,29 +142,6 @@ garage: _install-garage
 cold *flags: _install-garage
     cargo build --release -p ursula -p ursula-bench
     bench/cold.sh {{ flags }}
-
-# Individual appends of each client library, acknowledged on disk. Goal: 50,000 a second in Rust and TypeScript, 20,000 in Python
-bench-clients *rounds:
-    cargo build --release -p ursula -p ursula-client --bins --example appends
-    cd clients/typescript && npm ci --silent && npm run --silent build:tests
-    python3 -B bench/clients.py {{ rounds }}
-
-# A conversation of 500 turns with LangGraph's savers and ours. Needs Debian's postgresql, and `just test-frameworks` before
-bench-checkpointers *flags:
-    cargo build --release -p ursula
-    "${CARGO_TARGET_DIR:-target}/frameworks/bin/python" -B bench/checkpointers.py {{ flags }}
-
-# Events per second of built-in folds and these modules, reads of states, appends beside harmful modules, a Yjs document in a browser
-bench-folds *modules:
-    cargo build --release -p ursula
-    bench/folds.sh {{ modules }}
-    python3 -B bench/states.py
-    cd clients/typescript && npm ci --silent && npm ci --silent --prefix guides && npm run --silent build:tests
-    URSULA_PROGRAM=target/release/ursula node clients/typescript/target/bench-yjs.js
-
-# Time from an append to one of 1,000 workers while leaders and gateways are killed. Goal: at most 5 s after service resumes
-bench-workers:
-    cargo test --release --test it -- --ignored --nocapture nightly_a_thousand_workers
 
 # Check licences, versions and origins of dependencies; needs cargo-deny
 deny:

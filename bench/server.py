@@ -3,18 +3,14 @@
 import contextlib
 import dataclasses
 import http.client
-import json
 import os
 import re
 import socket
-import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 ROOT = Path(__file__).resolve().parents[1]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
@@ -93,12 +89,6 @@ def ursula(*arguments: str, program: Path = URSULA) -> str:
     return done.stdout
 
 
-def appends(url: str, *flags: str) -> dict[str, Any]:
-    """Runs the load generator, and returns its figures."""
-    command = [str(URSULA), "bench", "append", "--url", url, "--output", "json", *flags]
-    return json.loads(subprocess.run(command, stdout=subprocess.PIPE).stdout or "{}") or sys.exit("the load generator has failed")
-
-
 def free_port() -> int:
     """A port from the kernel, for a program that cannot say which one it has got."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -163,7 +153,7 @@ def serve(folder: Path, *node_flags: str) -> Iterator[Server]:
 
 @contextlib.contextmanager
 def serve_alone(program: Path, *flags: str) -> Iterator[Server]:
-    """Runs `ursula dev`: only a single process can have a directory as its store. Its log is short enough for `evict`."""
+    """Runs `ursula dev`: only a single process can have a directory as its store. Its log has small segments."""
     listen = [word for flag in ("listen", "operations-listen", "node-operations-listen") for word in (f"--{flag}", ANY_PORT)]
     command, env = [str(program), "dev", *listen, *flags], {**os.environ, "URSULA_DEV_NODE": f"{{segment_bytes={SEGMENT_BYTES}}}"}
     with tempfile.NamedTemporaryFile() as log, subprocess.Popen(command, stdout=log, stderr=log, env=env) as child:
@@ -180,16 +170,6 @@ def serve_alone(program: Path, *flags: str) -> Iterator[Server]:
             child.terminate()
 
 
-def evict(server: Server) -> None:
-    """Fills the log with another stream, so that only the object store has the earlier ones."""
-    client = Client(server.gateway)
-    client.send("PUT", "/v1/stream/filler")
-    for _ in range(3):
-        for _ in range(LOG_BYTES >> 20):
-            client.send("POST", "/v1/stream/filler", bytes(1 << 20), {"Content-Type": "application/octet-stream"})
-        wait_for("the offload", lambda: server.node_metric("ursula_node_offload_lag_bytes") == 0)
-
-
 def cpu_seconds(pid: int) -> float:
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
@@ -199,12 +179,6 @@ def server_seconds() -> float:
     """The CPU time of the storage node and the gateway, which are the only children of this process."""
     children = Path(f"/proc/self/task/{os.getpid()}/children").read_text().split()
     return sum(cpu_seconds(int(child)) for child in children)
-
-
-def report(name: str, times_ms: list[float], goal_ms: float) -> bool:
-    """Prints a line. Returns whether the slowest request meets the goal."""
-    print(f"{name:<58} median {statistics.median(times_ms):6.1f} ms, slowest {max(times_ms):6.1f} ms, goal {goal_ms:g}", flush=True)
-    return max(times_ms) <= goal_ms
 
 
 def conclude(are_goals_met: bool) -> None:

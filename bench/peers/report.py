@@ -77,9 +77,10 @@ def git(*arguments):
 
 def provenance():
     cpu = next(line.split(":")[1].strip() for line in open("/proc/cpuinfo") if line.startswith("model name"))
+    changes = git("status", "--porcelain", "--untracked-files=no", "--", ":!bench/results.json")
     return {
         "time": datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds"),
-        "commit": git("rev-parse", "--short", "HEAD") + ("+" if git("status", "--porcelain", "--untracked-files=no") else ""),
+        "commit": git("rev-parse", "--short", "HEAD") + ("+" if changes else ""),
         "cpu": cpu,
         "cores": os.cpu_count(),
         "memory_gib": round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30),
@@ -89,12 +90,16 @@ def provenance():
     }
 
 
-def save(path: Path, name, contest, seconds, rounds, build):
-    """A repeated contest replaces its earlier result."""
+def record(path: Path, name: str, result: dict[str, object]) -> None:
+    """Adds a result to the file of results, or replaces the earlier one of this name."""
     path.parent.mkdir(parents=True, exist_ok=True)
     known = json.loads(path.read_text()) if path.exists() else {}
+    known[name] = {**provenance(), **result}
+    path.write_text(json.dumps(known, indent=1) + "\n")
+
+
+def save(path: Path, name, contest, seconds, rounds, build):
     recorded = ("promise", "commands", "files", "environment", "arguments")
     servers = {name: {key: getattr(SERVERS[name], key) for key in recorded} for name in contest.servers()}
     loads = {aim.load: LOADS[aim.load] for aim in contest.aims}
-    known[name] = {**provenance(), "build": build, "servers": servers, "loads": loads, "seconds": seconds, "rounds": rounds}
-    path.write_text(json.dumps(known, indent=1) + "\n")
+    record(path, name, {"build": build, "servers": servers, "loads": loads, "seconds": seconds, "rounds": rounds})
