@@ -84,9 +84,10 @@ def measure(server, loads, seconds, generator, folder):
 
 def measure_rounds(name, contest, options, generator):
     rounds = []
+    count = 1 if contest.has_one_round else options.rounds
     with scratch() as folder:
-        for number in range(1, options.rounds + 1):
-            print(f"{name}: round {number} of {options.rounds}", file=sys.stderr)
+        for number in range(1, count + 1):
+            print(f"{name}: round {number} of {count}", file=sys.stderr)
             # The order alternates, so that a machine that gets faster or slower favours no server.
             order = contest.servers() if number % 2 else contest.servers()[::-1]
             rounds.append({server: measure(server, contest.loads(server), options.seconds, generator, folder) for server in order})

@@ -29,6 +29,8 @@ class Aim:
 class Contest:
     ours: str
     aims: tuple[Aim, ...]
+    # For a long load whose figure hardly varies.
+    has_one_round: bool = False
 
     def servers(self):
         return [*dict.fromkeys(peer for aim in self.aims for peer in aim.peers), self.ours]
@@ -96,6 +98,8 @@ CONTESTS = {
     "groups-8": Contest("ours-cluster-8", (Aim("append", "server_cpu_us_per_append", ("ours-cluster-1",), at_most=1.3),)),
     "groups-32": Contest("ours-cluster-32", (Aim("append", "server_cpu_us_per_append", ("ours-cluster-1",), at_most=1.6),)),
     "footprint-short": Contest(
-        "ours-fsync", (Aim("footprint-short", "server_rss_after_mib", ("durable-streams-fsync",), at_most=2),)
+        "ours-fsync",
+        (Aim("footprint-short", "server_rss_after_mib", ("durable-streams-fsync",), at_most=2),),
+        has_one_round=True,
     ),
 }
