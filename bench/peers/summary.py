@@ -6,7 +6,7 @@ import statistics
 from pathlib import Path
 
 from contests import CONTESTS, TITLES
-from report import Ratio, compare, shown
+from report import Ratio, compare, passed, shown
 from servers import SERVERS
 
 
@@ -64,7 +64,7 @@ def row(aim, ours, result):
     guarantee = own if own == other else f"{own}; peer: {other}"
 
     def text(server):
-        if not ratio:
+        if server not in passed(aim, ours, result["rounds"]):
             return "failed"
         median = lambda name: statistics.median(figures[server][aim.load][name] for figures in result["rounds"])
         volume = f", {rounded(median('mb_per_s'))} MB/s" if aim.figure == "messages_per_s" else ""
