@@ -1,4 +1,4 @@
-"""Measures all that docs/benchmarks.md has, with the programs of `deploy/build`, and keeps it in results.json."""
+"""Runs the benchmarks of a release with the programs of `deploy/build`, and keeps their output in results.json."""
 
 import argparse
 import os
@@ -39,7 +39,8 @@ def measure(part: str) -> None:
     if done.returncode:
         raise SystemExit(f"the part `{part}` has failed")
     if part != "peers":
-        record(RESULTS, part, {"build": "deploy", "command": PARTS[part], "output": done.stdout.splitlines()})
+        lines = done.stdout.replace(f"{ROOT}/", "").splitlines()
+        record(RESULTS, part, {"build": "deploy", "command": PARTS[part], "output": lines})
 
 
 def main() -> None:
