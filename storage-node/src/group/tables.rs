@@ -50,7 +50,7 @@ impl Group {
             store.use_files();
         }
         store.report_usage(&self.all_tables());
-        let is_tight = self.dir.as_ref().and_then(DataDir::space).is_some_and(|space| space.is_tight);
+        let is_tight = self.disk_is_tight();
         self.start_merges(is_tight);
         if is_tight {
             self.checkpoint_to_free_space(store);
@@ -84,7 +84,7 @@ impl Group {
     /// Deleted streams, log entries and merged tables free their space only after a checkpoint. While appends are
     /// refused, nothing else makes one due.
     fn checkpoint_to_free_space(self: &Rc<Self>, store: &TableStore) {
-        if self.tables.freed_at.get().is_some_and(|at| at.elapsed() < FREEING_INTERVAL) {
+        if self.has_just_freed_space() {
             return;
         }
         let has_new_entries = self.replica.checkpointed() < self.replica.applied();
@@ -93,6 +93,14 @@ impl Group {
             let group = self.clone();
             spawn_local(async move { group.replica.checkpoint().await });
         }
+    }
+
+    fn has_just_freed_space(&self) -> bool {
+        self.tables.freed_at.get().is_some_and(|at| at.elapsed() < FREEING_INTERVAL)
+    }
+
+    fn disk_is_tight(&self) -> bool {
+        self.dir.as_ref().and_then(DataDir::space).is_some_and(|space| space.is_tight)
     }
 
     /// The tables of streams, and those of the record index.
@@ -165,7 +173,8 @@ impl Group {
         self.tables.is_rewriting.set(true);
         let merge = loop {
             let tables = self.state.borrow().tables().clone();
-            if tables.iter().len() <= 1 {
+            // A reversal would replace a single table by older ones.
+            if tables.iter().len() <= 1 && !tables.is_merging() {
                 break None;
             }
             match tables.full_merge() {
@@ -175,7 +184,7 @@ impl Group {
         };
         self.tables.is_rewriting.set(false);
         match merge {
-            Some(merge) => Ok(self.take_merged(self.merge(merge).await?).await),
+            Some(merge) => self.merge_streams(merge).await,
             None => Ok(!self.closed.get()),
         }
     }

@@ -179,7 +179,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             // An error would stop the replica, which still has its log. It ignores a snapshot without entries.
             if let Err(error) = async { disk.write_checkpoint(meta, state.await?, places).await }.await {
                 error!(group = %disk.group, %error, "cannot write a checkpoint; retrying");
-                disk.tables.store().shared.count(|metrics| &metrics.failures, 1);
+                disk.tables.store().count_failed_checkpoint();
                 report(&error);
                 sleep(FAILED_PAUSE).await;
                 return Ok(Snapshot { meta: Default::default(), snapshot: SnapshotData::Omitted });

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 
 use super::cursor::MergedCursor;
 use super::writer::Writer;
-use super::{Table, Tables};
+use super::{Table, TableStore, Tables};
 
 /// A table is merged with the newer ones when those are this many times as large.
 const GROWTH: u64 = 3;
@@ -42,12 +42,19 @@ pub(crate) struct Merge {
 /// The result of a merge.
 pub(crate) struct Merged {
     inputs: Inputs,
-    /// `None` if nothing was left.
-    table: Option<Arc<Table>>,
+    /// The tables that replace them: one, or none if nothing was left. Only a [reversal](Merged::reversal) has more.
+    outputs: Vec<Arc<Table>>,
 }
 
 /// No other merge takes these tables while this exists.
 struct Inputs(Vec<Arc<Table>>);
+
+impl Inputs {
+    fn new(tables: &[Arc<Table>]) -> Inputs {
+        tables.iter().for_each(|table| table.is_merging.store(true, Ordering::Relaxed));
+        Inputs(tables.to_vec())
+    }
+}
 
 impl Drop for Inputs {
     fn drop(&mut self) {
@@ -91,27 +98,28 @@ impl Tables {
 
     /// The merge of all tables, after which no replaced or removed value is left. `None` while another merge runs.
     pub(crate) fn full_merge(&self) -> Option<Merge> {
-        self.stack
-            .iter()
-            .all(|table| !table.is_merging.load(Ordering::Relaxed))
-            .then(|| self.merge(0..self.stack.len()))
+        (!self.is_merging()).then(|| self.merge(0..self.stack.len()))
+    }
+
+    /// Whether a merge or a reversal may still replace some of these tables.
+    pub(crate) fn is_merging(&self) -> bool {
+        self.stack.iter().any(|table| table.is_merging.load(Ordering::Relaxed))
     }
 
     /// The stack with the result of a merge. `None` if it no longer has the merged tables.
-    pub(crate) fn merged(&self, Merged { inputs: Inputs(inputs), table }: &Merged) -> Option<Tables> {
+    pub(crate) fn merged(&self, Merged { inputs: Inputs(inputs), outputs }: &Merged) -> Option<Tables> {
         let are_inputs = |tables: &[Arc<Table>]| tables.iter().zip(inputs).all(|(a, b)| Arc::ptr_eq(a, b));
         let start = self.stack.windows(inputs.len().max(1)).position(are_inputs)?;
         let stack =
-            self.stack[..start].iter().chain(table).chain(&self.stack[start + inputs.len()..]).cloned().collect();
+            self.stack[..start].iter().chain(outputs).chain(&self.stack[start + inputs.len()..]).cloned().collect();
         Some(Tables { store: self.store.clone(), stack })
     }
 
     fn merge(&self, run: Range<usize>) -> Merge {
         let oldest = run.start;
         let inputs = &self.stack[run];
-        inputs.iter().for_each(|table| table.is_merging.store(true, Ordering::Relaxed));
         Merge {
-            inputs: Inputs(inputs.to_vec()),
+            inputs: Inputs::new(inputs),
             oldest,
             is_bottom: oldest == 0,
             is_obsolete: Arc::new(|_, _| false),
@@ -184,6 +192,19 @@ impl Merge {
     /// If a table cannot be read or written.
     pub(crate) fn finish(mut self) -> io::Result<Merged> {
         while self.step()? {}
-        Ok(Merged { table: self.writer.finish()?, inputs: self.inputs })
+        Ok(Merged { outputs: Vec::from_iter(self.writer.finish()?), inputs: self.inputs })
+    }
+}
+
+impl Merged {
+    /// Whether the checkpoint names the file of a merged table, which therefore cannot be deleted yet.
+    pub(crate) fn has_durable_input(&self, store: &TableStore) -> bool {
+        self.inputs.0.iter().filter_map(|table| table.number()).any(|number| store.is_durable(number))
+    }
+
+    /// What replaces the result by the merged tables again. `None` if the result has no file.
+    pub(crate) fn reversal(&self) -> Option<Merged> {
+        let has_file = self.outputs.iter().any(|table| table.number().is_some());
+        has_file.then(|| Merged { inputs: Inputs::new(&self.outputs), outputs: self.inputs.0.clone() })
     }
 }

@@ -43,6 +43,8 @@ struct Files {
     bytes: BTreeMap<u64, u64>,
     /// The last number of a file.
     last: u64,
+    /// The number of checkpoints that this process could not write.
+    failed_checkpoints: u64,
 }
 
 /// An open file. It is not deleted while this exists.
@@ -117,6 +119,20 @@ impl TableStore {
     /// Notes the files that the checkpoint names. No file is deleted before the first call.
     pub(crate) fn set_durable(&self, files: &[TableRef]) {
         self.files.lock().durable = Some(sizes(files).collect());
+    }
+
+    pub(crate) fn count_failed_checkpoint(&self) {
+        self.files.lock().failed_checkpoints += 1;
+        self.shared.count(|metrics| &metrics.failures, 1);
+    }
+
+    pub(crate) fn failed_checkpoints(&self) -> u64 {
+        self.files.lock().failed_checkpoints
+    }
+
+    /// Whether the checkpoint names a file.
+    pub(super) fn is_durable(&self, number: u64) -> bool {
+        self.files.lock().durable.as_ref().is_some_and(|durable| durable.contains_key(&number))
     }
 
     /// The size of the files that the checkpoint names.

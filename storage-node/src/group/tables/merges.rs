@@ -48,9 +48,7 @@ impl Group {
         {
             let group = self.clone();
             spawn_local(async move {
-                if let Some(merged) = group.merge_or_defer(merge, &group.tables.deferred_streams).await {
-                    group.take_merged(merged).await;
-                }
+                group.defer_on_failure(&group.tables.deferred_streams, merge.oldest(), group.merge_streams(merge)).await
             });
         }
         if let Some(index) = state.record_index().cloned()
@@ -59,17 +57,22 @@ impl Group {
         {
             let group = self.clone();
             spawn_local(async move {
-                if let Some(merged) = group.merge_or_defer(merge, &group.tables.deferred_chains).await {
+                let deferral = &group.tables.deferred_chains;
+                if let Some(merged) = group.defer_on_failure(deferral, merge.oldest(), group.merge(merge)).await {
                     index.merged(group.id, &merged);
                 }
             });
         }
     }
 
-    async fn merge_or_defer(&self, merge: Merge, deferral: &Deferral) -> Option<Merged> {
+    async fn defer_on_failure<T>(
+        &self,
+        deferral: &Deferral,
+        oldest: usize,
+        merging: impl Future<Output = io::Result<T>>,
+    ) -> Option<T> {
         let began = Instant::now();
-        let oldest = merge.oldest();
-        match self.merge(merge).await {
+        match merging.await {
             Ok(merged) => Some(merged),
             Err(_) if self.closed.get() => None,
             Err(error) => {
@@ -80,16 +83,49 @@ impl Group {
         }
     }
 
-    /// Returns whether the state has taken the result.
-    pub(super) async fn take_merged(&self, merged: Merged) -> bool {
-        let is_taken = GroupState::take_merged(&self.state, &merged).await;
-        self.state.borrow().background().shared.runtime.discard(merged);
-        is_taken
+    /// Merges tables of streams. Returns whether the state has taken the result.
+    ///
+    /// Only a checkpoint frees the merged tables, and it must first flush what has changed since the merge began. On a tight
+    /// disk the result may take the room for that, for good. So the merge is reversed if a checkpoint fails.
+    ///
+    /// # Errors
+    /// Of the kind `StorageFull` if the disk has no room for the result, or for the next checkpoint beside it.
+    pub(super) async fn merge_streams(&self, merge: Merge) -> io::Result<bool> {
+        let merged = self.merge(merge).await?;
+        let reversal = self.disk_is_tight().then(|| merged.reversal()).flatten();
+        let mut result = Ok(GroupState::take_merged(&self.state, &merged).await);
+        if let (Ok(true), Some(reversal)) = (&result, &reversal)
+            && !self.checkpoint_without_inputs(&merged).await
+        {
+            GroupState::take_merged(&self.state, reversal).await;
+            result = Err(io::Error::new(io::ErrorKind::StorageFull, "no checkpoint fits beside the result of a merge"));
+        }
+        self.state.borrow().background().shared.runtime.discard((merged, reversal));
+        result
+    }
+
+    /// Waits for a checkpoint that names none of the merged tables. Returns `false` if one fails, or the replica stops.
+    async fn checkpoint_without_inputs(&self, merged: &Merged) -> bool {
+        let store = self.state.borrow().tables().store().clone();
+        let failures = store.failed_checkpoints();
+        while merged.has_durable_input(&store) {
+            if store.failed_checkpoints() > failures {
+                return false;
+            }
+            if !self.has_just_freed_space() {
+                self.tables.freed_at.set(Some(Instant::now()));
+                self.replica.checkpoint().await;
+            }
+            if self.pause().await.is_none() {
+                return false;
+            }
+        }
+        true
     }
 
     /// # Errors
     /// Of the kind `StorageFull` if the disk has no room for the result.
-    pub(super) async fn merge(&self, merge: Merge) -> io::Result<Merged> {
+    async fn merge(&self, merge: Merge) -> io::Result<Merged> {
         let background = self.state.borrow().background();
         let _permit = background.shared.merge_permit(merge.bytes(), self.disk_is_full()).await;
         let uses_files = self.state.borrow().tables().store().uses_files();

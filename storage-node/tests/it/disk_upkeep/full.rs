@@ -4,14 +4,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use tokio::task::LocalSet;
-use ursula_common::Error;
-use ursula_common::verb::{Lifetime, Op, Trim};
+use ursula_common::verb::{Create, Lifetime, Op, Trim};
+use ursula_common::{Attributes, Error};
 use ursula_tests::noise;
 use ursula_wal::Io;
 
 use super::{DISK_BYTES, Machine, SEGMENT_BYTES, add_runs, run, settle};
 use crate::gate::Gate;
-use crate::world::{BINARY, World, append, eventually, key};
+use crate::world::{BINARY, World, append, create, created, eventually, key};
 
 const FAILURES: &str = "ursula_node_table_failures_total";
 const TABLE_BYTES: &str = "ursula_node_table_bytes";
@@ -85,6 +85,36 @@ async fn a_merge_without_room_blocks_no_other_and_runs_after_deletions_or_on_a_l
         };
         LocalSet::new().run_until(test).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "slow"]
+async fn a_merge_gives_its_room_to_the_tombstones_of_later_deletions() {
+    let test = async {
+        let machine = Machine::new();
+        let mut world = machine.start().await;
+        // The tables consist of names, so the tombstones are as large as what they delete.
+        let attributes = Attributes::from_stored(r#"{"tags":["a","b","c","d","e","f"]}"#).expect("attributes");
+        for number in 0..100 {
+            let key = world.key_in(1, &format!("{number}-{}", "x".repeat(900)));
+            let Op::Create(plain) = create(&key, BINARY) else { unreachable!() };
+            let lifetime = Lifetime::Ttl(if number < 10 { 60 } else { 120 });
+            let tagged = Create { lifetime, attributes: Some(attributes.clone()), ..plain };
+            created(world.submit(Op::Create(tagged)).await);
+        }
+        settle().await;
+        let table_bytes = world.metric(TABLE_BYTES);
+        leave_free(&machine, &mut world, (1.1 * table_bytes) as u64).await;
+        machine.clock.advance(Duration::from_secs(61));
+        // The merge after the first tenth has ended, and the next checkpoint has not begun.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        machine.clock.advance(Duration::from_secs(60));
+        eventually("a failed checkpoint", async || world.metric(FAILURES) > 0.0).await;
+        eventually("smaller tables", async || world.metric(TABLE_BYTES) < 0.1 * table_bytes).await;
+        settle().await;
+        assert!(!is_full(&mut world).await);
+    };
+    LocalSet::new().run_until(test).await;
 }
 
 #[tokio::test(start_paused = true)]
