@@ -112,7 +112,7 @@ impl State {
     /// The delivery of a wake that is under way. `id` is that of the subscription.
     pub fn delivery(&self, generation: u64, id: &str, tails: &Tails) -> Option<Delivery> {
         let wake = self.wake_of(generation).filter(|wake| !wake.is_delivered)?;
-        let pending_only = self.short_list.is_some() || self.leases.get(generation).is_some();
+        let pending_only = self.short_list.is_some() || self.leases.has_generation(generation);
         Some(match &self.config.kind {
             Kind::Webhook(url) => Delivery::Webhook {
                 url: url.clone(),

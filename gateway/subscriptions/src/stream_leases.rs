@@ -26,6 +26,11 @@ impl StreamLeases {
         self.generations.contains(name)
     }
 
+    /// Whether a generation names the wake of a single stream.
+    pub(crate) fn has_generation(&self, generation: u64) -> bool {
+        self.by_generation.contains(&generation)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.by_generation.len()
     }
@@ -60,7 +65,7 @@ impl StreamLeases {
 
     /// Adds a lease, or replaces it by a later state of the same wake.
     pub(crate) fn insert(&mut self, generation: u64, lease: StreamLease) {
-        if !self.by_generation.contains(&generation) {
+        if !self.has_generation(generation) {
             self.generations.insert(lease.wake.stream.clone(), generation);
         }
         self.set_unsettled(generation, lease.wake.until.is_none() || lease.failure.is_some());

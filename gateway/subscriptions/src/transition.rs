@@ -101,7 +101,7 @@ impl<'a> Transition<'a> {
 
     /// Adds a record about the wake of a generation.
     fn emit_for(&mut self, generation: u64, event: Event) {
-        let is_of_stream = self.state.leases.get(generation).is_some();
+        let is_of_stream = self.state.leases.has_generation(generation);
         self.emit(if is_of_stream { Event::Lease { generation, event: Box::new(event) } } else { event });
     }
 

@@ -60,7 +60,7 @@ impl Transition<'_> {
                 let has_lease = matches!(self.state.config.kind, Kind::Webhook(_));
                 self.emit_for(generation, Event::Delivered { until: has_lease.then(|| self.lease_end(generation)) });
             }
-            Report::TooLarge(reason) if self.state.leases.get(generation).is_some() => {
+            Report::TooLarge(reason) if self.state.leases.has_generation(generation) => {
                 self.fail(generation, &reason, None)
             }
             // The whole list becomes a short one, and a short one half as long.

@@ -105,7 +105,7 @@ impl Transition<'_> {
         let wake = self.state.wake_of(generation).ok_or(SubscriptionError::Fenced)?;
         let name = ack.stream.trim_matches('/');
         let refuse = |problem| Err(SubscriptionError::InvalidOffset { stream: name.to_owned(), problem });
-        if self.state.leases.get(generation).is_some() && *wake.stream != *name {
+        if self.state.leases.has_generation(generation) && *wake.stream != *name {
             return refuse("the lease is for another stream");
         }
         let Some((name, tail)) = self.tails.stream(name) else {
