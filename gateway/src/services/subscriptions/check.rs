@@ -74,12 +74,13 @@ impl Checked {
                 None => times.push(time),
             }
         }
+        let failure = state.failure_reason();
         Checked {
             linked: state.linked(),
             is_idle: state.has_room(),
             leases: state.leases.clone(),
-            failure: state.failure_reason(),
-            is_stuck: state.is_stuck(),
+            is_stuck: failure.is_some() && state.is_stuck(),
+            failure,
             waiting_since: state.waiting_wakes().map(|(_, wake)| Millis(wake.since)).min(),
             due_in: times.into_iter().min(),
             deliveries,
