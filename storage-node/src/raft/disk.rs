@@ -24,6 +24,10 @@ use crate::platform::Sizes;
 /// A read for a lagging replica ends at the first entry after this many bytes.
 const READ_BYTES: u64 = 4 << 20;
 
+/// Synced entries stay in memory up to this number, or up to [`Sizes::recent_bytes`]. A small entry takes several times its
+/// size, with its overhead and the frame in which it came.
+const RECENT_ENTRIES_MAX: usize = 512;
+
 /// A checkpoint is due only after this many times its own size of new log.
 const CHECKPOINT_FACTOR: u64 = 4;
 
@@ -255,7 +259,7 @@ impl Inner {
 
     /// Drops the oldest entries from memory that are on disk.
     fn shrink(&mut self, bytes_max: usize) {
-        while self.recent_bytes > bytes_max {
+        while self.recent_bytes > bytes_max || self.recent.len() > RECENT_ENTRIES_MAX {
             let Some(oldest) = self.recent.first_entry().filter(|entry| *entry.key() < self.synced) else { return };
             let (index, _) = oldest.remove_entry();
             self.recent_bytes -= self.place(index).map_or(0, |place| place.len as usize);
@@ -402,3 +406,6 @@ impl RaftLogStorage<TypeConfig> for DiskLog {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;
