@@ -47,7 +47,7 @@ test-frameworks: build
 test-upstream: build
     .ci/upstream "${CARGO_TARGET_DIR:-target}/debug/ursula"
 
-# A rolling upgrade from the last release under load, and the way back
+# A rolling upgrade from the last release under load, the way back, and the rise of the feature level
 test-upgrade:
     cargo test --workspace --test cluster -- --ignored --nocapture nightly_upgrades
 

@@ -47,7 +47,7 @@ fn options(kinds: &[Kind], faults: usize, appends: u64) -> RunOptions {
 fn good(options: RunOptions) {
     let lock = File::create(Path::new(env!("CARGO_TARGET_TMPDIR")).join("cluster.lock")).expect("a lock file");
     lock.lock().expect("the lock of the clusters");
-    let has_timers = options.load.timers.is_some() && options.cluster.earlier.is_none();
+    let has_timers = options.load.timers.is_some();
     let mut told = String::new();
     let report = run(options, &mut |line| told += &format!("{line}\n")).expect("it runs");
     assert!(report.good, "{told}{}", report.text());
@@ -72,7 +72,6 @@ fn nightly_switches_to_tls_between_processes_and_back_without_a_failed_append() 
     good(options(&[Kind::SwitchTls], 1, 5000));
 }
 
-/// Twice, so that each release also opens the directories, checkpoints and packs of the other.
 #[test]
 #[ignore = "nightly"]
 fn nightly_upgrades_from_the_last_release_and_back_without_a_failed_append() {
@@ -80,7 +79,7 @@ fn nightly_upgrades_from_the_last_release_and_back_without_a_failed_append() {
     let built = build.stderr(Stdio::inherit()).output().expect("the script runs");
     assert!(built.status.success(), "the last release cannot be built");
     let earlier = Some(String::from_utf8_lossy(&built.stdout).trim_end().into());
-    let (s3, options) = (S3::start(), options(&[Kind::Upgrade], 2, 5000));
+    let (s3, options) = (S3::start(), options(&[Kind::Upgrade], 1, 5000));
     // The level of the last release keeps the way back open.
     let flags = ["--feature-level-max", "2", "--offload-interval-ms", "1000", "--checkpoint-bytes", "262144"];
     let node_flags = [s3.flags("upgrade"), flags.map(str::to_owned).into()].concat();

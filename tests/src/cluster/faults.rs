@@ -46,6 +46,15 @@ impl Cluster {
         self.seat_mut(member).release = release;
     }
 
+    /// Leaves a flag and its value out when nodes start from now on.
+    ///
+    /// # Panics
+    /// If it is not one of the `node_flags`.
+    pub fn remove_node_flag(&mut self, name: &str) {
+        let at = self.options.node_flags.iter().position(|flag| flag == name).expect("a flag of the nodes");
+        self.options.node_flags.drain(at..at + 2);
+    }
+
     /// Restarts a node with another setting `zone`.
     pub fn restart_in_zone(&mut self, node: u32, zone: &str) {
         self.options.zones.insert(node, zone.to_owned());

@@ -56,7 +56,8 @@ pub enum Kind {
     TransferLeader,
     /// All processes are switched to TLS with each other, and back, one after the other.
     SwitchTls,
-    /// All processes are upgraded from an earlier release, and downgraded again, one after the other.
+    /// All processes are upgraded from an earlier release, and downgraded again, one after the other. In the end the feature
+    /// level rises, so this works only once.
     Upgrade,
 }
 

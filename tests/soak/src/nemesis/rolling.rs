@@ -1,9 +1,10 @@
-//! Changes to a running cluster by rolling restarts, with the steps that operators take: TLS and back, an upgrade and back.
+//! Changes to a running cluster by rolling restarts, with the steps that operators take: TLS and back, and upgrades.
 //! Unlike other faults, clients must not notice these.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use serde_json::Value;
 use ursula_tests::{Cluster, Member, Metrics, Release};
 
 use super::{Kind, LOOK_EVERY, Nemesis, RECOVERY_MAX, REST, is_node};
@@ -30,16 +31,48 @@ impl Nemesis<'_> {
         self.expect_no_failed_append(kind, before)
     }
 
-    /// Upgrades the nodes and then the gateways, and goes back in the opposite order.
+    /// Upgrades and goes back twice, so that each release also opens the directories, checkpoints and packs of the other. The
+    /// third upgrade is final.
     pub(super) fn upgrade(&mut self) -> String {
-        let (kind, before, members) = (Kind::Upgrade, self.failed_appends(), self.cluster.members());
-        let forward = members.iter().map(|member| (*member, Release::Current));
-        let back = members.iter().rev().map(|member| (*member, Release::Earlier));
-        for (member, release) in forward.chain(back) {
-            self.roll(kind, member, |cluster| cluster.set_release(member, release));
+        let before = self.failed_appends();
+        for release in [Release::Current, Release::Earlier, Release::Current, Release::Earlier, Release::Current] {
+            self.roll_out(release);
+        }
+        self.raise_feature_level();
+        self.expect_no_failed_append(Kind::Upgrade, before)
+    }
+
+    /// Upgrades the nodes and then the gateways, or goes back in the opposite order.
+    fn roll_out(&mut self, release: Release) {
+        let mut members = self.cluster.members();
+        if release == Release::Earlier {
+            members.reverse();
+        }
+        for member in members {
+            self.roll(Kind::Upgrade, member, |cluster| cluster.set_release(member, release));
             self.wait(MIXED);
         }
-        self.expect_no_failed_append(kind, before)
+    }
+
+    /// Restarts the nodes without the setting that has kept the way back open.
+    fn raise_feature_level(&mut self) {
+        let before = self.feature_level();
+        self.cluster.remove_node_flag("--feature-level-max");
+        for node in self.cluster.members().into_iter().filter(is_node) {
+            self.roll(Kind::Upgrade, node, |_| {});
+        }
+        self.expect(Kind::Upgrade, "the feature level to rise", |nemesis| {
+            let (before, level) = (before.clone()?, nemesis.feature_level()?);
+            if level > before { Ok(()) } else { Err(format!("it is {level}")) }
+        });
+        // The load of the new features begins only now.
+        self.wait(2 * MIXED);
+    }
+
+    fn feature_level(&self) -> Result<u64, String> {
+        let output = self.cluster.command(&["status", "--output", "json"], 1)?;
+        let status: Value = serde_json::from_str(&output).map_err(|error| error.to_string())?;
+        status["feature_level"].as_u64().ok_or(output)
     }
 
     fn failed_appends(&self) -> u64 {
