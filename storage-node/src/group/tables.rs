@@ -84,19 +84,21 @@ impl Group {
     /// Deleted streams, log entries and merged tables free their space only after a checkpoint. While appends are
     /// refused, nothing else makes one due.
     fn checkpoint_to_free_space(self: &Rc<Self>, store: &TableStore) {
-        if self.has_just_freed_space() {
-            return;
-        }
         let has_new_entries = self.replica.checkpointed() < self.replica.applied();
-        if store.replaced_bytes() > 0 || (has_new_entries && self.disk_is_full()) {
-            self.tables.freed_at.set(Some(Instant::now()));
+        let frees_space = store.replaced_bytes() > 0 || (has_new_entries && self.disk_is_full());
+        if frees_space && self.take_turn_to_free_space() {
             let group = self.clone();
             spawn_local(async move { group.replica.checkpoint().await });
         }
     }
 
-    fn has_just_freed_space(&self) -> bool {
-        self.tables.freed_at.get().is_some_and(|at| at.elapsed() < FREEING_INTERVAL)
+    /// Whether a checkpoint that only serves to free space may begin now. If so, the next one has to wait.
+    fn take_turn_to_free_space(&self) -> bool {
+        if self.tables.freed_at.get().is_some_and(|at| at.elapsed() < FREEING_INTERVAL) {
+            return false;
+        }
+        self.tables.freed_at.set(Some(Instant::now()));
+        true
     }
 
     fn disk_is_tight(&self) -> bool {

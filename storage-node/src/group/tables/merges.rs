@@ -85,23 +85,29 @@ impl Group {
 
     /// Merges tables of streams. Returns whether the state has taken the result.
     ///
-    /// Only a checkpoint frees the merged tables, and it must first flush what has changed since the merge began. On a tight
-    /// disk the result may take the room for that, for good. So the merge is reversed if a checkpoint fails.
-    ///
     /// # Errors
     /// Of the kind `StorageFull` if the disk has no room for the result, or for the next checkpoint beside it.
     pub(super) async fn merge_streams(&self, merge: Merge) -> io::Result<bool> {
         let merged = self.merge(merge).await?;
         let reversal = self.disk_is_tight().then(|| merged.reversal()).flatten();
-        let mut result = Ok(GroupState::take_merged(&self.state, &merged).await);
-        if let (Ok(true), Some(reversal)) = (&result, &reversal)
-            && !self.checkpoint_without_inputs(&merged).await
+        let taken = self.take_or_reverse(&merged, reversal.as_ref()).await;
+        self.state.borrow().background().shared.runtime.discard((merged, reversal));
+        taken
+    }
+
+    /// Only a checkpoint frees the merged tables, and it must first flush what has changed since the merge began. On a tight
+    /// disk the result may take the room for that, for good. So the merge is reversed if a checkpoint fails.
+    async fn take_or_reverse(&self, merged: &Merged, reversal: Option<&Merged>) -> io::Result<bool> {
+        if !GroupState::take_merged(&self.state, merged).await {
+            return Ok(false);
+        }
+        if let Some(reversal) = reversal
+            && !self.checkpoint_without_inputs(merged).await
         {
             GroupState::take_merged(&self.state, reversal).await;
-            result = Err(io::Error::new(io::ErrorKind::StorageFull, "no checkpoint fits beside the result of a merge"));
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "no checkpoint fits beside the result of a merge"));
         }
-        self.state.borrow().background().shared.runtime.discard((merged, reversal));
-        result
+        Ok(true)
     }
 
     /// Waits for a checkpoint that names none of the merged tables. Returns `false` if one fails, or the replica stops.
@@ -112,8 +118,7 @@ impl Group {
             if store.failed_checkpoints() > failures {
                 return false;
             }
-            if !self.has_just_freed_space() {
-                self.tables.freed_at.set(Some(Instant::now()));
+            if self.take_turn_to_free_space() {
                 self.replica.checkpoint().await;
             }
             if self.pause().await.is_none() {
