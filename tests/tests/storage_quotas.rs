@@ -166,10 +166,7 @@ fn with_a_feature_level_settings_wait_for_no_node() {
     let gateway = cluster.gateways()[0].clone().expect("it runs");
     let mut http = Http::connect(&format!("http://{gateway}"));
     assert_eq!(http.request("PUT", "/plain", &[], "").status, 201);
-    eventually("the feature level", || {
-        let status = cluster.command(&["status", "--output", "json"], 1).ok()?;
-        (serde_json::from_str::<serde_json::Value>(&status).ok()?["feature_level"].as_u64()? > 0).then_some(())
-    });
+    eventually("the feature level", || cluster.feature_level().ok().filter(|level| *level > 0));
     cluster.kill(Member::Node(3));
     eventually("the change", || {
         (http.request("PATCH", "/plain", &[("Bucket-Max-Streams", "1")], "").status == 200).then_some(())

@@ -103,6 +103,12 @@ impl<'a> Nemesis<'a> {
         self.shared.acks.mark();
         let at = self.shared.acks.now();
         let target = self.inflict(kind);
+        let recovered = self.await_recovery(kind, &target);
+        Strike { kind, target, at, gap: self.shared.acks.gap(), recovered }
+    }
+
+    /// Waits until every writer is served, and returns how long that took.
+    fn await_recovery(&mut self, kind: Kind, target: &str) -> Duration {
         self.publish();
         let healed = self.shared.acks.now();
         self.shared.acks.expect_all();
@@ -115,10 +121,10 @@ impl<'a> Nemesis<'a> {
         }
         let recovered = self.shared.acks.now() - healed;
         if recovered >= recovery_max {
-            self.complain(kind, &target, format!("not every writer is served {recovery_max:?} later"));
+            self.complain(kind, target, format!("not every writer is served {recovery_max:?} later"));
         }
-        self.look_after(kind, &target);
-        Strike { kind, target, at, gap: self.shared.acks.gap(), recovered }
+        self.look_after(kind, target);
+        recovered
     }
 
     fn complain(&self, kind: Kind, target: impl Display, text: impl Display) {

@@ -35,6 +35,16 @@ impl Cluster {
         led.into_iter().max_by_key(|(_, groups)| *groups).map(|(node, _)| node)
     }
 
+    /// The feature level, as node 1 knows it.
+    ///
+    /// # Errors
+    /// If that node gives no status.
+    pub fn feature_level(&self) -> Result<u64, String> {
+        let output = self.command(&["status", "--output", "json"], 1)?;
+        let status: Value = serde_json::from_str(&output).map_err(|error| error.to_string())?;
+        status["feature_level"].as_u64().ok_or(output)
+    }
+
     /// Waits until the object store has everything that was acknowledged.
     ///
     /// # Panics

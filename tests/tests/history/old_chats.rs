@@ -64,10 +64,7 @@ impl World {
     }
 
     fn await_level(&self, level: u32) {
-        eventually("the feature level", || {
-            let status = self.cluster.command(&["status", "--output", "json"], 1).ok()?;
-            (serde_json::from_str::<Value>(&status).ok()?["feature_level"] == level).then_some(())
-        });
+        eventually("the feature level", || (self.cluster.feature_level() == Ok(level.into())).then_some(()));
     }
 
     #[track_caller]

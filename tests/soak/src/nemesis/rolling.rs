@@ -4,7 +4,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use serde_json::Value;
 use ursula_tests::{Cluster, Member, Metrics, Release};
 
 use super::{Kind, LOOK_EVERY, Nemesis, RECOVERY_MAX, REST, is_node};
@@ -37,6 +36,7 @@ impl Nemesis<'_> {
         let before = self.failed_appends();
         for release in [Release::Current, Release::Earlier, Release::Current, Release::Earlier, Release::Current] {
             self.roll_out(release);
+            self.await_recovery(Kind::Upgrade, "all");
         }
         self.raise_feature_level();
         self.expect_no_failed_append(Kind::Upgrade, before)
@@ -56,23 +56,17 @@ impl Nemesis<'_> {
 
     /// Restarts the nodes without the setting that has kept the way back open.
     fn raise_feature_level(&mut self) {
-        let before = self.feature_level();
+        let before = self.cluster.feature_level();
         self.cluster.remove_node_flag("--feature-level-max");
         for node in self.cluster.members().into_iter().filter(is_node) {
             self.roll(Kind::Upgrade, node, |_| {});
         }
         self.expect(Kind::Upgrade, "the feature level to rise", |nemesis| {
-            let (before, level) = (before.clone()?, nemesis.feature_level()?);
+            let (before, level) = (before.clone()?, nemesis.cluster.feature_level()?);
             if level > before { Ok(()) } else { Err(format!("it is {level}")) }
         });
         // The load of the new features begins only now.
         self.wait(2 * MIXED);
-    }
-
-    fn feature_level(&self) -> Result<u64, String> {
-        let output = self.cluster.command(&["status", "--output", "json"], 1)?;
-        let status: Value = serde_json::from_str(&output).map_err(|error| error.to_string())?;
-        status["feature_level"].as_u64().ok_or(output)
     }
 
     fn failed_appends(&self) -> u64 {
