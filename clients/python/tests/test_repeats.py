@@ -6,10 +6,11 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from unittest import mock
 
-from ursula_client import AsyncStream, AsyncUrsula, ClosedError, FencedError, Stream, Writer
+from ursula_client import AsyncStream, AsyncUrsula, ClosedError, FencedError, Stream, UrsulaError, Writer
 from ursula_client.session import Session
 
-from .support import ServerTest, data_of, eventually
+from .support import ServerTest, data_of, eventually, refusal
+from .test_vectors import vectors
 
 EXCHANGE = Session.exchange
 
@@ -82,6 +83,17 @@ class Repeats(ServerTest):
         for _, error in self.repeat(write_as_agent, lambda stream: stream.writer("agent").finish("new"), skip=1):
             assert isinstance(error, ClosedError), error
             self.assertTrue(error.may_be_applied)
+
+    def test_a_refusal_may_hide_a_stored_copy(self) -> None:
+        proxy = self.proxy()
+        for case in vectors("retries")["appends"]:
+            with self.subTest(case["name"]):
+                proxy.script(*(refusal(*error) for error in case["errors"]))
+                client = self.connect(proxy.url, token=lambda: "token", retry_seconds=0)
+                with self.assertRaises(UrsulaError) as raised:
+                    client.stream(self.name()).append(1)
+                self.assertEqual(raised.exception.code, case["errors"][-1][1])
+                self.assertEqual(raised.exception.may_be_applied, case["applied"] == "may")
 
     def test_a_close_refuses_the_next_append_and_the_next_writer_for_certain(self) -> None:
         stream = self.stream()

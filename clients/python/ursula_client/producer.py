@@ -197,7 +197,7 @@ async def send(
         if isinstance(result, Stored):
             return result
         if isinstance(result, Failure):
-            await attempts.failed(result)
+            await attempts.append_failed(result)
             continue
         attempts.end(result.failure)
         if result.confirms(stamp):

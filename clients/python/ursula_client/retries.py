@@ -66,6 +66,16 @@ class Failure:
         """Whether this gateway cannot serve the request, but another one may."""
         return self.status == 503 and self.code in (None, "unavailable")
 
+    @property
+    def may_follow_copy(self) -> bool:
+        """Whether the cause of a refusal can begin between two copies of a request, of which a proxy shows only the last."""
+        return self.code == "token_expired" or (self.status is not None and self.retry == "later")
+
+    @property
+    def is_turned_away(self) -> bool:
+        """Whether the attempt has ended before the server could recognise a repeated append."""
+        return self.retry != "no" or self.status == 401 or self.code == "forbidden"
+
     def error(self, may_be_applied: bool) -> UrsulaError:
         """The exception for the caller. An earlier attempt may have been applied, too."""
         kind = UnavailableError if self.retry != "no" else KINDS.get(self.code or "", UrsulaError)

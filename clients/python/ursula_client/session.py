@@ -67,6 +67,7 @@ class Attempts:
         self._is_new_token = False
         self._may_be_applied = False
         self._is_in_flight = False
+        self._may_hide_copy = False
         self._has_timed_out = False
 
     @property
@@ -98,7 +99,7 @@ class Attempts:
 
     def reset(self) -> None:
         """The attempts of the next request follow."""
-        self._may_be_applied = self._is_in_flight = False
+        self._may_be_applied = self._is_in_flight = self._may_hide_copy = False
         if self._backoff or self._is_new_token:
             self.succeeded()
 
@@ -106,6 +107,12 @@ class Attempts:
         """An attempt has ended without success."""
         self._may_be_applied |= (failure.may_be_applied or failure.has_copy) and self._changes
         self._is_in_flight = False
+
+    async def append_failed(self, failure: Failure) -> None:
+        """Like `failed`, and considers that a proxy may have stored the append before it got the refusal."""
+        # While the address is unknown, the failure is that of the question for it.
+        self._may_hide_copy |= self._changes and self._session.address.is_known and failure.may_follow_copy
+        await self.failed(failure)
 
     async def failed(self, failure: Failure, is_live: bool = False) -> None:
         """Returns when the request should be sent again.
@@ -129,7 +136,8 @@ class Attempts:
         if not session.has_answered and failure.status is None and not failure.may_be_applied:
             patience = min(patience, FIRST_CONTACT_SECONDS)
         if verdict.then == "fail" or now + wait > self._since + patience:
-            raise failure.error(self._may_be_applied)
+            hides_copy = self._may_hide_copy and failure.is_turned_away
+            raise failure.error(self._may_be_applied or hides_copy)
         # Hundreds of writers can have the same trouble.
         is_news = failure.message != session.warned[0] or now > session.warned[1] + WARN_SECONDS
         if backoff.retries == SILENT_RETRIES and is_news:

@@ -30,6 +30,8 @@ pub(crate) mod code {
     pub(crate) const STREAM_HAS_FORKS: &str = "stream_has_forks";
     pub(crate) const INVALID_ATTRIBUTES: &str = "invalid_attributes";
     pub(crate) const ATTRIBUTES_MISMATCH: &str = "attributes_mismatch";
+    pub(crate) const TOKEN_EXPIRED: &str = "token_expired";
+    pub(crate) const FORBIDDEN: &str = "forbidden";
     pub(crate) const OUTCOME_UNKNOWN: &str = "outcome_unknown";
     pub(crate) const INVALID_TIMER: &str = "invalid_timer";
     pub(crate) const TIMER_CONDITION_UNMET: &str = "timer_condition_unmet";

@@ -51,6 +51,11 @@ impl Request {
     pub(crate) fn has_own_token(&self) -> bool {
         self.headers.iter().any(|(name, _)| *name == "authorization")
     }
+
+    /// Whether it is the append of a producer, and not only its question for the epoch.
+    pub(crate) fn is_append(&self) -> bool {
+        self.repeat != Repeat::Read && self.headers.iter().any(|(name, _)| *name == "producer-id")
+    }
 }
 
 /// A response that counts as a success.

@@ -236,9 +236,10 @@ impl Transport {
         let mut limit = RESPONSE_TIMEOUT;
         let mut retries = Retries::default();
         let mut uncertain = false;
+        let mut may_hide_copy = false;
         let mut refused = None;
         let mut needs_new_connection = self.mode == Mode::Live { after_alarm: true };
-        loop {
+        let last = loop {
             let mut attempts = 0;
             let (token, error) = match self.shared.tokens.get(refused.as_deref(), self.patience).await {
                 Ok(token) => {
@@ -265,6 +266,7 @@ impl Transport {
             };
             let was_copied = attempts > 1;
             uncertain |= (was_copied || error.may_be_applied()) && request.repeat != Repeat::Read;
+            may_hide_copy |= error.may_follow_copy() && request.is_append();
             needs_new_connection |= error.blames_gateway();
             let can_renew = self.shared.tokens.can_renew() && refused.is_none() && !request.has_own_token();
             match error.next(request.repeat, can_renew) {
@@ -278,14 +280,17 @@ impl Transport {
                         retries.pause(error.quick_retries(), rand::random()).max(least)
                     };
                     if !self.retries || begin.elapsed() + pause > self.patience_after(&error) {
-                        return Err(self.error(error, uncertain));
+                        break error;
                     }
                     sleep(pause).await;
                     refused = None;
                 }
-                Next::Fail => return Err(self.error(error, uncertain)),
+                Next::Fail => break error,
             }
-        }
+        };
+        let hides_copy = may_hide_copy && last.is_turned_away();
+        let error = self.error(last, uncertain);
+        Err(if hides_copy { error.hiding_copy() } else { error })
     }
 
     fn patience_after(&self, error: &AttemptError) -> Duration {

@@ -122,13 +122,26 @@ export function lineError(result: LineResult): UrsulaError {
   })
 }
 
+/** Whether the cause of a refusal can begin between two copies of a request, of which a proxy shows only the last. */
+export function mayFollowCopy(error: unknown): boolean {
+  if (!(error instanceof UrsulaError)) return false
+  return error.code === "token_expired" || (error.status > 0 && error.retry === "later")
+}
+
+/** Whether an attempt has ended before the server could recognise a repeated append. */
+function isTurnedAway({ retry, status, code }: UrsulaError): boolean {
+  return retry !== "no" || status === 401 || code === "forbidden"
+}
+
 /**
  * The outcome of an append that has ended with an error. A proxy may have repeated the request unseen, so even the
  * refusal of a first attempt can follow a stored copy.
+ * @param mayHideCopy whether `mayFollowCopy` was true of an attempt
  * @throws unless the error proves that the append is stored
  */
-export function outcomeOf(append: Append, error: unknown): Appended {
+export function outcomeOf(append: Append, error: unknown, mayHideCopy: boolean): Appended {
   if (!(error instanceof UrsulaError)) throw error
+  if (mayHideCopy && isTurnedAway(error)) throw amended(error, { mayBeApplied: true })
   const { tail, epoch = -1, seq = -1 } = error.reported
   if (epoch > append.epoch) {
     const message = error.code === "producer_epoch_stale" ? FENCED : error.message

@@ -3,7 +3,7 @@
 // The server answers within a time limit, and leaves out the lines that are not finished. These are sent again in a
 // queue with a longer limit, so a slow stream does not hold up the others.
 
-import { isShareable, lineError, lineOf, lineResults, outcomeOf, plainRequest, plainResult } from "./append.js"
+import { isShareable, lineError, lineOf, lineResults, mayFollowCopy, outcomeOf, plainRequest, plainResult } from "./append.js"
 import type { Append, Appended, LineResult } from "./append.js"
 import { REQUEST_BYTES_MAX, byteLength } from "./encode.js"
 import { amended, located, lost } from "./errors.js"
@@ -55,6 +55,7 @@ class Delivery {
   isSettled = false
   /** Whether the server may apply an attempt whose result is unknown: one that was late, or had a copy. */
   isUncertain = false
+  #mayHideCopy = false
   #retries: Retries | undefined
 
   constructor(
@@ -109,6 +110,8 @@ class Delivery {
   async retry(thrown: unknown): Promise<void> {
     const { http, append } = this
     const error = this.isUncertain ? amended(lost(http.address.origin, thrown), { mayBeApplied: true }) : thrown
+    // While the address is unknown, the error is that of the question for it.
+    this.#mayHideCopy ||= http.address.known !== undefined && mayFollowCopy(thrown)
     this.#retries ??= http.retries(append.signal, append.patienceMs)
     try {
       await this.#retries.after(error, { method: "POST" })
@@ -125,7 +128,7 @@ class Delivery {
 
   #conclude(final: unknown): void {
     try {
-      this.#succeed(outcomeOf(this.append, final))
+      this.#succeed(outcomeOf(this.append, final, this.#mayHideCopy))
     } catch (error) {
       this.#fail(error)
     }

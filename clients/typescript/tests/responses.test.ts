@@ -26,6 +26,16 @@ function mocked(address: string, answer: (url: URL, headers: Headers) => Scripte
   return ursula(address, { ...options, fetch })
 }
 
+suite("a refusal may hide the stored copy of a proxy", () => {
+  for (const { name, errors, applied } of vectors("retries").appends) {
+    test(name, async () => {
+      const script = errors.map(([status, code, retry]: unknown[]) => ({ status, headers: {}, body: { error: { code, retry } } }))
+      const u = mocked("http://host", () => script.shift(), { token: () => "token", patienceMs: 0 })
+      await assert.rejects(u.stream("a").append(1), { code: errors.at(-1)[1], mayBeApplied: applied === "may" })
+    })
+  }
+})
+
 suite("addresses", () => {
   const { cases, responses, undecided } = vectors("addresses")
   // This library takes the bucket from the address only.

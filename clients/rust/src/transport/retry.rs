@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 
-use crate::error::{Refusal, Retry};
+use crate::error::{Refusal, Retry, code};
 use crate::request::Repeat;
 use crate::{Error, ErrorKind};
 
@@ -65,6 +65,17 @@ impl AttemptError {
         matches!(self, AttemptError::Refused(refusal) if matches!(refusal.retry, Retry::No | Retry::Unknown))
     }
 
+    /// Whether the cause of a refusal can begin between two copies of a request, of which a proxy shows only the last.
+    pub(super) fn may_follow_copy(&self) -> bool {
+        let is_temporary = matches!(self, AttemptError::Refused(refusal) if refusal.retry == Retry::Later);
+        is_temporary || self.has_code(code::TOKEN_EXPIRED)
+    }
+
+    /// Whether the attempt has ended before the server could recognise a repeated append.
+    pub(super) fn is_turned_away(&self) -> bool {
+        !self.is_answer() || self.has_status(StatusCode::UNAUTHORIZED) || self.has_code(code::FORBIDDEN)
+    }
+
     /// How many retries after this failure are quick.
     pub(super) fn quick_retries(&self) -> u32 {
         match self {
@@ -76,14 +87,16 @@ impl AttemptError {
 
     /// Whether the response is a 503 for another reason than overload.
     pub(super) fn is_unavailable(&self) -> bool {
-        let is_overloaded =
-            matches!(self, AttemptError::Refused(refusal) if refusal.code.as_deref() == Some(OVERLOADED));
-        self.has_status(StatusCode::SERVICE_UNAVAILABLE) && !is_overloaded
+        self.has_status(StatusCode::SERVICE_UNAVAILABLE) && !self.has_code(OVERLOADED)
     }
 
     /// Whether the response suggests that another gateway would do better.
     pub(super) fn blames_gateway(&self) -> bool {
         self.is_unavailable() || self.has_status(StatusCode::BAD_GATEWAY)
+    }
+
+    fn has_code(&self, code: &str) -> bool {
+        matches!(self, AttemptError::Refused(refusal) if refusal.code.as_deref() == Some(code))
     }
 
     fn has_status(&self, status: StatusCode) -> bool {

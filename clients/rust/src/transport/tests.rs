@@ -1,12 +1,15 @@
 //! Retries, as the cases say that all clients share.
 
+use std::convert::Infallible;
+use std::future::ready;
+
 use http::{HeaderMap, HeaderName, StatusCode};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::retry::backoff;
 use super::*;
 use crate::scripted::{Scripted, described, error, response, soon, then_silent, vectors};
-use crate::{Offset, Position, Settings};
+use crate::{Client, Offset, Position, Settings};
 
 fn failure(failure: &Value) -> AttemptError {
     match failure.as_str() {
@@ -100,13 +103,31 @@ async fn a_refusal_after_a_lost_response_may_hide_a_stored_append() {
 }
 
 #[tokio::test]
+async fn a_refusal_may_hide_the_stored_copy_of_a_proxy() {
+    for case in vectors("retries")["appends"].as_array().expect("cases") {
+        let errors: Vec<(u16, String, String)> = serde_json::from_value(case["errors"].clone()).expect("errors");
+        let responses = errors.iter().map(|(status, code, retry)| {
+            let body = json!({"error": {"code": code, "message": "m", "retry": retry}});
+            response(*status, &[], &body.to_string())
+        });
+        let server = Scripted::start(responses).await;
+        let builder = Client::builder(server.client.url()).patience(Duration::ZERO);
+        let client = builder.token_from(|| ready(Ok::<_, Infallible>("token".to_owned()))).build().expect("a client");
+        let refused = client.stream("a").append(&1).await.expect_err("a refusal");
+        assert_eq!(refused.code(), errors.last().map(|(_, code, _)| code.as_str()), "{case}");
+        assert_eq!(refused.may_be_applied(), case["applied"] == "may", "{case}");
+        assert!(!refused.had_unknown_outcome(), "{case}");
+    }
+}
+
+#[tokio::test]
 async fn an_error_response_that_breaks_off_is_requested_again() {
     let whole = error(404, "stream_not_found");
     let server = Scripted::start([whole[..whole.len() - 10].to_owned(), whole]).await;
     assert!(!server.client.stream("a").delete().await.expect("it is missing"));
 }
 
-async fn perform(client: &crate::Client, name: &str, operation: &str) -> Result<(), Error> {
+async fn perform(client: &Client, name: &str, operation: &str) -> Result<(), Error> {
     let stream = client.stream(name);
     match operation {
         "append" => stream.append(&1).await.map(drop),
