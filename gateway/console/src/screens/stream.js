@@ -211,7 +211,9 @@ export function streamScreen(context) {
   const readDetails = async () => {
     if (log.status !== "ready") return
     details.attributes = await stream.attributes(signal)
-    player.isOver = hasEnded(pick(details.attributes, ["status"]))
+    const status = pick(details.attributes, ["status"])
+    player.isOver = hasEnded(status)
+    player.hasFailed = status === '"failed"'
     player.durationMs = Number(pick(details.attributes, ["duration_ms"])) || undefined
     redraw()
     details.snapshots = log.info?.snapshotOffset ? await stream.snapshots(signal) : []

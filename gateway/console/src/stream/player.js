@@ -34,6 +34,8 @@ export class Player extends EventTarget {
   #moves
   /** Whether the attributes say that the run is over. */
   isOver = false
+  /** Whether they say that it has failed. */
+  hasFailed = false
   /** How long the run took, if the attributes say so. @type {number | undefined} */
   durationMs
   /** Whether the last move leads to an item that may be folded away. */
@@ -257,7 +259,7 @@ export class Player extends EventTarget {
       const causes = causesIn(items)
       const failed = [...items.slice(index), ...(isWhole ? items : [])].find((one) => causes.has(one))
       if (failed) return this.selectItem(failed, true)
-      if (items.length > 0 && isWhole) return this.tell("Nothing in this run has failed.")
+      if (items.length > 0 && isWhole) return this.hasFailed ? this.#showLastWork(items) : this.tell("Nothing in this run has failed.")
       for (const [start, until] of [[from], [log.info.start, from]]) {
         const found = await this.#firstError(start, until, signal)
         if (found) {
@@ -267,6 +269,14 @@ export class Player extends EventTarget {
       }
       this.notice = "No event of this stream reports an error."
     })
+  }
+
+  /** For a run that has failed only by its attributes, as after the death of its process. @param {Item[]} items */
+  #showLastWork(items) {
+    const unanswered = items.findLast(({ input, hasResult }) => input !== undefined && !hasResult)
+    const last = unanswered ?? items.at(-1)
+    if (last) this.selectItem(last, true)
+    this.tell("No event names the cause. This is what the run did last.")
   }
 
   /** @param {string | undefined} start @param {string | undefined} until @param {AbortSignal} signal */
