@@ -176,7 +176,8 @@ export class Cards {
     }
     const showWhole = () => (this.#whole.add(key), this.redraw())
     const status = () => {
-      if (kind !== "tool") return [item.isCut && badge("plain", "began earlier"), kind !== "error" && failureBadge(item)]
+      const isCall = kind === "tool" || item.role === "tool"
+      if (!isCall) return [item.isCut && badge("plain", "began earlier"), kind !== "error" && failureBadge(item)]
       if (isPending || isRunning) return badge("live", isPending ? "running at the playhead" : "running")
       return [
         failureBadge(item),

@@ -38,7 +38,8 @@
  * @property {Item} [lastInput] Of a span: the last item that its input adds to the conversation.
  * @property {boolean} [isOpen] More of it is expected.
  * @property {boolean} [isCut] Its first events are missing.
- * @property {"agent" | "subagent" | "model" | "retriever" | "step" | "other"} [role] Of a span.
+ * @property {"agent" | "subagent" | "model" | "retriever" | "step" | "tool" | "other"} [role] Of a span. A "tool" shows a call
+ *   that has no item of its own.
  * @property {Json} [details] Of a span.
  * @property {() => Exchange} [exchange] Of a span, and of the call that it stands for. Each use computes it.
  * @property {boolean} [lacksContent] Whether it is a call of a model whose messages were not recorded.

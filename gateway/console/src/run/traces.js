@@ -31,7 +31,10 @@ export function openAiTrace(run, event) {
   const role = /generation|response/.test(data.type) ? "model" : /agent|handoff/.test(data.type) ? "agent" : "other"
   const title = data.type === "handoff" ? `${data.from_agent} hands off to ${data.to_agent ?? "…"}` : (data.name ?? data.model ?? data.type)
   if (type === "span_end") run.end(span)
-  Object.assign(span, times, { role, title: text(title), details: data })
+  Object.assign(span, times, { role, title: text(title), details: data, input: undefined })
+  // Unless a span of the model has the call, only the end of this span brings it. Until then, the span stands in.
+  const standsIn = data.type === "function" && type === "span_start" && !run.waiting("", span.title)
+  if (standsIn) Object.assign(span, { role: "tool", input: "" })
   if (role === "model") run.use(id, data.usage, data.model, span)
   // The error of an agent follows as an event of its own.
   if (error) Object.assign(span, { isFailed: !/agent|task|turn/.test(data.type), parts: [{ kind: "json", text: text(error) }] })

@@ -75,6 +75,25 @@ export function timerTests(stage) {
     await panel.waitFor({ state: "hidden" })
   })
 
+  test("the next error of a run that has failed without an event is its unanswered call", async (t) => {
+    const begun = (id, name) => ({ type: "span_start", id, span_data: { type: "function", name } })
+    const items = [
+      { type: "function_call", call_id: "2", name: "weather", arguments: "{}" },
+      { type: "function_call_output", call_id: "2", output: "sun" },
+    ]
+    const ended = { ...begun("b", "weather"), type: "span_end", items }
+    const { dev, tab, page } = await startRun(t, [{ type: "trace_start" }, QUESTION, begun("a", "refund"), begun("b", "weather"), ended])
+    await tab.open("run")
+    await tab.sees(/refund\s*running/, page.locator(".conversation"))
+    await setTimer(dev, "run", "alive", { after_ms: 0, attributes: ALIVE.attributes })
+    await tab.sees("This run failed")
+    await tab.sees(/2 tool calls\s*1 result/)
+    await tab.button("Next error").click()
+    await tab.sees("No event names the cause")
+    await tab.sees(/refund\s*no result/, page.locator(".turn.current"))
+    assert.equal(await page.locator(".turn", { hasText: "weather" }).count(), 1)
+  })
+
   test("the next error of a plain stream can be its abandonment", async (t) => {
     const events = [{ cart: "abandoned" }, ALIVE.data, { type: "error" }, ALIVE.data, { n: 1 }]
     const { dev, tab } = await startRun(t, events)
