@@ -64,11 +64,7 @@ export function workersScreen(context) {
         h("bdi", { class: "subtitle" }, oneLine(description ?? type, 100)),
       ],
       pattern ? h("code", {}, oneLine(pattern, 60)) : span("muted", "by name"),
-      status === "failed"
-        ? badge("bad", "failed")
-        : holder || leased
-          ? badge("good", status)
-          : badge("plain", type === "pull-wake" ? "no lease" : status),
+      status === "failed" ? badge("bad", "failed") : badge(holder || leased ? "good" : "plain", status),
       leased ? badge("live", count(leased, "stream")) : holderOf(holder),
       span("figure", number(generation)),
     ])
@@ -96,6 +92,7 @@ async function details(context, subscription) {
       h("h2", {}, "Settings"),
       note("An update changes the leases, the dead-letter stream or the description, and keeps all pending work:"),
       command(context, "update", id, "--lease", String(leaseMs)),
+      note("If your workers create the subscription when they start, give them the new settings too. Otherwise their next start fails."),
     ),
   ]
 }
