@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from ursula_client import AsyncUrsula
+from ursula_client import AsyncStream, AsyncUrsula
 from workers.servers import single_server
 from workers.waiting import same, until
 
@@ -16,6 +16,7 @@ async def test(folder: Path) -> None:
             worker = await project.start(language, "worker")
             same(f"the output with {language}", await project.output(demo), project.shown_output)
             await check_foreign_events(url, f"runs/{language}")
+            await check_fork(url, f"runs/{language}")
             worker.terminate()
             await project.output(worker)
         await project.output(await project.start("python", "script"))
@@ -27,9 +28,20 @@ async def check_foreign_events(url: str, name: str) -> None:
         run = client.stream(name)
         messages = [{"comment": "hello"}, "text", None, {"type": "question", "content": "Write to Ada"}]
         await run.create(messages=messages, attributes={"status": "running"})
+        await await_draft(run)
 
-        async def is_waiting() -> bool:
-            attributes = await run.attributes()
-            return attributes.data["status"] == "waiting"
 
-        await until(f"the draft of {name}", is_waiting)
+async def check_fork(url: str, name: str) -> None:
+    """A fork with another question runs, although it has no attributes."""
+    async with AsyncUrsula(url) as client:
+        fork = await client.stream(name).fork(f"{name}-fork", before="start")
+        await fork.append({"type": "question", "content": "Write to Bob"})
+        await await_draft(fork)
+
+
+async def await_draft(run: AsyncStream) -> None:
+    async def is_waiting() -> bool:
+        attributes = await run.attributes()
+        return attributes.data.get("status") == "waiting"
+
+    await until(f"the draft of {run.name}", is_waiting)
