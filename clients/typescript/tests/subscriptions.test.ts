@@ -316,6 +316,16 @@ suite("subscriptions", () => {
     assert.equal(warning.mock.callCount(), 0)
   })
 
+  test("a worker warns of failing claims long before its patience ends", async (t) => {
+    const { folder, subscription } = await prepare()
+    await u.stream<number>(`${folder}/a`).append(1)
+    const warn = t.mock.method(console, "warn", () => {})
+    await proxy.fail({ fault: "status", status: 502, path: "/claim$", body: "<html>", times: 10 })
+    await subscription.work(() => {}, { retry: true, untilIdle: true })
+    assert.equal(warn.mock.callCount(), 1)
+    assert.match(String(warn.mock.calls[0]?.arguments[0]), /a claim has failed, and is repeated: .*502/)
+  })
+
   test("an end that is refused for good ends the worker", async (t) => {
     const { folder, subscription } = await prepare()
     await u.stream<number>(`${folder}/a`).append(1)

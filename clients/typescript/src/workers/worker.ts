@@ -1,7 +1,7 @@
 // The slots of a worker: it claims work while one is free, and waits for work when there is none.
 
 import { Connection } from "../connection.js"
-import { UrsulaError, isOneOf } from "../errors.js"
+import { UrsulaError, isOneOf, lost } from "../errors.js"
 import { pause } from "../http.js"
 import { randomName } from "../producer.js"
 import { BUSY_WAIT_MS, Checks } from "./checks.js"
@@ -19,6 +19,8 @@ const CLAIMS_MAX = 256
 const CLAIM_EVERY_MS = 60_000
 /** A worker outlasts so many claims while its subscription is deleted and created again. */
 const MISSING_CLAIMS_MAX = 5
+/** The failed attempt of a claim that is logged. An outage has lasted about ten seconds then. */
+const WARNING_ATTEMPT = 8
 /** The time limit of a wait, which the server ends after 20 seconds, and the least time between waits without work. */
 const WAIT_MS = 30_000
 const WAIT_GAP_MS = 250
@@ -118,9 +120,9 @@ export class Worker<T, S> {
 
   /** A stop ends the retries, but not a request in flight: its leases would expire, and count as attempts. */
   async #claim(): Promise<void> {
-    const { endpoint } = this.#assignment
+    const { endpoint, retry } = this.#assignment
     const retries = endpoint.http.retries(this.#stopped.signal)
-    for (;;) {
+    for (let attempt = 1; ; attempt += 1) {
       this.#isClaimDue = false
       const since = performance.now()
       const wanted = Math.min(this.#freeSlots, CLAIMS_MAX)
@@ -132,6 +134,7 @@ export class Worker<T, S> {
         claims = await endpoint.unlessOverdue(claiming)
       } catch (error) {
         await retries.after(error)
+        if (retry && attempt === WARNING_ATTEMPT) this.#warnOfClaim(error)
         continue
       }
       if (!claims) {
@@ -162,11 +165,11 @@ export class Worker<T, S> {
 
   /** Ends the worker after a failed claim, or pauses before the next one. */
   async #recover(error: unknown): Promise<void> {
-    const { endpoint, retry } = this.#assignment
+    const { retry } = this.#assignment
     const { signal } = this.#stopped
     if (signal.aborted) return
     if (retry && error instanceof UrsulaError && error.retry !== "no") {
-      endpoint.warn(`a claim has failed, and is repeated: ${error.message}`)
+      this.#warnOfClaim(error)
     } else if (isOneOf(error, [NOT_FOUND]) && this.#missesLeft > 0) {
       // The pattern changes only by deleting the subscription and creating it again.
       this.#missesLeft -= 1
@@ -175,6 +178,12 @@ export class Worker<T, S> {
     }
     this.#isClaimDue = true
     await pause(CLAIM_POLL_MS, signal).catch(() => {})
+  }
+
+  #warnOfClaim(error: unknown): void {
+    const { endpoint } = this.#assignment
+    const { message } = lost(endpoint.http.address.origin, error)
+    endpoint.warn(`a claim has failed, and is repeated: ${message}`)
   }
 
   async #work(claim: Claim, since: number): Promise<void> {
