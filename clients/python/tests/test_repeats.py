@@ -65,6 +65,14 @@ class Repeats(ServerTest):
             own, _ = stream.read()
             self.assertEqual(offset, own.next)
 
+    def test_a_repeated_conditional_append_returns_no_offset_of_a_new_stream(self) -> None:
+        proxy, stream = self.proxy(), self.stream()
+        stream.append("of the new stream")
+        old_tail = {"stream-next-offset": "9999999999999999_0000000000000006"}
+        proxy.script({"fault": "status", "method": "POST", "status": 204, "headers": old_tail})
+        offset = self.connect(proxy.url).stream(stream.name).append("pay", if_match="start")
+        self.assertEqual(offset, "0000000000000000_0000000000000000")
+
     def test_a_fenced_first_append_is_stored_once_and_does_not_fence_its_successor(self) -> None:
         successors: dict[str, Writer] = {}
 

@@ -12,7 +12,7 @@ from .errors import ConflictError, UrsulaError
 from .events import ZERO, is_json
 from .outbox import BUFFER_BYTES, Entry, Outbox, busy
 from .producer import Target, error_of, random_id, send
-from .reader import Reader
+from .reader import Reader, are_comparable
 from .session import Attempts
 from .wire import Append, Refused, Stamp
 
@@ -79,7 +79,8 @@ class Appends:
         if not result.is_repeat:
             return result.tail
         end = await end_of(target, offset, entry.count if is_json(target.content_type) else 1)
-        return end if end <= result.tail else offset
+        # The start is also that of a new stream with this name.
+        return end if are_comparable(end, result.tail) else offset
 
 
 def conflict(target: Target, offset: str, refused: Refused) -> ConflictError:

@@ -27,6 +27,13 @@ MISSING_CODES = ("stream_not_found", "bucket_not_found")
 POLL_SECONDS = 0.5
 
 
+def are_comparable(one: str, other: str) -> bool:
+    """After a restore, and in a new stream of the same name, offsets begin with another number."""
+    if ZERO in (one, other) or "_" not in one or "_" not in other:
+        return True
+    return one.split("_")[0] == other.split("_")[0]
+
+
 class Reader:
     """A position in a stream, which moves with what was read."""
 
@@ -91,8 +98,8 @@ class Reader:
             self._attempts.succeeded()
 
     async def _comparable(self, end: str | None, offset: str) -> str | None:
-        """An end that can be compared with an offset. A restore gives a stream offsets that begin with another number."""
-        if end is None or ZERO in (end, offset) or "_" not in end or "_" not in offset or end.split("_")[0] == offset.split("_")[0]:
+        """An end that can be compared with an offset."""
+        if end is None or are_comparable(end, offset):
             return end
         return await first_offset(self._session, f"{self._path}?offset={quote(end, safe='')}")
 

@@ -5,10 +5,10 @@ import type { Append, Appended } from "./append.js"
 import type { Part } from "./encode.js"
 import { UrsulaError, isOneOf, withOutcome } from "./errors.js"
 import { nextOffset } from "./http.js"
-import { START } from "./position.js"
+import { START, place } from "./position.js"
 import { BUFFER_BYTES, Producer, randomName, writerFull } from "./producer.js"
 import type { Target } from "./producer.js"
-import { describe, read } from "./reader.js"
+import { describe, isComparable, read } from "./reader.js"
 import { hold, release } from "./unstored.js"
 
 export interface AppendOptions {
@@ -121,8 +121,11 @@ export class Appender {
     } finally {
       if (idle.length < IDLE_MAX) idle.push(producer)
     }
+    if (!appended.isDuplicate) return appended.tail
     // The response to a repeated append has the tail. As the next condition, it would hide the appends of others.
-    return appended.isDuplicate ? this.#after(offset, encoder.isJson ? part.count : 1) : appended.tail
+    const end = await this.#after(offset, encoder.isJson ? part.count : 1)
+    // The start is also that of a new stream with this name.
+    return isComparable(place(end), appended.tail) ? end : offset
   }
 
   /** The offset after so many messages, or `from` if they cannot be read. As a condition, `from` never matches again. */

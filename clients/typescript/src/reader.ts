@@ -142,8 +142,8 @@ export async function* read<T, S>(
   return { next: String(text(cursor.at)), isClosed: false }
 }
 
-/** A restore gives a stream offsets that begin with another number. Their order says nothing about earlier ones. */
-function isComparable(until: Place, offset: string): boolean {
+/** After a restore, and in a new stream of the same name, offsets begin with another number. Their order says nothing then. */
+export function isComparable(until: Place, offset: string): boolean {
   if ("at" in until || until.offset === START || offset === START) return true
   const [own, other] = [until.offset, offset].map((text) => /^(.*?)_/.exec(text)?.[1])
   return own === undefined || other === undefined || own === other

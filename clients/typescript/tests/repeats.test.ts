@@ -57,6 +57,15 @@ suite("a repeating proxy", () => {
     }
   }
 
+  test("a repeated conditional append returns no offset of a new stream", async () => {
+    const stream = clientOf(server).stream(freshName())
+    await stream.append("of the new stream")
+    const oldTail = { "stream-next-offset": "9999999999999999_0000000000000007" }
+    await proxy.fail({ fault: "status", method: "POST", status: 204, headers: oldTail })
+    const offset = await clientOf(proxy).stream(stream.name).append("mine", { ifMatch: "start" })
+    assert.equal(offset, "0000000000000000_0000000000000000")
+  })
+
   test("a new writer of a closed stream has stored nothing", async () => {
     const stream = clientOf(server).stream(freshName())
     await stream.writer("w").finish(1)

@@ -166,7 +166,9 @@ impl Stream {
             // An earlier attempt was stored, and others may have appended since.
             Some(begin) if is_repeated => {
                 let events = if self.kind() == ContentKind::Json { messages.count } else { 1 };
-                Ok(self.end_of(&begin, events).await.unwrap_or(begin))
+                let end = self.end_of(&begin, events).await;
+                // The start is also that of a new stream with this name.
+                Ok(end.filter(|end| end.is_comparable(&tail)).unwrap_or(begin))
             }
             _ => Ok(tail),
         }

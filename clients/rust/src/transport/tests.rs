@@ -121,6 +121,18 @@ async fn a_refusal_may_hide_the_stored_copy_of_a_proxy() {
 }
 
 #[tokio::test]
+async fn a_repeated_conditional_append_returns_no_offset_of_a_new_stream() {
+    let headers = ["content-type: application/x-ndjson", "stream-next-offset: 2_2", "stream-up-to-date: true"];
+    let page = response(200, &headers, "{\"offset\":\"2_0\",\"next\":\"2_2\",\"data\":1}\n");
+    for (tail, expected) in [("2_4", Offset::from("2_2")), ("3_4", Offset::start())] {
+        let repeated = response(204, &[&format!("stream-next-offset: {tail}")], "");
+        let server = Scripted::start([repeated, page.clone()]).await;
+        let end = server.client.stream("a").append_if_match(&1, Position::Start).await.expect("it is stored");
+        assert_eq!(end, expected);
+    }
+}
+
+#[tokio::test]
 async fn an_error_response_that_breaks_off_is_requested_again() {
     let whole = error(404, "stream_not_found");
     let server = Scripted::start([whole[..whole.len() - 10].to_owned(), whole]).await;
