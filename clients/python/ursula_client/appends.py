@@ -80,7 +80,8 @@ class Appends:
             return result.tail
         end = await end_of(target, offset, entry.count if is_json(target.content_type) else 1)
         # The start is also that of a new stream with this name.
-        return end if are_comparable(end, result.tail) else offset
+        is_own = are_comparable(end, result.tail) and end <= result.tail
+        return end if is_own else offset
 
 
 def conflict(target: Target, offset: str, refused: Refused) -> ConflictError:
