@@ -19,7 +19,7 @@ const CLAIMS_MAX = 256
 const CLAIM_EVERY_MS = 60_000
 /** A worker outlasts so many claims while its subscription is deleted and created again. */
 const MISSING_CLAIMS_MAX = 5
-/** The failed attempt of a claim that is logged. An outage has lasted about ten seconds then. */
+/** The failed attempt of a claim that is logged: after about ten seconds, or sooner if retries are quick. */
 const WARNING_ATTEMPT = 8
 /** The time limit of a wait, which the server ends after 20 seconds, and the least time between waits without work. */
 const WAIT_MS = 30_000
