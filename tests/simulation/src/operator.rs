@@ -45,8 +45,8 @@ pub(crate) enum Order {
     AwaitDamage(u64),
     /// Repairs each damaged replica of a node once, and waits until it votes again.
     Rebuild(u64),
-    /// Finds the leader.
-    Look,
+    /// Finds the leader among the nodes that answer within this time.
+    Look(Duration),
     /// Waits until every node hosts its groups, and all replicas have the same bytes.
     Inspect {
         /// Skips this node, whose files are damaged.
@@ -95,7 +95,7 @@ const TEND_PAUSE: Duration = Duration::from_millis(500);
 /// Timeout of a call.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 /// Timeout while the leader is searched: slower nodes do not count.
-const GLANCE: Duration = Duration::from_millis(50);
+pub(crate) const GLANCE: Duration = Duration::from_millis(50);
 /// How long a node stays drained.
 const DRAINED: Duration = Duration::from_secs(1);
 
@@ -130,7 +130,7 @@ impl Operator {
                 Order::Tend => self.tend().await,
                 Order::AwaitDamage(node) => self.await_damage(node).await,
                 Order::Rebuild(node) => self.rebuild(node).await,
-                Order::Look => self.look().await,
+                Order::Look(patience) => self.look(patience).await,
                 Order::Heal(node) => self.heal(node).await,
                 Order::Remove(node) => self.remove(NodeId(node)).await,
                 Order::Inspect { except } => self.inspect(except).await,
@@ -166,8 +166,8 @@ impl Operator {
         all
     }
 
-    async fn look(&self) {
-        let all = self.describe_all_within(GLANCE).await;
+    async fn look(&self, patience: Duration) {
+        let all = self.describe_all_within(patience).await;
         let leads = |status: &&NodeStatus| {
             let leads = |group: &&GroupStatus| group.group > 0 && group.role() == Role::Leader;
             status.hosted.iter().filter(leads).count()

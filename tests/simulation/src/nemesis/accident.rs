@@ -10,7 +10,7 @@ use ursula_storage_node::Work;
 
 use super::{Action, CLOCK_JUMPS_MS, Nemesis};
 use crate::machine::Files;
-use crate::operator::Order;
+use crate::operator::{GLANCE, Order};
 use crate::plan::{Accident, Disks};
 use crate::simulation::{LoadControl, World};
 
@@ -156,7 +156,12 @@ impl Nemesis {
 
     /// The machine that leads most groups with streams.
     pub(super) fn find_leader(&self, world: &mut World) -> Option<usize> {
-        self.desk.order(Order::Look);
+        self.find_leader_within(world, GLANCE)
+    }
+
+    /// The same among the nodes that answer within `patience`.
+    pub(super) fn find_leader_within(&self, world: &mut World, patience: Duration) -> Option<usize> {
+        self.desk.order(Order::Look(patience));
         world.step_until(BEGIN_MAX, |_, _| self.desk.is_idle());
         self.desk.leader().map(|node| node as usize - 1)
     }

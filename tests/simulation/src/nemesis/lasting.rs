@@ -12,6 +12,7 @@ use ursula_storage_node::Work;
 use super::accident::SERVED_MAX;
 use super::{Action, Nemesis, pairs};
 use crate::choice::LastingFault;
+use crate::operator::PATIENCE;
 use crate::simulation::{LoadControl, World};
 use crate::{gateway, network};
 
@@ -52,7 +53,9 @@ impl Nemesis {
             return Err("no tokens flow before the fault".to_owned());
         }
         self.pass(world, WARM_UP);
-        let leader = self.find_leader(world).ok_or("no leader")?;
+        // On the slowest networks, even a healthy leader can answer too late for a glance.
+        let leader = self.find_leader(world).or_else(|| self.find_leader_within(world, PATIENCE));
+        let leader = leader.ok_or("no leader")?;
         runs.take_longest_freeze()?;
 
         self.note(world, format!("{fault:?} lasts for {LASTS:?}; node {} leads", leader + 1));
