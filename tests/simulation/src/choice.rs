@@ -22,6 +22,8 @@ const ERASURE_DIGITS: Range<u64> = 65..95;
 const CHAT_DIGITS: [u64; 5] = [16, 18, 23, 28, 96];
 /// Seeds with these last two digits have [`Load::Timers`].
 const TIMER_DIGITS: [u64; 8] = [11, 12, 15, 41, 52, 83, 98, 99];
+/// Seeds with these last two digits have [`Load::Forks`].
+const FORK_DIGITS: [u64; 4] = [40, 61, 70, 81];
 /// Seeds whose last two digits are a multiple of this have [`Load::OldPacks`], but not the long ones with features.
 const OLD_PACKS_EVERY: u64 = 3;
 /// Seeds with these last two digits start with [`AccidentKind::LastingFault`].
@@ -84,6 +86,8 @@ pub(crate) enum Load {
     Chats,
     /// Timers that are set, replaced, cancelled, renewed and replayed.
     Timers,
+    /// Chains of forks with trims, deletions and undeletes; an object store, and a restore at the end.
+    Forks,
 }
 
 /// A common accident in a healthy cluster.
@@ -173,6 +177,7 @@ impl Choice {
             (Load::OldPacks, has_chats || !has_features && (seed % 100).is_multiple_of(OLD_PACKS_EVERY)),
             (Load::Chats, has_chats),
             (Load::Timers, TIMER_DIGITS.contains(&(seed % 100))),
+            (Load::Forks, FORK_DIGITS.contains(&(seed % 100))),
         ];
         let accident = ACCIDENTS[(seed / ACCIDENT_EVERY) as usize % ACCIDENTS.len()];
         let loads = loads.into_iter().filter_map(|(load, is_chosen)| is_chosen.then_some(load));

@@ -205,6 +205,7 @@ impl Plan {
             seekers: 0,
             times: false,
             chats: false,
+            forks: loads.contains(&Load::Forks),
             parallel: loads.contains(&Load::Parallel),
             time_of_day: clock::time_of_day,
             offloaded: false,
@@ -247,7 +248,7 @@ impl Plan {
             loss: None,
             erasures: None,
         };
-        let needs_store = loads.contains(&Load::Store) || loads.contains(&Load::Chats);
+        let needs_store = loads.contains(&Load::Store) || loads.contains(&Load::Chats) || plan.load.forks;
         plan.packs = (choose(&[0, 1]) > 0 || needs_store).then(|| Packs {
             bytes: choose(&[1 << 10, 8 << 10, 64 << 10]),
             interval: Duration::from_millis(choose(&[50, 200, 1000])),
@@ -258,7 +259,7 @@ impl Plan {
             object_bytes: 1 << 20,
             upgrades: false,
         });
-        if plan.packs.is_some() && choose(&[0, 0, 1]) > 0 {
+        if plan.packs.is_some() && (choose(&[0, 0, 1]) > 0 || plan.load.forks) {
             let faults = choose(&[0, 1]) > 0;
             plan.loss = Some(Loss {
                 under_load: choose(&[0, 1]) > 0,

@@ -10,6 +10,7 @@ mod features;
 mod finale;
 mod finding;
 mod follow;
+mod forks;
 mod found;
 mod keep;
 mod life;
@@ -146,6 +147,7 @@ pub(crate) struct Shared {
     census: Mutex<loss::Census>,
     mail: Mutex<loss::Mail>,
     persons: Mutex<deletions::Persons>,
+    families: Mutex<forks::Families>,
     /// The prefix and the streams that each seeker had at the end of the load.
     sought: Mutex<Vec<(String, Runs)>>,
     /// The streams with timers, by name.
@@ -357,6 +359,7 @@ impl Tasks {
             census: Mutex::default(),
             mail: Mutex::default(),
             persons: Mutex::default(),
+            families: Mutex::default(),
             sought: Mutex::default(),
             timed: Mutex::default(),
             kept: Mutex::default(),
@@ -422,6 +425,9 @@ async fn start_tasks(shared: &Arc<Shared>, listener: Listener) -> (JoinSet<()>, 
     }
     if let Some(options) = shared.options.timers {
         writers.spawn(shared.clone().run_timers(options));
+    }
+    if shared.options.forks {
+        writers.spawn(shared.clone().run_forks());
     }
     if shared.options.mail {
         writers.spawn(shared.clone().run_mail());

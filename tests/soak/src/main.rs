@@ -71,7 +71,7 @@ struct Cli {
     /// Live readers.
     #[arg(long, default_value_t = LoadOptions::default().followers)]
     followers: usize,
-    /// Leave out the load of many-stream reads, states, subscriptions, quotas, finding and timers.
+    /// Leave out the load of many-stream reads, states, subscriptions, quotas, finding, chains of forks and timers.
     #[arg(long)]
     no_features: bool,
     /// Program of a client library that writes and follows streams meanwhile, and checks them: see
@@ -158,6 +158,7 @@ fn main() -> ExitCode {
             lifetimes: cli.lifetimes,
             seekers: if cli.no_features { 0 } else { 2 },
             chats: with_store,
+            forks: !cli.no_features,
             timers: (!cli.no_features).then(TimerOptions::default),
             parallel: true,
             records_max: cli.records,

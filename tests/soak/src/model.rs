@@ -1,10 +1,11 @@
-//! The models of many-stream reads, states, subscriptions, quotas, deletions, finding and timers. They get what clients
-//! sent and received, and do no I/O.
+//! The models of many-stream reads, states, subscriptions, quotas, deletions, finding, forks and timers. They get what
+//! clients sent and received, and do no I/O.
 //!
 //! The first three compare responses with one [`History`].
 
 mod deletion;
 mod finding;
+pub(crate) mod fork;
 mod history;
 mod lease;
 mod quota;

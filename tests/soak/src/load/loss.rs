@@ -280,6 +280,9 @@ impl Ended {
         if let Some(options) = shared.options.timers {
             shared.judge_timers(options, packed.is_none()).await;
         }
+        if shared.options.forks {
+            shared.judge_forks(packed.is_none()).await;
+        }
         if shared.options.deletions.is_some() {
             shared.findings.check("deletions after the loss", shared.judge_deletions().await);
         }

@@ -35,6 +35,8 @@ pub struct LoadOptions {
     pub times: bool,
     /// Whether old messages are read from chats that span many objects.
     pub chats: bool,
+    /// Whether chains of forks are made, whose members are trimmed, deleted and undeleted.
+    pub forks: bool,
     /// Whether writers also send lines of one request, and every second round of features has leases for single streams.
     pub parallel: bool,
     /// The clock of the clients.
@@ -108,6 +110,7 @@ impl Default for LoadOptions {
             seekers: 0,
             times: false,
             chats: false,
+            forks: false,
             parallel: false,
             time_of_day: OffsetDateTime::now_utc,
             offloaded: false,

@@ -2,6 +2,7 @@
 
 mod deletion;
 mod finding;
+mod fork;
 mod quota;
 mod selection;
 mod state;
