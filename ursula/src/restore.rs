@@ -124,7 +124,7 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
             mebibytes(bytes)
         ));
     }
-    let mut text = groups_text(&found.backup) + &damages_text(&damages, &[]) + &skipped_text(&plan.skipped);
+    let mut text = groups_text(&found.backup) + &damages_text(&damages, &[]) + &skipped_text(&plan);
     let (streams, groups) = (plan.streams(), plan.groups.len());
     let node = client(&worker.dialer, &flags.address).map_err(Failure::refused)?;
     let restore = Restore { guide: &worker, node, from: &found.store, backup: &found.backup, plan: &plan };
@@ -276,6 +276,7 @@ fn report(found: &Found, plan: &Plan, damages: &[Damage], begun: Instant) -> Val
         "damages": damages.iter().map(damage_json).collect::<Vec<_>>(),
         "streams": plan.streams(),
         "left_out": plan.skipped.iter().map(skipped_json).collect::<Vec<_>>(),
+        "shortened": plan.shortened.iter().map(skipped_json).collect::<Vec<_>>(),
         "seconds": begun.elapsed().as_secs_f64(),
     })
 }
@@ -310,11 +311,14 @@ impl Guide for Worker<'_> {
     }
 }
 
-fn skipped_text(skipped: &[SkippedStream]) -> String {
-    skipped
-        .iter()
-        .map(|out| format!("skipped: stream {} (group {}): {}\n", out.key.label(), out.group, out.why))
-        .collect()
+fn skipped_text(plan: &Plan) -> String {
+    let mut text = String::new();
+    for (what, streams) in [("skipped", &plan.skipped), ("shortened", &plan.shortened)] {
+        for SkippedStream { group, key, why } in streams {
+            text += &format!("{what}: stream {} (group {group}): {why}\n", key.label());
+        }
+    }
+    text
 }
 
 fn skipped_json(out: &SkippedStream) -> Value {

@@ -11,6 +11,7 @@ use ursula_common::verb::{BucketSettings, ForkLink, Incarnation, ListedTimer, Re
 use ursula_common::{Attributes, BucketName, ContentType, GroupId, Millis, Offset, Stamp, StreamId, StreamKey};
 
 use crate::offload::StreamOffload;
+use crate::retained::Retained;
 use crate::stream::{ForkStart, Presence, Stream};
 use crate::stream_snapshots::{PublishedSnapshot, StreamSnapshots};
 use crate::{CodecError, State, entries, snapshot, timer_order};
@@ -119,6 +120,11 @@ impl StreamMetadata {
     /// The first offset that readers can read.
     pub fn earliest(&self) -> Offset {
         self.stream.retained().map_or(self.stream.tail.first(), |retained| retained.earliest)
+    }
+
+    /// The first offset that readers or forks need, also among those that it has inherited.
+    pub fn first_needed(&self) -> Offset {
+        self.stream.retained().map_or(self.stream.tail.first(), Retained::floor)
     }
 
     /// The offset of its end.
@@ -240,12 +246,21 @@ impl StreamMetadata {
         }
     }
 
+    /// Trims the stream up to `to`, unless it already begins later.
+    pub fn trim(&mut self, to: Offset) {
+        Arc::make_mut(&mut self.stream).trim(to);
+    }
+
     /// Replaces the forks that reference the stream. The forks have these ids.
     pub fn set_forks(&mut self, forks: impl Iterator<Item = (StreamId, StreamMetadata)>) {
+        let first_kept = self.first_needed();
         let start = |(id, fork): (StreamId, StreamMetadata)| {
             let ForkLink { anchor, at, .. } = *fork.fork()?;
-            // The fork may have been trimmed past its anchor.
-            Some(((fork.key.owner(), id), ForkStart { anchor, at, from: fork.earliest().min(anchor) }))
+            // The fork may have been trimmed, even past its anchor, while its own forks still read through it.
+            let needed = fork.first_needed().min(anchor);
+            // No reference brings back what the stream has given up.
+            let from = needed.max(first_kept).min(at);
+            Some(((fork.key.owner(), id), ForkStart { anchor: anchor.max(from), at, from }))
         };
         let forks: BTreeMap<_, _> = forks.filter_map(start).collect();
         if !forks.is_empty() || self.stream.has_forks() {

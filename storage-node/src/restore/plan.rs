@@ -23,11 +23,12 @@ const LOST_IDS: u64 = 1 << 20;
 const ROUND: u64 = Offset::NUMBERS - 1;
 
 /// Kinds of keys, which begin with an old place: whether a fork can be restored; a restored fork, after the place of its source; a source
-/// of such forks; an upload that is a restored snapshot.
+/// of such forks; an upload that is a restored snapshot; where a shortened fork begins.
 const IS_RESTORABLE: u8 = 0;
 const FORK: u8 = 1;
 const SOURCE: u8 = 2;
 const SNAPSHOT: u8 = 3;
+const BEGINNING: u8 = 4;
 
 /// The plan of a restore.
 #[derive(Debug, Clone)]
@@ -42,6 +43,8 @@ pub struct Plan {
     pub next_stream: StreamId,
     /// Streams that cannot be restored.
     pub skipped: Vec<SkippedStream>,
+    /// Forks that are restored without their beginning, because their sources have given it up.
+    pub shortened: Vec<SkippedStream>,
     /// The size of a step of the import. It must fit into a record of the log.
     pub step_bytes: usize,
     /// The buckets with restored streams.
@@ -61,7 +64,7 @@ pub struct Plan {
     renumbering: Option<u64>,
 }
 
-/// A stream that cannot be restored.
+/// A stream that cannot be restored, or not completely.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SkippedStream {
     /// The group in the old cluster.
@@ -88,6 +91,7 @@ impl Plan {
             groups: (1..=target.data_groups()).map(|group| (GroupId(group), 0)).collect(),
             next_stream: StreamId(backup.next_stream.0 + LOST_IDS),
             skipped: Vec::new(),
+            shortened: Vec::new(),
             step_bytes: 2 << 20,
             buckets: BTreeSet::new(),
             payload_bytes: 0,
@@ -191,7 +195,10 @@ impl Plan {
                     let order = (!self.damaged.contains(&(group, image.id()))).then(|| depth(&image));
                     skipped.push((order, SkippedStream { group, key: image.key().clone(), why }));
                 }
-                None => self.note_needs((group, image))?,
+                None => {
+                    self.shorten(group, &image)?;
+                    self.note_needs((group, image))?;
+                }
             }
         }
         // The causes come before their consequences.
@@ -225,6 +232,27 @@ impl Plan {
         }
         let is_restorable = self.obstacle(group, image)?.is_none();
         self.scratch.put(IS_RESTORABLE, &key, &[is_restorable.into()]).map(|()| is_restorable)
+    }
+
+    /// Notes where a restorable fork must begin, if its sources lack what it has inherited. Groups offload at different moments,
+    /// so packs can have a fork whose deletion has already released its source. Restores up to 0.4.0 left such forks, too.
+    fn shorten(&mut self, group: GroupId, image: &StreamMetadata) -> io::Result<()> {
+        let (mut begin, mut end) = (image.earliest(), image.tail());
+        let mut next = image.fork().cloned();
+        while let Some(link) = next.filter(|link| begin < link.at) {
+            let (_, source) = self.backup.source(&link)?.ok_or(io::ErrorKind::InvalidData)?;
+            end = end.min(link.at);
+            begin = begin.max(source.first_needed().min(end));
+            next = source.fork().cloned();
+        }
+        if begin == image.earliest() {
+            return Ok(());
+        }
+
+        let why =
+            format!("it is a fork, and its sources no longer have its first {} bytes", begin.0 - image.earliest().0);
+        self.shortened.push(SkippedStream { group, key: image.key().clone(), why });
+        self.scratch.put(BEGINNING, &place_key((group, image.id())), &begin.0.to_be_bytes())
     }
 
     /// Notes the snapshots of a restored stream, and its sources as far as they are not noted yet.
@@ -312,6 +340,12 @@ impl Plan {
             forks.extend(self.place(fork)?.map(|(_, id)| id).zip(self.backup.stream(fork)?));
         }
         image.set_forks(forks.into_iter());
+        if image.fork().is_some()
+            && let Some(begin) = self.scratch.get(BEGINNING, &place_key(old))?
+        {
+            let begin = begin.first_chunk().ok_or(io::ErrorKind::InvalidData)?;
+            image.trim(Offset(u64::from_be_bytes(*begin)));
+        }
         image.set_snapshots(&Vec::from_iter(self.snapshots(&image)?.into_iter().map(|(upload, _)| upload)));
         if image.key().name.is_companion() {
             image.make_permanent();

@@ -2,6 +2,7 @@
 
 mod compressed;
 mod extract;
+mod forks;
 mod points;
 mod random;
 mod temporary;

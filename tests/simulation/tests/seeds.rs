@@ -161,6 +161,37 @@ fn keeps_streams_with_lifetimes_when_a_leader_has_started_with_a_wrong_clock() {
 
 #[test]
 #[ignore = "slow"]
+fn keeps_deadlines_after_the_clock_of_a_single_server_was_ahead() {
+    for seed in [9, 12] {
+        pinned(
+            "--accident corrected-clocks",
+            seed,
+            &["corrected_clocks", "groups_reported_as_ahead", "recorded_skews"],
+        );
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn keeps_deadlines_after_the_clocks_of_all_nodes_were_behind() {
+    pinned("--accident corrected-clocks", 10, &["corrected_clocks", "groups_reported_as_ahead", "recorded_skews"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn keeps_deadlines_when_a_node_follows_a_step_of_its_own_clock() {
+    pinned("--accident corrected-clocks", 5, &["corrected_clocks"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn restores_chains_of_trimmed_and_deleted_forks() {
+    let situations = ["restored_deep_forks", "restored_forks_of_kept_streams", "restored_forks_of_trimmed_forks"];
+    pinned("--load forks", 2, &situations);
+}
+
+#[test]
+#[ignore = "slow"]
 fn passes_when_an_erasure_follows_a_leader_whose_clock_was_ahead() {
     pinned("--load erasures,store --faults clock", 373, &["purges_ahead_of_the_clock"]);
 }

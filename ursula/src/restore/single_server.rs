@@ -65,7 +65,7 @@ pub(super) async fn restore(
 
     let mut value = report(&found, &plan, &damages, begun);
     value["data_until"] = json!(newest_pack_time(&found.backup).map(text_of));
-    let text = skipped_text(&plan.skipped) + &time_text(&found.backup) + &result_text(&plan, path, flags, begun);
+    let text = skipped_text(&plan) + &time_text(&found.backup) + &result_text(&plan, path, flags, begun);
     output.result(&text, &value);
     Ok(ExitCode::SUCCESS)
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::restore::{ExtractError, Extraction};
 
-async fn extracted(old: &Old, backup: &Backup, name: &str) -> Result<Vec<Bytes>, ExtractError> {
+pub(super) async fn extracted(old: &Old, backup: &Backup, name: &str) -> Result<Vec<Bytes>, ExtractError> {
     let mut records = Vec::new();
     let take = async |_, record| {
         records.push(record);
