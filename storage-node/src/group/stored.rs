@@ -252,6 +252,12 @@ impl Group {
             }
             // Compaction leaves out what was trimmed or deleted meanwhile. That is no damage.
             self.still_needed(key, stream, from).await?.ok_or(Error::Unavailable)?;
+            if matches!(error, StoreError::NotFound(_))
+                && let Err(absence) = store.check_presence(self.id).await
+            {
+                store.log_read(Some(&absence));
+                return Err(Error::StoreUnavailable);
+            }
             self.pack_health.suspect(&error);
             // Readers must not skip the bytes of an object that is only archived or refused.
             if !is_lost {

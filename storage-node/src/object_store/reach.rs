@@ -3,7 +3,8 @@
 //! Changes nothing.
 
 use ursula_cold::pack::{self, PackId};
-use ursula_cold::store::{Store, StoreError};
+use ursula_cold::store::{Name, Store, StoreError};
+use ursula_common::GroupId;
 
 use super::ObjectStore;
 
@@ -19,6 +20,15 @@ impl ObjectStore {
     pub(crate) async fn has_history(&self, newest: PackId) -> Result<(), StoreError> {
         self.ask(move |store| async move { has_history(&*store, newest).await }).await
     }
+
+    /// Tells a lost object from a store that is away. A directory that is not mounted, or a proxy without a backend, says of
+    /// every object that it is missing.
+    ///
+    /// # Errors
+    /// [`StoreError::Unavailable`] if the store has neither an owner nor a pack of the group; those of the store.
+    pub(crate) async fn check_presence(&self, group: GroupId) -> Result<(), StoreError> {
+        self.ask(move |store| async move { check_presence(&*store, group).await }).await
+    }
 }
 
 async fn has_history(store: &dyn Store, newest: PackId) -> Result<(), StoreError> {
@@ -31,6 +41,18 @@ async fn has_history(store: &dyn Store, newest: PackId) -> Result<(), StoreError
         return Ok(());
     }
     Err(StoreError::Foreign(OTHER_STORE.to_owned()))
+}
+
+async fn check_presence(store: &dyn Store, group: GroupId) -> Result<(), StoreError> {
+    match store.size(&Name::owner()).await {
+        Err(StoreError::NotFound(_)) => {}
+        found => return found.map(drop),
+    }
+    // A rule that deletes old objects takes that of the owner first.
+    if store.list(&PackId::folder(group), None).await?.is_empty() {
+        return Err(StoreError::Unavailable("it looks empty: check its mount, or the way to it".to_owned()));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ursula_cold::pack::PackId;
 use ursula_cold::store::fault::{Fault, FaultStore};
-use ursula_cold::store::{MemoryStore, Store, StoreError};
+use ursula_cold::store::{MemoryStore, Name, Store, StoreError};
 use ursula_common::GroupId;
 
-use super::has_history;
+use super::{check_presence, has_history};
 
 #[tokio::test]
 async fn a_store_without_the_packs_of_a_group_is_another_one() {
@@ -24,4 +24,16 @@ async fn a_store_without_the_packs_of_a_group_is_another_one() {
     );
     store.plan([Some(Fault::Refused)]);
     assert!(has_history(&store, id(2, 3)).await.expect_err("no answer").is_transient());
+}
+
+#[tokio::test]
+async fn a_store_that_looks_empty_is_away() {
+    let pack = PackId { group: GroupId(1), first: 1, last: 1, nonce: 1 };
+    for witness in [Name::owner(), pack.name()] {
+        let store = MemoryStore::default();
+        assert!(check_presence(&store, pack.group).await.expect_err("it is empty").is_transient());
+
+        store.put(&witness, Bytes::from_static(b"any")).await.expect("stored");
+        check_presence(&store, pack.group).await.expect("it is there");
+    }
 }
