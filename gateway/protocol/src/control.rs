@@ -125,8 +125,8 @@ impl ControlParts {
 
 /// A page of subscriptions.
 #[derive(Serialize)]
-struct Listed<'a> {
-    subscriptions: &'a [View],
+struct Listed<'a, T> {
+    subscriptions: &'a [T],
     /// Where the next page begins; absent at the end.
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<&'a str>,
@@ -163,7 +163,7 @@ pub fn subscription(view: &View, new: bool) -> Response<Bytes> {
 }
 
 /// A page of subscriptions. `next` is the last id, if there are more.
-pub fn subscriptions(views: &[View], next: Option<&str>) -> Response<Bytes> {
+pub fn subscriptions(views: &[impl Serialize], next: Option<&str>) -> Response<Bytes> {
     response::json(status::OK, &Listed { subscriptions: views, next })
 }
 

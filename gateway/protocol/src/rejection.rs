@@ -84,6 +84,11 @@ pub enum ProtocolError {
     /// The bucket has no fold with this name.
     #[error("the bucket has no fold with this name: GET /<bucket>/__ds/folds lists them")]
     FoldNotFound,
+    /// The object store has lost the fold table of the bucket.
+    #[error(
+        "the object store has lost the list of this bucket's folds: unless an operator can bring the object back, push each fold again"
+    )]
+    FoldsLost,
     /// No fold of the bucket belongs to the stream.
     #[error("the stream has no state, because no fold applies to it: push one to /<bucket>/__ds/folds/<fold>")]
     StateNotFound,
@@ -278,6 +283,7 @@ impl ProtocolError {
             ProtocolError::Name(_) => "invalid_name",
             ProtocolError::SnapshotPath | ProtocolError::FoldName => "invalid_name",
             ProtocolError::FoldNotFound => "fold_not_found",
+            ProtocolError::FoldsLost => "history_damaged",
             ProtocolError::StateNotFound => "state_not_found",
             ProtocolError::ErasureNotFound => "erasure_not_found",
             ProtocolError::InvalidFold(_) => "invalid_fold",

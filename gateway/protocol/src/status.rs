@@ -162,6 +162,7 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         ProtocolError::FoldPrefixTaken { .. } | ProtocolError::TooManyFolds | ProtocolError::FoldFailed { .. } => {
             StatusCode::CONFLICT
         }
+        ProtocolError::FoldsLost => StatusCode::INTERNAL_SERVER_ERROR,
         ProtocolError::StatePending => StatusCode::SERVICE_UNAVAILABLE,
         ProtocolError::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
         ProtocolError::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
@@ -189,6 +190,7 @@ pub(crate) fn refused(refusal: &SubscriptionError) -> StatusCode {
         | SubscriptionError::NoPendingWork
         | SubscriptionError::NamesTooLong
         | SubscriptionError::TooManyStreams(_) => StatusCode::CONFLICT,
+        SubscriptionError::Lost(_) => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 

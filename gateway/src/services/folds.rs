@@ -30,7 +30,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ursula_common::task::spawn;
-use ursula_common::{BucketName, Clock, Error, StreamKey};
+use ursula_common::{BucketName, Clock, StreamKey};
+use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::{FoldName, chosen};
 
 use crate::budget::shares::Shares;
@@ -139,13 +140,17 @@ impl Folds {
     }
 
     /// The current folds of a bucket, or the cached ones while its group is unavailable.
-    pub(crate) async fn newest_table(&self, bucket: &BucketName) -> Result<CachedTable, Error> {
+    pub(crate) async fn newest_table(&self, bucket: &BucketName) -> Result<CachedTable, FoldRequestError> {
         self.0.tables.newest(bucket).await
     }
 
-    /// Whether a fold of the bucket belongs to a stream of this name. False if that cannot be found out.
+    /// Whether a fold of the bucket belongs to a stream of this name. False if that cannot be found out at present,
+    /// and true if the folds are lost, so that readers of states learn of that.
     pub(crate) async fn has_fold(&self, key: &StreamKey) -> bool {
-        let Ok(cached) = self.0.tables.recent(&key.bucket).await else { return false };
+        let cached = match self.0.tables.recent(&key.bucket).await {
+            Ok(cached) => cached,
+            Err(error) => return error == ProtocolError::FoldsLost.into(),
+        };
         let table = cached.possibly_outdated();
         table.select(key.name.as_str(), None).is_some()
             || table.folds.iter().any(|fold| fold.prefix.is_none())

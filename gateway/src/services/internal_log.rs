@@ -155,6 +155,8 @@ impl InternalLog {
 
 /// What a register needs of a log, so that tests can replace it. See the methods of [`InternalLog`].
 pub(crate) trait Log {
+    /// How messages for operators name it.
+    fn name(&self) -> String;
     async fn create(&self, stored: Vec<u8>, max_bytes: Option<u64>) -> Result<(bool, Offset), Error>;
     async fn read(&self, after: Option<Offset>) -> Result<LogPart, Error>;
     async fn append(&self, stored: Vec<u8>, expected: Offset) -> Result<Offset, Error>;
@@ -162,6 +164,10 @@ pub(crate) trait Log {
 }
 
 impl Log for InternalLog {
+    fn name(&self) -> String {
+        self.key.to_string()
+    }
+
     async fn create(&self, stored: Vec<u8>, max_bytes: Option<u64>) -> Result<(bool, Offset), Error> {
         InternalLog::create(self, stored, max_bytes).await
     }

@@ -73,7 +73,7 @@ impl<L: Log> Lease<L> {
     /// # Errors
     /// Those of the group, if the work did not begin.
     pub(crate) async fn hold<T>(&mut self, work: impl Future<Output = T>) -> Result<Held<T>, Error> {
-        let Some(Versioned { value, version }) = self.register.read().await? else { return Ok(Held::Missing) };
+        let Some(Versioned { value, version }) = self.read().await? else { return Ok(Held::Missing) };
         let since = self.seen.filter(|(seen, _)| *seen == version).map_or_else(Instant::now, |(_, since)| since);
         self.seen = Some((version, since));
         let is_free = value.gateway.is_none_or(|holder| holder == self.own) || since.elapsed() >= self.period;
@@ -89,6 +89,15 @@ impl<L: Log> Lease<L> {
         // Without the release, another gateway waits for one period.
         let _ = self.rewrite(version, None).await;
         Ok(Held::Done(result))
+    }
+
+    /// A lease whose value is lost starts again without a holder.
+    async fn read(&self) -> Result<Option<Versioned<Holder>>, Error> {
+        match self.register.read().await {
+            Err(Error::HistoryDamaged { until, .. }) => self.register.start_again(until, &Holder::default()).await?,
+            read => return read,
+        }
+        self.register.read().await
     }
 
     /// Renews the lease until it is lost.
@@ -110,7 +119,7 @@ impl<L: Log> Lease<L> {
                 return Ok(Some(written));
             }
             // The conflict may be with a renewal of this gateway whose reply was lost.
-            match self.register.read().await? {
+            match self.read().await? {
                 Some(current) if current.value.gateway == Some(self.own) => version = current.version,
                 _ => return Ok(None),
             }

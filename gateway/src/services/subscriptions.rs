@@ -17,6 +17,7 @@ mod delivery;
 mod election;
 mod feeds;
 mod keys;
+mod list_entry;
 mod lister;
 mod locator;
 mod registry;
@@ -49,6 +50,7 @@ use ursula_subscriptions::{
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
 use election::Election;
+use list_entry::ListEntry;
 pub(crate) use store::{Cleanup, SubscriptionKey};
 use store::{Decided, KIND, Needs, Store};
 use waiters::Waiters;
@@ -294,7 +296,7 @@ impl Subscriptions {
         limit: usize,
         is_visible: impl Fn(&SubscriptionId) -> bool,
         may_read: MayRead<'_>,
-    ) -> Result<(Vec<View>, Option<SubscriptionId>), RequestError> {
+    ) -> Result<(Vec<ListEntry>, Option<SubscriptionId>), RequestError> {
         let prefix = KIND.prefix();
         let mut last = match after {
             None => String::new(),
@@ -310,10 +312,8 @@ impl Subscriptions {
                 if views.len() == limit {
                     return Ok((views, last_id));
                 }
-                if let Some(known) = self.store.load(&key).await?
-                    && check_readable(may_read, &known.state.linked()).is_ok()
-                {
-                    views.push(self.view(&key, &known.state, None).await?);
+                if let Some(entry) = self.list_entry(&key, may_read).await? {
+                    views.push(entry);
                     last_id = Some(key.id);
                 }
             }
@@ -324,13 +324,29 @@ impl Subscriptions {
         }
     }
 
+    /// `None` if the subscription does not exist, or the client may not read its streams.
+    async fn list_entry(
+        &self,
+        key: &SubscriptionKey,
+        may_read: MayRead<'_>,
+    ) -> Result<Option<ListEntry>, RequestError> {
+        match self.store.load(key).await {
+            Ok(Some(known)) if check_readable(may_read, &known.state.linked()).is_ok() => {
+                Ok(Some(ListEntry::Intact(Box::new(self.view(key, &known.state, None).await?))))
+            }
+            Ok(_) => Ok(None),
+            Err(RequestError::Refused(lost @ SubscriptionError::Lost(_))) => Ok(Some(ListEntry::lost(&key.id, &lost))),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns whether the subscription existed.
     pub(crate) async fn delete(&self, key: &SubscriptionKey) -> Result<bool, Error> {
         self.store.delete_log(key).await
     }
 
     /// Marks the links by name to streams that conditions have selected. A repeated erasure would not find their names.
-    pub(crate) async fn mark_for_erasure(&self, bucket: &BucketName, names: &[&str]) -> Result<(), Error> {
+    pub(crate) async fn mark_for_erasure(&self, bucket: &BucketName, names: &[&str]) -> Result<(), RequestError> {
         let keys = registry::search(&self.cluster, bucket).await?;
         let mark = |key| async move { self.store.mark_for_erasure(&key, names).await };
         stream::iter(keys).map(mark).buffer_unordered(ERASED_AT_ONCE).try_collect().await
@@ -342,7 +358,7 @@ impl Subscriptions {
         bucket: &BucketName,
         names: &BTreeSet<Arc<str>>,
         cleanup: Cleanup<'_>,
-    ) -> Result<(), Error> {
+    ) -> Result<(), RequestError> {
         let keys = registry::search(&self.cluster, bucket).await?;
         let erase = |key| async move { self.store.erase(&key, names, cleanup).await };
         stream::iter(keys).map(erase).buffer_unordered(ERASED_AT_ONCE).try_collect().await

@@ -56,6 +56,11 @@ pub enum SubscriptionError {
         crate::limits::NAME_BYTES_MAX >> 20
     )]
     NamesTooLong,
+    /// The object store has lost the log of the subscription with this id.
+    #[error(
+        "the object store has lost the settings and the progress of the subscription {0}: unless an operator can bring the object back, delete the subscription and create it again"
+    )]
+    Lost(String),
 }
 
 impl SubscriptionError {
@@ -73,6 +78,7 @@ impl SubscriptionError {
             SubscriptionError::AlreadyClaimed { .. } => "ALREADY_CLAIMED",
             SubscriptionError::NoPendingWork => "NO_PENDING_WORK",
             SubscriptionError::TooManyStreams(_) | SubscriptionError::NamesTooLong => "TOO_MANY_STREAMS",
+            SubscriptionError::Lost(_) => "history_damaged",
         }
     }
 }

@@ -73,7 +73,8 @@ export function workersScreen(context) {
       content,
       table("Subscriptions", ["Subscription", "Streams", "Status", "Lease", "Wakes"], rows),
       more,
-      await details(context, await server.json(request, signal)),
+      // The server has no description of a subscription whose log is lost.
+      chosen.type === "unknown" ? failure(chosen.failure) : await details(context, await server.json(request, signal)),
     )
   }
   poll(REFRESH_MS, signal, refresh, (error) => render(content, failure(error)))

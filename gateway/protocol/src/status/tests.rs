@@ -94,7 +94,8 @@ fn next(rejection: &ProtocolError) -> Option<ProtocolError> {
         ProtocolError::Name(InvalidName::InternalStream) => ProtocolError::SnapshotPath,
         ProtocolError::SnapshotPath => ProtocolError::FoldName,
         ProtocolError::FoldName => ProtocolError::FoldNotFound,
-        ProtocolError::FoldNotFound => ProtocolError::StateNotFound,
+        ProtocolError::FoldNotFound => ProtocolError::FoldsLost,
+        ProtocolError::FoldsLost => ProtocolError::StateNotFound,
         ProtocolError::StateNotFound => ProtocolError::ErasureNotFound,
         ProtocolError::ErasureNotFound => ProtocolError::InvalidFold("too large".into()),
         ProtocolError::InvalidFold(_) => ProtocolError::FoldPrefixTaken { name: "other".into() },
@@ -189,7 +190,8 @@ fn refusals() -> impl Iterator<Item = SubscriptionError> {
             SubscriptionError::AlreadyClaimed { .. } => SubscriptionError::NoPendingWork,
             SubscriptionError::NoPendingWork => SubscriptionError::TooManyStreams(1),
             SubscriptionError::TooManyStreams(_) => SubscriptionError::NamesTooLong,
-            SubscriptionError::NamesTooLong => return None,
+            SubscriptionError::NamesTooLong => SubscriptionError::Lost(String::new()),
+            SubscriptionError::Lost(_) => return None,
         })
     };
     std::iter::successors(Some(SubscriptionError::Invalid(String::new())), next)

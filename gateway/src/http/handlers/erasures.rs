@@ -90,6 +90,7 @@ fn refusal(error: ErasureError, phase: Phase, caller: &Caller) -> HandlerError {
             erasure::has_forks(&forks, phase).into()
         }
         ErasureError::Forbidden => erasure::fork_forbidden(phase).into(),
+        ErasureError::Subscription(refusal) => refusal.into(),
         ErasureError::Cluster(error) => error.into(),
     }
 }

@@ -73,12 +73,12 @@ impl<'a> Removal<'a> {
             removed => removed,
         };
         let forgotten = self.forget_names(matches!(removed, Ok(None))).await;
-        let requested = self.selector.cluster.submit(&Op::RequestPurge).await;
+        let requested = self.selector.cluster.submit(&Op::RequestPurge).await.map_err(ErasureError::from);
         match (removed, forgotten.and(requested)) {
             (Ok(next), Ok(Reply::PurgeRequested(number))) => {
                 Ok(Piece { erased: self.erased, purge: Some(number), next })
             }
-            (_, Err(error)) if !self.has_changed => Err(error.into()),
+            (_, Err(error)) if !self.has_changed => Err(error),
             _ => Err(Error::OutcomeUnknown.into()),
         }
     }
@@ -163,7 +163,7 @@ impl<'a> Removal<'a> {
         failure.map_or(Ok(gone), Err)
     }
 
-    async fn forget_names(&self, is_last: bool) -> Result<(), Error> {
+    async fn forget_names(&self, is_last: bool) -> Result<(), ErasureError> {
         let parts = self.selector.parts;
         for (bucket, names) in &self.names {
             let cleanup = if *bucket != parts.bucket {

@@ -5,9 +5,11 @@ use ursula_common::verb::{EraseUnchanged, Incarnation, Op, StreamInfo};
 use ursula_common::work::Meter;
 use ursula_common::{Attributes, Error, StreamKey, StreamKind, StreamName};
 use ursula_protocol::erasure::{EraseParts, Pass, Position};
+use ursula_subscriptions::SubscriptionError;
 
 use crate::cluster::Cluster;
 use crate::cluster::stored::{StoredQuery, StoredStream};
+use crate::services::subscriptions::RequestError;
 
 /// About so many streams are listed at once by all groups together, which delays their appends.
 pub(super) const PAGE_STREAMS: usize = 512;
@@ -58,7 +60,18 @@ pub(crate) enum ErasureError {
     Forks(Vec<StreamKey>),
     /// The client may not erase a fork.
     Forbidden,
+    /// The names cannot be removed from the log of a subscription.
+    Subscription(SubscriptionError),
     Cluster(Error),
+}
+
+impl From<RequestError> for ErasureError {
+    fn from(error: RequestError) -> ErasureError {
+        match error {
+            RequestError::Refused(refusal) => ErasureError::Subscription(refusal),
+            RequestError::Cluster(error) => ErasureError::Cluster(error),
+        }
+    }
 }
 
 impl From<Error> for ErasureError {

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use tracing::warn;
 use ursula_common::verb::{ForkLink, StreamInfo};
 use ursula_common::{Error, Offset, StreamKey};
 
@@ -97,10 +98,33 @@ impl Bases {
             let others = published.into_iter().filter(|other| wanted.fits(other.info.at, &other.mark));
             candidates.extend(others.map(|other| Candidate::Snapshot(key.stream.clone(), other)));
         }
-        match candidates.into_iter().min_by_key(Candidate::rank) {
-            None => Ok(None),
-            Some(Candidate::Cached(state)) => Ok(Some(state)),
-            Some(Candidate::Snapshot(key, snapshot)) => Ok(Some(Arc::new(self.snapshots.load(&key, &snapshot).await?))),
+        self.load_best(candidates, info).await
+    }
+
+    /// Does without a snapshot that the object store has lost, if the state will be as complete.
+    async fn load_best(&self, mut candidates: Vec<Candidate>, info: &StreamInfo) -> Result<Option<Arc<State>>, Error> {
+        candidates.sort_by_key(Candidate::rank);
+        let best_start = candidates.first().and_then(|best| best.rank().0);
+        candidates.retain(|candidate| candidate.rank().0 == best_start);
+
+        let mut loss = None;
+        for candidate in candidates {
+            let (key, snapshot) = match candidate {
+                Candidate::Cached(state) => return Ok(Some(state)),
+                Candidate::Snapshot(key, snapshot) => (key, snapshot),
+            };
+            match self.snapshots.load(&key, &snapshot).await {
+                Err(error @ Error::HistoryDamaged { .. }) => {
+                    warn!(stream = %key, at = %snapshot.info.at, "the object store has lost the snapshot of a state");
+                    loss = Some(error);
+                }
+                loaded => return Ok(Some(Arc::new(loaded?))),
+            }
+        }
+
+        match loss {
+            Some(error) if is_trimmed(info) => Err(error),
+            _ => Ok(None),
         }
     }
 

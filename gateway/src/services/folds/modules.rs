@@ -67,14 +67,6 @@ impl Modules {
         }
     }
 
-    pub(super) async fn exists(&self, bucket: &BucketName, name: &str) -> Result<bool, Error> {
-        match async { self.cluster.describe(&key(bucket, name)?).await }.await {
-            Ok(_) => Ok(true),
-            Err(Error::StreamNotFound) => Ok(false),
-            Err(error) => Err(error),
-        }
-    }
-
     pub(super) async fn delete(&self, bucket: &BucketName, name: &str) -> Result<(), Error> {
         self.cluster.submit(&Op::Delete(key(bucket, name)?)).await.map(drop)
     }

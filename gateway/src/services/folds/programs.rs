@@ -91,6 +91,9 @@ impl Programs {
             Err(Error::StreamNotFound) => {
                 return Err(failed("its module was deleted; push the fold again".to_owned()).into());
             }
+            Err(Error::HistoryDamaged { .. }) => {
+                return Err(failed("the object store has lost its module; push the fold again".to_owned()).into());
+            }
             Err(error) => return Err(error.into()),
         };
         let program = Arc::new(compiled.map_err(|error| failed(error.to_string()))?);

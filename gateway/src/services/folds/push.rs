@@ -32,7 +32,7 @@ impl Folds {
             module: None,
             skip_refused: *skip_refused,
         };
-        let table = self.0.tables.read(bucket).await?;
+        let table = self.0.tables.read_or_start_again(bucket).await?;
         if let Some(same) = table.same_fold(&entry)
             && self.has_module(bucket, same).await?
         {
@@ -82,10 +82,14 @@ impl Folds {
         Ok(true)
     }
 
-    /// Whether the module of a fold exists, if the fold needs one.
-    async fn has_module(&self, bucket: &BucketName, entry: &FoldEntry) -> Result<bool, Error> {
+    /// Whether the module of a fold can be read, if the fold needs one.
+    pub(super) async fn has_module(&self, bucket: &BucketName, entry: &FoldEntry) -> Result<bool, Error> {
         let Some(module) = &entry.module else { return Ok(true) };
-        self.0.modules.exists(bucket, module).await
+        match self.0.modules.read(bucket, module).await {
+            Ok(_) => Ok(true),
+            Err(Error::StreamNotFound | Error::HistoryDamaged { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Deletes the module of a fold that the table does not name, and modules whose push or removal was interrupted. The next

@@ -14,7 +14,7 @@ use ursula_proto::admin::v1::{FoldReport, FoldStatus};
 use ursula_protocol::fold::FoldTable;
 
 use super::activity::FoldKey;
-use super::{Folds, Inner};
+use super::{FoldRequestError, Folds, Inner};
 
 /// Folds whose failing streams are looked up at the same time.
 const LOOKUPS_AT_ONCE: usize = 32;
@@ -33,7 +33,7 @@ pub(super) async fn run(folds: Weak<Inner>) {
         for bucket in buckets {
             match folds.0.tables.recent(&bucket).await {
                 Ok(table) => activity.retain(&bucket, table.possibly_outdated()),
-                Err(Error::BucketNotFound) => activity.retain(&bucket, &FoldTable::default()),
+                Err(FoldRequestError::Stored(Error::BucketNotFound)) => activity.retain(&bucket, &FoldTable::default()),
                 Err(_) => {}
             }
         }

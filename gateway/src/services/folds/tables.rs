@@ -31,21 +31,23 @@ pub(super) struct Tables {
     cluster: Cluster,
     /// Each table with the time at which its read began.
     cache: Cache<BucketName, (CachedTable, Instant)>,
+    /// Each remembers its last table, in case the object store loses that.
+    registers: Cache<BucketName, Arc<Register<FoldTable>>>,
 }
 
 impl Tables {
     pub(super) fn new(cluster: Cluster) -> Tables {
-        Tables { cluster, cache: Cache::new(TABLES_MAX) }
+        Tables { cluster, cache: Cache::new(TABLES_MAX), registers: Cache::new(TABLES_MAX) }
     }
 
     /// The folds of a bucket, as they were at most a few seconds ago.
-    pub(super) async fn recent(&self, bucket: &BucketName) -> Result<CachedTable, Error> {
-        self.of_age(bucket, AGE_MAX).await
+    pub(super) async fn recent(&self, bucket: &BucketName) -> Result<CachedTable, FoldRequestError> {
+        self.of_age(bucket, AGE_MAX).await.map_err(explain_loss)
     }
 
     /// The current folds of a bucket, or the cached ones while its group is unavailable.
-    pub(super) async fn newest(&self, bucket: &BucketName) -> Result<CachedTable, Error> {
-        self.of_age(bucket, Duration::ZERO).await
+    pub(super) async fn newest(&self, bucket: &BucketName) -> Result<CachedTable, FoldRequestError> {
+        self.of_age(bucket, Duration::ZERO).await.map_err(explain_loss)
     }
 
     /// The folds of a bucket, as they were less than `age_max` ago.
@@ -68,6 +70,18 @@ impl Tables {
         Ok(ConfirmedTable(self.keep(bucket, table, since)))
     }
 
+    /// Like [`Tables::read`], but a lost table starts again without folds. Only a push may do that: until then, clients learn of
+    /// the loss from each request, and an operator can still bring the object back.
+    pub(super) async fn read_or_start_again(&self, bucket: &BucketName) -> Result<ConfirmedTable, Error> {
+        match self.read(bucket).await {
+            Err(Error::HistoryDamaged { until, .. }) => {
+                self.register(bucket)?.start_again(until, &FoldTable::default()).await?;
+            }
+            read => return read,
+        }
+        self.read(bucket).await
+    }
+
     /// Changes the table of a bucket. Calls `change` again if another gateway has changed it meanwhile.
     pub(super) async fn change<T>(
         &self,
@@ -79,7 +93,7 @@ impl Tables {
             let changed = change(&mut table)?;
             Ok::<_, FoldRequestError>((table, changed))
         };
-        let (table, changed) = self.register(bucket)?.update(change).await?;
+        let (table, changed) = self.register(bucket)?.update(change).await.map_err(explain_loss)?;
         self.keep(bucket, table, Instant::now());
         Ok(changed)
     }
@@ -94,8 +108,8 @@ impl Tables {
         InternalLog::new(&self.cluster, bucket, KIND, ID)
     }
 
-    fn register(&self, bucket: &BucketName) -> Result<Register<FoldTable>, Error> {
-        Ok(Register::new(self.log(bucket)?, None))
+    fn register(&self, bucket: &BucketName) -> Result<Arc<Register<FoldTable>>, Error> {
+        self.registers.get_or_insert_with(bucket, || Ok(Arc::new(Register::new(self.log(bucket)?, None))))
     }
 
     /// Caches a table, unless a slow read would replace a later one.
@@ -105,6 +119,14 @@ impl Tables {
             self.cache.insert(bucket.clone(), (CachedTable(table.clone()), since));
         }
         table
+    }
+}
+
+/// The error for a client, which would take the offsets of a lost table for those of its own stream.
+fn explain_loss(error: impl Into<FoldRequestError>) -> FoldRequestError {
+    match error.into() {
+        FoldRequestError::Stored(Error::HistoryDamaged { .. }) => ProtocolError::FoldsLost.into(),
+        error => error,
     }
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use ursula_common::clock::ManualClock;
 use ursula_common::verb::{Create, Created, ForkFrom, Lifetime, Op, ReadFrom, Reply, Retention};
-use ursula_common::{ContentType, Offset, wire};
+use ursula_common::{ContentType, Error, Offset, wire};
 use ursula_proto::v1;
 use ursula_protocol::fold::{FoldEntry, FoldName, FoldTable, PushFoldParts};
 
@@ -245,4 +245,41 @@ async fn a_fork_gets_a_fold_that_the_cache_lacks() {
         attributes: None,
     };
     assert!(folds.before_fork(&create).await.expect("a table").is_some());
+}
+
+const LOST: Error = Error::HistoryDamaged { from: Offset(0), until: Offset(3) };
+
+#[tokio::test]
+async fn a_lost_snapshot_is_computed_again_unless_its_events_are_trimmed() {
+    for is_trimmed in [false, true] {
+        let world = World::new("sum");
+        world.publish(1, 2, format!("application/json; fold={}", mark::digest("sum")), "100");
+        let upload = world.node.store(&format!("numbers//{:016x}", 1), "application/octet-stream");
+        upload.append(b"100");
+        upload.damage(LOST);
+
+        if is_trimmed {
+            world.stream.trim(2);
+            assert_eq!(world.read(ReadFrom::Now).await, Err(LOST.into()));
+        } else {
+            assert_eq!(world.read_with_start().await, ("6".to_owned(), None));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_lost_module_asks_for_a_push_that_uploads_it_again() {
+    let world = World::new("sum");
+    let (folds, bucket) = (&world.gateway.app().folds, &world.key.bucket);
+    let fold = FoldEntry { module: Some("module".to_owned()), ..entry("sha256:00") };
+    let module = world.node.store(modules::KIND.name("module").expect("a name").as_str(), "application/wasm");
+    module.append(b"\0asm");
+    assert_eq!(folds.has_module(bucket, &fold).await, Ok(true));
+
+    module.damage(LOST);
+    assert_eq!(folds.has_module(bucket, &fold).await, Ok(false));
+    let Err(FoldRequestError::Refused(reason)) = folds.0.programs.get(bucket, &fold).await else {
+        panic!("no refusal")
+    };
+    assert!(reason.to_string().ends_with("push the fold again"), "{reason}");
 }

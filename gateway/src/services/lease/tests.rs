@@ -67,3 +67,13 @@ async fn another_gateway_takes_over_one_period_after_the_last_renewal() {
     assert!((PERIOD..2 * PERIOD).contains(&taken), "{taken:?}");
     assert_eq!(frozen.await, Ok(Held::Elsewhere), "the first gateway drops its work when it continues");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_lease_starts_again() {
+    let log = MemoryLog::new(1);
+    lease(&log).create().await.unwrap();
+    log.lose(log.written());
+
+    let turns = join_all((0..3).map(|_| insist(&log, || ready(()))));
+    timeout(PERIOD, turns).await.expect("all turns, without waiting for an expiry");
+}

@@ -21,6 +21,8 @@ struct Memory {
     /// Everything that was written, if the log exists.
     stored: Option<Vec<u8>>,
     earliest: usize,
+    /// The object store has lost the bytes before this.
+    lost_until: usize,
     random: StdRng,
     /// The probability that a call fails before it has an effect, and that its reply is lost.
     failures: f64,
@@ -28,7 +30,8 @@ struct Memory {
 
 impl MemoryLog {
     pub(crate) fn new(seed: u64) -> MemoryLog {
-        let memory = Memory { stored: None, earliest: 0, random: StdRng::seed_from_u64(seed), failures: 0.0 };
+        let memory =
+            Memory { stored: None, earliest: 0, lost_until: 0, random: StdRng::seed_from_u64(seed), failures: 0.0 };
         MemoryLog(Arc::new(Mutex::new(memory)))
     }
 
@@ -39,6 +42,10 @@ impl MemoryLog {
     /// The number of bytes that were ever written.
     pub(crate) fn written(&self) -> usize {
         self.0.lock().stored.as_ref().map_or(0, Vec::len)
+    }
+
+    pub(crate) fn lose(&self, until: usize) {
+        self.0.lock().lost_until = until;
     }
 
     async fn call<T>(&self, effect: impl FnOnce(&mut Memory) -> Result<T, Error>) -> Result<T, Error> {
@@ -59,14 +66,25 @@ impl MemoryLog {
 }
 
 impl Log for MemoryLog {
+    fn name(&self) -> String {
+        "memory".to_owned()
+    }
+
     async fn create(&self, stored: Vec<u8>, _: Option<u64>) -> Result<(bool, Offset), Error> {
         self.call(|log| Ok((log.stored.is_none(), Offset(log.stored.get_or_insert(stored).len() as u64)))).await
     }
 
-    async fn read(&self, _: Option<Offset>) -> Result<LogPart, Error> {
+    async fn read(&self, after: Option<Offset>) -> Result<LogPart, Error> {
         self.call(|log| {
             let stored = log.stored.as_ref().ok_or(Error::StreamNotFound)?;
-            Ok(LogPart { stored: stored[log.earliest..].to_vec(), next: Offset(stored.len() as u64) })
+            let from = after.unwrap_or(Offset(log.earliest as u64));
+            if from.0 < log.earliest as u64 {
+                return Err(Error::OffsetGone { earliest: Offset(log.earliest as u64), snapshot: None });
+            }
+            if from.0 < log.lost_until as u64 {
+                return Err(Error::HistoryDamaged { from, until: Offset(log.lost_until as u64) });
+            }
+            Ok(LogPart { stored: stored[from.0 as usize..].to_vec(), next: Offset(stored.len() as u64) })
         })
         .await
     }
@@ -162,4 +180,68 @@ async fn skips_messages_that_are_no_values() {
     let json = |ring: Option<KeyRing>| ring.map(|ring| ring.to_json());
     assert_eq!(value(format!("{keys},{WAKE}")).await.map(json), Ok(Some(keys)));
     assert_eq!(value(WAKE.to_owned()).await.map(json), Ok(None));
+}
+
+/// The register of one gateway. It keeps earlier values.
+fn numbers(log: &MemoryLog) -> Register<Vec<u32>, MemoryLog> {
+    Register::new(log.clone(), Some(4096))
+}
+
+async fn set(register: &Register<Vec<u32>, MemoryLog>, number: u32) {
+    register.update(|_| Ok::<_, Error>((vec![number], ()))).await.unwrap();
+}
+
+async fn value_of(register: &Register<Vec<u32>, MemoryLog>) -> Result<Vec<u32>, Error> {
+    Ok(register.read().await?.expect("it exists").value)
+}
+
+#[tokio::test(start_paused = true)]
+async fn does_without_lost_earlier_values_and_trims_them() {
+    let log = MemoryLog::new(1);
+    set(&numbers(&log), 1).await;
+    log.lose(log.written());
+    log.append(b"[2],".to_vec(), Offset(4)).await.unwrap();
+
+    assert_eq!(value_of(&numbers(&log)).await, Ok(vec![2]));
+    assert_eq!(log.read(None).await.unwrap().stored, b"[2],");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_gateway_that_remembers_the_lost_value_writes_it_again() {
+    let log = MemoryLog::new(1);
+    let (outdated, current) = (numbers(&log), numbers(&log));
+    set(&outdated, 1).await;
+    set(&current, 2).await;
+    log.lose(log.written());
+
+    assert_eq!(value_of(&outdated).await, Err(Error::HistoryDamaged { from: Offset(0), until: Offset(8) }));
+    assert_eq!(value_of(&current).await, Ok(vec![2]));
+    assert_eq!(value_of(&outdated).await, Ok(vec![2]));
+    assert_eq!(log.read(None).await.unwrap().stored, b"[2],");
+}
+
+#[tokio::test(start_paused = true)]
+async fn gateways_that_start_again_at_once_agree_on_one_value() {
+    for seed in 0..100 {
+        let log = MemoryLog::new(seed);
+        set(&numbers(&log), 0).await;
+        log.lose(log.written());
+        log.fail(if seed % 2 == 0 { 0.0 } else { 0.1 });
+        let recover = async |number: u32| {
+            let register = numbers(&log);
+            loop {
+                match value_of(&register).await {
+                    Ok(value) => return value,
+                    Err(Error::HistoryDamaged { until, .. }) => drop(register.start_again(until, &vec![number]).await),
+                    Err(_) => {}
+                }
+            }
+        };
+
+        let values = join_all((1..=5).map(recover)).await;
+        log.fail(0.0);
+        assert!(values.iter().all(|value| *value == values[0]) && values[0] != [0], "{seed}: {values:?}");
+        assert_eq!(value_of(&numbers(&log)).await.as_ref(), Ok(&values[0]), "{seed}");
+        assert_eq!((log.read(None).await.unwrap().stored.len(), log.written()), (4, 8), "{seed}");
+    }
 }

@@ -9,6 +9,9 @@ use ursula_subscriptions::{Delivery, Linked, State, StreamLeases, SubscriptionEr
 use super::RequestError;
 use super::store::{Needs, Store, SubscriptionKey};
 
+/// A subscription whose log is lost is checked again after this time, because an operator may bring the object back.
+const LOST_INTERVAL: Duration = Duration::from_secs(60);
+
 /// What a check found.
 #[derive(Debug, Clone)]
 pub(super) struct Checked {
@@ -60,6 +63,20 @@ pub(super) async fn check(store: &Store, key: &SubscriptionKey) -> Result<Option
 }
 
 impl Checked {
+    /// A subscription whose log is lost: it has failed, and wakes no worker.
+    pub(super) fn lost(reason: &SubscriptionError) -> Checked {
+        Checked {
+            linked: Linked::of_names(&[]),
+            is_idle: false,
+            leases: StreamLeases::default(),
+            failure: Some(reason.to_string()),
+            is_stuck: true,
+            waiting_since: None,
+            due_in: Some(LOST_INTERVAL),
+            deliveries: Vec::new(),
+        }
+    }
+
     fn new(store: &Store, key: &SubscriptionKey, state: &State, tails: Option<&Tails>) -> Checked {
         let (now, mut deliveries) = (store.now(), Vec::new());
         let mut times = Vec::from_iter(state.next_check(tails.unwrap_or(&Tails::default())).map(|at| at.since(now)));

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 use ursula_common::task::spawn;
 use ursula_common::{BucketName, Error, InternalKind};
 
@@ -66,6 +66,7 @@ impl Election {
 
     async fn run(self: Arc<Election>, waker: Arc<Waker>) {
         let Ok(mut lease) = self.lease() else { return };
+        let mut has_warned = false;
         loop {
             let mut has_begun = false;
             let work = async {
@@ -76,9 +77,17 @@ impl Election {
                     () = Box::pin(waker.clone().run()) => {}
                 }
             };
-            let pause = match lease.hold(work).await {
+            let held = lease.hold(work).await;
+            has_warned &= held.is_err();
+            let pause = match held {
                 Ok(Held::Done(()) | Held::Elsewhere) => STANDBY_INTERVAL,
                 Ok(Held::Missing) => MISSING_INTERVAL,
+                // Other errors concern all requests of this gateway.
+                Err(error @ (Error::StoreUnavailable | Error::HistoryDamaged { .. })) if !has_warned => {
+                    warn!(%error, "this gateway cannot wake the workers of subscriptions: their lease is unreadable");
+                    has_warned = true;
+                    STANDBY_INTERVAL
+                }
                 Err(error) => {
                     debug!(%error, "the gateway that wakes workers is not known");
                     STANDBY_INTERVAL

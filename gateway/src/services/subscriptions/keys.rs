@@ -66,7 +66,7 @@ impl SharedKeys {
                 ring.rotated(secret()?, self.clock.now()).map_or((ring, false), |rotated| (rotated, true));
             Ok((Some(ring), is_rotated))
         };
-        let (ring, is_rotated) = self.register.update::<_, Error>(rotate).await?;
+        let (ring, is_rotated) = self.update(rotate).await?;
         let ring = ring.ok_or(Error::Unavailable)?;
         if is_rotated {
             info!(keys = ?ring, "a new key for webhooks was created");
@@ -76,8 +76,22 @@ impl SharedKeys {
 
     /// Reads the keys, and creates them if there are none.
     async fn read(&self) -> Result<Known, Error> {
-        let (ring, ()) = self.register.update::<_, Error>(|ring| Ok((Some(self.or_new(ring)?), ()))).await?;
+        let (ring, ()) = self.update(|ring| Ok((Some(self.or_new(ring)?), ()))).await?;
         Ok(Known { ring: Arc::new(ring.ok_or(Error::Unavailable)?), read: Instant::now() })
+    }
+
+    /// See [`Register::update`]. Lost keys are replaced by a new one, which signs at once.
+    async fn update<R>(
+        &self,
+        change: impl Fn(Option<Option<KeyRing>>) -> Result<(Option<KeyRing>, R), Error>,
+    ) -> Result<(Option<KeyRing>, R), Error> {
+        match self.register.update(&change).await {
+            Err(Error::HistoryDamaged { until, .. }) => {
+                self.register.start_again(until, &Some(self.or_new(None)?)).await?;
+            }
+            updated => return updated,
+        }
+        self.register.update(&change).await
     }
 
     fn or_new(&self, ring: Option<Option<KeyRing>>) -> Result<KeyRing, Error> {

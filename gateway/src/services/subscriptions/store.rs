@@ -11,7 +11,9 @@ use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use ursula_common::{BucketName, Clock, ClusterId, Error, InternalKind, Millis, Offset};
-use ursula_subscriptions::{Config, Event, LeaseAges, Sizes, Start, State, SubscriptionId, Tails, decode, encode};
+use ursula_subscriptions::{
+    Config, Event, LeaseAges, Sizes, Start, State, SubscriptionError, SubscriptionId, Tails, decode, encode,
+};
 
 use super::RequestError;
 use super::lister::Lister;
@@ -114,7 +116,10 @@ impl Store {
     }
 
     /// The current state; `None` if there is no such subscription.
-    pub(super) async fn load(&self, key: &SubscriptionKey) -> Result<Option<Arc<Known>>, Error> {
+    ///
+    /// # Errors
+    /// [`SubscriptionError::Lost`], and those of the group.
+    pub(super) async fn load(&self, key: &SubscriptionKey) -> Result<Option<Arc<Known>>, RequestError> {
         let (log, cluster) = (self.log(key)?, self.cluster.id());
         let mut before = self.cached(key).filter(|known| known.cluster == cluster);
         loop {
@@ -131,7 +136,9 @@ impl Store {
                     self.leases.remove(key);
                     return Ok(None);
                 }
-                Err(error) => return Err(error),
+                // Only its owner knows where a new subscription should begin, so it does not start again.
+                Err(Error::HistoryDamaged { .. }) => return Err(SubscriptionError::Lost(key.id.to_string()).into()),
+                Err(error) => return Err(error.into()),
             };
             if before.is_some() && part.stored.is_empty() {
                 return Ok(before);
@@ -211,7 +218,7 @@ impl Store {
     }
 
     /// Replaces a long log by the whole state. Readers that are not finished begin again.
-    pub(super) async fn compact(&self, key: &SubscriptionKey, known: &Known) -> Result<(), Error> {
+    pub(super) async fn compact(&self, key: &SubscriptionKey, known: &Known) -> Result<(), RequestError> {
         if known.more_bytes < LOG_BYTES_MIN.max(known.whole_bytes * LOG_STATES_MAX) {
             return Ok(());
         }
@@ -219,7 +226,7 @@ impl Store {
         let _turn = self.lock(key).await?;
         let (log, Some(known)) = (self.log(key)?, self.load(key).await?) else { return Ok(()) };
         match unless_conflict(log.append(encode(&[Event::whole(&known.state)]), known.at).await)? {
-            Some(_) => log.trim(known.at).await,
+            Some(_) => Ok(log.trim(known.at).await?),
             // The next check tries again.
             None => Ok(()),
         }

@@ -12,7 +12,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, info, warn};
 use ursula_common::backoff::Backoff;
 use ursula_common::{GroupId, Millis};
+use ursula_subscriptions::SubscriptionError;
 
+use super::check::Checked;
 use super::delivery::Deliverer;
 use super::feeds::{self, Followed};
 use super::scheduler::{Action, Counts, Event, Scheduler, Task};
@@ -135,7 +137,12 @@ impl Waker {
             Task::ListBuckets => Event::Listed(registry::buckets(&self.cluster).await?),
             Task::Search(bucket) => Event::Searched(bucket.clone(), registry::search(&self.cluster, bucket).await?),
             Task::Check(key) => {
-                let checked = check::check(&self.store, key).await?;
+                let checked = match check::check(&self.store, key).await {
+                    Err(RequestError::Refused(lost @ SubscriptionError::Lost(_))) => {
+                        return Ok(Event::Checked(key.clone(), Some(Box::new(Checked::lost(&lost)))));
+                    }
+                    checked => checked?,
+                };
                 // The result is a record in the log, which causes the next check.
                 if let Some(letter) = checked.as_ref().and_then(|(state, _)| state.dead_letter(self.store.now())) {
                     self.deliverer.move_dead_letter(key, &letter).await?;

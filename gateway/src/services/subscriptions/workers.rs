@@ -84,8 +84,8 @@ impl Subscriptions {
         }
         match self.store.load(key).await {
             Ok(Some(known)) => Ok(known.state.check_token(Some(token))?),
-            Ok(None) | Err(Error::BucketNotFound) => Err(SubscriptionError::TokenInvalid.into()),
-            Err(error) => Err(error.into()),
+            Ok(None) | Err(RequestError::Cluster(Error::BucketNotFound)) => Err(SubscriptionError::TokenInvalid.into()),
+            Err(error) => Err(error),
         }
     }
 

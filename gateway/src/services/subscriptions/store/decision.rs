@@ -217,7 +217,7 @@ impl Store {
         needs: Needs<'_>,
         mut known: Arc<Known>,
         turn: &mut Turn,
-    ) -> Result<Option<Arc<Known>>, Error> {
+    ) -> Result<Option<Arc<Known>>, RequestError> {
         if let Needs::TailsWith(_) = needs {
             return Ok(Some(known));
         }
@@ -252,7 +252,7 @@ impl Store {
         key: &SubscriptionKey,
         known: Arc<Known>,
         turn: &mut Turn,
-    ) -> Result<Option<Arc<Known>>, Error> {
+    ) -> Result<Option<Arc<Known>>, RequestError> {
         let linked = known.state.linked();
         let lister = Lister { cluster: &self.cluster, bucket: &key.bucket, state: &known.state, linked: &linked };
         let looked_up = turn.tracker.tails.begin_kept(&known.state, self.now());
@@ -267,7 +267,7 @@ impl Store {
         let lister = Lister { state: &current.state, ..lister };
         turn.tracker.refresh(&lister).await?;
         lister.find_kept(&mut turn.tracker.tails, &[]).await?;
-        self.decide_in_turn(key, current, turn, &mut |transition| transition.tidy(&looked_up)).await
+        Ok(self.decide_in_turn(key, current, turn, &mut |transition| transition.tidy(&looked_up)).await?)
     }
 
     /// Starts the searches for positions. Returns those that the decision should wait for.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, Error, Offset, Selection, StreamKey};
+use ursula_subscriptions::SubscriptionError;
 
 use super::{Needs, Store, SubscriptionKey};
 use crate::services::subscriptions::RequestError;
@@ -26,10 +27,10 @@ pub(crate) enum Cleanup<'a> {
 
 impl Store {
     /// See [`ursula_subscriptions::Transition::mark_for_erasure`].
-    pub(crate) async fn mark_for_erasure(&self, key: &SubscriptionKey, names: &[&str]) -> Result<(), Error> {
+    pub(crate) async fn mark_for_erasure(&self, key: &SubscriptionKey, names: &[&str]) -> Result<(), RequestError> {
         match self.update(key, Needs::Nothing, |transition| transition.mark_for_erasure(names)).await {
-            Ok(_) | Err(RequestError::Refused(_)) => Ok(()),
-            Err(RequestError::Cluster(error)) => Err(error),
+            Ok(_) | Err(RequestError::Refused(SubscriptionError::NotFound)) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 
@@ -39,7 +40,7 @@ impl Store {
         key: &SubscriptionKey,
         removed: &BTreeSet<Arc<str>>,
         cleanup: Cleanup<'_>,
-    ) -> Result<(), Error> {
+    ) -> Result<(), RequestError> {
         let erase = async {
             let needs = if cleanup == Cleanup::Partial { Needs::Nothing } else { Needs::Tails };
             let decided = self.update(key, needs, |_| {}).await?;
@@ -79,13 +80,14 @@ impl Store {
         };
         let known = match erase.await {
             Ok(Some(decided)) => decided.known,
-            Ok(None) | Err(RequestError::Refused(_)) => return Ok(()),
-            Err(RequestError::Cluster(error)) => return Err(error),
+            Ok(None) | Err(RequestError::Refused(SubscriptionError::NotFound)) => return Ok(()),
+            // What is left of a lost log may have the names, too.
+            Err(error) => return Err(error),
         };
         // A trim ends at the start of the record that has its offset.
         match self.log(key)?.trim(Offset(known.at.0 - 1)).await {
             Err(Error::StreamNotFound | Error::OffsetGone { .. }) => Ok(()),
-            trimmed => trimmed,
+            trimmed => Ok(trimmed?),
         }
     }
 
