@@ -6,10 +6,14 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::{self, ConfigError, Settings};
+
+/// Connections that wait to be accepted. With the usual 128, a crowd of clients makes the system drop the packets of all
+/// others, which then try again only after seconds.
+const BACKLOG: u32 = 4096;
 
 /// Why a program exits early. Its text is printed on the terminal.
 pub type Failure = Box<dyn Error>;
@@ -33,7 +37,7 @@ impl ConfigFlags {
     ///
     /// # Errors
     /// Those of `load`.
-    #[expect(clippy::print_stdout, reason = "the settings are what was asked for")]
+    #[expect(clippy::print_stdout, clippy::print_stderr, reason = "the settings are what was asked for")]
     fn settings<S: Settings>(
         &self,
         load: impl FnOnce(Option<&Path>) -> Result<S, ConfigError>,
@@ -42,7 +46,15 @@ impl ConfigFlags {
         if self.print_config {
             print!("{}", config::to_toml(&settings));
         }
-        Ok((!self.check && !self.print_config).then_some(settings))
+        if !self.check && !self.print_config {
+            return Ok(Some(settings));
+        }
+
+        // A server logs them itself.
+        for warning in settings.warnings() {
+            eprintln!("warning: {warning}");
+        }
+        Ok(None)
     }
 
     /// Loads the settings with `load` and runs the server, unless the flags ask only to check or print the settings.
@@ -94,7 +106,14 @@ pub fn block_on(server: impl Future<Output = Result<(), Failure>>) -> Result<(),
 /// A sentence with the address, the setting and what to do.
 pub async fn listen(setting: &str, address: SocketAddr) -> Result<TcpListener, String> {
     let hint = format!("choose another address for `{setting}`, or stop the process that uses this one");
-    TcpListener::bind(address).await.map_err(|error| format!("cannot listen on {address}: {error}; {hint}"))
+    bind(address).map_err(|error| format!("cannot listen on {address}: {error}; {hint}"))
+}
+
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 /// Returns a future that completes at SIGTERM or SIGINT. From this call on, these signals no longer end the process.

@@ -56,6 +56,11 @@ pub trait Settings: Serialize + DeserializeOwned + Default {
     /// # Errors
     /// A sentence that names the setting and the values that are allowed.
     fn check(&self) -> Result<(), String>;
+
+    /// What is valid, but exceeds the limits of the process. Each sentence names both figures.
+    fn warnings(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// Settings whose values were not checked yet.

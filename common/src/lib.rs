@@ -6,6 +6,8 @@
 pub mod attributes;
 #[cfg(feature = "cli")]
 pub mod backoff;
+#[cfg(feature = "budget")]
+pub mod budget;
 #[cfg(feature = "cli")]
 pub mod cli;
 pub mod clock;
@@ -30,8 +32,6 @@ pub mod metrics;
 pub mod name;
 pub mod offset;
 #[cfg(feature = "cli")]
-pub mod open_files;
-#[cfg(feature = "cli")]
 pub mod operations_token;
 pub mod packs;
 pub mod pieces;
@@ -39,6 +39,8 @@ pub mod placement;
 #[cfg(feature = "cli")]
 pub mod process;
 pub mod record;
+#[cfg(feature = "cli")]
+pub mod resources;
 pub mod selection;
 mod shared_map;
 mod stamp;

@@ -20,13 +20,6 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The largest number of threads that can be configured.
 pub const COUNT_MAX: usize = 256;
 
-/// The default number of threads: three quarters of the processors, at least 1. The others remain for the logs, the
-/// network stack and blocking work.
-pub fn count() -> usize {
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    (processors * 3 / 4).max(1)
-}
-
 /// The runtimes for connections, which are assigned in turn. Cheap to clone.
 ///
 /// A connection stays on its runtime: what it asks of its own thread wakes no other thread.

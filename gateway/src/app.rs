@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 use tracing::warn;
 use ursula_common::Clock;
+use ursula_common::budget::Budget;
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::traces::Traces;
 use ursula_common::workers::BackgroundThreads;
@@ -14,7 +15,6 @@ use ursula_protocol::Cors;
 use ursula_tls::{Acceptor, ClusterTls, Validity};
 use ursula_webhooks::Internet;
 
-use crate::budget::Budget;
 use crate::cluster::pages::PageReader;
 use crate::cluster::view::Connect;
 use crate::cluster::{Cluster, Seed};
@@ -51,6 +51,8 @@ pub(crate) struct App {
     pub(crate) uploads: Budget,
     /// The part of that memory which large requests of OTLP may expect to use.
     pub(crate) large_exports: Budget,
+    /// Memory for compressing responses.
+    pub(crate) compressors: Budget,
     pub(crate) outlines: Outlines,
     pub(crate) linger_pool: LingerPool,
     pub(crate) pages: PageReader,
@@ -152,6 +154,7 @@ impl Gateway {
         Ok(Gateway(Arc::new(App {
             health: Health::new(cluster.clone()),
             large_exports: Budget::new(config.upload_bytes_max / 4 * 3),
+            compressors: Budget::new(config.page_bytes_max / 2),
             outlines: Outlines::new(cluster.clone(), pages.clone()),
             config,
             cluster,
@@ -215,9 +218,10 @@ impl App {
         self.scanner.report();
         self.quotas.report();
         self.subscriptions.report();
-        self.metrics.upload_bytes.set(self.uploads.bytes() as f64);
-        self.metrics.otlp_large.set(self.large_exports.reservations() as f64);
+        self.metrics.upload_bytes.set(self.uploads.used() as f64);
+        self.metrics.otlp_large.set((self.large_exports.reservations() + self.large_exports.waiters()) as f64);
         self.metrics.otlp_outline_bytes.set(self.outlines.bytes() as f64);
+        self.metrics.compressor_bytes.set(self.compressors.used() as f64);
         self.metrics.page_bytes.set(self.pages.bytes() as f64);
         self.metrics.audited_changes.set(self.audit.in_flight() as f64);
         self.access.report();

@@ -1,5 +1,6 @@
 //! The settings of a gateway.
 
+mod limits;
 mod token_provider;
 
 use std::net::SocketAddr;
@@ -9,13 +10,14 @@ use std::time::Duration;
 use ursula_common::config::{Setting, Settings};
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::logs::LogFormat;
+use ursula_common::resources::Resources;
 use ursula_common::{cluster_settings, workers};
 use ursula_folds::Limits;
 use ursula_tls::CertificateFiles;
 use ursula_webhooks::Policy;
 
-use crate::budget::PAGE_BUDGET_BYTES_MIN;
 use crate::http::origin::TrustedProxies;
+pub(crate) use limits::PAGE_BUDGET_BYTES_MIN;
 pub use token_provider::TokenProvider;
 
 cluster_settings! {
@@ -151,17 +153,20 @@ cluster_settings! {
         /// Threads that serve connections, 1 to 256.
         ///
         /// On a machine without other programs, one thread per processor serves more requests, each at a slightly higher cost.
-        threads: usize = workers::count(), default "three quarters of the processors, at least 1";
-        /// Open connections on each of the two addresses. More wait in the backlog of the system.
-        connections_max: usize = 65_536;
-        /// Memory for request bodies, at least 16 MiB. Requests beyond it, or beyond the [share of their bucket](security.md#tenants), are refused with `overloaded`.
-        upload_bytes_max: usize = 512 << 20;
+        threads: usize = Resources::of_process().threads(), default "three quarters of the processors, at least 1";
+        /// Open connections of clients. More wait in the backlog of the system.
+        ///
+        /// The gateway accepts fewer if the [limit of descriptors](reference/deployments.md#limits-of-the-process) is too low. A
+        /// bucket beyond its [share](reference/security.md#tenants) is refused with `overloaded`.
+        connections_max: usize = limits::connections(), default "65536, or what descriptors and memory allow";
+        /// Memory for request bodies, at least 16 MiB. Requests beyond it, or beyond the [share of their bucket](reference/security.md#tenants), are refused with `overloaded`.
+        upload_bytes_max: usize = limits::upload_bytes(), default "an eighth of the memory, 48 to 512 MiB";
         /// Largest [snapshot](snapshots.md) that is accepted.
         snapshot_bytes_max: u64 = 64 << 20;
-        /// Memory for pages that are being read and sent, at least 20 MiB. Reads beyond it wait.
-        page_bytes_max: usize = 512 << 20;
+        /// Memory for pages that are being read and sent, at least 20 MiB. Reads beyond it, or beyond the share of their bucket, wait.
+        page_bytes_max: usize = limits::page_bytes(), default "an eighth of the memory, 20 to 512 MiB";
         /// Memory for events that live readers have not taken yet. A reader that falls behind continues with pages.
-        tail_bytes_max: usize = 256 << 20;
+        tail_bytes_max: usize = Resources::of_process().memory_part(16), default "a sixteenth of the memory, up to 256 MiB";
     }
 
     "Scans" {
@@ -173,11 +178,11 @@ cluster_settings! {
 
     "Folds" {
         /// Threads that compute [states of streams](folds.md) and apply filters, 1 to 256. They have a lower priority than those that serve connections.
-        fold_threads: usize = (workers::count() / 3).max(1), default "a quarter of the processors, at least 1";
+        fold_threads: usize = (Resources::of_process().threads() / 3).max(1), default "a quarter of the processors, at least 1";
         /// Memory for states that were computed recently. Previews of folds get half as much in addition.
-        fold_cache_bytes: usize = 64 << 20;
+        fold_cache_bytes: usize = limits::fold_cache_bytes(), default "a 32nd of the memory, up to 64 MiB";
         /// Memory for programs that keep a large state loaded, so that they can fold the next append at once.
-        fold_instance_bytes: usize = 128 << 20;
+        fold_instance_bytes: usize = limits::fold_instance_bytes(), default "a sixteenth of the memory, up to 128 MiB";
         /// New bytes of a stream after which its state is published as a snapshot.
         fold_snapshot_after_bytes: u64 = 1 << 20;
         /// Memory of a module while it computes a state, with its tables. At most three times as many run at the same time as there are `fold_threads`.
@@ -266,6 +271,12 @@ impl Settings for GatewayConfig {
             return Err("webhook_hosts needs public_url: receivers call it to report their progress".to_owned());
         }
         Ok(())
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let resources = Resources::of_process();
+        let warnings = [resources.memory_warning(&self.memory_budgets()), self.descriptor_warning(&resources)];
+        warnings.into_iter().flatten().collect()
     }
 }
 

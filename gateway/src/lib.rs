@@ -10,7 +10,6 @@
 //! | `cluster` | the client of the storage nodes |
 
 mod app;
-mod budget;
 mod cluster;
 mod config;
 mod http;

@@ -68,12 +68,16 @@ ursula_common::metrics! {
             "Bytes of streams delivered in pages, and in events to each live reader";
         pub(crate) connections: Gauge = "ursula_gateway_connections",
             "Open client connections; limit ursula_gateway_connections_max";
+        pub(crate) connections_refused: Counter = "ursula_gateway_connections_refused_total",
+            "Connections that were closed because their bucket had its share of connections_max";
         pub(crate) cluster_certificate_expires: Gauge = "ursula_gateway_cluster_certificate_expires_timestamp_seconds",
             "When the certificate for storage nodes expires, in seconds since 1970; 0 without TLS";
         pub(crate) lingering: Gauge = "ursula_gateway_lingering_connections",
-            "Closed connections whose client may still be sending; limit 4096";
+            "Closed connections whose client may still be sending; limit 4096, or less with few descriptors";
         pub(crate) upload_bytes: Gauge = "ursula_gateway_upload_bytes",
             "Memory used by request bodies; limit ursula_gateway_upload_budget_bytes";
+        pub(crate) compressor_bytes: Gauge = "ursula_gateway_compressor_bytes",
+            "Memory reserved for compressing responses; limit half of ursula_gateway_page_budget_bytes";
         pub(crate) page_bytes: Gauge = "ursula_gateway_page_bytes",
             "Memory used by pages on their way to clients; limit ursula_gateway_page_budget_bytes";
         pub(crate) scans: Gauge = "ursula_gateway_scans",
@@ -85,7 +89,7 @@ ursula_common::metrics! {
             "Frames with ops to storage nodes, before compression";
         pub(crate) lane_sent_bytes: Counter = "ursula_gateway_lane_sent_bytes_total",
             "Frames with ops to storage nodes, as they were sent";
-        pub(crate) window_ops: Gauge = "ursula_gateway_window_ops", "Ops in flight; limit 65536";
+        pub(crate) window_ops: Gauge = "ursula_gateway_window_ops", "Ops in flight; limit 21845 per session, 16384 of one bucket";
         pub(crate) window_bytes: Gauge = "ursula_gateway_window_bytes",
             "Memory used by ops in flight; limit ursula_gateway_window_budget_bytes";
         pub(crate) leaders_followed: Counter = "ursula_gateway_leader_changes_total", "Leader changes noticed";
@@ -168,7 +172,7 @@ impl Metrics {
             (
                 "ursula_gateway_connections_max",
                 "Limit of open client connections (connections_max)",
-                config.connections_max,
+                config.client_connections(),
             ),
             (
                 "ursula_gateway_upload_budget_bytes",

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use tracing::info;
 use ursula_common::cli::{self, ConfigFlags, Failure};
 use ursula_common::clock::SystemClock;
+use ursula_common::config::Settings;
+use ursula_common::resources::Resources;
 use ursula_common::workers::Workers;
-use ursula_common::{config, logs, open_files};
+use ursula_common::{config, logs};
 use ursula_proto::Dialer;
 use ursula_tls::ClusterTls;
 
@@ -30,7 +32,7 @@ pub fn run(Arguments { config, flags }: &Arguments) -> ExitCode {
 
 async fn serve_until_signal(mut settings: GatewayConfig) -> Result<(), Failure> {
     logs::start("info", settings.log_format);
-    open_files::raise_limit();
+    Resources::of_process().log(&settings.warnings());
     let listener = cli::listen("listen", settings.listen).await?;
     // The system chooses the port if it is 0.
     settings.listen = listener.local_addr()?;

@@ -1,5 +1,6 @@
 //! The settings of a storage node.
 
+mod limits;
 mod store_location;
 mod zone_name;
 
@@ -9,6 +10,7 @@ use std::path::PathBuf;
 
 use ursula_common::config::{Setting, Settings};
 use ursula_common::logs::LogFormat;
+use ursula_common::resources::Resources;
 use ursula_common::{Zone, cluster_settings, workers};
 
 use crate::platform::Sizes;
@@ -91,7 +93,7 @@ cluster_settings! {
         /// Threads that own groups and serve connections, 1 to 256.
         ///
         /// May differ from one start to the next.
-        cores: usize = workers::count(), default "three quarters of the processors, at least 1", flag "CORES";
+        cores: usize = limits::cores(), default "three quarters of the processors, at most one for each 128 MiB of memory, at least 1", flag "CORES";
         /// Number of groups that hold streams, 1 to 256, on all cores together. Fixed for the life of a cluster.
         ///
         /// A data directory with another number is refused. [How many](cluster.md#number-of-groups)
@@ -100,12 +102,13 @@ cluster_settings! {
         ///
         /// With `data_dir`, older bytes are read from the log. Without it, appends are refused with `memory_full` when the
         /// buffer is full, and the minimum is 32 MiB per core, so that the largest append fits.
-        hot_bytes | ring_bytes: usize, default "with `data_dir` 16777216 per core, else 2147483648", flag "BYTES";
+        hot_bytes | ring_bytes: usize, default "with `data_dir` 16777216 per core, else half of the memory, up to 2 GiB", flag "BYTES";
 
         /// Memory for the metadata of streams in use, and for the filters and indexes of the [tables](servers.md#many-streams) with all others.
         ///
-        /// Without `data_dir`, and below feature level 2, the tables are in memory, too, and come on top.
-        table_cache_bytes: usize = 256 << 20, flag "BYTES";
+        /// Without `data_dir`, and below feature level 2, the tables are in memory, too, and come on top. Without `data_dir`,
+        /// new streams are refused with `memory_full` once the tables take an eighth of the memory.
+        table_cache_bytes: usize = limits::table_cache_bytes(), default "an eighth of the memory, up to 256 MiB", flag "BYTES";
     }
 
     "Object store" {
@@ -136,7 +139,7 @@ cluster_settings! {
         /// Memory for offloads in progress, of all groups together; at least three times `offload_bytes`.
         offload_memory_bytes | pack_memory_bytes: usize = 64 << 20, flag "BYTES";
         /// Memory for data read from the store, at least 16 MiB.
-        cache_bytes: usize = 256 << 20, flag "BYTES";
+        cache_bytes: usize = limits::cache_bytes(), default "an eighth of the memory, at least 16 MiB; without a limit of memory up to 256 MiB", flag "BYTES";
         /// Concurrent reads from the store for clients, 2 to 1024; half of them for one bucket.
         ///
         /// The bucket with the fewest reads in progress comes next.
@@ -144,7 +147,7 @@ cluster_settings! {
         /// Compaction merges small objects into objects of this size, 1 MiB to 512 MiB.
         ///
         /// One compaction runs at a time in a node. It needs twice this memory.
-        store_object_bytes: u64 = 64 << 20, flag "BYTES";
+        store_object_bytes: u64 = limits::store_object_bytes(), default "a 32nd of the memory, 8 to 64 MiB", flag "BYTES";
         /// Grace period before a replaced object is deleted.
         ///
         /// `ursula restore --at` reaches back as far.
@@ -170,9 +173,7 @@ pub(crate) const PEERS_MAX: usize = 99;
 const GROUPS_MAX: u32 = 256;
 /// Groups of a new cluster by default.
 const GROUPS: u32 = 8;
-/// Default size of the hot buffer without a log on disk, on all cores together.
-const HOT_BYTES: usize = 2 << 30;
-/// Smallest share of a core in that buffer: an append of the largest size must fit.
+/// Smallest share of a core in the hot buffer without a log on disk: an append of the largest size must fit.
 const HOT_BYTES_MIN: usize = 32 << 20;
 /// Default size of the hot buffer for each core with a log on disk: what live readers are about to read. The file cache of the
 /// system has older bytes, and gives way when other programs need the memory.
@@ -213,7 +214,10 @@ impl NodeConfig {
 
     /// The size of the hot buffer, on all cores together.
     pub fn hot_bytes(&self) -> usize {
-        let default = if self.data_dir.is_some() { HOT_BYTES_LOGGED * self.cores } else { HOT_BYTES };
+        let default = match self.data_dir {
+            Some(_) => HOT_BYTES_LOGGED * self.cores,
+            None => Resources::of_process().memory_part(2).max(HOT_BYTES_MIN * self.cores),
+        };
         self.hot_bytes.unwrap_or(default)
     }
 
@@ -348,5 +352,9 @@ impl Settings for NodeConfig {
         self.check_peers()?;
         self.cluster_tls().check()?;
         StoreLocation::of(self).map(drop)
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        Resources::of_process().memory_warning(&self.memory_budgets()).into_iter().collect()
     }
 }

@@ -19,6 +19,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
+use ursula_common::budget::Budget;
 use ursula_common::task::spawn_local;
 use ursula_common::verb::Op;
 use ursula_common::{Error, GroupId};
@@ -28,7 +29,7 @@ use ursula_wal::RecoveredGroup;
 use crate::data_dir::DataDir;
 use crate::directory::{Directory, Request};
 use crate::fitness::syncs::Slowness;
-use crate::group::Group;
+use crate::group::{Group, memory_for_bodies};
 use crate::hot::HotBuffer;
 use crate::journal::Journal;
 use crate::metrics::{Metrics, ReplicaGauges};
@@ -50,6 +51,10 @@ pub(crate) struct CoreConfig {
     /// Number of groups with streams in the whole cluster.
     pub(crate) data_groups: u32,
     pub(crate) hot_bytes: usize,
+    /// Memory for the bodies of queued ops.
+    pub(crate) queue_bytes: usize,
+    /// Memory for reads, which all cores share.
+    pub(crate) read_memory: Budget,
     pub(crate) tables: Arc<SharedTables>,
     pub(crate) disk: Option<CoreDisk>,
     pub(crate) metrics: Arc<Metrics>,
@@ -80,6 +85,8 @@ pub(crate) struct Core {
     changed: Notify,
     found: RefCell<BTreeMap<GroupId, RecoveredGroup>>,
     hot: Rc<RefCell<HotBuffer>>,
+    queue_memory: Budget,
+    read_memory: Budget,
     tables: Arc<SharedTables>,
     /// The rate at which each replica checks its tables; 0 for never.
     scrub_bytes_per_second: u64,
@@ -121,7 +128,19 @@ impl Core {
     /// # Errors
     /// If the log writer thread cannot be started.
     pub(crate) fn start(config: CoreConfig, directory: Directory) -> std::io::Result<Rc<Core>> {
-        let CoreConfig { index, data_groups, hot_bytes, tables, disk, metrics, peers, signals, object_store } = config;
+        let CoreConfig {
+            index,
+            data_groups,
+            hot_bytes,
+            queue_bytes,
+            read_memory,
+            tables,
+            disk,
+            metrics,
+            peers,
+            signals,
+            object_store,
+        } = config;
         let scrub = disk.as_ref().map(|disk| (disk.dir.clone(), disk.scrub_bytes_per_second));
         let (hot, log, found) = match disk {
             None => (HotBuffer::new(hot_bytes), None, BTreeMap::new()),
@@ -142,6 +161,8 @@ impl Core {
             changed: Notify::new(),
             found: RefCell::new(found),
             hot: Rc::new(RefCell::new(hot)),
+            queue_memory: memory_for_bodies(queue_bytes),
+            read_memory,
             tables,
             scrub_bytes_per_second: scrub.as_ref().map_or(0, |(_, rate)| *rate),
             log,

@@ -13,6 +13,7 @@ mod new_rules;
 pub(crate) mod offloader;
 mod pack_health;
 pub(crate) mod purge;
+mod queue;
 mod quota;
 pub(crate) mod state;
 pub(crate) mod store_check;
@@ -23,12 +24,13 @@ mod timers;
 mod upkeep;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
+use ursula_common::budget::Budget;
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::{Lifetime, Op, OpResult, StreamInfo, TimerChange};
 use ursula_common::{Error, FeatureLevel, GroupId, InternalKind, Millis, SagaId, StreamKey};
@@ -44,15 +46,13 @@ use held_replies::{HeldReply, Subject};
 use lookups::Turns;
 use pack_health::PackHealth;
 use purge::PurgeProgress;
+pub(crate) use queue::memory_for_bodies;
+use queue::{Batch, Queue};
 use quota::AllotmentQueue;
 use state::GroupState;
 use tables::TableWork;
 use timers::TimerWork;
 
-/// Limit of queued ops of a group.
-const QUEUE_OPS_MAX: usize = 16 << 10;
-/// Limit of the body bytes of queued ops of a group.
-const QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Limit of ops in an entry.
 const BATCH_OPS_MAX: usize = 1024;
 /// An entry is closed when its bodies reach this size.
@@ -77,11 +77,15 @@ pub(crate) struct Group {
     creations_left: Cell<Option<(usize, Instant)>>,
     queue: RefCell<Queue>,
     queued: Notify,
+    /// Memory for what reads fetch from the log and from packs, which all groups of the node share.
+    read_memory: Budget,
     /// Since when the current batch has been waiting for its commit.
     proposing_since: Cell<Option<Instant>>,
     closed: Cell<bool>,
     /// See [`Group::set_stalled`].
     stalled: Cell<bool>,
+    /// See [`Group::set_tables_full`].
+    are_tables_full: Cell<bool>,
     /// Whether an op is about to be proposed that moves the time of the group.
     expiring: Cell<bool>,
     /// Whether the task of [`Group::start_upkeep`] runs.
@@ -116,12 +120,6 @@ pub(crate) struct Group {
     metrics: Arc<Metrics>,
 }
 
-#[derive(Default)]
-struct Queue {
-    proposals: VecDeque<Proposal>,
-    bytes: usize,
-}
-
 impl Group {
     pub(crate) fn new(
         id: GroupId,
@@ -142,11 +140,13 @@ impl Group {
             timers: TimerWork::default(),
             turns: Turns::default(),
             creations_left: Cell::new(None),
-            queue: RefCell::default(),
+            queue: RefCell::new(Queue::new(id, memory_for_bodies(usize::MAX))),
+            read_memory: Budget::new(usize::MAX),
             queued: Notify::new(),
             proposing_since: Cell::new(None),
             closed: Cell::new(false),
             stalled: Cell::new(false),
+            are_tables_full: Cell::new(false),
             expiring: Cell::new(false),
             is_in_upkeep: Cell::new(false),
             waiting: RefCell::default(),
@@ -175,6 +175,12 @@ impl Group {
         reported_level: watch::Receiver<FeatureLevel>,
     ) -> Group {
         Group { cluster, reported_level, ..self }
+    }
+
+    /// Limits the memory for the bodies of queued ops, and for reads.
+    #[must_use]
+    pub(crate) fn with_memory(self, bodies: Budget, read_memory: Budget) -> Group {
+        Group { queue: RefCell::new(Queue::new(self.id, bodies)), read_memory, ..self }
     }
 
     /// Queues an op for the next entry, or refuses it because of load. Apply decides everything else.
@@ -213,29 +219,21 @@ impl Group {
         }
         let bytes = proposal.op.body_bytes();
         let mut queue = self.queue.borrow_mut();
-        if queue.proposals.len() >= QUEUE_OPS_MAX
-            || queue.bytes + bytes > QUEUE_BYTES_MAX
-            || self.outruns_offload(&proposal.op)
-        {
+        let Some(room) = queue.reserve(&proposal.op).filter(|_| !self.outruns_offload(&proposal.op)) else {
             self.metrics.refused_overloaded.increment(1);
             return Err((proposal.reply, Error::Overloaded));
-        }
-        if bytes > 0 && !self.state.borrow().reserve(bytes) {
-            // With a log on disk, only queued ops use this budget.
-            let (refused, error) = match self.state.borrow().record_index() {
-                Some(_) => (&self.metrics.refused_overloaded, Error::Overloaded),
-                None => (&self.metrics.refused_memory, Error::MemoryFull),
-            };
-            refused.increment(1);
-            return Err((proposal.reply, error));
+        };
+        let has_room_for_stream = !(self.are_tables_full.get() && self.adds_stream(&proposal.op));
+        if !has_room_for_stream || (bytes > 0 && !self.state.borrow().reserve(bytes)) {
+            self.metrics.refused_memory.increment(1);
+            return Err((proposal.reply, Error::MemoryFull));
         }
         if self.disk_is_full() && self.needs_disk_space(&proposal.op) {
             self.state.borrow().release(bytes);
             self.metrics.refused_disk.increment(1);
             return Err((proposal.reply, Error::DiskFull));
         }
-        queue.bytes += bytes;
-        queue.proposals.push_back(proposal);
+        queue.push(proposal, room);
         self.queued.notify_one();
         Ok(())
     }
@@ -257,13 +255,26 @@ impl Group {
             // An erasure must remove names from subscriptions.
             Op::Append(append) if InternalKind::of(&append.key.name) == Some(InternalKind::Subscription) => false,
             // New streams would use up the reserve even without content. A repeated creation still gets its answer.
-            Op::Create(create) if create.body.is_empty() && create.key.name.kind().is_visible() => {
-                let known = self.state.borrow().streams().attempt(|streams| streams.info(&create.key, self.now()));
-                matches!(known, Ok(Err(Error::StreamNotFound)))
-            }
+            Op::Create(create) if create.body.is_empty() => self.adds_stream(op),
             Op::ChangeTimer(op) => matches!(op.change, TimerChange::Set(_)),
             _ => op.body_bytes() > 0,
         }
+    }
+
+    /// Whether an op of a client is known to create a stream that does not exist yet.
+    fn adds_stream(&self, op: &Op) -> bool {
+        let Op::Create(create) = op else { return false };
+        if !create.key.name.kind().is_visible() {
+            return false;
+        }
+
+        let known = self.state.borrow().streams().attempt(|streams| streams.info(&create.key, self.now()));
+        matches!(known, Ok(Err(Error::StreamNotFound)))
+    }
+
+    /// Records regularly whether tables in memory have reached their limit. New streams are refused meanwhile.
+    pub(crate) fn set_tables_full(&self, are_full: bool) {
+        self.are_tables_full.set(are_full);
     }
 
     fn disk_is_full(&self) -> bool {
@@ -314,7 +325,7 @@ impl Group {
     /// Refuses new and queued ops.
     pub(crate) fn close(&self) {
         self.closed.set(true);
-        let queued = std::mem::take(&mut *self.queue.borrow_mut()).proposals;
+        let queued = self.queue.borrow_mut().take(usize::MAX, usize::MAX).proposals;
         self.state.borrow().release(body_bytes(&queued));
         queued.into_iter().for_each(|proposal| proposal.reply.send(Err(Error::NOT_HERE)));
         self.clear_leader_state();
@@ -322,7 +333,7 @@ impl Group {
 
     /// Number of queued ops.
     pub(crate) fn queue_len(&self) -> usize {
-        self.queue.borrow().proposals.len()
+        self.queue.borrow().len()
     }
 
     /// Proposes queued ops in batches while the group runs; calls `applied` after each batch.
@@ -336,7 +347,7 @@ impl Group {
             let at = self.time_of_next_entry().await;
             let batch = self.take_batch();
             // The group may have been closed in the meantime.
-            if !batch.is_empty() {
+            if !batch.proposals.is_empty() {
                 self.propose(batch, at).await;
                 applied();
             }
@@ -344,23 +355,13 @@ impl Group {
         }
     }
 
-    fn take_batch(&self) -> Vec<Proposal> {
+    fn take_batch(&self) -> Batch {
         let segment_part = self.dir.as_ref().map(|dir| dir.log().segment_bytes() / BATCH_SEGMENT_PART);
         let bytes_max = segment_part.map_or(BATCH_BYTES_MAX, |part| BATCH_BYTES_MAX.min(part as usize));
-        let mut queue = self.queue.borrow_mut();
-        let mut bytes = 0;
-        let take = queue.proposals.iter().take(BATCH_OPS_MAX).take_while(|proposal| {
-            let fits = bytes < bytes_max;
-            bytes += proposal.op.body_bytes();
-            fits
-        });
-        let take = take.count();
-        let batch: Vec<Proposal> = queue.proposals.drain(..take).collect();
-        queue.bytes -= body_bytes(&batch);
-        batch
+        self.queue.borrow_mut().take(BATCH_OPS_MAX, bytes_max)
     }
 
-    async fn propose(&self, batch: Vec<Proposal>, at: Millis) {
+    async fn propose(&self, Batch { proposals: batch, memory }: Batch, at: Millis) {
         let reserved = body_bytes(&batch);
         let mut replies = Vec::with_capacity(batch.len());
         let mut commands = Vec::with_capacity(batch.len());
@@ -387,6 +388,7 @@ impl Group {
             Err(error) => replies.into_iter().for_each(|(reply, _)| reply.send(Err(error.clone()))),
         }
         self.state.borrow().release(reserved);
+        drop(memory);
         let finished = self.state.borrow_mut().take_finished();
         for (saga, result) in finished {
             let waiting = self.waiting.borrow_mut().remove(&saga);

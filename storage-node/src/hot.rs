@@ -19,9 +19,6 @@ const STREAM_OVERHEAD_BYTES: usize = 128;
 /// Entries of removed chunks that may stay in the eviction order, beyond the number of live chunks.
 const STALE_CHUNKS_MAX: usize = 1024;
 
-/// Limit of reserved bytes if applied bytes can be evicted.
-const RESERVED_BYTES_MAX: usize = 256 << 20;
-
 /// The newest bytes of all streams of a core, within a budget.
 #[derive(Debug)]
 pub(crate) struct HotBuffer {
@@ -75,14 +72,12 @@ impl HotBuffer {
         (self.used_bytes, self.budget_bytes)
     }
 
-    /// Reserves memory for an op; returns `false` if there is no room. [`HotBuffer::release`] frees it after the op
+    /// Reserves memory for an op; returns `false` if there is no room and nothing can be evicted.
+    /// [`HotBuffer::release`] frees it after the op
     /// was applied or has failed.
     pub(crate) fn reserve(&mut self, bytes: usize) -> bool {
-        let room = match self.evictable {
-            Some(_) => RESERVED_BYTES_MAX,
-            None => self.budget_bytes.saturating_sub(self.used_bytes),
-        };
-        let fits = self.reserved_bytes + bytes <= room;
+        let room = self.budget_bytes.saturating_sub(self.used_bytes);
+        let fits = self.evictable.is_some() || self.reserved_bytes + bytes <= room;
         if fits {
             self.reserved_bytes += bytes;
         }

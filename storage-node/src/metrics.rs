@@ -37,6 +37,10 @@ ursula_common::metrics! {
     pub(crate) struct Metrics(registry: Registry, cores: usize) [] {
         pub(crate) batch_ops: Histogram = "ursula_node_batch_ops", "Ops in a Raft entry";
         pub(crate) frame_ops: Histogram = "ursula_node_frame_ops", "Ops in a frame from a gateway";
+        pub(crate) read_bytes: Gauge = "ursula_node_read_memory_bytes",
+            "Memory reserved for reads from the log and from packs; limit ursula_node_read_budget_bytes";
+        pub(crate) read_budget_bytes: Gauge = "ursula_node_read_budget_bytes",
+            "Memory limit of reads from the log and from packs";
         pub(crate) refused_overloaded: Counter = "ursula_node_refused_overloaded_total",
             "Ops refused because a queue was full";
         pub(crate) refused_memory: Counter = "ursula_node_refused_memory_total",
@@ -109,7 +113,9 @@ ursula_common::metrics! {
             "Memory used by the hot buffer; limit ursula_node_hot_budget_bytes";
         pub(crate) ring_budget_bytes: Gauge = "ursula_node_hot_budget_bytes",
             "Memory limit of the hot buffer (hot_bytes)";
-        pub(crate) queued_ops: Gauge = "ursula_node_queued_ops", "Ops waiting to be proposed; limit 16384 per group";
+        pub(crate) queued_ops: Gauge = "ursula_node_queued_ops", "Ops waiting to be proposed; limit 21845 per group, 16384 of one bucket";
+        pub(crate) queued_bytes: Gauge = "ursula_node_queued_bytes",
+            "Bodies of ops that are not committed yet; limit an eighth of the memory on all cores together";
         pub(crate) mailbox_requests: Gauge = "ursula_node_mailbox_requests", "Requests waiting for the core; limit 128";
         pub(crate) held_answers: Gauge = "ursula_node_acks_waiting_for_offload",
             "Acknowledgements that wait for an offload (Bucket-Ack: offloaded)";

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
+use ursula_common::budget::Budget;
 use ursula_common::cluster::NodeState;
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::traces::Traces;
@@ -147,6 +148,8 @@ impl Node {
         let (runtime, registry) = (platform.runtime.clone(), Some(&metrics.registry));
         let tables =
             Arc::new(SharedTables::new(runtime, platform.sizes, config.table_cache_bytes, data_groups, registry));
+        let read_memory = Budget::new(config.read_bytes());
+        metrics.read_budget_bytes.set(config.read_bytes() as f64);
         let mut cores = Vec::with_capacity(config.cores);
         let mut started = Vec::with_capacity(config.cores);
         for (index, (mailbox, place)) in receivers.into_iter().zip(places).enumerate() {
@@ -155,6 +158,8 @@ impl Node {
                 index,
                 data_groups,
                 hot_bytes: config.hot_bytes() / config.cores,
+                queue_bytes: config.queue_bytes(),
+                read_memory: read_memory.clone(),
                 tables: tables.clone(),
                 disk: dir.clone().map(|dir| CoreDisk {
                     dir,

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use tracing::{error, info};
 use ursula_common::cli::{self, ConfigFlags, Failure};
 use ursula_common::clock::SystemClock;
-use ursula_common::config::ConfigError;
-use ursula_common::{config, logs, open_files};
+use ursula_common::config::{ConfigError, Settings};
+use ursula_common::resources::Resources;
+use ursula_common::{config, logs};
 
 use crate::config::StoreLocation;
 use crate::journal::SYNC_MAX;
@@ -44,7 +45,7 @@ fn formation(settings: &NodeConfig) -> Formation {
 async fn serve_until_signal(settings: NodeConfig) -> Result<(), Failure> {
     // Callers log the errors of openraft calls themselves, and at shutdown such errors are expected.
     logs::start("info,openraft=error,openraft::raft=off", settings.log_format);
-    open_files::raise_limit();
+    Resources::of_process().log(&settings.warnings());
     let listener = cli::listen("listen", settings.listen).await?;
     let operations = cli::listen("operations_listen", settings.operations_listen).await?;
     let stop = cli::stop_signal()?;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ursula_common::budget::Reservation;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::{BucketSettings, ListPart, ReadFrom, SnapshotInfo, StreamInfo, TimerList};
 use ursula_common::{BucketName, CommitPosition, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
@@ -35,6 +36,8 @@ pub(crate) struct ReadDone {
     pub(crate) range: Range,
     /// Whether the answer comes from a confirmed leader.
     pub(crate) proven: bool,
+    /// The memory of the range, until it is sent.
+    pub(crate) memory: Option<Reservation>,
 }
 
 /// Describes a stream without its bytes.
@@ -217,8 +220,17 @@ async fn range(group: &Group, read: &Read, now: Millis) -> Result<ReadDone, Erro
     // The search for a time can end after the range, or may be all that is wanted.
     let is_found = matches!(from, ReadFrom::Time(_)) && (bytes_max == 0 || until.is_some_and(|until| until <= start));
     if elsewhere || start == info.tail || is_found {
-        return Ok(ReadDone { info, start, range: Range { next: start, ..Range::default() }, proven: true });
+        return Ok(ReadDone {
+            info,
+            start,
+            range: Range { next: start, ..Range::default() },
+            proven: true,
+            memory: None,
+        });
     }
+
+    let end = until.map_or(info.tail, |until| until.min(info.tail));
+    let mut memory = group.reserve_for_read(key, info.id, start, end).await?;
     let (until, bytes_max) = limits(group, read, &info, start).await?;
     let (start, range) = match is_divisible(&info) {
         true => (start, group.bytes(key, &info, start, until, bytes_max, ends).await?),
@@ -228,7 +240,11 @@ async fn range(group: &Group, read: &Read, now: Millis) -> Result<ReadDone, Erro
         // The stream has ended or was trimmed in the meantime.
         return Err(group.info(&read.key, read.inherited, now).await.err().unwrap_or(Error::Unavailable));
     }
-    Ok(ReadDone { info, start, range, proven: true })
+
+    if let Some(memory) = &mut memory {
+        memory.force_resize((range.next.0 - start.0) as usize);
+    }
+    Ok(ReadDone { info, start, range, proven: true, memory })
 }
 
 /// `until` and `bytes_max` for a range that begins at `start`, so that it ends as [`Read::within_bytes`] says.

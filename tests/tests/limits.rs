@@ -1,9 +1,10 @@
-//! Limits are enforced and reported: memory for stream bytes, and timeouts of clients.
+//! Limits are enforced and reported: memory for stream bytes, timeouts and connections of clients, and those of the process.
 
 use std::io::ErrorKind;
+use std::process::Command;
 
 use tempfile::TempDir;
-use ursula_tests::{Http, Server, eventually};
+use ursula_tests::{Http, Server, eventually, program};
 
 const BYTES: (&str, &str) = ("Content-Type", "application/octet-stream");
 const MIB: usize = 1 << 20;
@@ -176,4 +177,70 @@ fn excess_connections_wait() {
     assert!(open <= 3.0, "{open}: two of clients, and the one that asks");
     drop(first);
     assert_eq!(third.response(false).status, 200);
+}
+
+#[test]
+fn a_bucket_beyond_its_share_of_connections_is_refused_and_others_are_served() {
+    let (_folder, server) = with_config("connections_max = 16\n");
+    let mut quiet = server.connect();
+    assert_eq!(quiet.request("PUT", "/quiet", &[], "").status, 201);
+    assert_eq!(server.request("PUT", &path(0), &[BYTES], "x").status, 201);
+
+    let mut busy = Vec::new();
+    let refusal = loop {
+        let mut http = server.connect();
+        let response = http.request("GET", &path(0), &[], "");
+        if response.status != 200 {
+            break response;
+        }
+        busy.push(http);
+    };
+    assert!(refusal.has_code("overloaded") && refusal.header("connection") == Some("close"), "{}", refusal.text());
+    assert!(busy.len() >= 12, "{}", busy.len());
+
+    assert_eq!(server.request("PUT", "/quiet/chat", &[BYTES], "hello").status, 201);
+    assert!(server.gateway_metrics().value("ursula_gateway_connections_refused_total") >= 1.0);
+}
+
+#[test]
+#[ignore = "slow"]
+fn idle_connections_make_way_for_waiting_ones() {
+    let (_folder, server) = with_config("connections_max = 2\nidle_timeout_ms = 3600000\n");
+    let _silent = [server.connect(), server.connect()];
+    assert_eq!(server.request("GET", "/health", &[], "").status, 200);
+}
+
+/// Runs the program below limits that a shell sets.
+fn run_limited(limits: &str, arguments: &str) -> (String, String) {
+    let script = format!("{limits} && exec \"$0\" {arguments}");
+    let output = Command::new("sh").args(["-c", &script]).arg(program("ursula")).output().expect("a shell");
+    assert!(output.status.success(), "{output:?}");
+    [output.stdout, output.stderr].map(|text| String::from_utf8(text).expect("text")).into()
+}
+
+#[test]
+fn defaults_follow_the_limits_of_the_process() {
+    let limits = "ulimit -n 1024 && ulimit -d 524288";
+    let (settings, warnings) = run_limited(limits, "gateway --print-config");
+    assert!(
+        settings.contains("connections_max = 624\n") && settings.contains("page_bytes_max = 67108864\n"),
+        "{settings}"
+    );
+    assert_eq!(warnings, "");
+
+    let (settings, warnings) = run_limited(limits, "dev --data-dir data --print-config");
+    assert!(
+        settings.contains("page_bytes_max = 33554432\n") && settings.contains("\ncache_bytes = 33554432\n"),
+        "{settings}"
+    );
+    assert_eq!(warnings, "");
+}
+
+#[test]
+fn settings_beyond_the_limits_get_a_warning_with_both_figures() {
+    let (_, warning) = run_limited("ulimit -d 524288", "storage-node --check --hot-bytes 1073741824");
+    assert!(warning.contains("allow 1088 MiB") && warning.contains("has 512 MiB"), "{warning}");
+
+    let (_, warning) = run_limited("ulimit -n 1024 && export URSULA_GATEWAY_CONNECTIONS_MAX=5000", "gateway --check");
+    assert!(warning.contains("connections_max is 5000, but 1024 descriptors allow only 624"), "{warning}");
 }

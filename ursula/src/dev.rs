@@ -13,7 +13,7 @@ use ursula_common::cli::{self, ConfigFlags, Failure};
 use ursula_common::clock::SystemClock;
 use ursula_common::config::{self, ConfigError, Setting, Settings};
 use ursula_common::logs::{self, LogFormat};
-use ursula_common::open_files;
+use ursula_common::resources::Resources;
 use ursula_gateway::{Gateway, GatewayConfig, Seed};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoreOwner};
 
@@ -55,6 +55,13 @@ impl Settings for DevConfig {
             return Err("peers is for `ursula storage-node`: `ursula dev` is a cluster of its own".to_owned());
         }
         self.node.check()
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let resources = Resources::of_process();
+        let budgets = [self.gateway.memory_budgets(), self.node.memory_budgets()].concat();
+        let warnings = [resources.memory_warning(&budgets), self.gateway.descriptor_warning(&resources)];
+        warnings.into_iter().flatten().collect()
     }
 }
 
@@ -132,6 +139,7 @@ pub(crate) struct DevFlags {
 
 /// Serves until a signal comes.
 pub(crate) fn run(flags: &DevFlags) -> Result<(), Failure> {
+    Resources::divide_between_tiers();
     flags.config.serve(|file| settings(flags, file), |settings| serve(settings, flags))
 }
 
@@ -145,9 +153,10 @@ fn settings(flags: &DevFlags, file: Option<&Path>) -> Result<DevConfig, ConfigEr
 }
 
 async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {
+    logs::start(LOG_FILTER, settings.gateway.log_format);
+    Resources::of_process().log(&settings.warnings());
+
     let DevConfig { gateway: mut gateway_settings, node: node_settings } = settings;
-    logs::start(LOG_FILTER, gateway_settings.log_format);
-    open_files::raise_limit();
     let listener = cli::listen("gateway.listen", gateway_settings.listen).await?;
     // The system chooses the port if it is 0.
     gateway_settings.listen = listener.local_addr()?;

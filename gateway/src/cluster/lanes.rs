@@ -16,16 +16,16 @@ use futures_util::StreamExt;
 use futures_util::stream::{BoxStream, SelectAll};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::yield_now;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 use tokio_stream::wrappers::WatchStream;
+use ursula_common::budget::{Budget, Limits};
 use ursula_common::limits::{FRAME_OPS_MAX, SESSION_RESULTS_MAX};
 use ursula_common::task::spawn;
 use ursula_common::verb::{Op, OpResult};
 use ursula_common::wire::{self, reply};
-use ursula_common::{Error, GroupId, NodeId};
+use ursula_common::{BucketName, Error, GroupId, NodeId};
 use ursula_proto::v1;
 
-use crate::budget::Budget;
 use crate::cluster::jitter::Jitter;
 use crate::cluster::traced;
 use crate::cluster::view::{SharedView, View};
@@ -34,9 +34,12 @@ use lane::{Lane, LaneEvent, QueueSpace};
 use session::{ReplyKind, Session};
 use window::{LaneId, Pending};
 
-/// Pending ops of a gateway.
-const OPS_MAX: usize = 64 << 10;
-/// Ops of one session in the gateway; at most half of them are in flight.
+/// The memory of a pending op beside its body.
+const OP_OVERHEAD_BYTES: usize = 256;
+/// The memory of the ops of one bucket in a session: enough for two entries. A session is answered in order, so the ops of
+/// other buckets queue behind this much. Further ops of the bucket wait outside the session.
+const SESSION_BYTES_MAX: usize = 8 << 20;
+/// Ops of one bucket in a session; at most half as many are in flight.
 const SESSION_OPS_MAX: usize = 2 * SESSION_RESULTS_MAX;
 /// Interval of probes, retries and reconnects while ops are pending.
 const TICK: Duration = Duration::from_millis(10);
@@ -47,15 +50,23 @@ const DEADLINE_TICKS: u32 = 5;
 #[derive(Debug, Clone)]
 pub(crate) struct Lanes {
     /// Bounded by `budget`.
-    queue: mpsc::UnboundedSender<(SessionKey, Pending)>,
+    queue: mpsc::UnboundedSender<Submitted>,
     budget: Budget,
+}
+
+/// An op on its way to its session.
+#[derive(Debug)]
+struct Submitted {
+    to: SessionKey,
+    bucket: Option<BucketName>,
+    pending: Pending,
 }
 
 /// Ops that wait for something outside their group have a session of their own. A group answers a session in log
 /// order, so they would delay the others.
 type SessionKey = (GroupId, SessionClass);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum SessionClass {
     /// The group decides alone.
     Local,
@@ -87,7 +98,7 @@ impl Lanes {
         metrics: Arc<Metrics>,
     ) -> Lanes {
         let (queue, ops) = mpsc::unbounded_channel();
-        let budget = Budget::new(bytes_max);
+        let budget = Budget::with_limits(Limits::elastic(bytes_max).with_part(SESSION_BYTES_MAX));
         spawn(Dispatcher::new(views, budget.clone(), leaderless, jitter, metrics).run(ops));
         Lanes { queue, budget }
     }
@@ -96,15 +107,18 @@ impl Lanes {
     ///
     /// # Errors
     /// The error of the group; [`Error::NotLeader`] if the group no longer exists; [`Error::Overloaded`] if too many
-    /// ops are pending; at the deadline [`Error::Unavailable`] if no node can have applied the op, and otherwise
-    /// [`Error::OutcomeUnknown`].
+    /// ops are pending, or the op has got no memory until the deadline; at the deadline [`Error::Unavailable`] if no node
+    /// can have applied the op, and otherwise [`Error::OutcomeUnknown`].
     pub(crate) async fn submit(&self, to: (GroupId, SessionClass), op: &Op, deadline: Instant) -> OpResult {
-        let (reply, answer) = oneshot::channel();
+        let bucket = op.stream_key().map(|key| key.bucket.clone());
+        let share = self.budget.share_if_any(bucket.as_ref()).part(to);
+        let reserved = share.reserve(op.body_bytes() + OP_OVERHEAD_BYTES);
+        let mut reserved = timeout_at(deadline, reserved).await.map_err(|_| Error::Overloaded)?;
+
         let encoded = wire::encode_op(op);
-        let mut reserved = self.budget.open();
-        if self.budget.reservations() > OPS_MAX || !reserved.grow(encoded.len()) {
-            return Err(Error::Overloaded);
-        }
+        reserved.force_resize(encoded.len().max(reserved.units()));
+
+        let (reply, answer) = oneshot::channel();
         let (op, since) = (encoded.into(), Instant::now());
         let traceparent = traced::parent();
         let pending = Pending {
@@ -114,17 +128,18 @@ impl Lanes {
             deadline,
             reply,
             _reserved: reserved,
+            place: None,
             unknown_attempts: 0,
             attempt: None,
         };
-        self.queue.send((to, pending)).map_err(|_| Error::Unavailable)?;
+        self.queue.send(Submitted { to, bucket, pending }).map_err(|_| Error::Unavailable)?;
         answer.await.unwrap_or(Err(Error::OutcomeUnknown))
     }
 
     /// Updates the metrics of pending ops.
     pub(crate) fn report(&self, metrics: &Metrics) {
         metrics.window_ops.set(self.budget.reservations() as f64);
-        metrics.window_bytes.set(self.budget.bytes() as f64);
+        metrics.window_bytes.set(self.budget.used() as f64);
     }
 }
 
@@ -143,6 +158,8 @@ struct Dispatcher {
     views: SharedView,
     view: Arc<View>,
     sessions: Vec<Session>,
+    /// The places for ops in each session.
+    places: Vec<Budget>,
     by_key: BTreeMap<SessionKey, usize>,
     by_id: HashMap<u64, usize>,
     lanes: BTreeMap<NodeId, Lane>,
@@ -171,6 +188,7 @@ impl Dispatcher {
             views,
             view: Arc::default(),
             sessions: Vec::new(),
+            places: Vec::new(),
             by_key: BTreeMap::new(),
             by_id: HashMap::new(),
             lanes: BTreeMap::new(),
@@ -184,7 +202,7 @@ impl Dispatcher {
         }
     }
 
-    async fn run(mut self, mut ops: mpsc::UnboundedReceiver<(SessionKey, Pending)>) {
+    async fn run(mut self, mut ops: mpsc::UnboundedReceiver<Submitted>) {
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut taken = Vec::new();
@@ -209,7 +227,7 @@ impl Dispatcher {
             let space = FRAME_OPS_MAX - taken.len();
             taken.extend(std::iter::from_fn(|| ops.try_recv().ok()).take(space));
             let now = Instant::now();
-            taken.drain(..).for_each(|(key, pending)| self.push(key, pending, now));
+            taken.drain(..).for_each(|submitted| self.push(submitted, now));
             self.flush();
         }
     }
@@ -219,19 +237,23 @@ impl Dispatcher {
         self.budget.reservations() > 0 || self.lanes.values().any(|lane| !lane.is_open())
     }
 
-    fn push(&mut self, key: SessionKey, pending: Pending, now: Instant) {
+    fn push(&mut self, Submitted { to: key, bucket, mut pending }: Submitted, now: Instant) {
         let index = *self.by_key.entry(key).or_insert_with(|| {
             let session = Session::new(key.0, self.jitter.clone());
             self.by_id.insert(session.id().0, self.sessions.len());
             self.sessions.push(session);
+            self.places.push(Budget::with_limits(Limits::elastic_for_one(SESSION_OPS_MAX)));
             self.sessions.len() - 1
         });
-        let session = &mut self.sessions[index];
-        if session.window.len() >= SESSION_OPS_MAX {
+
+        pending.place = self.places[index].share_if_any(bucket.as_ref()).try_reserve(1);
+        if pending.place.is_none() {
             // The caller may have gone.
             drop(pending.reply.send(Err(Error::Overloaded)));
             return;
         }
+
+        let session = &mut self.sessions[index];
         session.window.push(pending);
         if session.target().is_none() {
             self.follow_leader(index, now);

@@ -2,6 +2,7 @@
 
 mod body;
 mod limited;
+mod pace;
 mod span;
 
 use std::time::Duration;
@@ -9,22 +10,26 @@ use std::time::Duration;
 use bytes::Bytes;
 use metrics::Counter;
 use tokio::time::timeout;
+use ursula_common::budget::{Budget, Reservation};
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{ForkLink, ReadFrom};
-use ursula_common::{Error, GroupId, Millis, Offset, RecordEnd, StreamKey, pieces};
+use ursula_common::{BucketName, Error, GroupId, Millis, Offset, RecordEnd, StreamKey, pieces};
 use ursula_protocol::Format;
 use ursula_protocol::records::{Items, Lines};
 use ursula_protocol::respond::PageHead;
 use ursula_protocol::sse::DataKind;
 
-use crate::budget::{Budget, Reservation};
 use crate::cluster::Cluster;
 use crate::cluster::link::{RangeRequest, ReadRange, ReportedInfo};
 pub(crate) use body::{body, lazy_body};
+pub(crate) use pace::Pace;
 pub(crate) use span::{Span, SpanError};
 
 /// The size of a page that lists its records, so that the list of the smallest records fits the memory of a page, too.
 pub(crate) const LISTED_BYTES_MAX: usize = 256 << 10;
+
+/// The size of a page for the slowest clients, and when memory is shortest.
+const SMALL_PAGE_BYTES: usize = 64 << 10;
 
 /// A range of a stream. It begins and ends at record boundaries or between messages, except that text can begin anywhere.
 #[derive(Debug)]
@@ -146,6 +151,12 @@ impl Extent {
         Extent { bytes_max, until: None, format, limit: None }
     }
 
+    /// At most what the client is about to receive.
+    #[must_use]
+    pub(crate) fn at_pace(self, pace: Pace) -> Extent {
+        Extent { bytes_max: self.bytes_max.min(pace.next_bytes()), ..self }
+    }
+
     /// The largest page within a limit.
     pub(crate) fn within(limit: Option<u64>, format: Format) -> Extent {
         match limit {
@@ -155,14 +166,15 @@ impl Extent {
     }
 }
 
-/// Reads pages within a memory budget. Cheap to clone.
+/// Reads pages within a memory budget, of which each bucket has a share. Cheap to clone.
 ///
-/// A read reserves memory for the largest page, and keeps what its page needs until the client has received it. So slow
-/// readers of large streams share a bound, and small pages cost little.
+/// A page can end with a large record, so a read reserves the largest page while it waits for its node. Then it keeps only
+/// what its page needs, until the client has received it. The more clients hold pages, the smaller further pages are.
 #[derive(Clone)]
 pub(crate) struct PageReader {
     cluster: Cluster,
     budget: Budget,
+    budget_bytes: usize,
     /// How long a read waits for memory.
     timeout: Duration,
     delivered: Counter,
@@ -171,12 +183,12 @@ pub(crate) struct PageReader {
 impl PageReader {
     /// `delivered` counts the bytes of the pages.
     pub(crate) fn new(cluster: Cluster, bytes_max: usize, timeout: Duration, delivered: Counter) -> PageReader {
-        PageReader { cluster, budget: Budget::new(bytes_max), timeout, delivered }
+        PageReader { cluster, budget: Budget::new(bytes_max), budget_bytes: bytes_max, timeout, delivered }
     }
 
     /// Memory that pages use.
     pub(crate) fn bytes(&self) -> usize {
-        self.budget.bytes()
+        self.budget.used()
     }
 
     /// Reads about [`PAGE_BYTES_MAX`] from `from` on; counts as an access if `touch`.
@@ -198,29 +210,61 @@ impl PageReader {
         touch: bool,
         extent: Extent,
     ) -> Result<Page, Error> {
-        let reserved = self.reserve().await?;
-        let mut page = match extent.limit {
-            None => assemble(&self.cluster, key, from, touch, extent, reserved).await?,
-            // Boxed, because most reads have no limit, and their future would be larger.
-            Some(limit) => Box::pin(self.read_limited(key, from, touch, extent, limit, reserved)).await?,
+        let read = |reserved| async move {
+            match extent.limit {
+                None => {
+                    let extent = Extent { bytes_max: extent.bytes_max.min(self.fair_page_bytes()), ..extent };
+                    assemble(&self.cluster, key, from, touch, extent, reserved).await
+                }
+                // Boxed, because most reads have no limit, and their future would be larger.
+                Some(limit) => Box::pin(self.read_limited(key, from, touch, extent, limit, reserved)).await,
+            }
         };
-        page.reserved.shrink_to(page.memory_bytes());
+        let page = self.read_in_share(&key.bucket, PAGE_BYTES_MAX, read).await?;
         self.delivered.increment(page.bytes() as u64);
         Ok(page)
     }
 
     /// An empty reservation, for what remains of pages until a client has received it.
-    pub(crate) fn reservation(&self) -> Reservation {
-        self.budget.open()
+    pub(crate) fn reservation(&self, bucket: &BucketName) -> Reservation {
+        self.budget.share(bucket).open()
     }
 
-    /// Waits for the memory of a page. A single record may make a page larger; most do not.
-    async fn reserve(&self) -> Result<Reservation, Error> {
-        self.reserve_bytes(PAGE_BYTES_MAX).await
+    /// Reads a page that is expected to need at most `bytes`. If a large record makes it exceed the share of its bucket,
+    /// it is dropped, and read again when there is room. A slow client would otherwise keep the memory of other buckets.
+    async fn read_in_share<F: Future<Output = Result<Page, Error>>>(
+        &self,
+        bucket: &BucketName,
+        mut bytes: usize,
+        read: impl Fn(Reservation) -> F,
+    ) -> Result<Page, Error> {
+        loop {
+            let reserved = self.reserve(bucket, bytes).await?;
+            let mut page = read(reserved).await?;
+
+            bytes = page.memory_bytes();
+            if page.reserved.grow_to(bytes) {
+                page.reserved.shrink_to(bytes);
+                return Ok(page);
+            }
+        }
     }
 
-    async fn reserve_bytes(&self, bytes: usize) -> Result<Reservation, Error> {
-        timeout(self.timeout, self.budget.reserve(bytes)).await.map_err(|_| Error::Overloaded)
+    /// Waits for memory in the share of a bucket.
+    async fn reserve(&self, bucket: &BucketName, bytes: usize) -> Result<Reservation, Error> {
+        let reserved = self.budget.share(bucket).reserve(bytes);
+        timeout(self.timeout, reserved).await.map_err(|_| Error::Overloaded)
+    }
+
+    /// The size of a further page. The nth of the pages in memory gets an nth of an eighth of the budget. So 300 clients
+    /// that stall one after the other hold about half of it, and more need little.
+    fn fair_page_bytes(&self) -> usize {
+        let pages = self.budget.reservations().max(1);
+        if pages == 1 {
+            return PAGE_BYTES_MAX;
+        }
+
+        (self.budget_bytes / 8 / pages).max(SMALL_PAGE_BYTES)
     }
 }
 

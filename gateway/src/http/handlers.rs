@@ -50,14 +50,26 @@ use crate::http::failures::{REQUEST_ID, RequestInfo};
 use crate::http::origin::Peer;
 use crate::http::quotas::RequestQuotas;
 use crate::http::requests::Operation;
+use crate::http::server::places::Place;
 use answer::{Answer, HandlerError, closing, effect_of, respond_with};
 use dispatch::{handle, skip_body};
+pub(crate) use read::CompressorMemory;
 
-/// Serves one request of the protocol. `peer` is where the request came from.
-pub(crate) async fn serve(gateway: &Arc<App>, peer: Option<Peer>, request: HttpRequest) -> Response<Body> {
+/// Serves one request of the protocol. `place` is that of its connection.
+pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: HttpRequest) -> Response<Body> {
     let _in_flight = OpenGauge::new(gateway.metrics.requests_under_way.clone());
     let (mut head, body) = request.into_parts();
+    let peer = place.and_then(|place| place.peer);
     let (parsed, caller, exchange) = admit(gateway, peer, &mut head).await;
+
+    // After the check of the token, so that no stranger can use up the share of a bucket.
+    if let (Some(place), Ok(request)) = (place, &parsed)
+        && let Some(bucket) = limited::counted_bucket(request)
+        && !place.count_for(bucket)
+    {
+        return finish(gateway, exchange, limited::refuse_connection(gateway, &head));
+    }
+
     let quotas = match &parsed {
         Ok(request) => limited::quotas(gateway, request, &caller).await,
         Err(_) => None,

@@ -4,6 +4,7 @@ mod busy_poll;
 pub(crate) mod lingering;
 mod operations;
 mod oversized;
+pub(crate) mod places;
 mod proxy;
 mod public;
 mod response_body;
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use http::header::{CONNECTION, CONTENT_LENGTH};
 use http::{HeaderValue, Method, Version};
 use hyper::body::Incoming;
@@ -30,11 +31,12 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tracing::{debug, info, warn};
 use ursula_common::metrics::OpenGauge;
+use ursula_common::resources::Resources;
 use ursula_common::task::spawn;
-use ursula_common::workers::{Workers, accept};
+use ursula_common::workers::Workers;
 
 use crate::app::{App, Gateway};
 use crate::http::handlers;
@@ -43,6 +45,7 @@ use crate::live::outlet::SharedSocket;
 use lingering::LingeringSocket;
 use operations::Operations;
 use oversized::ExplainedRefusals;
+use places::{Place, Places};
 use public::Public;
 use response_body::ResponseBody;
 use tls::Opened;
@@ -51,6 +54,8 @@ use when_woken::when_woken;
 
 /// The largest request head. The limit of 100 headers is hyper's default: an explicit one slows its parser.
 const HEAD_BYTES_MAX: usize = 64 << 10;
+/// The bytes that the system accepts for a client beyond those that are on their way.
+const UNSENT_BYTES_MAX: u32 = 64 << 10;
 /// Concurrent requests on one HTTP/2 connection.
 const HTTP2_STREAMS_MAX: u32 = 1000;
 /// Interval of pings on HTTP/2 connections, and the time to answer one.
@@ -69,9 +74,9 @@ enum Access {
 }
 
 impl Access {
-    async fn answer(&self, peer: Option<Peer>, request: Request<Body>) -> Response<Body> {
+    async fn answer(&self, place: Option<&Arc<Place>>, request: Request<Body>) -> Response<Body> {
         match self {
-            Access::Clients(public) => public.answer(peer, request).await,
+            Access::Clients(public) => public.answer(place, request).await,
             Access::Operators(operations) => Box::pin(operations.clone().answer(request)).await,
             Access::Nothing => handlers::require_https(),
         }
@@ -140,12 +145,16 @@ fn accept_all(
 }
 
 async fn accept_loop(gateway: Arc<App>, listener: TcpListener, workers: Workers, access: Access, open: Option<Open>) {
-    let places = Arc::new(Semaphore::new(gateway.config.connections_max.min(Semaphore::MAX_PERMITS)));
-    let server = Arc::new(server());
     let is_for_clients = open.is_some();
+    let places = match is_for_clients {
+        true => Places::new(gateway.config.client_connections()),
+        false => Places::new(Resources::of_process().side_sockets()),
+    };
+    let server = Arc::new(server());
+
     loop {
-        let Ok(place) = places.clone().acquire_owned().await else { return };
-        let (socket, from) = accept(&listener).await;
+        let (socket, from, mut place) = places.accept(&listener).await;
+        limit_unsent_bytes(&socket);
         // Converted, so that the runtime that serves the connection can register it.
         let Ok(socket) = socket.into_std() else { continue };
         // A load balancer sends the header also before its health checks of the operations listener, where operators
@@ -155,7 +164,7 @@ async fn accept_loop(gateway: Arc<App>, listener: TcpListener, workers: Workers,
         let announced = is_for_clients && optional && gateway.trusted.trusts(from.ip());
         let drain = open.as_ref().map(Open::subscribe);
         let mut connection =
-            Connection { gateway: gateway.clone(), server: server.clone(), peer: None, access: access.clone(), drain };
+            Connection { gateway: gateway.clone(), server: server.clone(), place: None, access: access.clone(), drain };
         let counted = OpenGauge::new(gateway.metrics.connections.clone());
         workers.next().spawn(async move {
             let Ok(mut socket) = TcpStream::from_std(socket) else { return };
@@ -174,16 +183,24 @@ async fn accept_loop(gateway: Arc<App>, listener: TcpListener, workers: Workers,
                 debug!(%from, %error, "closed a connection without a request");
                 return;
             }
-            connection.peer = Some(peer);
+            place.peer = Some(peer);
+            connection.place = Some(Arc::new(place));
             if is_for_clients && connection.gateway.tls.is_some() {
                 // Boxed, so that connections without TLS need no memory for it.
                 Box::pin(connection.serve_tls(socket)).await;
             } else {
                 connection.serve(socket).await;
             }
-            drop((place, counted));
+            drop(counted);
         });
     }
+}
+
+/// The system would otherwise buffer megabytes for each slow client, which count for the memory of a container.
+fn limit_unsent_bytes(socket: &TcpStream) {
+    // The connection works without the option, too.
+    #[cfg(target_os = "linux")]
+    let _ = socket2::SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
 }
 
 fn server() -> auto::Builder<TokioExecutor> {
@@ -206,14 +223,15 @@ where
 {
     let gateway = gateway.app().clone();
     let access = Access::Clients(Public::new(&gateway));
-    Connection { gateway, server: Arc::new(server()), peer: None, access, drain: None }.serve(socket).await;
+    Connection { gateway, server: Arc::new(server()), place: None, access, drain: None }.serve(socket).await;
 }
 
 /// What serves the requests of a connection.
 struct Connection {
     gateway: Arc<App>,
     server: Arc<auto::Builder<TokioExecutor>>,
-    peer: Option<Peer>,
+    /// `None` for a connection that no listener has accepted.
+    place: Option<Arc<Place>>,
     access: Access,
     drain: Option<watch::Receiver<bool>>,
 }
@@ -263,10 +281,10 @@ impl Connection {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let Connection { gateway, server, peer, access, mut drain } = self;
+        let Connection { gateway, server, place, access, mut drain } = self;
         let (socket, outlet) = SharedSocket::new(socket);
         let socket = ExplainedRefusals::new(WatchedRequests::new(socket, &watchdog), gateway.clone());
-        let (activity, shared) = (watchdog.clone(), Arc::new((gateway, access)));
+        let (activity, shared) = (watchdog.clone(), Arc::new((gateway, access, place.clone())));
         let service = service_fn(move |mut request: Request<Incoming>| {
             // Only HTTP/1.1 has chunked responses.
             if request.method() == Method::GET && request.version() == Version::HTTP_11 {
@@ -275,14 +293,14 @@ impl Connection {
             let (in_flight, shared) = (activity.request(), shared.clone());
             // Boxed: hyper would copy the whole future for each request, and keep its memory between requests.
             Box::pin(async move {
-                let (gateway, access) = &*shared;
+                let (gateway, access, place) = &*shared;
                 let is_http1 = request.version() < Version::HTTP_2;
                 let is_head = request.method() == Method::HEAD;
-                let mut response = access.answer(peer, request.map(Body::new)).await;
+                let mut response = access.answer(place.as_ref(), request.map(Body::new)).await;
                 if is_head && !is_http1 {
                     remove_body(&mut response);
                 }
-                if is_http1 && gateway.is_leaving() {
+                if is_http1 && (gateway.is_leaving() || is_wanted(place.as_deref())) {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 }
                 let (mut head, body) = response.into_parts();
@@ -291,9 +309,16 @@ impl Connection {
             })
         });
         let mut connection = pin!(server.serve_connection(TokioIo::new(socket), service).into_owned());
-        let mut expired = pin!(when_woken(watchdog.expired()));
-        let mut draining =
-            pin!(when_woken(async { drain.as_mut()?.wait_for(|drains| *drains).await.ok().map(drop) }).fuse());
+        let mut expired = pin!(when_woken(watchdog.expired(|| is_wanted(place.as_deref()))));
+        let must_end = async {
+            tokio::select! {
+                biased;
+                Some(()) = async { drain.as_mut()?.wait_for(|drains| *drains).await.ok().map(drop) } => Some(()),
+                Some(()) = OptionFuture::from(place.as_deref().map(Place::refused)) => Some(()),
+                else => None,
+            }
+        };
+        let mut draining = pin!(when_woken(must_end).fuse());
         loop {
             tokio::select! {
                 biased;
@@ -303,6 +328,10 @@ impl Connection {
             }
         }
     }
+}
+
+fn is_wanted(place: Option<&Place>) -> bool {
+    place.is_some_and(Place::is_wanted)
 }
 
 /// Keeps only the length of the body, for a `HEAD`. hyper does that for HTTP/1, but not for HTTP/2.

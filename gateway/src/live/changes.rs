@@ -24,11 +24,11 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
+use ursula_common::budget::Budget;
 use ursula_common::task::spawn;
 use ursula_common::{Clock, Error, Selection};
 use ursula_protocol::follow::events::EventChoice;
 
-use crate::budget::Budget;
 use crate::cluster::Cluster;
 use crate::cluster::pages::PageReader;
 use crate::metrics::Metrics;

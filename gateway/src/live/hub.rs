@@ -11,12 +11,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use ursula_common::budget::Budget;
 use ursula_common::task::spawn;
 use ursula_common::verb::StreamInfo;
 use ursula_common::{Clock, ContentType, Offset, StreamId, StreamKey};
 use ursula_protocol::{Filter, Format};
 
-use crate::budget::Budget;
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
 use crate::platform::Turns;
@@ -54,7 +54,7 @@ impl Hub {
 
     /// Updates the metric of buffered frames.
     pub(crate) fn report(&self) {
-        self.0.metrics.tail_frame_bytes.set(self.0.budget.bytes() as f64);
+        self.0.metrics.tail_frame_bytes.set(self.0.budget.used() as f64);
     }
 
     /// The memory for frames that readers have not taken.
@@ -80,7 +80,7 @@ impl Hub {
         let feed_key = (key.clone(), stream, format, filter.clone());
         let mut feeds = self.0.feeds.lock();
         let feed = feeds.entry(feed_key.clone()).or_insert_with(|| {
-            let (budget, metrics) = (self.0.budget.clone(), self.0.metrics.clone());
+            let (budget, metrics) = (self.0.budget.share(&key.bucket), self.0.metrics.clone());
             let feed = Arc::new(Feed::new(content_type, format, from, budget, metrics).with_filter(filter));
             spawn(run(self.clone(), feed_key, feed.clone()));
             feed

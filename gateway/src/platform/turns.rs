@@ -1,12 +1,10 @@
 //! Runs filters in short turns, so that none keeps a thread from other clients. See `docs/adr/0054-filters-take-turns.md`.
 
-use std::sync::Arc;
-
 use tokio::task::{JoinSet, coop, yield_now};
+use ursula_common::budget::{Budget, Limits};
 use ursula_common::{BucketName, Error, work};
 
 use super::Executor;
-use crate::budget::shares::{Places, Shares};
 
 /// The slices of one turn on a thread with a low priority: about a millisecond.
 const TURN_SLICES: usize = 32;
@@ -19,14 +17,13 @@ const INLINE_BYTES_MAX: usize = work::SLICE;
 #[derive(Clone)]
 pub(crate) struct Turns {
     executor: Executor,
-    shares: Arc<Shares>,
+    places: Budget,
 }
 
 impl Turns {
     /// `threads` is the number of threads that the executor has.
     pub(crate) fn new(executor: Executor, threads: usize) -> Turns {
-        let places = Places { part: threads, bucket: threads, all: BUCKETS_MAX * threads };
-        Turns { executor, shares: Arc::new(Shares::new(places)) }
+        Turns { executor, places: Budget::with_limits(Limits::fixed(BUCKETS_MAX * threads, threads)) }
     }
 
     /// Runs a filter over so many bytes: at most one slice on this thread, and the rest on the executor, where buckets take turns.
@@ -49,10 +46,10 @@ impl Turns {
             }
         }
         // In a task, because a caller that is not polled for a while would keep the place of its bucket.
-        let (Turns { executor, shares }, bucket, mut task) = (self.clone(), bucket.clone(), JoinSet::new());
+        let (executor, places, mut task) = (self.executor.clone(), self.places.share(bucket), JoinSet::new());
         task.spawn(async move {
             loop {
-                let place = shares.acquire(&bucket, "").await;
+                let place = places.clone().reserve(1).await;
                 let turn = move || {
                     let result = (0..TURN_SLICES).find_map(|_| work::advance(computation.as_mut()));
                     drop(place);

@@ -29,12 +29,12 @@ mod turns;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ursula_common::budget::Budget;
 use ursula_common::task::spawn;
 use ursula_common::{BucketName, Clock, StreamKey};
 use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::{FoldName, chosen};
 
-use crate::budget::shares::Shares;
 use crate::cluster::Cluster;
 use crate::cluster::pages::PageReader;
 use crate::config::GatewayConfig;
@@ -71,7 +71,7 @@ struct Inner {
     bases: Bases,
     previews: Arc<Previews>,
     /// A permit for each state that is being copied to a fork.
-    fork_copies: Shares,
+    fork_copies: Budget,
     /// How long a request waits for a state.
     timeout: Duration,
     /// A snapshot is due after this many new bytes.
@@ -117,7 +117,7 @@ impl Folds {
             states,
             snapshots,
             bases,
-            fork_copies: Shares::new(preserve::FORK_COPIES),
+            fork_copies: Budget::with_limits(preserve::FORK_COPIES),
             timeout: config.op_timeout(),
             snapshot_after_bytes: config.fold_snapshot_after_bytes,
         }));
@@ -136,7 +136,7 @@ impl Folds {
         metrics.fold_program_bytes.set(programs.bytes() as f64);
         metrics.preview_state_bytes.set(previews.states.bytes() as f64);
         metrics.preview_computations.set(previews.states.computations() as f64);
-        metrics.fold_fork_copies.set(fork_copies.in_flight() as f64);
+        metrics.fold_fork_copies.set(fork_copies.used() as f64);
     }
 
     /// The current folds of a bucket, or the cached ones while its group is unavailable.

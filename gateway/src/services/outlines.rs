@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use ursula_common::resources::Resources;
 use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{Error, Offset, StreamId, StreamKey, pieces};
 use ursula_protocol::otlp::{Labels, Outline};
@@ -13,7 +14,8 @@ use crate::cluster::Cluster;
 use crate::cluster::pages::PageReader;
 use crate::platform::compute;
 
-const CACHE_BYTES_MAX: u64 = 64 << 20;
+/// The most memory for outlines; a sixteenth of that of the gateway if that is less.
+const CACHE_BYTES_MAX: usize = 64 << 20;
 /// What a request reads of one trace. The next request goes on from there.
 const READ_BYTES_MAX: u64 = 512 << 20;
 /// After so many rounds, other requests are still changing the trace, and the last of them completes the attributes.
@@ -45,7 +47,8 @@ impl<K> Weighter<K, Arc<Progress>> for ByMemory {
 impl Outlines {
     pub(crate) fn new(cluster: Cluster, pages: PageReader) -> Outlines {
         // So few expected items give one shard, into which the largest outline fits.
-        Outlines { cluster, pages, cache: Cache::with_weighter(32, CACHE_BYTES_MAX, ByMemory) }
+        let cache_bytes = Resources::of_process().memory_part(16).min(CACHE_BYTES_MAX);
+        Outlines { cluster, pages, cache: Cache::with_weighter(32, cache_bytes as u64, ByMemory) }
     }
 
     /// The memory of the cache.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use ursula_common::budget::{Budget, Limits, Reservation};
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::work::Meter;
 use ursula_common::{Error, Offset};
@@ -16,8 +17,6 @@ use ursula_protocol::records::{Item, Items};
 use ursula_protocol::respond::Coverage;
 use ursula_protocol::{Filter, JOINED_BYTES_MAX, Joined};
 
-use crate::budget::Reservation;
-use crate::budget::shares::{Place, Places, Shares};
 use crate::cluster::pages::{LISTED_BYTES_MAX, Page, PageReader, Span};
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
@@ -25,8 +24,8 @@ use crate::platform::Turns;
 pub(crate) use select::{Direction, Room};
 use select::{Selected, Selector};
 
-/// The memory of the pages that are read or filtered at the same time: for one stream, for one bucket, and in all.
-const PLACES: Places = Places { part: 8 * PAGE_BYTES_MAX, bucket: 16 * PAGE_BYTES_MAX, all: 64 * PAGE_BYTES_MAX };
+/// The memory of the pages that are read or filtered at the same time. A part is a stream.
+const PLACES: Limits = Limits::fixed(64 * PAGE_BYTES_MAX, 16 * PAGE_BYTES_MAX).with_part(8 * PAGE_BYTES_MAX);
 /// The least that a page counts there, which bounds the calls to storage nodes.
 const PLACE_BYTES_MIN: usize = PAGE_BYTES_MAX / 16;
 /// What one search takes of that at most, so that other scans of its bucket go on.
@@ -47,7 +46,7 @@ const EARLIER_BYTES_MIN: u64 = 8 << 10;
 pub(crate) struct Scanner {
     pages: PageReader,
     turns: Turns,
-    shares: Shares,
+    places: Budget,
     ahead_bytes_max: usize,
     bytes_max: usize,
     timeout: Duration,
@@ -142,7 +141,7 @@ impl Scanner {
     pub(crate) fn new(config: &GatewayConfig, pages: PageReader, turns: Turns, metrics: Arc<Metrics>) -> Scanner {
         let (bytes_max, timeout) = (config.scan_bytes_max, config.scan_timeout());
         let ahead_bytes_max = AHEAD_BYTES_MAX.min(config.page_bytes_max / 2);
-        Scanner { pages, turns, shares: Shares::new(PLACES), ahead_bytes_max, bytes_max, timeout, metrics }
+        Scanner { pages, turns, places: Budget::with_limits(PLACES), ahead_bytes_max, bytes_max, timeout, metrics }
     }
 
     /// The limit for the sum of the [`place_bytes`] of the streams that a search reads ahead.
@@ -151,13 +150,13 @@ impl Scanner {
     }
 
     /// Waits until a page of a span may be read.
-    pub(crate) async fn place(&self, span: &Span) -> Place {
-        self.shares.acquire_many(&span.key.bucket, span.key.name.as_str(), place_bytes(span) as u32).await
+    pub(crate) async fn place(&self, span: &Span) -> Reservation {
+        self.places.share(&span.key.bucket).part(&span.key.name).reserve(place_bytes(span)).await
     }
 
     /// Updates the metric of scans.
     pub(crate) fn report(&self) {
-        self.metrics.scans.set(self.shares.in_flight().div_ceil(PAGE_BYTES_MAX) as f64);
+        self.metrics.scans.set(self.places.used().div_ceil(PAGE_BYTES_MAX) as f64);
     }
 
     /// The budget of a request that begins now.
@@ -178,7 +177,7 @@ impl Scanner {
         budget: &mut ScanBudget,
     ) -> Result<Matches, Error> {
         let (mut span, mut room) = (span.clone(), Room::of_response(count));
-        let (mut items, mut reserved) = (Vec::<Item>::new(), self.pages.reservation());
+        let (mut items, mut reserved) = (Vec::<Item>::new(), self.pages.reservation(&span.key.bucket));
         let mut origin = direction.first(&span);
         while !span.is_empty() && !room.is_full() {
             let position = direction.first(&span);

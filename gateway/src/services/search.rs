@@ -7,13 +7,13 @@ mod streams;
 use std::sync::Arc;
 
 use tokio::time::timeout_at;
+use ursula_common::budget::Reservation;
 use ursula_common::verb::ListOrder;
 use ursula_common::{Error, Offset, Selection};
 use ursula_protocol::list::{Cursor, StreamRest};
 use ursula_protocol::search::{Finding, Line, SearchParts};
 
 use super::scan::{Direction, Room, ScanBudget, Scanner, Step};
-use crate::budget::Reservation;
 use crate::cluster::Cluster;
 use crate::cluster::listing::Listing;
 use crate::cluster::pages::{PageReader, Span};
@@ -56,7 +56,7 @@ impl<'a> Search<'a> {
             room: Room::of_response(parts.limit),
             budget: scanner.budget(),
             lines: Vec::new(),
-            reserved: pages.reservation(),
+            reserved: pages.reservation(selection.bucket()),
             scanned: 0,
             skipped: 0,
         }

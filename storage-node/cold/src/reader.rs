@@ -3,14 +3,13 @@
 //!
 //! A read finds the objects with its range (`trail.rs`), fetches adjacent blocks with one GET (`blocks.rs`), and caches
 //! them (`cache.rs`). Sequential readers get read-ahead (`ahead.rs`), and readers of neighbouring streams share GETs
-//! (`regions.rs`). Buckets share the store fairly (`gate.rs`, `share.rs`). `times.rs` finds records by their commit time.
+//! (`regions.rs`). Buckets share the store fairly (`gate.rs`). `times.rs` finds records by their commit time.
 
 mod ahead;
 mod blocks;
 mod cache;
 mod gate;
 mod regions;
-mod share;
 mod times;
 mod trail;
 

@@ -270,6 +270,7 @@ impl Core {
         let object_store = self.object_store.clone().filter(|_| dir.is_some());
         let fitness = self.signals.fitness.clone();
         let group = Group::new(id, state, replica, dir, object_store.clone(), fitness, self.metrics.clone());
+        let group = group.with_memory(self.queue_memory.clone(), self.read_memory.clone());
         let group =
             Rc::new(group.with_cluster(self.signals.cluster.subscribe(), self.signals.reported_level.subscribe()));
         let outbox = OutboxDispatcher::new(group.clone(), self.directory.clone());

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::error;
 use ursula_common::GroupId;
+use ursula_common::resources::Resources;
 use ursula_stream_core::OffloadLag;
 
 use super::log_retention::LogPurger;
@@ -98,7 +99,22 @@ impl Core {
         if self.index == 0 {
             self.signals.fitness.watch_clock();
         }
+        self.limit_tables_in_memory(&hosted);
         self.set_gauges(&hosted, mailbox_requests);
+    }
+
+    /// Without a data directory, each stream takes memory even if it is empty.
+    fn limit_tables_in_memory(&self, hosted: &[Hosted]) {
+        if self.log.is_some() {
+            return;
+        }
+
+        let resources = Resources::of_process();
+        let group_bytes_max = resources.memory_bytes() / resources.tiers / 8 / self.data_groups.max(1) as usize;
+        for Hosted { group, .. } in hosted {
+            let bytes: u64 = group.all_tables().iter().map(|table| table.bytes()).sum();
+            group.set_tables_full(bytes > group_bytes_max as u64);
+        }
     }
 
     fn set_gauges(&self, hosted: &[Hosted], mailbox_requests: usize) {
@@ -109,6 +125,8 @@ impl Core {
         gauges.ring_budget_bytes.set(budget as f64);
         gauges.mailbox_requests.set(mailbox_requests as f64);
         gauges.queued_ops.set(sum(Group::queue_len));
+        gauges.queued_bytes.set(self.queue_memory.used() as f64);
+        self.metrics.read_bytes.set(self.read_memory.used() as f64);
         gauges.held_answers.set(sum(Group::held_len));
         gauges.lacking_ops.set(sum(Group::allotment_queue_len));
         gauges.waiting_tails.set(sum(|group| group.state.borrow().waiting_tails()));

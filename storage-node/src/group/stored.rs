@@ -3,11 +3,15 @@
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::timeout;
 use tracing::error;
 use ursula_cold::reader::{ReadError as PackError, Wanted};
 use ursula_cold::store::StoreError;
+use ursula_common::budget::Reservation;
+use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::packs::{Catalogue, OffloadWatermark};
 use ursula_common::task::spawn_local;
 use ursula_common::verb::StreamInfo;
@@ -20,7 +24,31 @@ use crate::journal::read_error;
 use crate::object_store::ObjectStore;
 use crate::tails::{TailPage, TailWaiter};
 
+/// How long a read waits for memory. Less than the timeout of gateways, so that the client learns the cause.
+const READ_MEMORY_WAIT: Duration = Duration::from_secs(5);
+
 impl Group {
+    /// Waits until the bucket has memory for a page of the bytes from `from` to `end`. A page can end with a large record,
+    /// whatever size was asked for. Bytes in the hot buffer need no memory, so live readers never wait behind the store.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`] after [`READ_MEMORY_WAIT`].
+    pub(crate) async fn reserve_for_read(
+        &self,
+        key: &StreamKey,
+        stream: StreamId,
+        from: Offset,
+        end: Offset,
+    ) -> Result<Option<Reservation>, Error> {
+        if self.state.borrow().hot_record(stream, from).is_some() {
+            return Ok(None);
+        }
+
+        let bytes = end.0.saturating_sub(from.0).min(PAGE_BYTES_MAX as u64) as usize;
+        let reserved = self.read_memory.share(&key.bucket).reserve(bytes);
+        timeout(READ_MEMORY_WAIT, reserved).await.map(Some).map_err(|_| Error::Overloaded)
+    }
+
     /// The bytes of a stream from `from` to the first record boundary at or after `bytes_max` more, but not past
     /// `until`. Empty at the tail. May end earlier, at a record boundary. `ends` chooses the records to list.
     ///
@@ -110,11 +138,15 @@ impl Group {
         let Some((waiter, info)) = behind else { return };
         // The bytes have left memory.
         spawn_local(async move {
+            // Gateways reopen a tail that is unavailable, and end it after other errors.
+            let Ok(_memory) = self.reserve_for_read(&key, info.id, waiter.from, info.tail).await else {
+                return waiter.answer(Err(Error::Unavailable));
+            };
+
             let range = self.bytes(&key, &info, waiter.from, None, waiter.bytes_max, waiter.ends).await;
             let page = range.map(|range| {
                 TailPage::new(waiter.from, range, &info, || self.state.borrow().leadership_is_confirmed())
             });
-            // Gateways reopen a tail that is unavailable, and end it after other errors.
             waiter.answer(
                 page.map_err(|error| if error == Error::StoreUnavailable { Error::Unavailable } else { error }),
             );

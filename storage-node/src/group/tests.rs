@@ -13,6 +13,7 @@ use ursula_common::verb::{
 use ursula_common::workers::Workers;
 use ursula_common::{BucketName, ContentType, Millis, NodeId, Offset};
 
+use super::queue::{QUEUE_BYTES_MAX, QUEUE_OPS_MAX};
 use super::*;
 use crate::hot::{Ends, HotBuffer};
 use crate::peers::Peers;
@@ -24,6 +25,8 @@ const GROUP: GroupId = GroupId(1);
 struct World {
     group: Rc<Group>,
     clock: Arc<ManualClock>,
+    /// The memory for the bodies of queued ops.
+    bodies: Budget,
 }
 
 /// Runs `test` with a group whose queue is served only on request.
@@ -38,8 +41,10 @@ async fn with_group(hot_bytes: usize, test: impl AsyncFnOnce(World)) {
         replica.wait_for_leadership().await.expect("a leader");
         let clock = Arc::new(ManualClock::at(Millis(1000)));
         let fitness = Fitness::new(clock.clone(), &metrics.registry);
-        let group = Rc::new(Group::new(GROUP, state, replica, None, None, fitness, metrics));
-        test(World { group, clock }).await;
+        let bodies = memory_for_bodies(usize::MAX);
+        let group = Group::new(GROUP, state, replica, None, None, fitness, metrics);
+        let group = Rc::new(group.with_memory(bodies.clone(), Budget::new(usize::MAX)));
+        test(World { group, clock, bodies }).await;
     };
     LocalSet::new().run_until(run).await;
 }
@@ -58,7 +63,7 @@ impl World {
 
     /// Sizes of the batches that the queue is split into.
     fn batches(&self) -> Vec<usize> {
-        let sizes = std::iter::from_fn(|| Some(self.group.take_batch().len()));
+        let sizes = std::iter::from_fn(|| Some(self.group.take_batch().proposals.len()));
         sizes.take_while(|size| *size > 0).collect()
     }
 }
@@ -196,7 +201,7 @@ async fn limits_ops_and_bytes_of_an_entry() {
         let large = append(Bytes::from(vec![0; 3 * BATCH_BYTES_MAX]));
         let _answers = [large, small].map(|op| world.enqueue(op));
         assert_eq!(world.batches(), [1, 1], "an op that is larger goes alone");
-        assert_eq!((world.group.queue_len(), world.group.queue.borrow().bytes), (0, 0));
+        assert_eq!((world.group.queue_len(), world.bodies.used()), (0, 0));
     })
     .await;
 }
@@ -206,7 +211,9 @@ async fn a_full_queue_refuses_ops_until_it_drains() {
     with_group(usize::MAX, async |world| {
         let waiting: Vec<_> = (0..QUEUE_OPS_MAX).map(|_| world.enqueue(Op::Delete(key()))).collect();
         assert_eq!(world.enqueue(Op::Delete(key())).await, Ok(Err(Error::Overloaded)));
+        let quiet = world.enqueue(Op::Delete(StreamKey::parse("quiet", "stream").expect("a name")));
         world.serve();
+        assert_eq!(quiet.await, Ok(Err(Error::BucketNotFound)), "another bucket finds room");
         for answer in waiting {
             assert_eq!(answer.await, Ok(Err(Error::StreamNotFound)));
         }
@@ -233,6 +240,24 @@ async fn limits_queued_bytes_by_queue_and_by_memory() {
 }
 
 #[tokio::test]
+async fn full_tables_refuse_only_new_streams() {
+    with_group(usize::MAX, async |world| {
+        world.serve();
+        world.group.set_tables_full(true);
+        assert_eq!(world.enqueue(create(Lifetime::Forever)).await, Ok(Err(Error::MemoryFull)));
+
+        world.group.set_tables_full(false);
+        assert!(matches!(world.enqueue(create(Lifetime::Forever)).await, Ok(Ok(_))));
+
+        world.group.set_tables_full(true);
+        for op in [create(Lifetime::Forever), append(Bytes::from_static(b"x")), Op::Delete(key())] {
+            assert!(matches!(world.enqueue(op).await, Ok(Ok(_))));
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn retries_a_refused_expiry() {
     with_group(usize::MAX, async |world| {
         let created = world.enqueue(create(Lifetime::Ttl(10)));
@@ -247,9 +272,9 @@ async fn retries_a_refused_expiry() {
         start().await;
         assert_eq!(world.group.queue_len(), 0, "nothing is due");
         world.clock.advance(Duration::from_secs(10));
-        let _full: Vec<_> = (0..QUEUE_OPS_MAX).map(|_| world.enqueue(Op::Touch(key()))).collect();
+        while world.group.enqueue_own(Op::EnableOffload) {}
         start().await;
-        while !world.group.take_batch().is_empty() {}
+        while !world.group.take_batch().proposals.is_empty() {}
         start().await;
         start().await;
         assert_eq!(world.group.queue_len(), 1, "a sweep that found no place is tried again, once");

@@ -168,12 +168,10 @@ fn eviction_order_drops_removed_streams() {
 }
 
 #[test]
-fn reservations_have_their_own_limit_with_a_log() {
+fn a_full_buffer_refuses_nothing_with_a_log() {
     let mut hot = HotBuffer::evicting(1000);
     hot.append(GROUP, STREAM, Offset(0), TIME, &[1; 2000]);
-    assert!(hot.reserve(RESERVED_BYTES_MAX) && !hot.reserve(1));
-    hot.release(1);
-    assert!(hot.reserve(1));
+    assert!(hot.reserve(5000));
 }
 
 /// Records of many sizes, several of which have the same time, and a pause of a year.

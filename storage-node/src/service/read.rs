@@ -74,7 +74,7 @@ fn decode(request: v1::ReadRequest) -> Result<(GroupId, Read), Error> {
 }
 
 fn messages(done: ReadDone, with_records: bool, stays_here: bool) -> Messages<v1::ReadChunk> {
-    let ReadDone { info, start, range, proven } = done;
+    let ReadDone { info, start, range, proven, memory } = done;
     let head = v1::ReadHead { info: Some(info.into()), start: start.0, next: range.next.0, proven };
     let pieces = joined(range.pieces);
     let records = records(if with_records { range.ends } else { Vec::new() });
@@ -82,7 +82,12 @@ fn messages(done: ReadDone, with_records: bool, stays_here: bool) -> Messages<v1
         let whole = v1::ReadChunk { head: Some(head), pieces: pieces.collect(), records: records.collect() };
         return stream::iter([Ok(whole)]).boxed();
     }
-    stream::iter(chunks(head, pieces, records).map(Ok)).boxed()
+
+    let send = move |chunk| {
+        let _until_the_last_chunk = &memory;
+        Ok(chunk)
+    };
+    stream::iter(chunks(head, pieces, records).map(send)).boxed()
 }
 
 /// Splits a read into messages of [`CHUNK_BYTES`]. Each message is created when it is sent, so that a page is in

@@ -25,11 +25,11 @@ const LAYERS: [(&str, &[&str]); 3] = [
     (
         "gateway/src",
         &[
-            "http/access/address budget cluster/jitter http/origin live/outlet http/requests cluster/traced",
+            "http/access/address cluster/jitter http/origin live/outlet http/requests cluster/traced",
             "config metrics cluster/link cluster/view platform",
             "cluster/lanes cluster cluster/pages cluster/companions",
             "live services",
-            "http/access http/failures http/quotas http/server/lingering",
+            "http/access http/failures http/quotas http/server/lingering http/server/places",
             "http/audit app http/handlers http/server http process",
         ],
     ),

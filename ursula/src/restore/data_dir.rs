@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::time::{Instant, timeout};
 use ursula_common::clock::SystemClock;
 use ursula_common::logs::{self, LogFormat};
-use ursula_common::{Error, FeatureLevel, open_files};
+use ursula_common::{Error, FeatureLevel, resources};
 use ursula_storage_node::restore::{Backup, owner};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
 
@@ -169,7 +169,7 @@ fn lacks_history(dir: &Path, from: &Source) -> Failure {
 async fn stop_writes(config: &NodeConfig, from: &Source, worker: &Worker<'_>) -> Result<(), Failure> {
     // The node says why the store fails.
     logs::start(LOG_FILTER, LogFormat::Text);
-    open_files::raise_limit();
+    resources::raise_descriptor_limit();
     let node = Node::start(config, Formation::Alone, Arc::new(SystemClock)).await.map_err(|why| unusable(why, from))?;
     let stopped = tokio::select! {
         stopped = stop_and_offload(&node, worker) => stopped,

@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 use ursula_common::clock::{Clock as _, SystemClock};
 use ursula_common::logs::{self, LogFormat};
-use ursula_common::{FeatureLevel, GroupId, StreamId, open_files};
+use ursula_common::{FeatureLevel, GroupId, StreamId, resources};
 use ursula_storage_node::restore::{Backup, Guide, Plan, Restore, owner};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
 
@@ -141,7 +141,7 @@ impl Import<'_> {
     async fn run(&self, path: &Path, damaged: &BTreeSet<(GroupId, StreamId)>) -> Result<Plan, Failure> {
         // The node says why a disk or the store fails.
         logs::start(LOG_FILTER, LogFormat::Text);
-        open_files::raise_limit();
+        resources::raise_descriptor_limit();
         let node = Node::start(&self.config(path), Formation::Alone, Arc::new(SystemClock)).await.map_err(failed)?;
         let plan = tokio::select! {
             plan = self.fill(&node, damaged) => plan,

@@ -303,6 +303,21 @@ async fn limits_the_ops_and_bytes_of_a_frame() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_op_of_a_quiet_bucket_passes_the_backlog_of_another() {
+    let mut world = World::new();
+    let mut lane = world.node.lane(8192).await;
+    let _backlog: Vec<_> = (0..20).map(|_| world.submit(1 << 20)).collect();
+    quiet().await;
+
+    let (lanes, op) = (world.lanes.clone(), Op::Delete(StreamKey::parse("quiet", "stream").expect("a name")));
+    tokio::spawn(async move { lanes.submit((GROUP, SessionClass::Local), &op, Instant::now() + PATIENCE).await });
+    let frames = frames(&mut lane).await;
+
+    let is_large: Vec<bool> = frames.iter().flatten().map(|op| op.op.len() > 1 << 20).collect();
+    assert_eq!(is_large, [true, true, true, true, true, true, true, false]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn refuses_at_once_when_the_session_is_full() {
     let mut world = World::new();
     let call = world.node.lane_call().await;

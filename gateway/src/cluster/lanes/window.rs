@@ -6,12 +6,11 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
+use ursula_common::budget::Reservation;
 use ursula_common::limits::SESSION_RESULTS_MAX;
 use ursula_common::verb::OpResult;
 use ursula_common::{Error, NodeId};
 use ursula_proto::v1;
-
-use crate::budget::Reservation;
 
 /// One connection of one lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,6 +32,8 @@ pub(super) struct Pending {
     pub(super) reply: oneshot::Sender<OpResult>,
     /// Its share of the memory for pending ops.
     pub(super) _reserved: Reservation,
+    /// Its place in its session, once it has one.
+    pub(super) place: Option<Reservation>,
     /// Attempts with an unknown outcome: sent to a node that did not say that it refused the op.
     pub(super) unknown_attempts: u32,
     /// The attempt that is in flight; `None` while the op waits to be sent.

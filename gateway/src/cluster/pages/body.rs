@@ -9,8 +9,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream;
 use http_body::{Body as HttpBody, Frame, SizeHint};
-
-use crate::budget::Reservation;
+use ursula_common::budget::Reservation;
 
 /// Smaller bodies are joined, since a copy costs less than several writes.
 const JOINED_BYTES_MAX: usize = 16 << 10;

@@ -3,13 +3,13 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use ursula_common::budget::Reservation;
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, Offset, StreamKey, json, pieces};
 use ursula_protocol::Format;
 
 use super::{Extent, Page, PageReader, assemble};
-use crate::budget::Reservation;
 
 /// The expected size of a message or record.
 const ITEM_BYTES: u64 = 256;
@@ -45,7 +45,7 @@ impl PageReader {
             let average = page.bytes() as u64 / page.used.max(1) + 1;
             let rest = sized(bytes_of(limit - page.used, average).min(extent.bytes_max - page.bytes()));
             // The memory for all is reserved.
-            let reserved = self.budget.open();
+            let reserved = self.reservation(&key.bucket);
             let more = assemble(&self.cluster, key, ReadFrom::At(page.next), false, rest, reserved).await;
             // If it failed, the next page reports the error.
             let Ok(mut more) = more else { break };

@@ -1,5 +1,6 @@
 //! A part of a stream with a known start and end, for reads that end before the tail or go backwards.
 
+use ursula_common::budget::Reservation;
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{Error, GroupId, Millis, Offset, RecordEnd, StreamId, StreamKey};
@@ -7,7 +8,6 @@ use ursula_protocol::sse::DataKind;
 use ursula_protocol::{Format, ProtocolError, Until};
 
 use super::{Extent, Page, PageReader, assemble, assemble_records};
-use crate::budget::Reservation;
 use crate::cluster::link::ReportedInfo;
 
 /// A part of one incarnation of a stream. It ends between messages, records of binary streams, or bytes of text.
@@ -125,7 +125,8 @@ impl PageReader {
     /// The start of the message or record at a position.
     async fn locate(&self, key: &StreamKey, at: ReadFrom, until: Option<Offset>) -> Result<(StreamId, Offset), Error> {
         let extent = Extent { bytes_max: 1, until, ..Extent::of(Format::Content) };
-        let page = assemble(&self.cluster, key, at, false, extent, self.reserve().await?).await?;
+        let page =
+            assemble(&self.cluster, key, at, false, extent, self.reserve(&key.bucket, PAGE_BYTES_MAX).await?).await?;
         Ok((page.info.id(), page.start))
     }
 
@@ -135,7 +136,7 @@ impl PageReader {
     /// Those of [`PageReader::read`].
     pub(crate) async fn find_time(&self, span: &Span, time: Millis) -> Result<Offset, Error> {
         let extent = Extent { bytes_max: 1, ..Extent::of(Format::Content) };
-        let reserved = self.reserve_bytes(span.page_memory_bytes()).await?;
+        let reserved = self.reserve(&span.key.bucket, span.page_memory_bytes()).await?;
         let page = assemble(&self.cluster, &span.key, ReadFrom::Time(time), false, extent, reserved).await?;
         Ok(same_stream(span, page)?.start.clamp(span.start, span.end))
     }
@@ -168,10 +169,8 @@ impl PageReader {
     /// # Errors
     /// Those of [`PageReader::read`].
     pub(crate) async fn first_records(&self, span: &Span, bytes: usize) -> Result<Page, Error> {
-        let reserved = self.reserve_bytes(span.page_memory_bytes()).await?;
-        let mut page = self.records(span, span.start, bytes, reserved).await?;
-        page.reserved.shrink_to(page.memory_bytes());
-        Ok(page)
+        let read = |reserved| self.records(span, span.start, bytes, reserved);
+        self.read_in_share(&span.key.bucket, span.page_memory_bytes(), read).await
     }
 
     /// The same for all records from the one that contains `from` to the end of the span.
@@ -179,16 +178,19 @@ impl PageReader {
     /// # Errors
     /// Those of [`PageReader::read`].
     pub(crate) async fn last_records(&self, span: &Span, from: Offset) -> Result<Page, Error> {
-        let reserved = self.reserve_bytes(span.page_memory_bytes()).await?;
+        let read = |reserved| self.records_to_end(span, from, reserved);
+        self.read_in_share(&span.key.bucket, span.page_memory_bytes(), read).await
+    }
+
+    async fn records_to_end(&self, span: &Span, from: Offset, reserved: Reservation) -> Result<Page, Error> {
         let mut page = self.records(span, from, PAGE_BYTES_MAX, reserved).await?;
         while page.next < span.end {
-            let more = self.records(span, page.next, PAGE_BYTES_MAX, self.reservation()).await?;
+            let more = self.records(span, page.next, PAGE_BYTES_MAX, self.reservation(&span.key.bucket)).await?;
             if more.start != page.next {
                 return Err(Error::Unavailable);
             }
             page.append(more);
         }
-        page.reserved.shrink_to(page.memory_bytes());
         Ok(page)
     }
 
@@ -209,7 +211,7 @@ impl PageReader {
             format,
             records: Vec::new(),
             used: 0,
-            reserved: self.reservation(),
+            reserved: self.reservation(&span.key.bucket),
         }
     }
 }

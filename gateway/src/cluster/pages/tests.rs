@@ -181,7 +181,7 @@ async fn malformed_responses_are_errors() {
 async fn pages_share_one_memory_budget() {
     let mut world = World::new();
     let timeout = Duration::from_secs(3);
-    // Room for two of the largest pages.
+    // Room for two of the largest pages, of which a bucket gets one and a half.
     world.pages = PageReader::new(world.pages.cluster.clone(), 2 * PAGE_BYTES_MAX, timeout, Counter::noop());
     let world = Arc::new(world);
     let (small, large) = (world.node.store("small", TEXT), world.node.store("large", TEXT));
@@ -205,6 +205,45 @@ async fn pages_share_one_memory_budget() {
     assert!(!waiting.is_finished());
     drop(held);
     assert_eq!(bytes(&waiting.await.expect("no panic").expect("a page")).len(), PAGE_BYTES_MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hundreds_of_stalled_clients_leave_room_for_further_reads() {
+    let world = World::new();
+    let stored = world.node.store("history", TEXT);
+    (0..300).for_each(|_| stored.append(&[b'x'; 16 << 10]));
+
+    let mut held = Vec::new();
+    for _ in 0..300 {
+        held.push(world.read("history", at(0)).await.expect("a page"));
+    }
+    assert_eq!((held[0].bytes(), held[299].bytes()), (PAGE_BYTES_MAX, SMALL_PAGE_BYTES));
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_records_do_not_take_the_memory_of_other_buckets() {
+    let world = World::new();
+    world.node.store("large", TEXT).append(&vec![b'x'; 15 << 20]);
+
+    let pages = futures_util::future::join_all((0..5).map(|_| world.read("large", at(0)))).await;
+    assert_eq!(pages.iter().flatten().count(), 3, "three quarters of 64 MiB");
+    assert_eq!(world.pages.bytes(), 45 << 20);
+    assert!(world.pages.reserve(&BucketName::parse("quiet").expect("a name"), PAGE_BYTES_MAX).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_page_has_what_the_client_receives_in_a_second() {
+    let world = World::new();
+    world.node.store("stream", TEXT).append(&vec![b'x'; 1 << 20]);
+    let page = world.read("stream", at(0)).await.expect("a page");
+
+    for (milliseconds, next_bytes) in
+        [(0, PAGE_BYTES_MAX), (500, 2 << 20), (4000, 256 << 10), (60_000, SMALL_PAGE_BYTES)]
+    {
+        let pace = Pace::of(&page);
+        tokio::time::advance(Duration::from_millis(milliseconds)).await;
+        assert_eq!(pace.next_bytes(), next_bytes);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,9 +20,9 @@ use sha2::{Digest, Sha256};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::task::yield_now;
 use tokio_util::io::StreamReader;
+use ursula_common::budget::{Budget, Reservation};
 use ursula_protocol::{Coding, codings};
 
-use crate::budget::{Budget, Reservation};
 pub(super) use error::DecodeError;
 use meter::{Meter, Metered, PART_BYTES, Reader};
 
@@ -96,7 +96,7 @@ impl Decoder {
             Err(_) => return Err(Box::new(DecodeError::Damaged(self.encoding))),
         };
         let decoded = self.meter.add_content(part.len()).min(self.window_bytes_max);
-        if !self.window.grow(decoded - self.window.bytes()) {
+        if !self.window.grow(decoded - self.window.units()) {
             return Err(Box::new(DecodeError::Overloaded));
         }
         yield_now().await;

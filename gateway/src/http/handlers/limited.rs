@@ -8,7 +8,7 @@ use http::HeaderMap;
 use http::request::Parts;
 use http_body::Body as _;
 use tokio::time::sleep;
-use ursula_common::BucketName;
+use ursula_common::{BucketName, Error};
 use ursula_protocol::{self as protocol, ControlAction, Live, ProtocolError, Quota, Request, sse};
 
 use super::answer::{Answer, closing, headers_of};
@@ -35,9 +35,9 @@ pub(super) async fn quotas(gateway: &App, request: &Request, caller: &Caller) ->
     gateway.quotas.find(traffic, token, bucket)
 }
 
-/// The bucket whose quotas count a request. They do not count requests for the bucket itself, so that its quotas can always be
-/// changed, nor those for the keys of webhooks, which need no token.
-fn counted_bucket(request: &Request) -> Option<&BucketName> {
+/// The bucket whose quotas and share of the connections count a request. They do not count requests for the bucket itself, so
+/// that its quotas can always be changed, nor those for the keys of webhooks, which need no token.
+pub(super) fn counted_bucket(request: &Request) -> Option<&BucketName> {
     match request {
         Request::CreateBucket(_)
         | Request::ChangeBucket(..)
@@ -78,6 +78,18 @@ pub(super) async fn serve(
         response.extensions_mut().insert(permits);
     }
     answer
+}
+
+/// The answer to a request whose bucket has its share of the connections.
+pub(super) fn refuse_connection(gateway: &App, head: &Parts) -> Answer<Body> {
+    gateway.metrics.connections_refused.increment(1);
+    if !protocol::accepts_events(&head.headers) {
+        return closing(Err(Error::Overloaded.into()));
+    }
+
+    // An `EventSource` gives up after any status but 200.
+    let pause = Duration::from_secs(1).mul_f64(rand::random_range(1.0..3.0));
+    closing(Ok(sse::come_back(pause, &Error::Overloaded).map(Body::from)))
 }
 
 async fn refuse(

@@ -10,7 +10,8 @@ use futures_util::{FutureExt, StreamExt};
 use http::Response;
 use http::request::Parts;
 use tokio::time::{Instant, timeout};
-use ursula_protocol::multi_append::{MultiAppendParts, Outcome, Results};
+use ursula_common::Error;
+use ursula_protocol::multi_append::{Line, MultiAppendParts, Outcome, Results};
 
 use super::answer::Answer;
 use super::appender::Appender;
@@ -31,8 +32,14 @@ pub(super) async fn serve(
 ) -> Answer {
     let since = Instant::now();
     let appender = Appender { gateway, caller, head };
-    let upload = read_body(gateway, &parts.bucket, head, body).await?;
+    let mut upload = read_body(gateway, &parts.bucket, head, body).await?;
     let lines = parts.lines(&upload.bytes)?;
+
+    let lines_bytes = lines.iter().map(|(_, line)| line.as_ref().map_or(0, memory_of)).sum();
+    if !upload.reserved.grow(lines_bytes) {
+        return Err(Error::Overloaded.into());
+    }
+
     let mut slots: Vec<Slot> = Vec::with_capacity(lines.len());
     // All ops are submitted in one poll, so those of a group share a frame and an entry.
     let mut pending = FuturesUnordered::new();
@@ -56,6 +63,11 @@ pub(super) async fn serve(
         None => collect.await,
     }
     Ok(respond(&appender, &slots, since))
+}
+
+/// The memory that a line needs until it has its result. For a token that is far more than its text.
+fn memory_of(line: &Line) -> usize {
+    if line.create.is_some() || line.append.closes() { 8 << 10 } else { 3 << 10 }
 }
 
 /// Counts each result as an append, so that rates and alerts are the same with plain appends. Logs the first failure.

@@ -6,14 +6,17 @@ mod session;
 mod single;
 pub(super) mod whole;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::body::Body;
+use futures_util::future;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, ETAG};
 use http::{HeaderValue, Request, Response};
 use tower::{ServiceExt, service_fn};
 use tower_http::compression::Compression;
 use tower_http::compression::predicate::{NotForContentType, Predicate, SizeAbove};
+use ursula_common::budget::{Budget, Reservation};
 use ursula_protocol::{Live, ReadParts};
 
 use super::answer::{Answer, respond_with};
@@ -24,6 +27,9 @@ use session::ReadSession;
 
 /// Smaller bodies are sent uncompressed.
 const COMPRESSED_BYTES_MIN: u64 = 1024;
+/// The memory of a compressor with its window, until its client has received the whole body.
+const ZSTD_BYTES: usize = 4 << 20;
+const GZIP_BYTES: usize = 512 << 10;
 
 /// Serves every kind of read. Bodies are compressed if the client accepts that, but not events, which a compressor
 /// would delay.
@@ -44,16 +50,37 @@ pub(super) async fn serve(
     if !head.headers.contains_key(ACCEPT_ENCODING) {
         return respond_with(single::serve(ReadSession::new(gateway, parts, quotas), caller).await);
     }
-    let (gateway, caller) = (gateway.clone(), caller.clone());
-    let plain = service_fn(move |_: Request<()>| {
-        let (session, caller) = (ReadSession::new(&gateway, parts.clone(), quotas.clone()), caller.clone());
-        async move { respond_with(single::serve(session, &caller).await) }
-    });
-    let worth_it = SizeAbove::new(COMPRESSED_BYTES_MIN).and(NotForContentType::IMAGES);
-    let compressing = Compression::new(plain).compress_when(worth_it);
-    let response = compressing.oneshot(Request::from_parts(head, ())).await?;
-    Ok(weak_if_encoded(response.map(Body::new)))
+
+    let share = gateway.compressors.share(&parts.key.bucket);
+    let response = respond_with(single::serve(ReadSession::new(gateway, parts, quotas), caller).await)?;
+    Ok(compress(response, Request::from_parts(head, ()), share).await)
 }
+
+/// Compresses a body as the request accepts it, if the bucket has memory for a compressor. Every client also takes a
+/// plain body, so no read waits for that memory.
+async fn compress(response: Response<Body>, request: Request<()>, share: Budget) -> Response<Body> {
+    let worth_it = SizeAbove::new(COMPRESSED_BYTES_MIN).and(NotForContentType::IMAGES);
+    let mut reserved = share.open();
+    let has_zstd = !worth_it.should_compress(&response) || reserved.grow(ZSTD_BYTES);
+    let has_gzip = has_zstd || reserved.grow(GZIP_BYTES);
+
+    let mut response = Some(response);
+    let plain = service_fn(|_| future::ok::<_, Infallible>(response.take().expect("invariant: one request")));
+    let compressing = Compression::new(plain).zstd(has_zstd).gzip(has_gzip).compress_when(worth_it);
+    let Ok(mut response) = compressing.oneshot(request).await;
+
+    match response.headers().get(CONTENT_ENCODING) {
+        None => reserved.shrink_to(0),
+        Some(encoding) if encoding == "gzip" => reserved.shrink_to(GZIP_BYTES),
+        Some(_) => {}
+    }
+    response.extensions_mut().insert(CompressorMemory(Arc::new(reserved)));
+    weak_if_encoded(response.map(Body::new))
+}
+
+/// The memory of the compressor of a response, which the connection keeps with the body.
+#[derive(Clone)]
+pub(crate) struct CompressorMemory(#[expect(dead_code, reason = "it is only dropped")] Arc<Reservation>);
 
 /// Makes the entity tag of a compressed body weak, since a strong tag names the exact bytes.
 fn weak_if_encoded(mut response: Response<Body>) -> Response<Body> {

@@ -15,13 +15,13 @@ use http_body::Body as _;
 use http_body_util::BodyExt;
 use tokio::time::timeout;
 use ursula_common::BucketName;
+use ursula_common::budget::{Budget, Reservation};
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_protocol::ProtocolError;
 
 use super::answer::HandlerError;
 use super::encoding::{self, DecodeError};
 use crate::app::App;
-use crate::budget::{Budget, Reservation};
 use crate::http::quotas;
 
 /// Longer bodies of requests without a valid token or beyond a quota are not read. Their connections close instead.
@@ -93,7 +93,7 @@ impl BodyReader {
                 self.left = data;
                 continue;
             }
-            let room = bytes_max - reserved.bytes();
+            let room = bytes_max - reserved.units();
             if room == 0 {
                 break;
             }
@@ -101,7 +101,7 @@ impl BodyReader {
             if !reserved.grow(data.len()) {
                 return Err(ursula_common::Error::Overloaded.into());
             }
-            if reserved.bytes() == data.len() {
+            if reserved.units() == data.len() {
                 first = data;
             } else {
                 whole.extend_from_slice(&std::mem::take(&mut first));

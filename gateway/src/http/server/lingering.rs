@@ -14,9 +14,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use ursula_common::metrics::OpenGauge;
+use ursula_common::resources::Resources;
 
-/// Connections that linger at the same time; others are closed at once.
-const CONNECTIONS_MAX: usize = 4096;
 /// Limits of one lingering connection.
 const TIME_MAX: Duration = Duration::from_secs(30);
 const BYTES_MAX: usize = 1 << 30;
@@ -25,7 +24,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Size of the read buffer.
 const PART_BYTES: usize = 64 << 10;
 
-/// The lingering connections of a gateway.
+/// The lingering connections of a gateway. Further ones are closed at once.
 #[derive(Clone)]
 pub(crate) struct LingerPool {
     places: Arc<Semaphore>,
@@ -34,7 +33,7 @@ pub(crate) struct LingerPool {
 
 impl LingerPool {
     pub(crate) fn new(gauge: Gauge) -> LingerPool {
-        LingerPool { places: Arc::new(Semaphore::new(CONNECTIONS_MAX)), gauge }
+        LingerPool { places: Arc::new(Semaphore::new(Resources::of_process().side_sockets())), gauge }
     }
 
     /// Discards what still arrives on a socket whose write side is closed, if the pool has a place.

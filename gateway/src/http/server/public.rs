@@ -12,9 +12,9 @@ use futures_util::future::BoxFuture;
 use http::{Method, Request, Response};
 use tower::{ServiceExt, service_fn};
 
+use super::places::Place;
 use crate::app::App;
 use crate::http::handlers::{self, FixedHandler, console, probes};
-use crate::http::origin::Peer;
 
 /// What the clients of a gateway can reach.
 #[derive(Clone)]
@@ -28,13 +28,13 @@ impl Public {
         Public { routes: routes(gateway), gateway: gateway.clone() }
     }
 
-    pub(super) async fn answer(&self, peer: Option<Peer>, mut request: Request<Body>) -> Response<Body> {
+    pub(super) async fn answer(&self, place: Option<&Arc<Place>>, mut request: Request<Body>) -> Response<Body> {
         // No fixed path takes a `POST`, so appends need not pay for the router (ADR 0061).
         if request.method() == Method::POST {
-            return handlers::serve(&self.gateway, peer, request).await;
+            return handlers::serve(&self.gateway, place.map(Arc::as_ref), request).await;
         }
-        if let Some(peer) = peer {
-            request.extensions_mut().insert(peer);
+        if let Some(place) = place {
+            request.extensions_mut().insert(place.clone());
         }
         let Ok(response) = self.routes.clone().oneshot(request).await;
         response
@@ -63,15 +63,16 @@ fn routes(gateway: &Arc<App>) -> Router {
 fn call(
     gateway: Arc<App>,
     handler: Option<FixedHandler>,
-    request: Request<Body>,
+    mut request: Request<Body>,
 ) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
-    let peer = request.extensions().get().copied();
+    let place: Option<Arc<Place>> = request.extensions_mut().remove();
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     match handler {
         Some(handler) if is_read => {
+            let peer = place.and_then(|place| place.peer);
             Box::pin(async move { Ok(handlers::serve_fixed(&gateway, peer, request, handler).await) })
         }
-        _ => Box::pin(async move { Ok(handlers::serve(&gateway, peer, request).await) }),
+        _ => Box::pin(async move { Ok(handlers::serve(&gateway, place.as_deref(), request).await) }),
     }
 }
 

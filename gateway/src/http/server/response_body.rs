@@ -10,9 +10,10 @@ use axum::body::Body;
 use bytes::{Buf, Bytes};
 use http::Extensions;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use ursula_common::budget::Reservation;
 
 use super::watchdog::InFlightRequest;
-use crate::budget::Reservation;
+use crate::http::handlers::CompressorMemory;
 use crate::http::quotas::ReaderPermits;
 
 /// The largest chunk given to the connection at once. Each write ends with a short segment and wakes the client.
@@ -29,14 +30,21 @@ pub(super) struct ResponseBody {
     rest: Bytes,
     _in_flight: InFlightRequest,
     _reserved: Option<Arc<Reservation>>,
+    _compressor: Option<CompressorMemory>,
     _permits: Option<ReaderPermits>,
 }
 
 impl ResponseBody {
     /// `extensions` are those of the response.
     pub(super) fn new(body: Body, in_flight: InFlightRequest, extensions: &mut Extensions) -> ResponseBody {
-        let (reserved, permits) = (extensions.remove(), extensions.remove());
-        ResponseBody { body, rest: Bytes::new(), _in_flight: in_flight, _reserved: reserved, _permits: permits }
+        ResponseBody {
+            body,
+            rest: Bytes::new(),
+            _in_flight: in_flight,
+            _reserved: extensions.remove(),
+            _compressor: extensions.remove(),
+            _permits: extensions.remove(),
+        }
     }
 }
 

@@ -28,6 +28,9 @@ pub(super) struct Limits {
 /// The longest interval between two checks, and so the precision of the limits.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
+/// The longest idle time while other connections wait for a place.
+const CROWDED_IDLE: Duration = Duration::from_secs(2);
+
 /// Tracks the activity of one connection.
 #[derive(Debug, Clone)]
 pub(super) struct Watchdog(Arc<Inner>);
@@ -69,7 +72,7 @@ impl Inner {
     }
 
     /// The time until a limit is exceeded; `None` if none applies. `active_at` is the last check that found activity.
-    fn time_left(&self, active_at: &mut Instant) -> Option<Duration> {
+    fn time_left(&self, active_at: &mut Instant, is_crowded: bool) -> Option<Duration> {
         // Checked first: hyper may still send the end of a response whose body it has taken.
         let blocked_since = self.blocked_since_ms.load(Ordering::Relaxed);
         if blocked_since != NEVER {
@@ -82,7 +85,8 @@ impl Inner {
         if self.was_active.swap(false, Ordering::Relaxed) {
             *active_at = Instant::now();
         }
-        let limit = if self.head_begun.load(Ordering::Relaxed) { self.limits.header } else { self.limits.idle };
+        let idle = if is_crowded { self.limits.idle.min(CROWDED_IDLE) } else { self.limits.idle };
+        let limit = if self.head_begun.load(Ordering::Relaxed) { self.limits.header } else { idle };
         Some(limit.saturating_sub(active_at.elapsed()))
     }
 
@@ -120,14 +124,14 @@ impl Watchdog {
         InFlightRequest(self.0.clone())
     }
 
-    /// Returns when the connection has exceeded a limit.
-    pub(super) async fn expired(&self) {
+    /// Returns when the connection has exceeded a limit. `is_crowded` tells whether other connections wait for its place.
+    pub(super) async fn expired(&self, is_crowded: impl Fn() -> bool) {
         let Limits { header, idle, write } = self.0.limits;
         let interval = (header.min(idle).min(write) / 4).clamp(Duration::from_millis(10), CHECK_INTERVAL_MAX);
         // The time of a TLS handshake does not count.
         let mut active_at = Instant::now();
         loop {
-            match self.0.time_left(&mut active_at).unwrap_or(interval) {
+            match self.0.time_left(&mut active_at, is_crowded()).unwrap_or(interval) {
                 Duration::ZERO => return,
                 left => sleep(left.min(interval)).await,
             }

@@ -82,7 +82,7 @@ impl FeedConsumer for GroupFeed {
             let v1::FollowEvent { start, changes: more, next } = tokio::select! {
                 biased;
                 () = &mut selected => {
-                    let extend = || hub.table().extend(feed, &self.selections, &hub.0.cluster.known(), &hub.0.budget);
+                    let extend = || hub.table().extend(feed, &self.selections, &hub.0.cluster.known());
                     let Some(version) = has_begun.then(extend).flatten() else { return Ok(AfterFeed::Reopen) };
                     hub.notify();
                     selected.set(selected_after(version));
@@ -91,7 +91,7 @@ impl FeedConsumer for GroupFeed {
                 event = events.next() => event?,
             };
             if let Some(start) = start {
-                hub.table().begin(feed, version, start.into(), &hub.0.budget);
+                hub.table().begin(feed, version, start.into());
                 hub.notify();
                 has_begun = true;
             }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
+use ursula_common::budget::Reservation;
 use ursula_common::{Attributes, BucketName, ContentType, Error, Offset};
 use ursula_proto::v1;
 use ursula_protocol::follow::events::{EventChoice, Events, StreamChange};
@@ -14,7 +15,6 @@ use ursula_protocol::sse::DataKind;
 
 use super::ChangeHub;
 use super::selected::SelectedChanges;
-use crate::budget::Reservation;
 use crate::cluster::link::record_ends;
 use crate::platform::Turns;
 
@@ -124,7 +124,7 @@ impl PageEvents {
         let (bucket, choice) = (selected.selection.bucket().clone(), selected.choice.clone());
         let token = token.map(str::to_owned);
         let frame = async move {
-            let (mut events, mut reserved) = (Events::default(), budget.open());
+            let (mut events, mut reserved) = (Events::default(), budget.share(&bucket).open());
             for change in changes {
                 metrics.tail_frames.increment(1);
                 let change = Change::from(Arc::unwrap_or_clone(change));

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
+use ursula_common::budget::{Budget, Reservation};
 use ursula_common::{CommitPosition, Selection};
 use ursula_protocol::follow::events::EventChoice;
 
 use super::framing::FrameEvents;
-use crate::budget::{Budget, Reservation};
 
 /// Events that a selection buffers for readers that are slightly behind.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
@@ -73,19 +73,20 @@ impl Entry {
 
 impl SelectedChanges {
     pub(super) fn new(selection: Selection, choice: EventChoice, version: u64, budget: &Budget) -> SelectedChanges {
-        let buffer = Buffer { first: 0, entries: VecDeque::new(), reserved: budget.open() };
+        let buffer = Buffer { first: 0, entries: VecDeque::new(), reserved: budget.share(selection.bucket()).open() };
         let (buffer, news, readers) = (Mutex::new(buffer), watch::channel(0).0, AtomicUsize::new(0));
         SelectedChanges { selection, choice, version, buffer, news, readers }
     }
 
     /// Adds an entry, and drops the oldest ones beyond the limits. Readers that need them read the changes again.
-    pub(super) fn push(&self, entry: Entry, budget: &Budget) {
+    pub(super) fn push(&self, entry: Entry) {
         let mut buffer = self.lock();
         buffer.reserved.force_grow(entry.memory_bytes());
         buffer.entries.push_back(entry);
-        while buffer.entries.len() > 1 && (buffer.reserved.bytes() > BUFFER_BYTES_MAX || budget.is_exceeded()) {
+        while buffer.entries.len() > 1 && (buffer.reserved.units() > BUFFER_BYTES_MAX || buffer.reserved.is_exceeded())
+        {
             let oldest = buffer.entries.pop_front().map_or(0, |entry| entry.memory_bytes());
-            let left = buffer.reserved.bytes().saturating_sub(oldest);
+            let left = buffer.reserved.units().saturating_sub(oldest);
             buffer.reserved.shrink_to(left);
             buffer.first += 1;
         }

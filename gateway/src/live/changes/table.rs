@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use ursula_common::budget::Budget;
 use ursula_common::limits::SELECTED_MAX;
 use ursula_common::name::is_internal;
 use ursula_common::selection::Part;
@@ -15,7 +16,6 @@ use super::feeds::group_id;
 use super::framing::PageEvents;
 use super::index::SelectionIndex;
 use super::selected::{Entry, Frame, Positions, SelectedChanges};
-use crate::budget::Budget;
 use crate::cluster::view::View;
 
 /// All selections that have readers, and the position and state of the feed of each group.
@@ -133,14 +133,14 @@ impl SelectionTable {
     }
 
     /// Lets an open feed with the selections `open` serve the new ones, if it has all their changes already. Returns their version.
-    pub(super) fn extend(&mut self, feed: FeedId, open: &[Selection], view: &View, budget: &Budget) -> Option<u64> {
+    pub(super) fn extend(&mut self, feed: FeedId, open: &[Selection], view: &View) -> Option<u64> {
         let (state, at) =
             (self.groups.get(feed.group).filter(|_| feed.run == self.run)?, (*self.positions.get(feed.group)?)?);
         let is_open = |(bucket, part)| open.iter().any(|open| open.bucket() == bucket && open.covers(part));
         if !self.parts_after(state.version, feed.group, view).all(is_open) {
             return None;
         }
-        self.begin(feed, self.version, at, budget);
+        self.begin(feed, self.version, at);
         Some(self.version)
     }
 
@@ -157,7 +157,7 @@ impl SelectionTable {
     }
 
     /// Notes where a new feed of a group begins, and the version of its selections.
-    pub(super) fn begin(&mut self, feed: FeedId, version: u64, start: CommitPosition, budget: &Budget) {
+    pub(super) fn begin(&mut self, feed: FeedId, version: u64, start: CommitPosition) {
         let FeedId { run, group } = feed;
         let Some(state) = self.groups.get_mut(group).filter(|_| run == self.run) else { return };
         let before = std::mem::replace(state, GroupState { version, is_refused: false }).version;
@@ -167,7 +167,7 @@ impl SelectionTable {
         for changes in self.selected.values() {
             let is_new = before < changes.version && changes.version <= version;
             if is_new || (has_gap && changes.version <= version) {
-                changes.push(Entry::Begins(group, start), budget);
+                changes.push(Entry::Begins(group, start));
             }
         }
     }
@@ -227,7 +227,7 @@ impl SelectionTable {
                 None => None,
             };
             let events = events.finish(hub, &changes, token);
-            changes.push(Entry::Events(Arc::new(Frame { group, after, next, positions, events })), &hub.0.budget);
+            changes.push(Entry::Events(Arc::new(Frame { group, after, next, positions, events })));
         }
     }
 

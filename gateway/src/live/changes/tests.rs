@@ -241,7 +241,7 @@ async fn a_lagging_reader_catches_up_without_gaps() {
         }
         let new = fast.take().await;
         assert!(expected.ends_with(&new) && new.len() == 10);
-        assert!(world.hub.0.budget.bytes() <= 10_000);
+        assert!(world.hub.0.budget.used() <= 10_000);
         if round % 7 == 6 {
             assert_eq!(slow.take().await, std::mem::take(&mut expected));
         }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tracing::debug;
+use ursula_common::budget::{Budget, Reservation};
 use ursula_common::metrics::OpenGauge;
 use ursula_common::{Clock, ContentType, Error, NodeId, Offset};
 use ursula_proto::v1;
@@ -18,7 +19,6 @@ use ursula_protocol::{Filter, Format, cursor};
 use super::FeedKey;
 use super::frame::{Content, Form, Frame};
 use super::relay::{Relay, Relays};
-use crate::budget::{Budget, Reservation};
 use crate::cluster::link::{check_records, record_ends};
 use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail};
 use crate::live::outlet::Outlet;
@@ -253,7 +253,7 @@ impl Feed {
         buffer.frames.push_back(Arc::new(frame));
         let frames_max = FRAMES_PER_READER_MAX * self.readers().max(1);
         while buffer.frames.len() > frames_max
-            || buffer.reserved.bytes() > BUFFER_BYTES_MAX
+            || buffer.reserved.units() > BUFFER_BYTES_MAX
             || self.budget.is_exceeded()
         {
             let needed = usize::from(closed || !self.budget.is_exceeded());
@@ -261,7 +261,7 @@ impl Feed {
                 break;
             }
             let oldest = buffer.frames.pop_front().map_or(0, |frame| frame.memory_bytes());
-            buffer.reserved.shrink_to(buffer.reserved.bytes() - oldest);
+            buffer.reserved.shrink_to(buffer.reserved.units() - oldest);
         }
     }
 

@@ -1,5 +1,6 @@
 //! Long computations of several buckets, counted in slices.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 

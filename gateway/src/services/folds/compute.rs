@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use ursula_common::backoff::Backoff;
+use ursula_common::budget::{self, Budget, Reservation};
 use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{ContentType, Error, Offset, json, pieces};
 use ursula_folds::{Cause, Fold, FoldError, Input, Instance, Limits, patch};
@@ -26,7 +27,6 @@ use super::programs::Programs;
 use super::snapshots::is_trimmed;
 use super::states::{Memory, State, StateCache, StateKey, state_cache};
 use super::{FoldRequestError, turns};
-use crate::budget::shares::{Place, Places, Shares};
 use crate::cluster::pages::{Extent, PageReader};
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
@@ -72,7 +72,7 @@ pub(super) struct Computer {
     threads: Executor,
     /// The computations that have begun. The streams of one program wait for each other, not in front of other folds, and those
     /// of one bucket not in front of other buckets.
-    running: Shares,
+    running: Budget,
     /// A permit for each slice of a fold, which has an instance in memory. While none is free, slices end early.
     slices: Arc<Semaphore>,
     limits: Limits,
@@ -132,7 +132,7 @@ impl Computer {
         metrics: Arc<Metrics>,
     ) -> Computer {
         let part = config.fold_threads;
-        let running = Shares::new(Places { part, bucket: 2 * part, all: 16 * part });
+        let running = Budget::with_limits(budget::Limits::fixed(16 * part, 2 * part).with_part(part));
         let instances = state_cache(config.fold_instance_bytes);
         Computer {
             pages,
@@ -155,7 +155,7 @@ impl Computer {
             bases,
             programs: self.programs.clone(),
             threads: self.threads.clone(),
-            running: Shares::new(Places { part: 1, bucket: 1, all: config.fold_threads.max(2) }),
+            running: Budget::with_limits(budget::Limits::fixed(config.fold_threads.max(2), 1)),
             slices: Arc::new(Semaphore::new(0)),
             limits: self.limits,
             // Only instances of newest states are kept, and each preview has a position.
@@ -166,8 +166,8 @@ impl Computer {
     }
 
     /// Waits until a job may run.
-    pub(super) async fn place(&self, job: &Job) -> Place {
-        self.running.acquire(&job.key.stream.bucket, &job.fold.version).await
+    pub(super) async fn place(&self, job: &Job) -> Reservation {
+        self.running.share(&job.key.stream.bucket).part(&job.fold.version).reserve(1).await
     }
 
     /// Memory of the kept instances.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 use ursula_common::backoff::{Backoff, Temporary};
+use ursula_common::budget::{self, Reservation};
 use ursula_common::task::spawn;
 use ursula_common::verb::{Create, ReadFrom, StreamInfo};
 use ursula_common::{Error, Offset, StreamId, StreamKey};
@@ -16,10 +17,9 @@ use super::read::fold_of;
 use super::snapshots::{Published, has_client_snapshot, is_trimmed};
 use super::states::{State, StateKey};
 use super::{FoldRequestError, Folds, mark};
-use crate::budget::shares::{Place, Places};
 
 /// States that are being copied to forks. Each is in memory meanwhile.
-pub(super) const FORK_COPIES: Places = Places { part: 12, bucket: 12, all: 16 };
+pub(super) const FORK_COPIES: budget::Limits = budget::Limits::fixed(16, 12);
 /// How long the copy is repeated after the fork was created.
 const FORK_COPY_TIME: Duration = Duration::from_secs(60);
 /// How long a trim waits for room for its state. A leader with a full disk hands over in less time.
@@ -34,7 +34,7 @@ pub(crate) struct ForkCopy {
     is_same_fold: bool,
     /// The source and its state before the fork was created. The source may replace that state at any moment.
     before: Option<(StreamId, Arc<State>)>,
-    permit: Option<Place>,
+    permit: Option<Reservation>,
 }
 
 impl Folds {
@@ -179,8 +179,9 @@ impl Folds {
         Ok(base.filter(|base| copy.is_same_fold || base.mark.digest == key.digest))
     }
 
-    async fn fork_permit(&self, fork: &StreamKey) -> Result<Place, Error> {
-        timeout(self.0.timeout, self.0.fork_copies.acquire(&fork.bucket, "")).await.map_err(|_| Error::Overloaded)
+    async fn fork_permit(&self, fork: &StreamKey) -> Result<Reservation, Error> {
+        let place = self.0.fork_copies.share(&fork.bucket).reserve(1);
+        timeout(self.0.timeout, place).await.map_err(|_| Error::Overloaded)
     }
 }
 

@@ -7,6 +7,8 @@ use bytes::Bytes;
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 use tokio::sync::Semaphore;
+use ursula_common::budget::{self, Budget};
+use ursula_common::resources::Resources;
 use ursula_common::{BucketName, Error};
 use ursula_folds::{Fold, FoldError, Limits};
 use ursula_protocol::ProtocolError;
@@ -14,23 +16,22 @@ use ursula_protocol::fold::FoldEntry;
 
 use super::modules::Modules;
 use super::{FoldRequestError, turns};
-use crate::budget::shares::{Places, Shares};
 use crate::config::GatewayConfig;
 use crate::platform::Executor;
 
-/// Memory for compiled modules: four of the largest.
-const PROGRAM_BYTES_MAX: u64 = 256 << 20;
+/// Memory for compiled modules: four of the largest, or an eighth of that of the gateway if that is less.
+const PROGRAM_BYTES_MAX: usize = 256 << 20;
 /// Expected number of compiled modules.
 const PROGRAMS: usize = 256;
 /// One compilation of a bucket at a time, so that its pushes cannot fill the queue of the threads.
-const COMPILATIONS: Places = Places { part: 1, bucket: 1, all: 16 };
+const COMPILATIONS: budget::Limits = budget::Limits::fixed(16, 1);
 
 /// Compiles modules, and keeps those that were used recently.
 pub(super) struct Programs {
     modules: Modules,
     threads: Executor,
     limits: Limits,
-    compiling: Shares,
+    compiling: Budget,
     /// A permit for each compilation that has begun. It has a program and an instance in memory.
     begun: Semaphore,
     by_version: Cache<String, Arc<Fold>, Weight, RandomState>,
@@ -49,7 +50,7 @@ impl Programs {
     pub(super) fn new(config: &GatewayConfig, modules: Modules, threads: Executor) -> Programs {
         // A single shard, so that a large program fits.
         let options = OptionsBuilder::new()
-            .weight_capacity(PROGRAM_BYTES_MAX)
+            .weight_capacity(Resources::of_process().memory_part(8).min(PROGRAM_BYTES_MAX) as u64)
             .estimated_items_capacity(PROGRAMS)
             .shards(1)
             .build()
@@ -58,7 +59,7 @@ impl Programs {
             modules,
             threads,
             limits: config.fold_limits(),
-            compiling: Shares::new(COMPILATIONS),
+            compiling: Budget::with_limits(COMPILATIONS),
             begun: Semaphore::new(config.fold_threads),
             by_version: Cache::with_options(options, Weight, RandomState::new(), DefaultLifecycle::default()),
         }
@@ -82,7 +83,7 @@ impl Programs {
             return Ok(program);
         }
         // Of the requests that need a module at the same time, only the first one compiles it.
-        let _place = self.compiling.acquire(bucket, "").await;
+        let _place = self.compiling.share(bucket).reserve(1).await;
         if let Some(program) = self.by_version.get(&entry.version) {
             return Ok(program);
         }
@@ -103,7 +104,7 @@ impl Programs {
 
     /// Compiles a module on a background thread.
     pub(super) async fn compile(&self, bucket: &BucketName, module: Bytes) -> Result<Result<Fold, FoldError>, Error> {
-        let _place = self.compiling.acquire(bucket, "").await;
+        let _place = self.compiling.share(bucket).reserve(1).await;
         self.compile_now(module).await
     }
 

@@ -1,11 +1,11 @@
 //! The scan of one stream in a search: which part of it counts, and its pages. Knows no other stream and no response.
 
+use ursula_common::budget::Reservation;
 use ursula_common::verb::ListPosition;
 use ursula_common::{Error, Selection, StreamKey};
 use ursula_protocol::list::{Listed, StreamRest};
 use ursula_protocol::search::SearchParts;
 
-use crate::budget::Reservation;
 use crate::cluster::Cluster;
 use crate::cluster::pages::{LISTED_BYTES_MAX, PageReader, Span};
 use crate::services::scan::{Direction, PageLimits, Room, Scanner, Step};
@@ -70,7 +70,7 @@ impl Streams<'_> {
             Err(error @ (Error::StreamNotFound | Error::StreamGone)) => Err(error),
             Err(error) => return Err(error),
         };
-        let mut reserved = self.pages.reservation();
+        let mut reserved = self.pages.reservation(&scan.span.key.bucket);
         reserved.force_grow(step.as_ref().map_or(0, Step::memory_bytes));
         scan.ahead = Some((step, reserved));
         Ok(scan)

@@ -7,7 +7,9 @@ use std::time::Duration;
 use serde::Serialize;
 use tracing::{debug, warn};
 use ursula_common::backoff::Backoff;
+use ursula_common::budget::{Budget, Limits};
 use ursula_common::limits::APPEND_BYTES_MAX;
+use ursula_common::resources::Resources;
 use ursula_common::verb::{Append, Op, Producer, Reply};
 use ursula_common::{BucketName, ContentType, Error, Offset, StreamKey, json, pieces};
 use ursula_subscriptions::{DeadLetter, DeadLetterEvent, Delivery, Report, Tail};
@@ -17,29 +19,31 @@ use super::check::DueDelivery;
 use super::lister::record_at;
 use super::store::{Needs, Store, SubscriptionKey};
 use super::webhooks::Webhooks;
-use crate::budget::shares::{Places, Shares};
 use crate::cluster::Cluster;
 
 /// How long the result of a delivery is offered to the log. Otherwise the delivery is repeated.
 const REPORT_TIME: Duration = Duration::from_secs(1);
-/// Webhooks in flight; a part is a host. Each wake has at most one that waits.
-const WEBHOOKS: Places = Places { part: 256, bucket: 512, all: 2048 };
+/// Webhooks in flight, if there are enough descriptors. Each wake has at most one that waits.
+const WEBHOOKS_MAX: usize = 2048;
 
 /// Delivers for all subscriptions of the cluster, while this gateway wakes workers.
 pub(super) struct Deliverer {
     cluster: Cluster,
     store: Arc<Store>,
     webhooks: Arc<dyn Webhooks>,
-    shares: Shares,
+    /// A part is a host.
+    places: Budget,
 }
 
 impl Deliverer {
     pub(super) fn new(cluster: Cluster, store: Arc<Store>, webhooks: Arc<dyn Webhooks>) -> Deliverer {
-        Deliverer { cluster, store, webhooks, shares: Shares::new(WEBHOOKS) }
+        let all = WEBHOOKS_MAX.min(Resources::of_process().side_sockets());
+        let limits = Limits::fixed(all, all.div_ceil(4)).with_part(all.div_ceil(8));
+        Deliverer { cluster, store, webhooks, places: Budget::with_limits(limits) }
     }
 
     pub(super) fn webhooks_in_flight(&self) -> usize {
-        self.shares.in_flight()
+        self.places.used()
     }
 
     /// Delivers a wake and notes the result.
@@ -47,7 +51,7 @@ impl Deliverer {
         let report = match &due.delivery {
             Delivery::Webhook { url, .. } => {
                 let host = url.split(['/', '?', '#']).nth(2).unwrap_or(url).to_ascii_lowercase();
-                let _place = self.shares.acquire(&key.bucket, &host).await;
+                let _place = self.places.share(&key.bucket).part(host).reserve(1).await;
                 self.webhooks.deliver(&key.bucket, key.id.as_str(), &due.delivery).await
             }
             Delivery::Event { stream, event, producer } => {

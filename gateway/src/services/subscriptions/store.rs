@@ -10,6 +10,7 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{DefaultHashBuilder, OptionsBuilder, Weighter};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
+use ursula_common::resources::Resources;
 use ursula_common::{BucketName, Clock, ClusterId, Error, InternalKind, Millis, Offset};
 use ursula_subscriptions::{
     Config, Event, LeaseAges, Sizes, Start, State, SubscriptionError, SubscriptionId, Tails, decode, encode,
@@ -277,7 +278,11 @@ impl<T> Weighter<SubscriptionKey, (T, u64)> for BySize {
 }
 
 /// With one shard, because a value must fit into its shard.
-fn cache<T: Clone>(bytes: u64) -> Weighed<T> {
+/// A cache of `bytes_max`, and of proportionally less in a gateway with less than 1 GiB.
+fn cache<T: Clone>(bytes_max: u64) -> Weighed<T> {
+    let divisor = ((1 << 30) / bytes_max) as usize;
+    let bytes = bytes_max.min(Resources::of_process().memory_part(divisor) as u64);
+
     let options =
         OptionsBuilder::new().shards(1).estimated_items_capacity(CACHED_EXPECTED).weight_capacity(bytes).build();
     let options = options.expect("invariant: the options are constant and valid");

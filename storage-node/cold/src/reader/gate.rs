@@ -1,4 +1,4 @@
-//! The store as readers use it: requests wait for their turn (`share.rs`) and are counted. Must not retry.
+//! The store as readers use it: requests wait for the turn of their bucket, and are counted. Must not retry.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use ursula_common::BucketName;
+use ursula_common::budget::{Budget, Limits, Reservation};
 
-use super::share::{FairQueue, Turn};
 use crate::store::{Answer, Body, Listed, Name, Put, Store};
 
 /// Counters since the start of the process.
@@ -35,7 +35,7 @@ impl Counters {
 #[derive(Debug)]
 pub(super) struct SharedStore {
     inner: Arc<dyn Store>,
-    queue: FairQueue,
+    gets: Budget,
     counters: Arc<Counters>,
 }
 
@@ -44,22 +44,24 @@ pub(super) struct SharedStore {
 pub(super) struct StoreTurn {
     inner: Arc<dyn Store>,
     counters: Arc<Counters>,
-    _turn: Arc<Turn>,
+    _turn: Arc<Reservation>,
 }
 
 impl SharedStore {
     pub(super) fn new(inner: Arc<dyn Store>, gets_max: usize) -> SharedStore {
-        SharedStore { inner, queue: FairQueue::new(gets_max), counters: Arc::default() }
+        let gets_max = gets_max.max(2);
+        let gets = Budget::with_limits(Limits::fixed(gets_max, gets_max / 2));
+        SharedStore { inner, gets, counters: Arc::default() }
     }
 
     /// The GETs in flight and the waiting ones.
     pub(super) fn count(&self) -> (usize, usize) {
-        self.queue.count()
+        (self.gets.used(), self.gets.waiters())
     }
 
     /// Waits for a turn of the bucket.
     pub(super) async fn enter(&self, bucket: &BucketName) -> StoreTurn {
-        let turn = Arc::new(self.queue.turn(bucket).await);
+        let turn = Arc::new(self.gets.share(bucket).reserve(1).await);
         StoreTurn { inner: self.inner.clone(), counters: self.counters.clone(), _turn: turn }
     }
 

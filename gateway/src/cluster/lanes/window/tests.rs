@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use tokio::sync::oneshot::Receiver;
+use ursula_common::budget::Budget;
 use ursula_common::verb::Reply;
 
 use super::*;
-use crate::budget::Budget;
 
 fn pending(deadline: Instant, unknown_attempts: u32) -> (Pending, Receiver<OpResult>) {
     let (reply, answer) = oneshot::channel();
@@ -19,6 +19,7 @@ fn pending(deadline: Instant, unknown_attempts: u32) -> (Pending, Receiver<OpRes
             deadline,
             reply,
             _reserved: Budget::new(usize::MAX).open(),
+            place: None,
             unknown_attempts,
             attempt: None,
         },

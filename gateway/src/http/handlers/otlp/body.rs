@@ -6,12 +6,12 @@ use http::request::Parts;
 use http_body::Body as _;
 use tokio::time::timeout;
 use tracing::warn;
+use ursula_common::budget::Reservation;
 use ursula_common::{BucketName, Error};
 use ursula_protocol::ProtocolError;
 use ursula_protocol::otlp::{BODY_BYTES_MAX, Batch, OtlpParts};
 
 use crate::app::App;
-use crate::budget::Reservation;
 use crate::http::handlers::answer::HandlerError;
 use crate::http::handlers::encoding;
 use crate::http::handlers::upload::{self, BodyReader, Upload};
@@ -81,15 +81,10 @@ async fn receive(
     Ok((whole, Some(turn)))
 }
 
-/// A request that fits does not queue, because those in the queue may wait for the share of another bucket.
+/// Waits until the share of the bucket has room for a large request.
 async fn take_turn(gateway: &App, bucket: &BucketName, bytes: usize) -> Result<Reservation, HandlerError> {
-    let budget = gateway.large_exports.share(bucket);
-    let mut turn = budget.open();
-    if turn.grow(bytes) {
-        return Ok(turn);
-    }
-    drop(turn);
-    let waited = timeout(gateway.config.body_timeout(), budget.reserve(bytes)).await;
+    let turn = gateway.large_exports.share(bucket).reserve(bytes);
+    let waited = timeout(gateway.config.body_timeout(), turn).await;
     waited.map_err(|_| HandlerError::from(Error::Overloaded).closing())
 }
 

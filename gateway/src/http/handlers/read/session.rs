@@ -11,7 +11,7 @@ use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{Live, ProtocolError, ReadParts, Until, cursor};
 
 use crate::app::App;
-use crate::cluster::pages::{Extent, Page, Span, SpanError};
+use crate::cluster::pages::{Extent, Pace, Page, Span, SpanError};
 use crate::http::quotas::{self, RequestQuotas};
 use crate::live::hub::{Form, Frame, Reader, Step};
 use crate::services::scan::{Direction, Matches};
@@ -36,6 +36,8 @@ pub(super) struct ReadSession {
     pub(super) end: Option<Offset>,
     /// Whether the last page ended before the end of its first character.
     pub(super) is_within_character: bool,
+    /// How fast the client has received the last page.
+    pace: Option<Pace>,
 }
 
 /// A stored part of the stream.
@@ -73,6 +75,7 @@ impl ReadSession {
             left: parts.limit,
             end: None,
             is_within_character: false,
+            pace: None,
             parts,
         }
     }
@@ -96,6 +99,9 @@ impl ReadSession {
             return Err(Error::StreamNotFound.into());
         }
         self.form.kind = DataKind::of(batch.content_type());
+        if let Batch::Page(page, _) = &batch {
+            self.pace = Some(Pace::of(page));
+        }
         self.position = match &batch {
             Batch::Page(page, _) => page.next,
             Batch::Matches(_, matches) => matches.coverage.next,
@@ -147,7 +153,7 @@ impl ReadSession {
         let extent = match self.left {
             left if self.parts.live != Live::Sse => Extent::within(left, format),
             // Long text is divided into several events.
-            None if self.stream.is_some() && self.form.divides_text() => Extent::of(format),
+            None if let Some(pace) = self.pace.filter(|_| self.form.divides_text()) => Extent::of(format).at_pace(pace),
             Some(_) if self.is_within_character => small(CHARACTER_BYTES, None),
             left => small(sse::LINE_BYTES, left),
         };

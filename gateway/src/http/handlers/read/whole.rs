@@ -15,14 +15,14 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::task::yield_now;
 use tracing::debug;
 use ursula_common::backoff::Backoff;
+use ursula_common::budget::Reservation;
 use ursula_common::verb::ReadFrom;
 use ursula_common::{ContentType, Error, Offset, StreamId, StreamKey};
 use ursula_protocol::Format;
 use ursula_protocol::respond::{self, Part};
 
 use crate::app::App;
-use crate::budget::Reservation;
-use crate::cluster::pages::{Extent, Page};
+use crate::cluster::pages::{Extent, Pace, Page};
 
 /// How long a page is retried when there is no leader or no memory. After a failure the client has to start again.
 const RETRY_TIME: Duration = Duration::from_secs(60);
@@ -37,6 +37,7 @@ struct RemainingPages {
     format: Format,
     page: Box<dyn Iterator<Item = Bytes> + Send>,
     reserved: Option<Reservation>,
+    pace: Pace,
     next: Offset,
     end: Offset,
 }
@@ -82,6 +83,7 @@ impl RemainingPages {
             format: page.format,
             page: Box::new(iter::empty()),
             reserved: None,
+            pace: Pace::of(page),
             next: page.start,
             end,
         }
@@ -94,6 +96,7 @@ impl RemainingPages {
 
     fn take(&mut self, mut page: Page, is_first: bool) {
         self.next = page.next;
+        self.pace = Pace::of(&page);
         self.page = match self.format {
             Format::Content => {
                 let part = Part { is_first, is_last: page.next >= self.end };
@@ -124,7 +127,7 @@ impl RemainingPages {
     }
 
     async fn fetch(&mut self) -> Result<(), Error> {
-        let extent = Extent { until: Some(self.end), ..Extent::of(self.format) };
+        let extent = Extent { until: Some(self.end), ..Extent::of(self.format).at_pace(self.pace) };
         let (pages, key, stream, next) = (&self.gateway.pages, &self.key, self.stream, self.next);
         let read = || async move {
             match pages.read_within(key, ReadFrom::At(next), true, extent).await? {

@@ -6,13 +6,15 @@ use std::vec;
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream;
+use ursula_common::budget::Reservation;
 use ursula_common::verb::{ReadFrom, SnapshotInfo};
 use ursula_common::{Error, Millis, StreamId, StreamKey};
+use ursula_protocol::Format;
 use ursula_protocol::{JsonCheck, WantedSnapshot};
 
 use crate::app::App;
-use crate::budget::Reservation;
 use crate::cluster::link::StreamSnapshots;
+use crate::cluster::pages::{Extent, Pace};
 
 /// Finds a snapshot, except those with `missing` uploads. Also returns the id of the stream incarnation; counts as an
 /// access if `touch`. A snapshot before the earliest offset is ignored, since no client can continue from it.
@@ -89,12 +91,22 @@ pub(super) struct Content {
     left: u64,
     page: vec::IntoIter<Bytes>,
     reserved: Option<Reservation>,
+    pace: Option<Pace>,
 }
 
 impl Content {
     fn new(gateway: Arc<App>, key: &StreamKey, info: &SnapshotInfo) -> Content {
         let (companion, from, bytes) = (key.companion(info.upload), ReadFrom::Start, info.bytes);
-        Content { gateway, companion, from, bytes, left: bytes, page: Vec::new().into_iter(), reserved: None }
+        Content {
+            gateway,
+            companion,
+            from,
+            bytes,
+            left: bytes,
+            page: Vec::new().into_iter(),
+            reserved: None,
+            pace: None,
+        }
     }
 
     /// Whether the whole content is JSON. Nothing was taken from it yet. Several pages are read again afterwards: a snapshot
@@ -118,7 +130,14 @@ impl Content {
         if self.left == 0 {
             return Ok(());
         }
-        let page = self.gateway.pages.read(&self.companion, self.from, false).await?;
+
+        let mut extent = Extent::of(Format::Content);
+        if let Some(pace) = self.pace {
+            extent = extent.at_pace(pace);
+        }
+        let page = self.gateway.pages.read_within(&self.companion, self.from, false, extent).await?;
+        self.pace = Some(Pace::of(&page));
+
         if page.tail_at_least().bytes() != self.bytes {
             // A replica that lags may not have all bytes yet.
             return Err(if page.info.confirmed().is_some() { Error::SnapshotIncomplete } else { Error::Unavailable });

@@ -12,7 +12,7 @@ use ursula_common::{BucketName, Offset};
 use ursula_proto::v1;
 
 use super::*;
-use crate::budget::PAGE_BUDGET_BYTES_MIN;
+use crate::config::PAGE_BUDGET_BYTES_MIN;
 use crate::platform::{Executor, Platform};
 use crate::tests::{FakeNode, Stored, within};
 

@@ -33,7 +33,7 @@ async fn a_client_that_is_still_sending_gets_the_response() {
     client.read_to_end(&mut answer).await.expect("the connection is not reset");
     assert_eq!(answer, ANSWER);
     drop(client);
-    while linger_pool.places.available_permits() < CONNECTIONS_MAX {
+    while linger_pool.places.available_permits() < Resources::of_process().side_sockets() {
         tokio::task::yield_now().await;
     }
 }

@@ -1,0 +1,60 @@
+//! The defaults and budgets that follow the limits of the process, and the settings that can exceed those limits.
+
+use ursula_common::resources::Resources;
+
+use super::{CACHE_BYTES_MIN, NodeConfig};
+
+/// The least memory for each core: its hot buffer, its queue and the buffers of its log.
+const CORE_BYTES_MIN: usize = 128 << 20;
+/// The most memory for the bodies of the queued ops of a core.
+const QUEUE_BYTES_MAX: usize = 256 << 20;
+
+pub(super) fn cores() -> usize {
+    let resources = Resources::of_process();
+    let within_memory = resources.memory_bytes() / resources.tiers / CORE_BYTES_MIN;
+    resources.threads().min(within_memory).max(1)
+}
+
+pub(super) fn table_cache_bytes() -> usize {
+    Resources::of_process().memory_part(8).min(256 << 20)
+}
+
+/// A limit says that the memory is meant for this process, so the cache grows with it.
+pub(super) fn cache_bytes() -> usize {
+    let resources = Resources::of_process();
+    let bytes = match resources.memory_limit_bytes {
+        Some(limit) => limit / resources.tiers / 8,
+        None => resources.memory_part(8).min(256 << 20),
+    };
+    bytes.max(CACHE_BYTES_MIN)
+}
+
+pub(super) fn store_object_bytes() -> u64 {
+    Resources::of_process().memory_part(32).clamp(8 << 20, 64 << 20) as u64
+}
+
+impl NodeConfig {
+    /// The settings that allow memory, with the bytes that each allows.
+    pub fn memory_budgets(&self) -> Vec<(&'static str, usize)> {
+        let mut budgets = vec![("hot_bytes", self.hot_bytes()), ("table_cache_bytes", self.table_cache_bytes)];
+        if self.has_store() {
+            budgets.extend([
+                ("cache_bytes", self.cache_bytes),
+                ("offload_memory_bytes", self.offload_memory_bytes),
+                ("store_object_bytes", 2 * self.store_object_bytes as usize),
+            ]);
+        }
+        budgets
+    }
+
+    /// Memory for the bodies of the queued ops of one core.
+    pub(crate) fn queue_bytes(&self) -> usize {
+        let resources = Resources::of_process();
+        (resources.memory_bytes() / resources.tiers / 8 / self.cores).min(QUEUE_BYTES_MAX)
+    }
+
+    /// Memory for what reads fetch from the log and from packs, until it is sent.
+    pub(crate) fn read_bytes(&self) -> usize {
+        Resources::of_process().memory_part(8)
+    }
+}
