@@ -92,16 +92,15 @@ def nodes_accept_any_zone_and_none() -> None:
 
 
 def settings_follow_the_resources() -> None:
-    for resources, cores, threads, eighth in [
-        ({"requests": {"cpu": "250m"}, "limits": {"memory": "1.5Gi"}}, 1, 1, 192 << 20),
-        ({"requests": {"cpu": 2.5, "memory": "4G"}, "limits": None}, 1, 3, 500_000_000),
-        ({"limits": {"cpu": 8, "memory": "16384Mi"}}, 6, 8, 2 << 30),
+    for resources, cores, threads in [
+        ({"requests": {"cpu": "250m"}, "limits": {"memory": "1.5Gi"}}, 1, 1),
+        ({"requests": {"cpu": 2.5, "memory": "4G"}, "limits": None}, 1, 3),
+        ({"limits": {"cpu": 8, "memory": "16384Mi"}}, 6, 8),
     ]:
         flags = ("--set-json", f"node.resources={json.dumps(resources)},gateway.resources={json.dumps(resources)}")
         node, gateway = (settings(tier, *flags) for tier in PROGRAMS)
-        assert (node["cores"], gateway["threads"], node["cache_bytes"], gateway["page_bytes_max"]) == (cores, threads, eighth, eighth)
+        assert (node["cores"], gateway["threads"]) == (cores, threads)
     assert settings("node", "--set", "node.settings.cores=5")["cores"] == 5
-    assert settings("gateway", "--set", "gateway.resources.limits.memory=512Mi")["upload_bytes_max"] == 64 << 20
 
 
 def schema_has_every_setting() -> None:

@@ -77,7 +77,7 @@ node:
     size: 50Gi
     # By default that of the cluster. It should have `volumeBindingMode: WaitForFirstConsumer`.
     storageClass: ""
-  # `cores` is three quarters of the CPU, and `cache_bytes` an eighth of the memory: of the limit, or else of the request.
+  # `cores` is three quarters of the CPU: of the limit, or else of the request. The node sizes its caches by the limit of memory.
   resources:
     requests: { cpu: 2, memory: 2Gi }
     limits: { memory: 2Gi }
@@ -112,7 +112,7 @@ gateway:
   replicas: 2
   # Needs the metrics server to go above minReplicas. Turning it on later leaves one gateway until the autoscaler acts.
   autoscaling: { enabled: true, minReplicas: 2, maxReplicas: 10, cpuPercent: 70 }
-  # There is a thread for each CPU, and buffers and caches get half of the memory: of the limit, or else of the request.
+  # There is a thread for each CPU: of the limit, or else of the request. The gateway sizes its buffers by the limit of memory.
   resources:
     requests: { cpu: 1, memory: 1Gi }
     limits: { memory: 1Gi }

@@ -61,7 +61,6 @@
   "peers" (include "ursula.peers" . | splitList " ")
   "groups" $node.groups
   "cores" (div (mul (include "ursula.millicores" $node.resources) 3) 4000 | max 1 | min 256)
-  "cache_bytes" (div (include "ursula.memoryBytes" $node.resources) 8)
 -}}
 {{- with .Values.store -}}
   {{- $store := dict "store" .url "store_region" .region "store_endpoint" .endpoint "store_path_style" .pathStyle "store_encryption" .encryption -}}
@@ -77,18 +76,12 @@ Its threads can use the whole CPU request: otherwise the autoscaler would never 
 {{- define "ursula.gateway.toml" -}}
 {{- $gateway := .Values.gateway -}}
 {{- $millicores := include "ursula.millicores" $gateway.resources -}}
-{{- $memory := include "ursula.memoryBytes" $gateway.resources -}}
 {{- $settings := dict
   "listen" (printf "%s:4437" .Values.listenAddress)
   "operations_listen" (printf "%s:4436" .Values.listenAddress)
   "nodes" (slice (include "ursula.peers" . | splitList " ") 0 3)
   "threads" (div (add $millicores 999) 1000 | max 1 | min 256)
   "fold_threads" (div $millicores 4000 | max 1 | min 256)
-  "upload_bytes_max" (div $memory 8)
-  "page_bytes_max" (div $memory 8)
-  "tail_bytes_max" (div $memory 8)
-  "fold_instance_bytes" (div $memory 16)
-  "fold_cache_bytes" (div $memory 32)
 -}}
 {{- if .Values.tls.existingSecret -}}
   {{- $_ := set $settings "tls_certificate" "/etc/ursula/tls/tls.crt" -}}
