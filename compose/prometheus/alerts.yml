@@ -114,7 +114,8 @@ groups:
           summary: "timers at {{ $labels.instance }} are {{ $value | humanizeDuration }} late"
           runbook_url: docs/runbook.md#timerslate
       - alert: QueueNearBound
-        expr: ursula:queue_fill:ratio > 0.8
+        # A single bucket is refused at three quarters.
+        expr: ursula:queue_fill:ratio > 0.7
         for: 1m
         labels: { severity: warning }
         annotations:

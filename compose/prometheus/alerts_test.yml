@@ -282,7 +282,8 @@ tests:
     input_series:
       - { series: 'ursula_gateway_upload_bytes{job="gateways", instance="a"}', values: "90x30" }
       - { series: 'ursula_gateway_upload_budget_bytes{job="gateways", instance="a"}', values: "100x30" }
-      - { series: 'ursula_gateway_window_ops{job="gateways", instance="a"}', values: "100x30" }
+      - { series: 'ursula_gateway_page_bytes{job="gateways", instance="a"}', values: "60x30" }
+      - { series: 'ursula_gateway_page_budget_bytes{job="gateways", instance="a"}', values: "100x30" }
       - { series: 'ursula_node_mailbox_requests{job="storage-nodes", instance="n", core="0"}', values: "128x30" }
       - { series: 'ursula_node_mailbox_requests{job="storage-nodes", instance="n", core="1"}', values: "0x30" }
       - { series: 'ursula_node_mailbox_requests{job="storage-nodes", instance="m", core="0"}', values: "128x3 0x30" }

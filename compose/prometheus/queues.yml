@@ -7,9 +7,6 @@ groups:
         labels: { queue: bodies of requests, setting: upload_bytes_max }
         expr: ursula_gateway_upload_bytes / ursula_gateway_upload_budget_bytes
       - record: ursula:queue_fill:ratio
-        labels: { queue: unanswered ops, setting: none }
-        expr: ursula_gateway_window_ops / 65536
-      - record: ursula:queue_fill:ratio
         labels: { queue: bytes of unanswered ops, setting: upload_bytes_max }
         expr: ursula_gateway_window_bytes / ursula_gateway_window_budget_bytes
       - record: ursula:queue_fill:ratio
@@ -33,6 +30,9 @@ groups:
       - record: ursula:queue_fill:ratio
         labels: { queue: ops before their entry, setting: cores }
         expr: max by (job, instance) (ursula_node_queued_ops) / 16384
+      - record: ursula:queue_fill:ratio
+        labels: { queue: reads of history, setting: none }
+        expr: ursula_node_read_memory_bytes / ursula_node_read_budget_bytes
       - record: ursula:queue_fill:ratio
         labels: { queue: questions to other nodes, setting: none }
         expr: ursula_node_peer_queue_bytes / (64 * 1024 * 1024)

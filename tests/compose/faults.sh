@@ -134,7 +134,7 @@ bounds() {
   check "alerts fire earlier" impatient
   tests/compose/half-sent "$(address gateway-1)" 4437 &
   hammers=($!)
-  fires QueueNearBound "bodies of 28 requests do not end"
+  fires QueueNearBound "bodies of 24 requests do not end"
   calm
   hammer 256
   URSULA_DISK_RESERVE_BYTES=1000000000000000 compose up --detach
