@@ -132,6 +132,8 @@ pub fn endpoint(address: &str) -> Result<Endpoint, ChannelError> {
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        // Responses to cancelled calls are still under way. By default, 1,024 such frames end the connection.
+        .http2_max_local_error_reset_streams(None)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
 }
@@ -140,3 +142,6 @@ pub fn endpoint(address: &str) -> Result<Endpoint, ChannelError> {
 pub fn over(channel: Channel) -> NodeChannel {
     NodeChannel::new(channel.map_err(ChannelError))
 }
+
+#[cfg(test)]
+mod tests;

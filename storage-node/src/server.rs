@@ -72,6 +72,10 @@ fn router(node: &Node) -> Router {
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(CALLS_MAX)
+        // A search cancels hundreds of reads at once. By default, 20 that are not accepted yet end the connection.
+        .http2_max_pending_accept_reset_streams(Some(CALLS_MAX as usize))
+        // Frames for calls that have ended are normal, and a limit would count them for the life of the connection.
+        .http2_max_local_error_reset_streams(None)
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .add_routes(node.routes())

@@ -8,6 +8,7 @@ mod bad_directories;
 mod bad_input;
 mod bad_members;
 mod browser;
+mod cancellations;
 mod cli;
 mod client_python;
 mod client_rust;

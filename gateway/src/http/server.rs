@@ -212,6 +212,8 @@ fn server() -> auto::Builder<TokioExecutor> {
         .keep_alive_interval(HTTP2_PING)
         .keep_alive_timeout(HTTP2_PING)
         .max_concurrent_streams(HTTP2_STREAMS_MAX)
+        // A proxy may cancel all requests that it can have open. More at once are a rapid reset, and end the connection.
+        .max_pending_accept_reset_streams(HTTP2_STREAMS_MAX as usize)
         .max_header_list_size(HEAD_BYTES_MAX as u32);
     server
 }
