@@ -15,13 +15,15 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// A value from files. Files that cannot be used never replace a value: the earlier one stays.
 pub struct Watched<T> {
-    paths: Vec<PathBuf>,
+    read: Box<Read>,
     parse: Box<Parse<T>>,
     value: RwLock<Arc<T>>,
     /// Digests of the contents that were parsed last, and whether they could be used.
     seen: Mutex<(Vec<u128>, bool)>,
 }
 
+/// Returns the contents of the files. The error is a sentence that names the file.
+type Read = dyn Fn() -> Result<Vec<Vec<u8>>, String> + Send + Sync;
 /// Makes a value from the contents of the files, in their order. The error is a sentence that names the file.
 type Parse<T> = dyn Fn(&[Vec<u8>]) -> Result<T, String> + Send + Sync;
 
@@ -34,9 +36,21 @@ impl<T: Send + Sync + 'static> Watched<T> {
         paths: Vec<PathBuf>,
         parse: impl Fn(&[Vec<u8>]) -> Result<T, String> + Send + Sync + 'static,
     ) -> Result<Watched<T>, String> {
-        let contents = read(&paths)?;
+        Watched::load_with(move || read(&paths), parse)
+    }
+
+    /// The same for files that are no fixed list, such as those that may be missing.
+    ///
+    /// # Errors
+    /// Those of `read` and `parse`.
+    pub fn load_with(
+        read: impl Fn() -> Result<Vec<Vec<u8>>, String> + Send + Sync + 'static,
+        parse: impl Fn(&[Vec<u8>]) -> Result<T, String> + Send + Sync + 'static,
+    ) -> Result<Watched<T>, String> {
+        let contents = read()?;
         let value = RwLock::new(Arc::new(parse(&contents)?));
-        Ok(Watched { paths, parse: Box::new(parse), value, seen: Mutex::new((digests(&contents), true)) })
+        let seen = Mutex::new((digests(&contents), true));
+        Ok(Watched { read: Box::new(read), parse: Box::new(parse), value, seen })
     }
 
     /// The newest valid value.
@@ -49,7 +63,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
     /// # Errors
     /// Those of [`Watched::load`], once for each change of the files.
     pub fn refresh(&self) -> Result<bool, String> {
-        let contents = read(&self.paths)?;
+        let contents = (self.read)()?;
         let found = digests(&contents);
         let mut seen = self.seen.lock();
         let is_same = seen.0 == found;

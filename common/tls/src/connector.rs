@@ -1,27 +1,35 @@
 //! Opens TLS connections.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use rustls::client::WantsClientCert;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
+use rustls::{ClientConfig, ConfigBuilder};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::spawn_blocking;
 use tokio_rustls::TlsConnector;
 use ursula_common::watched::Watched;
 
-use crate::certificate::{authorities, read};
+use crate::certificate::read;
+use crate::trust::{TrustStore, machine_certificates};
 use crate::{CertificateFiles, provider};
 
 /// A connection to a server.
 pub type ClientStream<S> = tokio_rustls::client::TlsStream<S>;
 
-/// The client's side of TLS. Cheap to clone; clones share the certificate.
+/// The client's side of TLS. Uses new files soon after they change. Cheap to clone; clones share the certificates.
 #[derive(Clone)]
-pub struct Connector(Arc<Watched<Arc<ClientConfig>>>);
+pub struct Connector {
+    config: Arc<Watched<ClientConfig>>,
+    /// Set by the first connection. Many processes never need TLS, and so never look at the files again.
+    is_watching: Arc<AtomicBool>,
+}
 
 impl Connector {
-    /// Reads the authorities that sign the certificates of servers, and the client certificate for servers that require one.
+    /// Reads the [trusted certificates](TrustStore) of servers, and the client certificate for servers that require one.
     /// `protocols` are offered to servers in this order (ALPN).
     ///
     /// # Errors
@@ -34,7 +42,7 @@ impl Connector {
         let mut paths = vec![server_authorities.clone()];
         paths.extend(own.iter().flat_map(CertificateFiles::paths));
         let config = Watched::load(paths, move |contents| {
-            let config = builder()?.with_root_certificates(authorities(&server_authorities, &contents[0])?);
+            let config = builder(TrustStore::parse(&server_authorities, &contents[0])?)?;
             let mut config = match &own {
                 None => config.with_no_client_auth(),
                 Some(files) => {
@@ -43,25 +51,23 @@ impl Connector {
                 }
             };
             config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
-            Ok(Arc::new(config))
+            Ok(config)
         })?;
-        Ok(Connector(Arc::new(config)))
+        Ok(Connector { config: Arc::new(config), is_watching: Arc::default() })
     }
 
-    /// Trusts the authorities that this machine trusts.
+    /// Trusts the certificates that this machine trusts.
     ///
     /// # Errors
     /// If the machine has none.
     pub fn of_machine(protocols: &'static [&'static [u8]]) -> Result<Connector, String> {
-        let mut config = client_config(authorities_of_machine(None)?, None)?;
-        config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
-        let config = Arc::new(config);
-        Ok(Connector(Arc::new(Watched::load(Vec::new(), move |_| Ok(config.clone()))?)))
-    }
-
-    /// Uses new files soon after they change. Needs a tokio runtime.
-    pub fn keep_fresh(&self) {
-        self.0.keep_fresh("the certificate for connections to other processes", |_| {});
+        let parse = move |found: &[Vec<u8>]| {
+            let mut config = client_config(TrustStore::empty().with_machine(found)?, None)?;
+            config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+            Ok(config)
+        };
+        let config = Watched::load_with(|| Ok(machine_certificates()), parse)?;
+        Ok(Connector { config: Arc::new(config), is_watching: Arc::default() })
     }
 
     /// Performs the handshake on a new connection to the server with this name or address. The caller limits its time.
@@ -74,8 +80,18 @@ impl Connector {
         socket: S,
     ) -> io::Result<ClientStream<S>> {
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
-        let config = Arc::clone(&*self.0.get());
-        TlsConnector::from(config).connect(name, socket).await
+        if !self.is_watching.swap(true, Ordering::Relaxed) {
+            self.start_watching().await;
+        }
+        TlsConnector::from(self.config.get()).connect(name, socket).await
+    }
+
+    async fn start_watching(&self) {
+        self.config.keep_fresh("the list of trusted certificates", |_| {});
+
+        // The files may have changed since the start. If they cannot be used, the earlier ones stay.
+        let config = self.config.clone();
+        drop(spawn_blocking(move || config.refresh()).await);
     }
 }
 
@@ -83,31 +99,15 @@ impl Connector {
 ///
 /// # Errors
 /// A sentence that names the file and the problem.
-pub fn client_config(trusted: RootCertStore, own: Option<&CertificateFiles>) -> Result<ClientConfig, String> {
-    let config = builder()?.with_root_certificates(trusted);
+pub fn client_config(trusted: TrustStore, own: Option<&CertificateFiles>) -> Result<ClientConfig, String> {
+    let config = builder(trusted)?;
     let Some(files) = own else { return Ok(config.with_no_client_auth()) };
     let identity = files.parse(&read(&files.certificate)?, &read(&files.key)?)?;
     config.with_client_auth_cert(identity.chain, identity.key).map_err(|error| files.explain(&error))
 }
 
-/// The authorities that this machine trusts, and those in the file `more`.
-///
-/// # Errors
-/// If the file cannot be used, or if there are no authorities at all.
-pub fn authorities_of_machine(more: Option<&Path>) -> Result<RootCertStore, String> {
-    let mut trusted = match more {
-        Some(path) => authorities(path, &read(path)?)?,
-        None => RootCertStore::empty(),
-    };
-    trusted.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    match trusted.is_empty() {
-        true => Err("this machine has no certificates of authorities: install the package ca-certificates".to_owned()),
-        false => Ok(trusted),
-    }
-}
-
-fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, String> {
-    ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())
+fn builder(trusted: TrustStore) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, String> {
+    let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    let builder = builder.map_err(|error| error.to_string())?;
+    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(trusted)))
 }

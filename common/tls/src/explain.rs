@@ -7,6 +7,9 @@ use rustls::{AlertDescription, CertificateError, Error};
 /// The explanation for a process that does not use TLS at all.
 pub const WITHOUT_TLS: &str = "it does not use TLS";
 
+/// The verifier's error for a server with the certificate of an authority, as `openssl req -x509` creates it.
+const SELF_SIGNED: &str = "CaUsedAsEndEntity";
+
 /// Why a handshake with another process failed, as the end of a sentence about that process.
 pub fn explain(error: &io::Error) -> String {
     match cause(error) {
@@ -31,6 +34,18 @@ pub fn is_final(error: &io::Error) -> bool {
     cause(error).is_some()
 }
 
+/// Whether the certificate of the other process was refused because it is not trusted here, and neither is its authority.
+pub fn is_untrusted(error: &io::Error) -> bool {
+    let Some(Error::InvalidCertificate(problem)) = cause(error) else { return false };
+    matches!(problem, CertificateError::UnknownIssuer | CertificateError::BadSignature)
+        || is_named(problem, SELF_SIGNED)
+}
+
+/// rustls passes some errors of its verifier on with nothing but their names.
+fn is_named(problem: &CertificateError, name: &str) -> bool {
+    matches!(problem, CertificateError::Other(other) if other.to_string() == name)
+}
+
 fn cause(error: &io::Error) -> Option<&Error> {
     error.get_ref()?.downcast_ref()
 }
@@ -47,8 +62,44 @@ fn explain_certificate(problem: &CertificateError) -> String {
         Problem::UnknownIssuer | Problem::BadSignature => "an unknown authority has signed its certificate".to_owned(),
         Problem::Expired | Problem::ExpiredContext { .. } => "its certificate has expired".to_owned(),
         Problem::NotValidYet | Problem::NotValidYetContext { .. } => "its certificate is not valid yet".to_owned(),
-        problem => format!("its certificate is not valid here: {problem}"),
+        problem if is_named(problem, SELF_SIGNED) => {
+            "its certificate is self-signed or that of an authority, and is not trusted here".to_owned()
+        }
+        problem => format!("its certificate is not valid here: {}", describe_defect(problem)),
     }
+}
+
+fn describe_defect(problem: &CertificateError) -> String {
+    use CertificateError as Problem;
+    let defect = match problem {
+        Problem::NotValidForNameContext { expected, presented } => {
+            let names: Vec<&str> = presented.iter().map(|name| without_kind(name)).collect();
+            let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+            return format!("{} is not among its subject alternative names ({names})", expected.to_str());
+        }
+        Problem::NotValidForName => "it is for another name",
+        Problem::InvalidPurpose | Problem::InvalidPurposeContext { .. } => {
+            "its extended key usage is for another purpose"
+        }
+        Problem::BadEncoding => "it is malformed",
+        Problem::UnsupportedSignatureAlgorithmContext { .. }
+        | Problem::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "its signature algorithm is not supported"
+        }
+        problem if is_named(problem, "UnsupportedCriticalExtension") => "it has an unknown critical extension",
+        problem if is_named(problem, "UnsupportedCertVersion") => "it needs version 3, with a subject alternative name",
+        problem if is_named(problem, "EndEntityUsedAsCa") => "its issuer is no authority",
+        problem if is_named(problem, "NameConstraintViolation") => "its authority may not sign this name",
+        problem if is_named(problem, "PathLenConstraintViolated") => "its chain is longer than its authority allows",
+        problem => return problem.to_string(),
+    };
+    defect.to_owned()
+}
+
+/// `a.example` for `DnsName("a.example")`.
+fn without_kind(name: &str) -> &str {
+    let Some((_, rest)) = name.split_once('(') else { return name };
+    rest.trim_matches(['"', ')'])
 }
 
 /// The other process has refused the certificate of this one.

@@ -10,6 +10,7 @@ mod expiry;
 mod explain;
 mod failure;
 mod stream;
+mod trust;
 
 use std::sync::Arc;
 
@@ -18,10 +19,11 @@ use rustls::crypto::CryptoProvider;
 pub use acceptor::Acceptor;
 pub use certificate::{CertificateFiles, Validity};
 pub use cluster::{CLUSTER_NAME, ClusterTls};
-pub use connector::{ClientStream, Connector, authorities_of_machine, client_config};
-pub use explain::{WITHOUT_TLS, explain, is_final, is_without_tls};
+pub use connector::{ClientStream, Connector, client_config};
+pub use explain::{WITHOUT_TLS, explain, is_final, is_untrusted, is_without_tls};
 pub use failure::HandshakeFailure;
 pub use stream::ServerStream;
+pub use trust::TrustStore;
 
 /// The cryptography of all connections.
 fn provider() -> Arc<CryptoProvider> {

@@ -1,6 +1,7 @@
 //! Tests of handshakes, with certificates that the tests make.
 
 mod cluster;
+mod trust;
 
 use std::fs;
 use std::path::{Path, PathBuf};

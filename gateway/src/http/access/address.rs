@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use ursula_tls::Connector;
+use ursula_tls::{Connector, explain};
 
 /// Time limit for an answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -67,7 +67,7 @@ impl KeyAddress {
         let socket = TcpStream::connect((host, port)).await.map_err(|error| error.to_string())?;
         match &self.tls {
             None => self.ask(socket).await,
-            Some(tls) => self.ask(tls.connect(host, socket).await.map_err(|error| error.to_string())?).await,
+            Some(tls) => self.ask(tls.connect(host, socket).await.map_err(|error| explain(&error))?).await,
         }
     }
 

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use rustls::{ClientConfig, RootCertStore};
-use ursula_tls::CertificateFiles;
+use rustls::ClientConfig;
+use ursula_tls::{CertificateFiles, TrustStore};
 
 use crate::failure::Failure;
 
@@ -36,9 +36,9 @@ impl TlsFlags {
             _ => return Err(Failure::refused("--client-certificate and --client-key are needed together")),
         };
         let authorities = match is_https {
-            true => ursula_tls::authorities_of_machine(self.ca.as_deref()),
+            true => TrustStore::of_machine(self.ca.as_deref()),
             // Reading them takes time, and some machines have none.
-            false => Ok(RootCertStore::empty()),
+            false => Ok(TrustStore::empty()),
         };
         authorities.and_then(|known| ursula_tls::client_config(known, own.as_ref())).map_err(Failure::refused)
     }
