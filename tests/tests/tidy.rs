@@ -44,7 +44,7 @@ const RULES: [Rule; 23] = [
         ],
     },
     Rule { package: "ursula-wal", ours: &["ursula-common"], never: &["openraft*", "tonic*", "tokio*"] },
-    Rule { package: "ursula-cold", ours: &["ursula-common"], never: &["openraft*", "tonic*", "axum*"] },
+    Rule { package: "ursula-cold", ours: &["ursula-common", "ursula-tls"], never: &["openraft*", "tonic*", "axum*"] },
     // Replaces a dependency of openraft.
     Rule { package: "base2histogram", ours: &[], never: &["*"] },
     Rule {

@@ -3,8 +3,11 @@
 mod complete;
 mod connect;
 mod explain;
+mod transport;
 
+use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use aws_sdk_s3::Client;
@@ -19,6 +22,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use md5::{Digest as _, Md5};
+use parking_lot::RwLock;
+use ursula_common::watched::Watched;
 
 use super::memory::ends_early;
 use super::{
@@ -31,15 +36,27 @@ use explain::Failure;
 const EXPRESS: &str = "--x-s3";
 
 /// A store in one bucket.
-#[derive(Debug)]
 pub struct S3Store {
-    client: Client,
+    /// Replaced when the credentials change.
+    client: Arc<RwLock<Client>>,
+    /// Kept, so that they are watched.
+    _profile_files: Arc<Watched<()>>,
     options: S3Options,
     /// Whether the server has refused `If-None-Match`.
     unconditional: AtomicBool,
 }
 
+impl fmt::Debug for S3Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("S3Store").field("options", &self.options).finish_non_exhaustive()
+    }
+}
+
 impl S3Store {
+    fn client(&self) -> Client {
+        self.client.read().clone()
+    }
+
     fn is_express(&self) -> bool {
         self.options.bucket.ends_with(EXPRESS)
     }
@@ -71,7 +88,7 @@ impl S3Store {
 
     /// Stores an object; overwrites an existing one if there is no condition.
     async fn put_once(&self, name: &Name, body: Bytes, is_conditional: bool) -> Result<(), Failure> {
-        let put = self.client.put_object().bucket(&self.options.bucket).key(self.key(name));
+        let put = self.client().put_object().bucket(&self.options.bucket).key(self.key(name));
         let put = put.set_if_none_match(is_conditional.then(|| "*".to_owned()));
         // Buckets with Object Lock require it; S3 Express does not support it.
         let put = put.set_content_md5((!self.is_express()).then(|| STANDARD.encode(Md5::digest(&body))));
@@ -156,7 +173,7 @@ impl Store for S3Store {
 
     fn stream<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Body<'a>> {
         Box::pin(async move {
-            let get = self.client.get_object().bucket(&self.options.bucket).key(self.key(name));
+            let get = self.client().get_object().bucket(&self.options.bucket).key(self.key(name));
             let get = get.range(format!("bytes={}-{}", range.start, range.end.saturating_sub(1)));
             let answer = match get.send().await.map_err(|error| self.explain(name, error)) {
                 Ok(answer) if announces(&answer, &range) => answer,
@@ -182,7 +199,7 @@ impl Store for S3Store {
 
     fn size<'a>(&'a self, name: &'a Name) -> Answer<'a, u64> {
         Box::pin(async move {
-            let head = self.client.head_object().bucket(&self.options.bucket).key(self.key(name));
+            let head = self.client().head_object().bucket(&self.options.bucket).key(self.key(name));
             let answer = head.send().await.map_err(|error| self.explain(name, error).only())?;
             let bytes = answer.content_length().and_then(|bytes| u64::try_from(bytes).ok());
             bytes.ok_or_else(|| StoreError::Unavailable("the length of an object is missing".into()))
@@ -191,7 +208,7 @@ impl Store for S3Store {
 
     fn delete<'a>(&'a self, name: &'a Name) -> Answer<'a, ()> {
         Box::pin(async move {
-            let delete = self.client.delete_object().bucket(&self.options.bucket).key(self.key(name));
+            let delete = self.client().delete_object().bucket(&self.options.bucket).key(self.key(name));
             let delete = delete.customize().interceptor(Complete::Delete);
             match delete.send().await.map_err(|error| self.explain_delete(name, error)) {
                 Ok(_) | Err(StoreError::NotFound(_)) => Ok(()),
@@ -212,7 +229,7 @@ impl Store for S3Store {
 
     fn page<'a>(&'a self, folder: &'a Name, next: Option<&'a Next>) -> Answer<'a, Page> {
         Box::pin(async move {
-            let list = self.client.list_objects_v2().bucket(&self.options.bucket).max_keys(LISTED_MAX as i32);
+            let list = self.client().list_objects_v2().bucket(&self.options.bucket).max_keys(LISTED_MAX as i32);
             let list = list.prefix(format!("{}/", self.key(folder)));
             let list = match next {
                 None => list,

@@ -1,26 +1,29 @@
-//! The configuration of the SDK: timeouts, credentials, proxies and certificate authorities.
+//! Configures the SDK, and gives it new credentials when the files of the AWS tools change.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use aws_config::retry::RetryConfig;
 use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
-use aws_config::timeout::TimeoutConfig;
-use aws_config::{BehaviorVersion, ConfigLoader, Region};
+use aws_config::{BehaviorVersion, ConfigLoader, Region, SdkConfig};
 use aws_sdk_s3::Client;
-use aws_sdk_s3::config::{RequestChecksumCalculation, ResponseChecksumValidation};
-use aws_smithy_http_client::proxy::ProxyConfig;
-use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
-use aws_smithy_http_client::tls::{Provider, TlsContext, TrustStore};
-use aws_smithy_http_client::{Builder as HttpClient, Connector};
-use rustls::RootCertStore;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use ursula_common::encoding;
+use aws_sdk_s3::config::{
+    IdentityCache, ProvideCredentials as _, RequestChecksumCalculation, ResponseChecksumValidation, SharedHttpClient,
+};
+use parking_lot::RwLock;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+use ursula_common::task::spawn;
+use ursula_common::watched::Watched;
 
+use super::explain::causes;
+use super::transport::Transport;
 use super::{S3Options, S3Store};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for getting credentials after a change of the files, and the pause before the next attempt.
+const RENEWAL_TIME: Duration = Duration::from_secs(10);
 
 impl S3Store {
     /// Prepares the store; sends no request yet. Credentials come from the default chain of the SDK: the environment,
@@ -29,79 +32,107 @@ impl S3Store {
     /// # Errors
     /// A sentence about what is wrong with the environment.
     pub async fn new(options: S3Options) -> Result<S3Store, String> {
-        let proxy = proxy(|name| std::env::var(name).ok())?;
-        let bundle = std::env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty());
-        let tls = bundle.map_or_else(|| Ok(TlsContext::default()), |path| trusting(Path::new(&path)))?;
-        Ok(S3Store::with(options, aws_config::defaults(BehaviorVersion::latest()), proxy, tls).await)
+        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let defaults = || aws_config::defaults(BehaviorVersion::latest());
+        S3Store::with(options, variable, defaults).await
     }
 
-    pub(super) async fn with(options: S3Options, loader: ConfigLoader, proxy: ProxyConfig, tls: TlsContext) -> S3Store {
-        let http = HttpClient::new().build_with_connector_fn(move |settings, components| {
-            let mut connector = Connector::builder().proxy_config(proxy.clone());
-            connector.set_connector_settings(settings.cloned());
-            connector.set_sleep_impl(components.and_then(|components| components.sleep_impl()));
-            connector.tls_provider(Provider::Rustls(CryptoMode::Ring)).tls_context(tls.clone()).build()
-        });
-        // `retry.rs` has the deadlines and retries, so the SDK has none.
-        let mut loader = loader
-            .http_client(http)
-            .retry_config(RetryConfig::disabled())
-            .timeout_config(TimeoutConfig::builder().connect_timeout(CONNECT_TIMEOUT).build())
-            .stalled_stream_protection(StalledStreamProtectionConfig::disabled());
-        if let Some(region) = &options.region {
-            loader = loader.region(Region::new(region.clone()));
-        }
-        if let Some(endpoint) = &options.endpoint {
-            loader = loader.endpoint_url(endpoint);
-        }
+    pub(super) async fn with(
+        options: S3Options,
+        variable: impl Fn(&str) -> Option<String>,
+        defaults: impl Fn() -> ConfigLoader + Send + Sync + 'static,
+    ) -> Result<S3Store, String> {
+        // Before the SDK reads the files, so that no change is missed. They need not exist.
+        let paths = profile_files(&variable);
+        let read = move || Ok(paths.iter().map(|path| std::fs::read(path).unwrap_or_default()).collect());
+        let files = Arc::new(Watched::load_with(read, |_| Ok(()))?);
+
+        let mut loader = Loader {
+            defaults: Box::new(defaults),
+            http: Transport::new(variable)?.into_client(),
+            region: options.region.clone().map(Region::new),
+            endpoint: options.endpoint.clone(),
+        };
+        let loaded = loader.load().await;
+        loader.region = loaded.region().cloned();
+
         // Objects contain their own checksums, and not every server supports those of the protocol.
-        let config = aws_sdk_s3::config::Builder::from(&loader.load().await)
+        let config = aws_sdk_s3::config::Builder::from(&loaded)
             .force_path_style(options.path_style)
             .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
             .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
             .build();
-        S3Store { client: Client::from_conf(config), options, unconditional: false.into() }
+        let client = Arc::new(RwLock::new(Client::from_conf(config)));
+
+        let (changed, changes) = watch::channel(());
+        files.keep_fresh("the AWS profile", move |()| changed.send_replace(()));
+        spawn(renew_credentials(loader, Arc::downgrade(&client), changes));
+        Ok(S3Store { client, _profile_files: files, options, unconditional: false.into() })
     }
 }
 
-/// The proxy for `https` requests, from the environment. Plain requests never use a proxy: they go to servers nearby,
-/// such as the metadata service of a machine.
-///
-/// # Errors
-/// If the address of the proxy is invalid.
-pub(super) fn proxy(variable: impl Fn(&str) -> Option<String>) -> Result<ProxyConfig, String> {
-    let first = |names: [&'static str; 2]| {
-        names.into_iter().find_map(|name| Some((name, variable(name).filter(|value| !value.is_empty())?)))
-    };
-    let Some((name, address)) = first(["https_proxy", "HTTPS_PROXY"]) else { return Ok(ProxyConfig::disabled()) };
-    let url = if address.contains("://") { address.clone() } else { format!("http://{address}") };
-    let proxy = ProxyConfig::https(url).map_err(|error| format!("{name} is {address:?}: {error}"))?;
-    Ok(match first(["no_proxy", "NO_PROXY"]) {
-        Some((_, rules)) => proxy.no_proxy(rules),
-        None => proxy,
+/// Reads the configuration of the SDK, which never looks at its files a second time.
+struct Loader {
+    defaults: Box<dyn Fn() -> ConfigLoader + Send + Sync>,
+    http: SharedHttpClient,
+    region: Option<Region>,
+    endpoint: Option<String>,
+}
+
+impl Loader {
+    async fn load(&self) -> SdkConfig {
+        // `retry.rs` has the deadlines and retries, so the SDK has none.
+        let mut loader = (self.defaults)()
+            .http_client(self.http.clone())
+            .retry_config(RetryConfig::disabled())
+            .stalled_stream_protection(StalledStreamProtectionConfig::disabled());
+        if let Some(region) = &self.region {
+            loader = loader.region(region.clone());
+        }
+        if let Some(endpoint) = &self.endpoint {
+            loader = loader.endpoint_url(endpoint);
+        }
+        Box::pin(loader.load()).await
+    }
+
+    /// Replaces only the credentials: another endpoint or region would split the history between two stores.
+    async fn renew(&self, client: &RwLock<Client>) -> Result<(), String> {
+        let provider = self.load().await.credentials_provider().ok_or("there is no source of credentials")?;
+        let provided = timeout(RENEWAL_TIME, provider.provide_credentials()).await;
+        provided.map_err(|_| "there is no answer in time")?.map_err(|error| causes(&error))?;
+
+        let config = client.read().config().to_builder();
+        let config = config.credentials_provider(provider).identity_cache(IdentityCache::lazy().build());
+        *client.write() = Client::from_conf(config.build());
+        Ok(())
+    }
+}
+
+/// Runs until the store is dropped. Files that give no credentials replace nothing.
+async fn renew_credentials(loader: Loader, client: Weak<RwLock<Client>>, mut changes: watch::Receiver<()>) {
+    while changes.changed().await.is_ok() {
+        let mut is_logged = false;
+        while let Some(client) = client.upgrade() {
+            let Err(reason) = loader.renew(&client).await else { break };
+            if !is_logged {
+                warn!(reason, "the AWS profile gives no credentials: the earlier ones are used");
+                is_logged = true;
+            }
+            drop(client);
+            sleep(RENEWAL_TIME).await;
+        }
+    }
+}
+
+/// The files `credentials` and `config`, where the SDK looks for them.
+fn profile_files(variable: impl Fn(&str) -> Option<String>) -> [PathBuf; 2] {
+    let home = PathBuf::from(variable("HOME").unwrap_or_default());
+    let files = [("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials"), ("AWS_CONFIG_FILE", "~/.aws/config")];
+    files.map(|(name, default)| {
+        let path = variable(name).unwrap_or_else(|| default.to_owned());
+        match Path::new(&path).strip_prefix("~") {
+            Ok(below_home) => home.join(below_home),
+            Err(_) => PathBuf::from(path),
+        }
     })
-}
-
-/// Trusts only the authorities in a PEM file, as the AWS tools do.
-///
-/// # Errors
-/// If the file cannot be read, or has no certificate or an invalid one.
-pub(super) fn trusting(bundle: &Path) -> Result<TlsContext, String> {
-    let invalid = |why: &dyn std::fmt::Display| format!("AWS_CA_BUNDLE is {}: {why}", bundle.display());
-    let pem = std::fs::read(bundle).map_err(|error| invalid(&error))?;
-    // Comments between the certificates may have any encoding.
-    let pem = match encoding::decode(&pem) {
-        Err(encoding::Malformed::Unknown { .. }) => pem,
-        text => text.map_err(|error| invalid(&error))?.into_bytes(),
-    };
-    // The SDK panics at an invalid certificate.
-    let mut authorities = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(&pem) {
-        authorities.add(certificate.map_err(|error| invalid(&error))?).map_err(|error| invalid(&error))?;
-    }
-    if authorities.is_empty() {
-        return Err(invalid(&"the file has no certificate in PEM format"));
-    }
-    let trusted = TrustStore::empty().with_pem_certificate(pem);
-    TlsContext::builder().with_trust_store(trusted).build().map_err(|error| invalid(&error))
 }

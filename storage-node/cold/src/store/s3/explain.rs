@@ -2,6 +2,7 @@
 
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 
+use super::transport::HandshakeError;
 use super::{S3Store, status_of};
 use crate::store::{Name, StoreError};
 
@@ -122,7 +123,8 @@ impl S3Store {
             }
         };
         let region = response.and_then(|response| response.headers().get("x-amz-bucket-region"));
-        let asked = self.client.config().region().map(|region| region.as_ref());
+        let client = self.client();
+        let asked = client.config().region().map(|region| region.as_ref());
         let region = region.filter(|region| Some(*region) != asked).map(str::to_owned);
         Said { status, code, text, region }
     }
@@ -130,14 +132,12 @@ impl S3Store {
 
 /// An error and its causes as one sentence.
 pub(super) fn causes(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut causes: Vec<String> =
-        std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string).collect();
-    causes.dedup();
-    let text = causes.join(": ");
-    match text.contains("UnknownIssuer") {
-        true => {
-            "its certificate is from an unknown authority: set AWS_CA_BUNDLE to a PEM file with that authority".into()
-        }
-        false => text,
+    let chain = || std::iter::successors(Some(error), |error| error.source());
+    if let Some(handshake) = chain().find(|cause| cause.is::<HandshakeError>()) {
+        return handshake.to_string();
     }
+
+    let mut causes: Vec<String> = chain().map(ToString::to_string).collect();
+    causes.dedup();
+    causes.join(": ")
 }

@@ -8,8 +8,6 @@ use std::sync::Arc;
 
 use aws_config::BehaviorVersion;
 use aws_sdk_s3::config::Credentials;
-use aws_smithy_http_client::proxy::ProxyConfig;
-use aws_smithy_http_client::tls::TlsContext;
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -60,8 +58,8 @@ fn options(endpoint: &str, bucket: &str, region: &str) -> S3Options {
 
 async fn store_of(options: S3Options, [key, secret]: [&str; 2]) -> S3Store {
     let credentials = Credentials::new(key, secret, None, None, "test");
-    let loader = aws_config::defaults(BehaviorVersion::latest()).credentials_provider(credentials);
-    S3Store::with(options, loader, ProxyConfig::disabled(), TlsContext::default()).await
+    let loader = move || aws_config::defaults(BehaviorVersion::latest()).credentials_provider(credentials.clone());
+    S3Store::with(options, |_| None, loader).await.expect("a store")
 }
 
 #[tokio::test]

@@ -2,18 +2,19 @@
 
 #![expect(deprecated, reason = "the new names of files in memory are in a crate that is needed for nothing else")]
 
+use std::time::Duration;
+
 use aws_config::BehaviorVersion;
 use aws_config::profile::ProfileFileCredentialsProvider;
 use aws_config::profile::profile_file::{ProfileFileKind, ProfileFiles};
-use aws_smithy_http_client::proxy::ProxyConfig;
-use aws_smithy_http_client::tls::TlsContext;
+use aws_sdk_s3::config::Credentials;
 use bytes::Bytes;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpListener;
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
 use ursula_test_s3::S3;
 
-use super::super::connect::{proxy, trusting};
-use super::{S3Store, options};
+use super::{S3Store, options, responding};
 use crate::store::tests::name;
 use crate::store::{Put, Store};
 
@@ -21,52 +22,100 @@ fn loader() -> aws_config::ConfigLoader {
     aws_config::defaults(BehaviorVersion::latest())
 }
 
+fn environment<'a>(variables: &'a [(&str, &str)]) -> impl Fn(&str) -> Option<String> + 'a {
+    |name| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned())
+}
+
+/// The size of an object, from a store with these environment variables.
+async fn size_with(endpoint: &str, variables: &[(&str, &str)]) -> Result<u64, String> {
+    let loader = || loader().credentials_provider(Credentials::new("key", "secret", None, None, "test"));
+    let store = S3Store::with(options(endpoint, "bucket", "eu-central-1"), environment(variables), loader).await?;
+    store.size(&name("object")).await.map_err(|error| error.to_string())
+}
+
 #[tokio::test]
 async fn only_https_uses_the_proxy() {
+    let (endpoint, certificate) = private_server().await;
+    let bundle = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&bundle, certificate).expect("a certificate");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address").to_string();
-    let of = |no_proxy: &'static str| {
-        let address = address.clone();
-        proxy(move |variable| match variable {
-            "HTTPS_PROXY" => Some(address.clone()),
-            "NO_PROXY" => Some(no_proxy.to_owned()),
-            _ => None,
-        })
-        .expect("a proxy")
+    let proxy = format!("user:password@{}", listener.local_addr().expect("an address"));
+    let size = async |endpoint: &str, no_proxy: &str| {
+        let bundle = bundle.path().to_str().expect("text");
+        size_with(endpoint, &[("HTTPS_PROXY", &proxy), ("NO_PROXY", no_proxy), ("AWS_CA_BUNDLE", bundle)]).await
     };
-    let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("an address");
-    let credentials = aws_sdk_s3::config::Credentials::new("key", "secret", None, None, "test");
-    let ask = async |proxy: ProxyConfig| {
-        let options = options(&format!("https://{free}"), "bucket", "eu-central-1");
-        let store =
-            S3Store::with(options, loader().credentials_provider(credentials.clone()), proxy, TlsContext::default())
-                .await;
-        let object = name("object");
-        store.size(&object).await.expect_err("no server listens")
+
+    let target = endpoint.trim_start_matches("https://");
+    let tunnel = async {
+        let mut client = BufReader::new(listener.accept().await.expect("a connection").0);
+        let mut head = String::new();
+        while client.read_line(&mut head).await.expect("a request") > 2 {}
+        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.expect("a response");
+        drop(copy_bidirectional(&mut client, &mut TcpStream::connect(target).await.expect("the store")).await);
+        head
     };
-    let proxied = async {
-        let (socket, _) = listener.accept().await.expect("a connection");
-        let mut line = String::new();
-        BufReader::new(socket).read_line(&mut line).await.expect("a request");
-        line
-    };
-    let (_, line) = tokio::join!(ask(of("")), proxied);
-    assert_eq!(line, format!("CONNECT {free} HTTP/1.1\r\n"));
-    tokio::select! {
-        _ = listener.accept() => panic!("it is not to be asked for this"),
-        _ = ask(of("127.0.0.1")) => {}
+    let (proxied, head) = tokio::join!(size(&endpoint, ""), tunnel);
+    assert_eq!(proxied, Ok(7));
+    assert!(head.starts_with(&format!("CONNECT {target} HTTP/1.1\r\n")), "{head}");
+    assert!(head.contains(": Basic dXNlcjpwYXNzd29yZA==\r\n"), "{head}");
+
+    drop(listener);
+    assert_eq!(size(&endpoint, "127.0.0.1").await, Ok(7));
+    assert_eq!(size(&responding(|_| SEVEN_BYTES.to_owned()).await, "").await, Ok(7));
+    for invalid in ["http://not an address", "socks5://127.0.0.1:1"] {
+        let refused = size_with(&endpoint, &[("HTTPS_PROXY", invalid)]).await.expect_err("no proxy");
+        assert!(refused.starts_with("HTTPS_PROXY is not"), "{refused}");
     }
-    assert!(proxy(|_| Some("http://not an address".to_owned())).is_err());
-    assert!(proxy(|_| None).expect("none").is_disabled());
 }
 
 /// A store with an AWS profile.
 async fn with_profile(endpoint: &str, profile: &str) -> S3Store {
     let profile = format!("[profile test]\n{profile}\n");
     let files = ProfileFiles::builder().with_contents(ProfileFileKind::Config, profile).build();
-    let profile = ProfileFileCredentialsProvider::builder().profile_files(files).profile_name("test").build();
-    let options = options(endpoint, S3::BUCKET, "eu-central-1");
-    S3Store::with(options, loader().credentials_provider(profile), ProxyConfig::disabled(), TlsContext::default()).await
+    with_profile_files(endpoint, files, &[]).await
+}
+
+/// A store that has no other source of credentials than the profile `test`.
+async fn with_profile_files(endpoint: &str, files: ProfileFiles, variables: &[(&str, &str)]) -> S3Store {
+    let loader = move || {
+        let profile = ProfileFileCredentialsProvider::builder().profile_files(files.clone()).profile_name("test");
+        loader().credentials_provider(profile.build())
+    };
+    S3Store::with(options(endpoint, S3::BUCKET, "eu-central-1"), environment(variables), loader).await.expect("a store")
+}
+
+#[tokio::test]
+async fn rotated_credentials_are_used_unless_their_file_is_broken() {
+    let key_length = |head: &str| head.split_once("Credential=").and_then(|(_, key)| key.find('/')).expect("a key");
+    let respond = move |head: &str| {
+        format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", key_length(head))
+    };
+    let endpoint = responding(respond).await;
+    let home = tempfile::TempDir::new().expect("a directory");
+    let path = home.path().join("credentials");
+    let rotate = |key: &str| {
+        std::fs::write(&path, format!("[test]\naws_access_key_id = {key}\naws_secret_access_key = secret\n"))
+    };
+    let let_time_pass = async || {
+        tokio::time::pause();
+        tokio::time::sleep(Duration::from_secs(25)).await;
+        tokio::time::resume();
+    };
+
+    rotate("a").expect("a file");
+    let files = ProfileFiles::builder().with_file(ProfileFileKind::Credentials, &path).build();
+    let variables = [("HOME", home.path().to_str().expect("text")), ("AWS_SHARED_CREDENTIALS_FILE", "~/credentials")];
+    let store = with_profile_files(&endpoint, files, &variables).await;
+    let used_key_length = async || store.size(&name("object")).await.expect("credentials");
+    assert_eq!(used_key_length().await, 1);
+
+    std::fs::write(&path, "[test]\naws_access_").expect("a file");
+    let_time_pass().await;
+    assert_eq!(used_key_length().await, 1);
+
+    rotate("bb").expect("a file");
+    let_time_pass().await;
+    assert_eq!(used_key_length().await, 2);
 }
 
 #[tokio::test]
@@ -85,13 +134,18 @@ async fn credentials_come_from_a_program() {
     }
 }
 
-/// Serves an object of 7 bytes over TLS. Returns the endpoint, and the certificate as PEM.
+const SEVEN_BYTES: &str = "HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\n";
+
+/// Serves an object of 7 bytes over TLS. Returns the endpoint, and as PEM its certificate, which is like that of `openssl req -x509`.
 async fn private_server() -> (String, String) {
-    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
-    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+    let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let key = KeyPair::generate().expect("a key");
+    let certificate = params.self_signed(&key).expect("a certificate");
+    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(key.serialize_der());
     let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
     let config = config.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
-    let config = config.with_single_cert(vec![made.cert.der().clone()], key.into()).expect("a key");
+    let config = config.with_single_cert(vec![certificate.der().clone()], key.into()).expect("a key");
     let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config));
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let endpoint = format!("https://{}", listener.local_addr().expect("an address"));
@@ -101,11 +155,11 @@ async fn private_server() -> (String, String) {
             let mut lines = BufReader::new(socket).lines();
             while lines.next_line().await.expect("a request").is_some_and(|line| !line.is_empty()) {}
             let socket = lines.get_mut();
-            socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\n").await.expect("a response");
+            socket.write_all(SEVEN_BYTES.as_bytes()).await.expect("a response");
             socket.shutdown().await.expect("an end");
         }
     });
-    (endpoint, made.cert.pem())
+    (endpoint, certificate.pem())
 }
 
 #[tokio::test]
@@ -113,24 +167,20 @@ async fn trusts_the_authorities_of_a_bundle() {
     let ((endpoint, own), (_, other)) = (private_server().await, private_server().await);
     let dir = tempfile::TempDir::new().expect("a directory");
     let path = dir.path().join("bundle.pem");
-    let bundle = |pem: &str| {
+    let variables = [("AWS_CA_BUNDLE", path.to_str().expect("text"))];
+    assert!(size_with(&endpoint, &variables).await.expect_err("no file").contains("bundle.pem"));
+    let size = async |pem: &[u8]| {
         std::fs::write(&path, pem).expect("a file");
-        trusting(&path)
+        size_with(&endpoint, &variables).await
     };
-    let size = async |tls: TlsContext| {
-        let credentials = aws_sdk_s3::config::Credentials::new("key", "secret", None, None, "test");
-        let (options, loader) =
-            (options(&endpoint, "bucket", "eu-central-1"), loader().credentials_provider(credentials));
-        S3Store::with(options, loader, ProxyConfig::disabled(), tls).await.size(&name("object")).await
-    };
-    assert_eq!(size(bundle(&format!("{other}{own}")).expect("a bundle")).await.expect("it is trusted"), 7);
-    let marked = bundle(&format!("\u{feff}{}", own.replace('\n', "\r"))).expect("a bundle");
-    assert_eq!(size(marked).await.expect("it is trusted"), 7);
-    let refused = size(TlsContext::default()).await.expect_err("it is not trusted").to_string();
-    assert!(refused.contains("set AWS_CA_BUNDLE") && !refused.contains('{'), "{refused}");
+
+    assert_eq!(size(&[other.as_bytes(), b"# F\xf6rst\n", own.as_bytes()].concat()).await, Ok(7));
+    assert_eq!(size(format!("\u{feff}{}", own.replace('\n', "\r")).as_bytes()).await, Ok(7));
+    let refused = size(other.as_bytes()).await.expect_err("it is not trusted");
+    assert!(refused.contains("self-signed") && refused.contains("set AWS_CA_BUNDLE"), "{refused}");
+    assert!(!refused.contains(['{', '(']), "{refused}");
 
     for invalid in ["", "text", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"] {
-        assert!(bundle(invalid).expect_err("no bundle").starts_with("AWS_CA_BUNDLE is "));
+        assert!(size(invalid.as_bytes()).await.expect_err("no bundle").starts_with("AWS_CA_BUNDLE is "));
     }
-    assert!(trusting(&dir.path().join("missing")).expect_err("no file").contains("missing"));
 }
