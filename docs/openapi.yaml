@@ -1426,7 +1426,11 @@ paths:
                 leases: { enum: [subscription, stream, null] }
                 description: { type: [string, "null"], maxLength: 4096 }
                 pending_only: { type: [boolean, "null"] }
-                webhook: { type: object, required: [url], properties: { url: { type: string, format: uri } } }
+                webhook:
+                  type: object
+                  properties:
+                    url: { type: string, format: uri }
+                    authorization: { type: [string, "null"], maxLength: 8192, description: Another URL needs it again. }
                 dead_letter:
                   type: [object, "null"]
                   properties:
@@ -2297,7 +2301,12 @@ components:
         pattern: { type: string, description: "`*` is one segment of a name, `**` any number of them.", examples: [runs/*] }
         streams: { type: array, items: { type: string } }
         wake_stream: { type: string, description: The JSON stream that receives an event for each wake. }
-        webhook: { type: object, required: [url], properties: { url: { type: string, format: uri } } }
+        webhook:
+          type: object
+          required: [url]
+          properties:
+            url: { type: string, format: uri }
+            authorization: { type: string, maxLength: 8192, description: The header `Authorization` for the receiver. No response has it. }
         lease_ttl_ms: { type: integer, minimum: 1000, maximum: 600000, default: 30000 }
         leases: { enum: [subscription, stream], default: subscription, description: What a lease is for. }
         description: { type: string, maxLength: 4096 }
@@ -2337,6 +2346,7 @@ components:
           required: [url]
           properties:
             url: { type: string }
+            has_authorization: { type: boolean }
             signing: { type: object, properties: { alg: { type: string }, kid: { type: string }, jwks_url: { type: string } } }
         wake_stream: { type: string }
         lease_ttl_ms: { type: integer }

@@ -142,9 +142,13 @@ cluster_settings! {
     "Webhooks" {
         /// Hosts that [webhooks](subscriptions.md#webhooks) may call: `hooks.example.com`, `*.example.com`, or `*` for all.
         ///
-        /// Needs `public_url`. Without hosts, the server sends no webhooks. In any case it calls only public addresses over HTTPS.
-        /// All gateways need the same hosts.
+        /// Needs `public_url`. Without hosts, the server sends no webhooks. Outside of `webhook_networks` it calls only public
+        /// addresses over HTTPS. All gateways need the same hosts.
         webhook_hosts: Vec<String> = Vec::new(), flag "HOST";
+        /// Private networks that webhooks may call, also without TLS, such as `"10.0.4.0/24"`.
+        ///
+        /// Only for hosts that `webhook_hosts` allows by another entry than `*`. All gateways need the same networks.
+        webhook_networks: Vec<String> = Vec::new();
         /// For development: webhooks may also call programs on this machine, without TLS.
         webhook_loopback: bool = false;
     }
@@ -266,7 +270,7 @@ impl Settings for GatewayConfig {
         if !self.public_url.as_ref().is_none_or(valid) {
             return Err("public_url must start with http:// or https://".to_owned());
         }
-        Policy::parse(&self.webhook_hosts, self.webhook_loopback)?;
+        self.webhook_policy()?;
         if !self.webhook_hosts.is_empty() && self.public_url.is_none() {
             return Err("webhook_hosts needs public_url: receivers call it to report their progress".to_owned());
         }
@@ -288,6 +292,10 @@ impl GatewayConfig {
 
     pub(crate) fn key_sources(&self) -> Vec<TokenProvider> {
         self.token_keys.iter().map(|keys| TokenProvider::of_keys(keys)).chain(self.token_providers.clone()).collect()
+    }
+
+    pub(crate) fn webhook_policy(&self) -> Result<Policy, String> {
+        Policy::parse(&self.webhook_hosts, self.webhook_loopback)?.with_networks(&self.webhook_networks)
     }
 
     pub(crate) fn has_audit_log(&self) -> bool {

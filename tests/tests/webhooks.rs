@@ -41,6 +41,7 @@ struct Receiver {
 /// A request that the receiver got.
 struct Hook {
     signature: String,
+    authorization: Option<String>,
     body: Vec<u8>,
 }
 
@@ -75,19 +76,21 @@ impl Hook {
     fn read(socket: &TcpStream) -> Hook {
         let mut reader = BufReader::new(socket);
         let (mut length, mut signature) = (0, String::new());
+        let mut authorization = None;
         loop {
             let mut line = String::new();
             reader.read_line(&mut line).expect("a line");
             match line.trim().split_once(": ") {
                 Some(("content-length", value)) => length = value.parse().expect("a number"),
                 Some(("webhook-signature", value)) => value.clone_into(&mut signature),
+                Some(("authorization", value)) => authorization = Some(value.to_owned()),
                 _ if line.trim().is_empty() => break,
                 _ => {}
             }
         }
         let mut body = vec![0; length];
         reader.read_exact(&mut body).expect("a body");
-        Hook { signature, body }
+        Hook { signature, authorization, body }
     }
 
     fn json(&self) -> Value {
@@ -233,6 +236,48 @@ fn receivers_report_to_the_callback_url() {
         assert_eq!(parsed(&reported), json!({ "ok": true, "next_wake": false }));
         let repeated = server.request("POST", &path, &[("authorization", &token)], report.to_string());
         assert_eq!((repeated.status, &parsed(&repeated)["error"]["code"]), (409, &json!("FENCED")));
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn only_the_receiver_gets_the_authorization() {
+    with_only_loopback("only_the_receiver_gets_the_authorization", || {
+        let folder = TempDir::new().expect("a folder");
+        let receiver = Receiver::start(&["HTTP/1.1 401 Unauthorized\r\nretry-after: 3600\r\n\r\n", DONE]);
+        let first = server(&folder);
+        let webhook = json!({ "url": receiver.url, "authorization": "Bearer madeup-1" });
+        let body = json!({ "type": "webhook", "pattern": "**", "webhook": webhook });
+        assert_eq!(parsed(&first.request("PUT", MAIL, &[], body.to_string()))["webhook"]["has_authorization"], true);
+        append(&first, "mail/1");
+        assert_eq!(receiver.next().authorization.as_deref(), Some("Bearer madeup-1"));
+        eventually("a failure", || (parsed(&first.request("GET", MAIL, &[], ""))["status"] == "failed").then_some(()));
+
+        // A new secret ends the pause.
+        let patched = first.request("PATCH", MAIL, &[], r#"{"webhook":{"authorization":"Bearer madeup-2"}}"#);
+        let hook = receiver.next();
+        assert_eq!(hook.authorization.as_deref(), Some("Bearer madeup-2"));
+
+        let paths = [
+            MAIL,
+            "/v1/stream/__ds/subscriptions",
+            "/default/~ds/subscriptions/mail/bootstrap",
+            "/default/__ds/search",
+        ];
+        let mut shown = paths.map(|path| first.request("GET", path, &[], "").text()).concat();
+        shown.extend([patched.text(), hook.json().to_string(), first.gateway().output()]);
+        assert!(!shown.contains("madeup"), "{shown}");
+
+        eventually("the end of the work", || {
+            let streams =
+                parsed(&first.request("GET", &format!("{MAIL}?pending_only=true"), &[], ""))["streams"].clone();
+            (streams == json!([])).then_some(())
+        });
+        first.gateway().kill();
+        drop(first);
+        let second = server(&folder);
+        append(&second, "mail/2");
+        assert_eq!(receiver.next().authorization.as_deref(), Some("Bearer madeup-2"));
     });
 }
 

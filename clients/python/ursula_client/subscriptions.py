@@ -38,6 +38,8 @@ class SubscriptionOptions(TypedDict, total=False):
     description: str | None
     webhook: str | None
     """The URL that the server calls instead of waking workers."""
+    authorization: str | None
+    """The header `Authorization` for the webhook, such as `Bearer TOKEN`. The server never shows it."""
     pending_only: bool | None
     """Requests to the webhook list only the streams with work."""
 
@@ -93,6 +95,8 @@ def fields_of(settings: Mapping[str, Any]) -> dict[str, Any]:
         fields["lease_ttl_ms"] = None if ttl is None else round(seconds_of("lease_ttl", ttl) * 1000)
     if "webhook" in settings:
         fields["webhook"] = {"url": settings["webhook"]}
+    if "authorization" in settings:
+        fields.setdefault("webhook", {})["authorization"] = settings["authorization"]
     if "max_attempts" in settings:
         fields["dead_letter"] = {"max_attempts": settings["max_attempts"]}
     if settings.get("dead_letter") is not None:
@@ -113,6 +117,8 @@ def definition_of(pattern: str | None, streams: object, wake_stream: str, start:
         raise ValueError(f'a subscription begins "now" or at the "start", not at {start!r}')
     fields = without_none(fields_of({"dead_letter": None, **settings}))
     if fields.get("webhook"):
+        if "url" not in fields["webhook"]:
+            raise ValueError("authorization needs a webhook")
         if wake_stream != WAKE_STREAM:
             raise ValueError("a subscription has a webhook or a wake_stream, not both")
         fields["type"] = "webhook"
@@ -196,6 +202,8 @@ def check_echo(fields: Mapping[str, Any], answer: Answer) -> None:
             if name in ECHOED and not confirms(described.get(name, ECHOED[name]), wanted):
                 message = f"the subscription exists, but the gateway has not applied {name}: upgrade the gateway, or call update"
                 raise UnsupportedError(message, may_be_applied=True)
+        if fields.get("webhook", {}).get("authorization") and not described["webhook"].get("has_authorization"):
+            raise UnsupportedError("the subscription exists, but without authorization: upgrade the gateway", may_be_applied=True)
 
 
 def confirms(echoed: object, wanted: object) -> bool:

@@ -339,6 +339,10 @@ suite("subscriptions", () => {
     const hook = clientOf(own).subscription("hook")
     const settings = { streams: ["a"], webhook: `${own.url}/first`, deadLetter: "dead", description: "mail" }
     assert.deepEqual([await hook.create(settings), await hook.create(settings)], [true, false])
+    await hook.update({ authorization: "Bearer madeup" })
+    assert.equal(await hook.create({ ...settings, authorization: "Bearer madeup" }), false)
+    await assert.rejects(hook.update({ webhook: `${own.url}/second` }), /needs webhook.authorization/)
+    await hook.update({ authorization: null })
     await hook.update({ webhook: `${own.url}/second`, maxAttempts: 7, description: null })
     const { webhook, deadLetter, maxAttempts, description } = await hook.info()
     assert.deepEqual([webhook, deadLetter, maxAttempts, description], [`${own.url}/second`, "dead", 7, undefined])
@@ -353,6 +357,7 @@ suite("subscriptions", () => {
     await assert.rejects(subscription.create({}), /needs `pattern` or `streams`/)
     await assert.rejects(subscription.create({ pattern: "a", lease: 1 } as never), /`lease` is no setting/)
     await assert.rejects(subscription.create({ pattern: "a", maxAttempts: 3 }), /needs `deadLetter`/)
+    await assert.rejects(subscription.create({ pattern: "a", authorization: "Bearer madeup" }), /needs `webhook`/)
     await assert.rejects(subscription.create({ pattern: "a", from: "end" as never }), RangeError)
     await assert.rejects(subscription.update({ pattern: "a" } as never), /cannot be changed in place/)
     await assert.rejects(subscription.update({ leaseTtlMs: NaN }), /no whole number/)

@@ -61,6 +61,7 @@ impl SubscriptionMetrics {
                 | Event::StateV2(_)
                 | Event::StateV3(_)
                 | Event::StateV4(_)
+                | Event::StateV5(_)
                 | Event::Replaying { .. }
                 | Event::Replayed(..)
                 | Event::Linked { .. }

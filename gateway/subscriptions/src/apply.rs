@@ -24,7 +24,11 @@ impl State {
 
     pub(crate) fn apply(&mut self, event: Event) {
         match event {
-            Event::State(state) | Event::StateV2(state) | Event::StateV3(state) | Event::StateV4(state) => {
+            Event::State(state)
+            | Event::StateV2(state)
+            | Event::StateV3(state)
+            | Event::StateV4(state)
+            | Event::StateV5(state) => {
                 *self = *state;
             }
             Event::Lease { generation, event } => self.apply_to_wake(Some(generation), *event),

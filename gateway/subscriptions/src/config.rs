@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use ursula_common::StreamName;
 
+use crate::authorization::Authorization;
 use crate::error::{SubscriptionError, invalid};
 use crate::input::{self, List};
 use crate::pattern::Pattern;
@@ -55,6 +56,9 @@ impl std::fmt::Display for SubscriptionId {
 pub struct Config {
     /// How workers are woken.
     pub kind: Kind,
+    /// What a webhook sends to its receiver in the header of this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authorization: Option<Authorization>,
     /// The pattern of the linked streams. Valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
@@ -183,10 +187,11 @@ struct CreateBody {
     keep_pauses: Option<bool>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct WebhookBody {
-    pub(crate) url: String,
+struct WebhookBody {
+    url: String,
+    authorization: Option<Authorization>,
 }
 
 impl Config {
@@ -196,6 +201,7 @@ impl Config {
     /// [`SubscriptionError::Invalid`].
     pub fn parse(body: &[u8]) -> Result<Config, SubscriptionError> {
         let body: CreateBody = input::parse(body)?;
+        let authorization = body.webhook.as_ref().and_then(|webhook| webhook.authorization.clone());
         let kind = match (&*body.kind, body.webhook, body.wake_stream) {
             ("webhook", Some(webhook), None) => Kind::Webhook(webhook.url),
             ("webhook", None, _) => return Err(invalid("a subscription of type webhook needs webhook.url")),
@@ -212,6 +218,7 @@ impl Config {
         let streams: BTreeSet<_> = paths(&body.streams.map(|list| list.0).unwrap_or_default())?.into_iter().collect();
         let config = Config {
             kind,
+            authorization,
             pattern: pattern.map(|pattern| pattern.as_str().to_owned()),
             streams,
             lease_ttl_ms: body.lease_ttl_ms.unwrap_or(DEFAULT_LEASE_MS),
@@ -228,6 +235,9 @@ impl Config {
     /// Checks the settings that can change later.
     pub(crate) fn checked(mut self) -> Result<Config, SubscriptionError> {
         self.dead_letter = self.dead_letter.map(|dead| dead.checked(&self.kind)).transpose()?;
+        if let Some(authorization) = &self.authorization {
+            authorization.check()?;
+        }
         if self.pending_only && matches!(self.kind, Kind::PullWake(_)) {
             return Err(invalid("pending_only belongs to webhooks: workers send it with each claim"));
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ursula_common::Millis;
 
+use crate::authorization::Authorization;
 use crate::body::{Link, WakeEvent};
 use crate::config::Kind;
 use crate::cursors::Cursor;
@@ -25,6 +26,8 @@ pub enum Delivery {
     Webhook {
         /// Its URL. It must be checked again before each request.
         url: String,
+        /// The secret that the receiver wants.
+        authorization: Option<Authorization>,
         /// The wake.
         wake_id: String,
         /// Its generation.
@@ -116,6 +119,7 @@ impl State {
         Some(match &self.config.kind {
             Kind::Webhook(url) => Delivery::Webhook {
                 url: url.clone(),
+                authorization: self.config.authorization.clone(),
                 wake_id: wake.id.clone(),
                 generation,
                 streams: self.links_of_wake(wake, tails, pending_only),

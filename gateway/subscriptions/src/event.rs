@@ -26,6 +26,8 @@ pub enum Event {
     StateV3(Box<State>),
     /// The same with a sweep, replays, a start at the beginning, or leases with earlier settings.
     StateV4(Box<State>),
+    /// The same with a secret for the receiver of webhooks.
+    StateV5(Box<State>),
     /// A record about the wake of one stream, not about that of the subscription.
     Lease {
         /// The generation of that wake.
@@ -167,13 +169,16 @@ pub enum Note {
 
 impl Event {
     /// The record with a whole state. Earlier versions would drop a horizon or a dead-letter stream and deliver finished streams
-    /// again, or give a stream with a lease a second holder. So such a state gets a record that they refuse.
+    /// again, give a stream with a lease a second holder, or lose the secret of a webhook. So such a state gets a record that
+    /// they refuse.
     pub fn whole(state: &State) -> Event {
         let needs_v4 = state.sweep.is_some()
             || state.replayed.is_some()
             || state.config.from == Start::Start
             || state.wakes().any(|(_, wake)| wake.ttl_ms.is_some());
-        let record = if needs_v4 {
+        let record = if state.config.authorization.is_some() {
+            Event::StateV5
+        } else if needs_v4 {
             Event::StateV4
         } else if state.has_stream_leases() {
             Event::StateV3
@@ -188,7 +193,11 @@ impl Event {
     /// The whole state, if the record has one.
     pub fn state(&self) -> Option<&State> {
         match self {
-            Event::State(state) | Event::StateV2(state) | Event::StateV3(state) | Event::StateV4(state) => Some(state),
+            Event::State(state)
+            | Event::StateV2(state)
+            | Event::StateV3(state)
+            | Event::StateV4(state)
+            | Event::StateV5(state) => Some(state),
             _ => None,
         }
     }

@@ -14,13 +14,14 @@
 //!
 //! | files | own |
 //! |---|---|
-//! | `limits`, `error`, `input`, `pauses`, `pattern`, `config`, `patch`, `linked`, `body` | settings and requests |
+//! | `limits`, `error`, `input`, `pauses`, `pattern`, `authorization`, `config`, `patch`, `linked`, `body` | settings and requests |
 //! | `tail`, `cursors`, `sharded`, `sweep`, `stalls`, `replay`, `wake`, `stream_leases`, `token` | the parts of a state |
 //! | `state`, `position`, `leases`, `event`, `apply` | the state and its log |
 //! | `tails`, `work`, `links`, `view`, `delivery` | the streams, and what follows from them and a state |
 //! | `transition` | decisions |
 
 mod apply;
+mod authorization;
 mod body;
 mod config;
 mod cursors;
@@ -50,6 +51,7 @@ mod view;
 mod wake;
 mod work;
 
+pub use authorization::Authorization;
 pub use body::{
     Ack, AckBody, AddBody, ClaimBody, Claimed, DeadLetterEvent, Failure, Link, ReleaseBody, RenewBody, Renewal,
     Renewed, ReplayBody, Replayed, WakeEvent,

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Deserializer};
 
-use crate::config::{self, Config, DEFAULT_LEASE_MS, DeadLetterConfig, Kind, Leases, Start, WebhookBody};
+use crate::authorization::Authorization;
+use crate::config::{self, Config, DEFAULT_LEASE_MS, DeadLetterConfig, Kind, Leases, Start};
 use crate::error::{SubscriptionError, invalid};
 use crate::input::{self, List};
 use crate::pattern::Pattern;
@@ -18,7 +19,7 @@ pub struct Patch {
     leases: Field<Leases>,
     dead_letter: Field<DeadLetterPatch>,
     description: Field<String>,
-    webhook: Field<WebhookBody>,
+    webhook: Field<WebhookPatch>,
     pending_only: Field<bool>,
     #[serde(rename = "type")]
     kind: Field<String>,
@@ -33,6 +34,13 @@ pub struct Patch {
 struct DeadLetterPatch {
     stream: Field<String>,
     max_attempts: Field<u32>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct WebhookPatch {
+    url: Field<String>,
+    authorization: Field<Authorization>,
 }
 
 /// A member of a merge patch.
@@ -91,7 +99,7 @@ impl Patch {
         }
         match (&self.webhook, &mut config.kind) {
             (Field::Absent, _) | (Field::Given(None), Kind::PullWake(_)) => {}
-            (Field::Given(Some(webhook)), Kind::Webhook(url)) => url.clone_from(&webhook.url),
+            (Field::Given(Some(webhook)), Kind::Webhook(url)) => webhook.apply(url, &mut config.authorization)?,
             (Field::Given(None), Kind::Webhook(_)) => {
                 return Err(invalid("a subscription of type webhook needs webhook.url"));
             }
@@ -137,6 +145,27 @@ impl Patch {
             }
         }
         Ok(matches!(self.from, Field::Given(from) if from.unwrap_or_default() != before.from).then_some("from"))
+    }
+}
+
+impl WebhookPatch {
+    fn apply(&self, url: &mut String, authorization: &mut Option<Authorization>) -> Result<(), SubscriptionError> {
+        let new_url = match &self.url {
+            Field::Absent => url.clone(),
+            Field::Given(Some(given)) => given.clone(),
+            Field::Given(None) => return Err(invalid("a subscription of type webhook needs webhook.url")),
+        };
+
+        match &self.authorization {
+            Field::Given(given) => authorization.clone_from(given),
+            // Otherwise a client could learn the secret by naming a receiver of its own.
+            Field::Absent if authorization.is_some() && new_url != *url => {
+                return Err(invalid("another webhook.url needs webhook.authorization again, or null to remove it"));
+            }
+            Field::Absent => {}
+        }
+        *url = new_url;
+        Ok(())
     }
 }
 

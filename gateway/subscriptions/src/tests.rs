@@ -1,5 +1,6 @@
 //! Subscriptions without a server: streams are a table, and time is a number.
 
+mod authorization;
 mod claims;
 mod clocks;
 mod configuration;

@@ -107,6 +107,8 @@ struct LinkView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct WebhookView {
     url: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_authorization: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     signing: Option<Signing>,
 }
@@ -132,8 +134,9 @@ impl View {
             let retry_at = stalled.map(|stalled| stalled.retry_at).filter(|at| *at > 0 && holder.is_none());
             LinkView { path, link_type, acked_offset, holder, attempts, retry_at }
         };
+        let has_authorization = state.config.authorization.is_some();
         let webhook = match &state.config.kind {
-            Kind::Webhook(url) => Some(WebhookView { url: url.clone(), signing }),
+            Kind::Webhook(url) => Some(WebhookView { url: url.clone(), has_authorization, signing }),
             Kind::PullWake(_) => None,
         };
         let retrying = state.stalls.streams.values().filter(|stalled| stalled.attempts > 0);

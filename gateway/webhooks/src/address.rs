@@ -1,6 +1,8 @@
-//! Which addresses belong to the public internet.
+//! Which addresses belong to the public internet, and which others an operator can allow.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use ipnet::IpNet;
 
 /// IPv4 networks that are private, local or reserved (RFC 6890), with the length of their prefix.
 const NOT_PUBLIC: [(Ipv4Addr, u32); 16] = [
@@ -34,6 +36,30 @@ const NOT_PUBLIC_V6: [(Ipv6Addr, u32); 4] = [
 
 /// The prefix under which networks without IPv4 reach IPv4 addresses (RFC 6052).
 const TRANSLATED: (Ipv6Addr, u32) = (Ipv6Addr::new(0x64, 0xff9b, 0, 0, 0, 0, 0, 0), 96);
+
+/// The ranges for networks of an organisation. Loopback and link-local addresses are not among them.
+pub(crate) const PRIVATE: [IpNet; 5] = [
+    IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 0)), 8),
+    IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(100, 64, 0, 0)), 10),
+    IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(172, 16, 0, 0)), 12),
+    IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(192, 168, 0, 0)), 16),
+    IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0xfc00, 0, 0, 0, 0, 0, 0, 0)), 7),
+];
+
+/// Where clouds serve metadata and credentials within those ranges: Alibaba, AWS, Google and Oracle.
+const METADATA: [IpNet; 4] = [
+    IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)), 32),
+    IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0)), 32),
+    IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)), 128),
+    IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0xfd00, 0xc1, 0, 0, 0, 0, 0xa9fe, 0xa9fe)), 128),
+];
+
+/// Whether an address is in one of these private networks, and is no metadata service.
+pub(crate) fn is_in_networks(address: IpAddr, networks: &[IpNet]) -> bool {
+    let address = address.to_canonical();
+    let has_address = |network: &IpNet| network.contains(&address);
+    networks.iter().any(has_address) && !METADATA.iter().any(has_address)
+}
 
 /// Whether an address belongs to the public internet.
 pub(crate) fn is_public(address: IpAddr) -> bool {

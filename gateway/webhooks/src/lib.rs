@@ -12,5 +12,5 @@ mod target;
 
 pub use keys::{KeyRing, Secret, UnusableKeys};
 pub use network::{Connection, Internet, Network, Socket};
-pub use send::{Answer, SendError, Sender};
+pub use send::{Answer, Message, SendError, Sender};
 pub use target::{Policy, Target, Unsafe};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, HOST, RETRY_AFTER, USER_AGENT};
-use http::{HeaderName, Request, Response, StatusCode};
+use http::header::{ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST, RETRY_AFTER, USER_AGENT};
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
@@ -27,6 +27,16 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest answer that is read.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
+
+/// What a receiver gets.
+pub struct Message<'a> {
+    /// JSON.
+    pub body: Bytes,
+    /// The header `Webhook-Signature`.
+    pub signature: &'a str,
+    /// The header `Authorization`, which is secret.
+    pub authorization: Option<&'a str>,
+}
 
 /// What a receiver answered to a webhook that it accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,18 +141,18 @@ impl Sender {
         timeout(LOOKUP_TIMEOUT, self.addresses(&target)).await.unwrap_or_else(|_| Err(late())).map(drop)
     }
 
-    /// Sends a JSON body with its signature, and reads the answer, all within `limit`. Redirects are failures.
+    /// Sends a message, and reads the answer, all within `limit`. Redirects are failures.
     ///
     /// # Errors
     /// Why the receiver has not accepted the webhook. It may have received it.
-    pub async fn send(&self, url: &str, body: Bytes, signature: &str, limit: Duration) -> Result<Answer, SendError> {
+    pub async fn send(&self, url: &str, message: Message<'_>, limit: Duration) -> Result<Answer, SendError> {
         let target = self.policy.check(url)?;
         let deadline = Instant::now() + limit;
         let late = |_| format!("nothing within {} s", limit.as_secs_f32());
         let unreachable = |reason| SendError::Unreachable { target: target.to_string(), reason };
         let socket = timeout_at(deadline, self.connect(&target)).await.map_err(|at| unreachable(late(at)))??;
         let lost = |reason| SendError::Lost { target: target.to_string(), reason };
-        let asked = timeout_at(deadline, ask(socket, &target, body, signature)).await;
+        let asked = timeout_at(deadline, ask(socket, &target, message)).await;
         asked.map_err(|at| lost(late(at)))?
     }
 
@@ -177,17 +187,23 @@ impl Sender {
 }
 
 /// Sends the request on a connection that is used only once.
-async fn ask(socket: Socket, target: &Target, body: Bytes, signature: &str) -> Result<Answer, SendError> {
+async fn ask(socket: Socket, target: &Target, message: Message<'_>) -> Result<Answer, SendError> {
     let lost = |reason: String| SendError::Lost { target: target.to_string(), reason };
-    let request = Request::post(target.path.to_string())
+    let mut request = Request::post(target.path.to_string())
         .header(HOST, &target.authority)
         .header(USER_AGENT, "ursula")
         .header(CONTENT_TYPE, "application/json")
         .header(ACCEPT, "application/json")
         .header(CONNECTION, "close")
-        .header(SIGNATURE, signature)
-        .body(Full::new(body))
+        .header(SIGNATURE, message.signature)
+        .body(Full::new(message.body))
         .map_err(|error| lost(error.to_string()))?;
+    if let Some(secret) = message.authorization {
+        let mut value = HeaderValue::from_str(secret).map_err(|error| lost(error.to_string()))?;
+        value.set_sensitive(true);
+        request.headers_mut().insert(AUTHORIZATION, value);
+    }
+
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(socket)).await.map_err(|error| lost(error.to_string()))?;
     let answer = async move {

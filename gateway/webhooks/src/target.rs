@@ -5,8 +5,9 @@ use std::net::{IpAddr, SocketAddr};
 
 use http::Uri;
 use http::uri::{PathAndQuery, Scheme};
+use ipnet::IpNet;
 
-use crate::address::is_public;
+use crate::address::{PRIVATE, is_in_networks, is_public};
 
 /// The longest URL of a receiver.
 const URL_BYTES_MAX: usize = 2048;
@@ -18,7 +19,7 @@ pub enum Unsafe {
     #[error("it must be a URL such as https://hooks.example.com/ursula, of at most {URL_BYTES_MAX} bytes")]
     Malformed,
     /// It contains a user or a password.
-    #[error("it must not contain a user or a password")]
+    #[error("it must not contain a user or a password: use webhook.authorization")]
     Credentials,
     /// It has a fragment, which no request can contain.
     #[error("it must not contain a fragment")]
@@ -37,15 +38,18 @@ pub enum Unsafe {
         /// The reason.
         reason: String,
     },
-    /// The host has an address that is not on the public internet.
-    #[error("the host {0} has an address that is not public")]
+    /// The host has an address that is neither on the public internet nor in an allowed network.
+    #[error(
+        "the host {0} has an address that is not public: the operator allows private ones with webhook_networks, for hosts that webhook_hosts names"
+    )]
     Address(String),
 }
 
-/// The hosts that the operator allows.
+/// The hosts and the private networks that the operator allows.
 #[derive(Debug, Clone, Default)]
 pub struct Policy {
     hosts: Vec<Hosts>,
+    networks: Vec<IpNet>,
     allows_loopback: bool,
 }
 
@@ -83,7 +87,35 @@ impl Policy {
             }
             Err(format!("webhook_hosts: {text} is not a host such as hooks.example.com, *.example.com or *"))
         };
-        Ok(Policy { hosts: hosts.iter().map(parse).collect::<Result<_, _>>()?, allows_loopback })
+        let hosts = hosts.iter().map(parse).collect::<Result<_, _>>()?;
+        Ok(Policy { hosts, networks: Vec::new(), allows_loopback })
+    }
+
+    /// Also allows these private addresses and networks, with or without TLS. They do not count for the entry `*`, which would
+    /// open every service in them to every client.
+    ///
+    /// # Errors
+    /// A sentence that names the entry.
+    pub fn with_networks(mut self, networks: &[String]) -> Result<Policy, String> {
+        for text in networks {
+            let Ok(network) = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) else {
+                return Err(format!(
+                    "webhook_networks: {text} is neither an address nor a network such as 10.0.4.0/24"
+                ));
+            };
+            if !PRIVATE.iter().any(|range| range.contains(&network)) {
+                let ranges = PRIVATE.map(|range| range.to_string()).join(", ");
+                return Err(format!("webhook_networks: {text} is not within one of the private ranges {ranges}"));
+            }
+            self.networks.push(network);
+        }
+
+        if !self.networks.is_empty() && self.hosts.iter().all(|hosts| *hosts == Hosts::Any) {
+            return Err(
+                "webhook_networks needs the names of its hosts in webhook_hosts: * allows only public ones".to_owned()
+            );
+        }
+        Ok(self)
     }
 
     /// Whether no webhook can be sent at all.
@@ -118,6 +150,7 @@ impl Policy {
         let is_encrypted = match uri.scheme() {
             Some(scheme) if *scheme == Scheme::HTTPS => true,
             Some(scheme) if *scheme == Scheme::HTTP && is_loopback && self.allows_loopback => false,
+            Some(scheme) if *scheme == Scheme::HTTP && self.may_be_private(&host) => false,
             Some(scheme) if *scheme == Scheme::HTTP => return Err(Unsafe::Plain),
             _ => return Err(Unsafe::Malformed),
         };
@@ -133,23 +166,33 @@ impl Policy {
         })
     }
 
-    /// Checks all addresses of the host of a target. One that is not public is enough to refuse the host, because it must not
+    /// Checks all addresses of the host of a target. One that is not allowed is enough to refuse the host, because it must not
     /// matter which address is used.
     ///
     /// # Errors
-    /// [`Unsafe::Address`], or [`Unsafe::Unknown`] without an address.
+    /// [`Unsafe::Address`], [`Unsafe::Plain`] for a public address without TLS, or [`Unsafe::Unknown`] without an address.
     pub(crate) fn admit(&self, target: &Target, addresses: &[SocketAddr]) -> Result<(), Unsafe> {
-        let is_allowed = |at: &SocketAddr| {
-            let is_loopback = self.allows_loopback && at.ip().to_canonical().is_loopback();
-            is_loopback || target.is_encrypted && is_public(at.ip())
-        };
         if addresses.is_empty() {
             return Err(Unsafe::Unknown { host: target.host.clone(), reason: "it has no address".to_owned() });
         }
-        match addresses.iter().all(is_allowed) {
-            true => Ok(()),
-            false => Err(Unsafe::Address(target.host.clone())),
+
+        let may_be_private = self.may_be_private(&target.host);
+        for address in addresses.iter().map(SocketAddr::ip) {
+            let is_loopback = self.allows_loopback && address.to_canonical().is_loopback();
+            let is_private = may_be_private && is_in_networks(address, &self.networks);
+            if is_loopback || is_private || target.is_encrypted && is_public(address) {
+                continue;
+            }
+            if may_be_private && is_public(address) {
+                return Err(Unsafe::Plain);
+            }
+            return Err(Unsafe::Address(target.host.clone()));
         }
+        Ok(())
+    }
+
+    fn may_be_private(&self, host: &str) -> bool {
+        !self.networks.is_empty() && self.hosts.iter().any(|hosts| *hosts != Hosts::Any && hosts.contain(host))
     }
 }
 

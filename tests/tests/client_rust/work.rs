@@ -235,6 +235,22 @@ fn a_subscription_is_created_changed_and_deleted() {
 }
 
 #[test]
+fn a_webhook_gets_and_loses_its_authorization() {
+    let server = Server::dev_with_settings("[gateway]\nwebhook_loopback = true");
+    block(async {
+        let hook = client(&server.base_url).subscription("hook");
+        let options = SubscriptionOptions::default().pattern("jobs/*").authorization("Bearer madeup");
+        assert!(!format!("{options:?}").contains("madeup"));
+        assert!(hook.create(&options).await.expect_err("no webhook").to_string().contains("needs a webhook"));
+        hook.create(&options.webhook(&server.base_url)).await.expect("it is created");
+
+        let moved = SubscriptionOptions::default().webhook(&format!("{}/other", server.base_url));
+        assert_eq!(code(hook.update(&moved).await), "INVALID_REQUEST");
+        hook.update(&moved.authorization(None)).await.expect("it is changed");
+    });
+}
+
+#[test]
 fn the_writer_of_a_lease_writes_text_and_closes_its_stream() {
     let server = Server::dev();
     block(async {

@@ -2,6 +2,7 @@
 
 use clap::{ArgGroup, Args};
 use serde_json::{Map, Value, json};
+use ursula_common::encoding;
 
 /// Settings of a new subscription.
 #[derive(Debug, Args)]
@@ -16,7 +17,7 @@ pub(super) struct Settings {
     #[arg(long, value_name = "NAME")]
     stream: Vec<String>,
     /// Wake workers with an event in this JSON stream.
-    #[arg(long, value_name = "NAME", conflicts_with = "all_streams")]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["all_streams", "authorization"])]
     wake_stream: Option<String>,
     /// Where work begins in the streams that exist already. The default of the server is now.
     #[arg(long, value_name = "WHERE", value_parser = ["now", "start"])]
@@ -33,6 +34,9 @@ pub(super) struct Changes {
     /// Try failing messages for ever. The dead-letter stream stays.
     #[arg(long, conflicts_with_all = ["dead_letter", "max_attempts"])]
     no_dead_letter: bool,
+    /// Send no Authorization header to the webhook any more.
+    #[arg(long, conflicts_with = "authorization")]
+    no_authorization: bool,
     // The server says why these cannot change, and accepts their present values.
     #[arg(long, hide = true)]
     pattern: Option<String>,
@@ -48,6 +52,9 @@ struct Changeable {
     /// Wake a program with a request to this URL.
     #[arg(long, value_name = "URL")]
     webhook: Option<String>,
+    /// File with the Authorization header for the webhook, such as `Bearer TOKEN`. The server never shows it.
+    #[arg(long = "authorization-file", value_name = "FILE", value_parser = read_secret)]
+    authorization: Option<String>,
     /// List all streams in each webhook, not only those with work.
     #[arg(long)]
     all_streams: bool,
@@ -90,6 +97,9 @@ impl Changes {
         set(&mut fields, "pattern", self.pattern.as_deref());
         set(&mut fields, "wake_stream", self.wake_stream.as_deref());
         set(&mut fields, "from", self.from.as_deref());
+        if self.no_authorization {
+            fields.entry("webhook").or_insert(json!({}))["authorization"] = Value::Null;
+        }
         Value::Object(fields)
     }
 }
@@ -99,14 +109,24 @@ impl Changeable {
         let mut dead_letter = Map::new();
         set(&mut dead_letter, "stream", self.dead_letter.as_deref());
         set(&mut dead_letter, "max_attempts", self.max_attempts);
+        let mut webhook = Map::new();
+        set(&mut webhook, "url", self.webhook.as_deref());
+        set(&mut webhook, "authorization", self.authorization.as_deref());
         let mut fields = Map::new();
-        set(&mut fields, "webhook", self.webhook.as_ref().map(|url| json!({ "url": url })));
+        set(&mut fields, "webhook", Some(webhook).filter(|given| !given.is_empty()));
         set(&mut fields, "dead_letter", Some(dead_letter).filter(|given| !given.is_empty()));
         set(&mut fields, "lease_ttl_ms", self.lease);
         set(&mut fields, "leases", self.leases.as_deref());
         set(&mut fields, "description", self.description.as_deref());
         fields
     }
+}
+
+/// A secret in a flag would show in the list of processes, and in the history of the shell.
+fn read_secret(path: &str) -> Result<String, String> {
+    let contents = std::fs::read(path).map_err(|error| error.to_string())?;
+    let text = encoding::decode(&contents).map_err(|error| error.to_string())?;
+    Ok(text.trim().to_owned())
 }
 
 fn set(fields: &mut Map<String, Value>, name: &str, value: Option<impl Into<Value>>) {

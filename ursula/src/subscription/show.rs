@@ -5,7 +5,7 @@ use ursula_common::clock::SystemClock;
 use ursula_common::{Clock, Millis};
 
 /// The fields that `ursula subscription show` prints: their names there, and where they are in a response.
-const SHOWN: [(&str, &str); 22] = [
+const SHOWN: [(&str, &str); 23] = [
     ("id", "/id"),
     ("type", "/type"),
     ("status", "/status"),
@@ -14,6 +14,7 @@ const SHOWN: [(&str, &str); 22] = [
     ("pattern", "/pattern"),
     ("wake_stream", "/wake_stream"),
     ("webhook", "/webhook/url"),
+    ("authorization", "/webhook/has_authorization"),
     ("lease_ttl_ms", "/lease_ttl_ms"),
     ("leases", "/leases"),
     ("leased", "/leased_streams"),

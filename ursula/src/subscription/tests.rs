@@ -32,6 +32,18 @@ fn flags_become_fields() {
 }
 
 #[test]
+fn the_secret_of_a_webhook_comes_from_a_file() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, "Bearer madeup\n").expect("a secret");
+    let with = |target, path| parsed(&["--pattern", "a", target, "u", "--authorization-file", path]);
+
+    let path = file.path().to_str().expect("text");
+    let webhook = with("--webhook", path).expect("valid flags")["webhook"].clone();
+    assert_eq!(webhook, json!({ "url": "u", "authorization": "Bearer madeup" }));
+    assert_eq!([with("--wake-stream", path), with("--webhook", "missing")], [None, None]);
+}
+
+#[test]
 fn streams_and_one_target_are_needed() {
     let incomplete: [&[&str]; 4] = [
         &[],
@@ -63,6 +75,7 @@ fn an_update_names_only_what_changes() {
     assert_eq!(patch("--max-attempts=9"), json!({ "dead_letter": { "max_attempts": 9 } }));
     assert_eq!(patch("--no-dead-letter"), json!({ "dead_letter": null }));
     assert_eq!(patch("--webhook=u"), json!({ "webhook": { "url": "u" } }));
+    assert_eq!(patch("--no-authorization"), json!({ "webhook": { "authorization": null } }));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Creates, changes, describes and deletes subscriptions. A setting that the gateway ignores is an error.
 
+use std::fmt;
 use std::time::Duration;
 
 use http::{Method, StatusCode};
@@ -19,10 +20,20 @@ const WAKE_MAX_AGE: Duration = Duration::from_secs(3600);
 const ECHOED: [&str; 6] = ["from", "leases", "lease_ttl_ms", "dead_letter", "description", "webhook"];
 
 /// Settings of a subscription. What is not named has its default in a new subscription, and stays in an update.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 #[must_use]
 pub struct SubscriptionOptions {
     fields: Map<String, Value>,
+}
+
+impl fmt::Debug for SubscriptionOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = self.fields.clone();
+        if let Some(Value::String(secret)) = fields.get_mut("authorization") {
+            *secret = "...".to_owned();
+        }
+        f.debug_struct("SubscriptionOptions").field("fields", &fields).finish()
+    }
 }
 
 impl SubscriptionOptions {
@@ -49,6 +60,11 @@ impl SubscriptionOptions {
     /// The server calls this URL, and the subscription has no workers.
     pub fn webhook(self, url: &str) -> SubscriptionOptions {
         self.with("webhook", json!({ "url": url }))
+    }
+
+    /// The header `Authorization` for the webhook, such as `Bearer TOKEN`. The server never shows it. `None` removes it.
+    pub fn authorization<'a>(self, value: impl Into<Option<&'a str>>) -> SubscriptionOptions {
+        self.with("authorization", json!(value.into()))
     }
 
     /// What a lease is for; by default the whole subscription.
@@ -89,6 +105,15 @@ impl SubscriptionOptions {
                 return Err(Error::invalid("max_attempts needs a dead_letter stream"));
             }
             fields.entry("dead_letter").or_insert(json!({}))["max_attempts"] = attempts;
+        }
+
+        match fields.remove("authorization") {
+            None => {}
+            Some(Value::Null) if is_new => {}
+            Some(_) if is_new && !fields.contains_key("webhook") => {
+                return Err(Error::invalid("authorization needs a webhook"));
+            }
+            Some(value) => fields.entry("webhook").or_insert(json!({}))["authorization"] = value,
         }
         Ok(fields.into())
     }
@@ -183,7 +208,10 @@ fn confirmed(sent: &Value, response: &Response) -> Result<SubscriptionInfo, Erro
         let echoed = echo.get(name).unwrap_or(&Value::Null);
         let is_confirmed = match sent.get(name) {
             None => true,
-            Some(Value::Object(fields)) => fields.iter().all(|(field, value)| echoed[field] == *value),
+            Some(Value::Object(fields)) => fields.iter().all(|(field, value)| match field.as_str() {
+                "authorization" => (echoed["has_authorization"] == true) == value.is_string(),
+                _ => echoed[field] == *value,
+            }),
             Some(value) => echoed == value,
         };
         if !is_confirmed {

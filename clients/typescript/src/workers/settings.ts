@@ -16,6 +16,8 @@ export interface SubscriptionChanges {
   description?: string | null
   /** The URL that the server calls, instead of waking workers. */
   webhook?: string
+  /** The header `Authorization` for the webhook, such as `Bearer TOKEN`. The server never shows it. `null` is none. */
+  authorization?: string | null
   /** Whether a webhook lists only the streams with work: true by default. */
   pendingOnly?: boolean
 }
@@ -73,6 +75,8 @@ const ECHOED = ["leases", "leaseTtlMs", "deadLetter", "maxAttempts", "descriptio
 /** The body that creates a subscription. @throws TypeError */
 export function creationOf(options: SubscriptionOptions): Record<string, unknown> & { wake_stream?: string } {
   const { pattern, streams, wakeStream, from, ...changes } = options
+  if (changes.authorization === null) delete changes.authorization
+  if (changes.authorization !== undefined && !changes.webhook) throw new TypeError("`authorization` needs `webhook`")
   const settings = Object.entries(patchOf(changes)).filter(([, value]) => value !== null)
   if (pattern === undefined && streams === undefined) throw new TypeError("a subscription needs `pattern` or `streams`")
   if (changes.maxAttempts !== undefined && !changes.deadLetter) throw new TypeError("`maxAttempts` needs `deadLetter`")
@@ -86,7 +90,8 @@ export function creationOf(options: SubscriptionOptions): Record<string, unknown
 
 /** A JSON merge patch. @throws TypeError */
 export function patchOf(changes: SubscriptionChanges): Record<string, unknown> {
-  const { leases, leaseTtlMs, deadLetter, maxAttempts, description, webhook, pendingOnly, ...others } = changes
+  const { leases, leaseTtlMs, deadLetter, maxAttempts, description, webhook, authorization, pendingOnly, ...others } =
+    changes
   for (const [name, value] of Object.entries(others)) {
     if (value === undefined) continue
     const isFixed = ["pattern", "streams", "wakeStream", "from"].includes(name)
@@ -97,7 +102,7 @@ export function patchOf(changes: SubscriptionChanges): Record<string, unknown> {
     if (value !== undefined && !Number.isInteger(value)) throw new TypeError(`\`${name}\` is no whole number: ${value}`)
   }
   const patch: Record<string, unknown> = { leases, lease_ttl_ms: leaseTtlMs, description, pending_only: pendingOnly }
-  if (webhook !== undefined) patch["webhook"] = { url: webhook }
+  if (webhook !== undefined || authorization !== undefined) patch["webhook"] = { url: webhook, authorization }
   if (deadLetter === null) {
     if (maxAttempts !== undefined) throw new TypeError("`maxAttempts` needs `deadLetter`")
     patch["dead_letter"] = null
@@ -108,13 +113,16 @@ export function patchOf(changes: SubscriptionChanges): Record<string, unknown> {
 }
 
 /** An older gateway ignores the settings that it does not know. */
-export function checkEcho(description: unknown, options: SubscriptionOptions): void {
+export function checkEcho(description: any, options: SubscriptionOptions): void {
   const info = infoOf(description)
   for (const name of ECHOED) {
     const wanted = options[name]
     if (wanted !== undefined && wanted !== (info[name] ?? null)) {
       throw needsUpgrade(`\`${name}\`: the subscription exists without this setting`, true)
     }
+  }
+  if (options.authorization && !description.webhook?.has_authorization) {
+    throw needsUpgrade("`authorization`: the subscription exists without this setting", true)
   }
 }
 

@@ -95,7 +95,7 @@ impl Transition<'_> {
         if let Some(pending_only) = patch.pending_only() {
             state.short_list = pending_only.then_some(SHORT_LIST_MAX);
         }
-        let has_new_receiver = config.kind != before.kind;
+        let has_new_receiver = config.kind != before.kind || config.authorization != before.authorization;
         state.config = Arc::new(config);
         if state != self.state {
             self.emit(Event::whole(&state));

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use ursula_tls::{Acceptor, CertificateFiles, Connector};
 
-use super::{Answer, SendError, Sender};
+use super::{Answer, Message, SendError, Sender};
 use crate::{Network, Policy, Socket, Unsafe};
 
 /// A time limit that the paused clock of tests reaches at once.
@@ -155,7 +155,8 @@ fn sender(world: &Arc<World>, hosts: &[&str], allows_loopback: bool) -> Sender {
 }
 
 async fn send(sender: &Sender, url: &str) -> Result<Answer, SendError> {
-    sender.send(url, Bytes::from_static(b"{\"a\":1}"), "t=1,kid=ds_a,ed25519=b", LIMIT).await
+    let body = Bytes::from_static(b"{\"a\":1}");
+    sender.send(url, Message { body, signature: "t=1,kid=ds_a,ed25519=b", authorization: None }, LIMIT).await
 }
 
 /// The result of one delivery to a receiver with this script.

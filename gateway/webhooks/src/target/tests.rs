@@ -103,3 +103,45 @@ fn entries_that_are_no_hosts_are_named() {
         assert!(refused.starts_with(&format!("webhook_hosts: {entry} is not")), "{refused}");
     }
 }
+
+fn with_networks(hosts: &[&str], networks: &[&str]) -> Result<Policy, String> {
+    let networks: Vec<String> = networks.iter().map(|network| (*network).to_owned()).collect();
+    policy(hosts, false).with_networks(&networks)
+}
+
+#[test]
+fn private_addresses_need_a_named_host_and_a_listed_network() {
+    let networks = ["10.0.4.0/24", "192.168.0.7", "100.64.0.0/10", "fc00::/7"];
+    let policy = with_networks(&["*", "*.internal"], &networks).expect("private networks");
+    let admits = |url: &str, addresses: &[&str]| {
+        let addresses: Vec<SocketAddr> =
+            addresses.iter().map(|at| SocketAddr::new(at.parse().expect("an address"), 443)).collect();
+        policy.admit(&policy.check(url)?, &addresses)
+    };
+
+    for url in ["https://jobs.internal/", "http://jobs.internal/"] {
+        assert_eq!(admits(url, &["10.0.4.1", "::ffff:10.0.4.2", "192.168.0.7", "fd12::1"]), Ok(()));
+        let unlisted = ["10.0.5.1", "192.168.0.8", "127.0.0.1", "169.254.0.1", "fe80::1", "64:ff9b::10.0.4.1"];
+        let metadata = ["100.100.100.200", "::ffff:100.100.100.200", "fd00:ec2::254", "fd00:ec2::23", "fd20:ce::254"];
+        for address in unlisted.into_iter().chain(metadata) {
+            let refused = Err(Unsafe::Address("jobs.internal".to_owned()));
+            assert_eq!(admits(url, &["10.0.4.1", address]), refused, "{address}");
+        }
+    }
+
+    assert_eq!(admits("https://jobs.internal/", &["9.9.9.9"]), Ok(()));
+    assert_eq!(admits("http://jobs.internal/", &["10.0.4.1", "9.9.9.9"]), Err(Unsafe::Plain));
+    assert_eq!(admits("https://example.com/", &["10.0.4.1"]), Err(Unsafe::Address("example.com".to_owned())));
+    assert_eq!(admits("http://example.com/", &["10.0.4.1"]), Err(Unsafe::Plain));
+}
+
+#[test]
+fn only_private_networks_can_be_listed() {
+    for entry in ["", "internal", "0.0.0.0/0", "::/0", "10.0.0.0/7", "169.254.0.0/16", "fe80::/10", "127.0.0.1"] {
+        let refused = with_networks(&["jobs.internal"], &[entry]).expect_err(entry);
+        assert!(refused.starts_with(&format!("webhook_networks: {entry} is n")), "{refused}");
+    }
+    for hosts in [&[][..], &["*"]] {
+        assert!(with_networks(hosts, &["10.0.0.0/8"]).expect_err("no host is named").contains("needs the names"));
+    }
+}

@@ -136,8 +136,14 @@ impl World {
         let state = State::new(config, Millis(0), &[0; 32]);
         let delivery = found.wake.clone().filter(|(_, is_delivered)| !is_delivered).map(|(wake_id, _)| {
             let (url, callback_token) = (String::new(), String::new());
-            let delivery =
-                Delivery::Webhook { url, wake_id: wake_id.clone(), generation: 0, streams: Vec::new(), callback_token };
+            let delivery = Delivery::Webhook {
+                url,
+                authorization: None,
+                wake_id: wake_id.clone(),
+                generation: 0,
+                streams: Vec::new(),
+                callback_token,
+            };
             DueDelivery { wake_id, delivery }
         });
         let is_idle = found.wake.is_none();

@@ -10,9 +10,9 @@ use futures_util::future::BoxFuture;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use ursula_common::{BucketName, Clock, Error};
-use ursula_subscriptions::{Delivery, Link, Report, Signing};
+use ursula_subscriptions::{Authorization, Delivery, Link, Report, Signing};
 use ursula_tls::Connector;
-use ursula_webhooks::{Answer, Network, Policy, SendError, Sender};
+use ursula_webhooks::{Answer, Message, Network, SendError, Sender};
 
 use super::Webhooks;
 use crate::cluster::Cluster;
@@ -64,7 +64,7 @@ impl SignedWebhooks {
         clock: Arc<dyn Clock>,
         network: Arc<dyn Network>,
     ) -> Result<Option<SignedWebhooks>, String> {
-        let policy = Policy::parse(&config.webhook_hosts, config.webhook_loopback)?;
+        let policy = config.webhook_policy()?;
         if policy.allows_nothing() {
             return Ok(None);
         }
@@ -85,7 +85,7 @@ impl SignedWebhooks {
     }
 
     async fn send(&self, bucket: &BucketName, id: &str, delivery: &Delivery) -> Result<Answer, Report> {
-        let Delivery::Webhook { url, wake_id, generation, streams, callback_token } = delivery else {
+        let Delivery::Webhook { url, authorization, wake_id, generation, streams, callback_token } = delivery else {
             return Err(failed("the delivery is not a webhook", None));
         };
         let callback_url = self.url(bucket, &format!("subscriptions/{}/callback", utf8_percent_encode(id, SEGMENT)));
@@ -94,7 +94,9 @@ impl SignedWebhooks {
         let body = serde_json::to_vec(&body).map_err(|error| failed(error, None))?;
         let keys = self.keys.get().await.map_err(|error| failed(format!("the server has no keys: {error}"), None))?;
         let signature = keys.sign(&body, self.clock.now());
-        let sent = self.sender.send(url, Bytes::from(body), &signature, TIMEOUT).await;
+        let authorization = authorization.as_ref().map(Authorization::expose);
+        let message = Message { body: Bytes::from(body), signature: &signature, authorization };
+        let sent = self.sender.send(url, message, TIMEOUT).await;
         sent.map_err(|error: SendError| match error.is_too_large() {
             true => Report::TooLarge(error.to_string()),
             false => failed(&error, error.retry_after(self.clock.now())),
