@@ -37,6 +37,10 @@ cluster_settings! {
         ///
         /// Use a private network, unless `cluster_tls` is `required`.
         listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 4438)), flag "ADDRESS";
+        /// Whether gateways, and nodes of other zones, compress the appends that they send to this node.
+        ///
+        /// Turn it off on all nodes if tenants can see [metrics or traffic](reference/security.md#compression-between-processes).
+        link_compression: bool = true, flag "BOOLEAN";
         /// Address for `/metrics`, `/health` and `/ready`.
         ///
         /// Also serves `/settings` (without secrets), `/process` and `/log`. `PUT /log?filter=debug` changes the log filter

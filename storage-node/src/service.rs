@@ -45,6 +45,7 @@ pub(crate) struct NodeService {
     metrics: Arc<Metrics>,
     traces: Traces,
     erase_deadline: Duration,
+    accepts_compression: bool,
 }
 
 impl NodeService {
@@ -55,8 +56,9 @@ impl NodeService {
         metrics: Arc<Metrics>,
         traces: Traces,
         erase_deadline: Duration,
+        accepts_compression: bool,
     ) -> NodeService {
-        NodeService { directory, cluster, signals, metrics, traces, erase_deadline }
+        NodeService { directory, cluster, signals, metrics, traces, erase_deadline, accepts_compression }
     }
 
     /// A span in the trace of the caller, if the request has one.
@@ -88,7 +90,7 @@ impl v1::node_server::Node for NodeService {
         let frames = in_process::request_messages(request);
         let answers = lane::open(frames, self.directory.clone(), self.metrics.clone(), self.traces.clone());
         let mut response = in_process::response(stays_here, answers);
-        if !stays_here {
+        if self.accepts_compression && !stays_here {
             ursula_proto::compression::accept(response.metadata_mut());
         }
         Ok(response)

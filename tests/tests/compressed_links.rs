@@ -49,3 +49,19 @@ fn replication_and_forwarded_lanes_are_compressed() {
     let replicated = [1, 2, 3].map(|node| copies(&metrics(Member::Node(node)), LINKS));
     assert!(replicated.iter().any(|copies| matches!(copies, (1.., 0))), "{replicated:?}");
 }
+
+#[test]
+#[ignore = "slow"]
+fn nodes_can_switch_the_compression_off() {
+    let flags = ["--groups", "1", "--cores", "1", "--segment-bytes", "25165824", "--disk-reserve-bytes", "0"];
+    let node_flags = flags.into_iter().chain(["--link-compression", "false"]).map(str::to_owned).collect();
+    let cluster = Cluster::start(Options { gateways: 1, node_flags, ..Options::default() });
+    let metrics = |member| Metrics::fetch(cluster.metrics_url(member).expect("it runs"));
+    write(&mut Http::connect(&format!("http://{}", cluster.gateways()[0].as_ref().expect("a gateway"))), "plain");
+
+    assert!(matches!(copies(&metrics(GATEWAY), LANES), (frames @ 1.., sent) if sent == frames));
+    eventually("replication without compression", || {
+        let replicated = [1, 2, 3].map(|node| copies(&metrics(Member::Node(node)), LINKS));
+        replicated.iter().any(|copies| matches!(*copies, (frames @ 2.., sent) if sent == frames)).then_some(())
+    });
+}

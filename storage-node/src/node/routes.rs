@@ -26,6 +26,7 @@ impl Node {
         )
         .with_peers(self.0.self_formation.as_ref().map(SelfFormation::peers).unwrap_or_default());
         let signals = self.0.signals.clone();
+        let link_compression = self.0.config.link_compression;
         let node = NodeService::new(
             directory.clone(),
             cluster.clone(),
@@ -33,9 +34,10 @@ impl Node {
             metrics.clone(),
             traces.clone(),
             erase_deadline,
+            link_compression,
         );
         let node = InterceptedService::new(ursula_proto::node_server(node), for_this_node(cluster.clone()));
-        let peer = ursula_proto::peer_server(PeerService::new(peers.clone(), directory.clone()));
+        let peer = ursula_proto::peer_server(PeerService::new(peers.clone(), directory.clone(), link_compression));
         let next_hop = next_hop(cluster.clone(), connect.clone());
         Routes::new(Forwarding { service: node, next_hop: next_hop.clone() })
             .add_service(Forwarding { service: peer, next_hop })

@@ -38,7 +38,7 @@ struct World {
 fn node(id: u64, incarnation: u64, cluster: Option<u128>) -> World {
     let peers = Peers::new(NodeId(id), incarnation, cluster, Workers::here(), Metrics::new(1).expect("metrics"));
     let (sender, mailbox) = mpsc::channel(128);
-    let service = PeerService::new(peers.clone(), Directory::new(4, vec![sender]));
+    let service = PeerService::new(peers.clone(), Directory::new(4, vec![sender]), true);
     World { peers, service, mailbox }
 }
 

@@ -23,11 +23,12 @@ const PARTS_MAX: usize = 4;
 pub(crate) struct PeerService {
     peers: Peers,
     directory: Directory,
+    accepts_compression: bool,
 }
 
 impl PeerService {
-    pub(crate) fn new(peers: Peers, directory: Directory) -> PeerService {
-        PeerService { peers, directory }
+    pub(crate) fn new(peers: Peers, directory: Directory, accepts_compression: bool) -> PeerService {
+        PeerService { peers, directory, accepts_compression }
     }
 
     fn admit<T>(&self, request: &Request<T>) -> Result<Handshake, Status> {
@@ -48,7 +49,7 @@ impl v1::peer_server::Peer for PeerService {
         let shares_zone = self.peers.shares_zone(request.metadata());
         let mut answer = Response::new(exchange::open(request.into_inner(), caller, peers, directory));
         self.peers.write_starts(answer.metadata_mut());
-        if !shares_zone {
+        if self.accepts_compression && !shares_zone {
             compression::accept(answer.metadata_mut());
         }
         Ok(answer)

@@ -353,7 +353,7 @@ impl World {
             }
         });
         let upkeep = upkeep.abort_handle();
-        let service = PeerService::new(peers.clone(), directory);
+        let service = PeerService::new(peers.clone(), directory, true);
         self.nodes.insert(id, Node { peers, service, replicas, machines, disk, upkeep });
         self.lives += 1;
         for other in self.nodes.keys().copied().filter(|other| *other != id) {
