@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use crate::{Http, Metrics, Process, Response, TlsClient, eventually};
+use tempfile::TempDir;
+
+use crate::{Http, Metrics, Process, Response, TlsClient, eventually, run};
 
 /// A running server. Its processes are killed when it is dropped.
 #[derive(Debug)]
@@ -19,6 +21,8 @@ pub struct Server {
     pub node_address: Option<String>,
     gateway: Process,
     node: Option<Process>,
+    /// Removed after the processes have ended.
+    _data: Option<TempDir>,
 }
 
 /// Ops across groups are the harder case. By default a single process has one group on machines with few processors.
@@ -41,6 +45,16 @@ impl Server {
     /// A single process with additional flags of `ursula dev`.
     pub fn dev_with(flags: &[&str]) -> Server {
         Server::start_dev(flags).wait_until_ready()
+    }
+
+    /// The same with a data directory. Only there, streams begin at offset 0 until one is deleted.
+    ///
+    /// # Panics
+    /// If the directory cannot be created.
+    pub fn dev_on_disk(flags: &[&str]) -> Server {
+        let data = TempDir::new().expect("a folder");
+        let server = Server::dev_with(&[&["--store", "none", "--data-dir", text(&data)], flags].concat());
+        Server { _data: Some(data), ..server }
     }
 
     /// A single process with these settings in TOML.
@@ -74,6 +88,7 @@ impl Server {
             node_address: None,
             gateway: process,
             node: None,
+            _data: None,
         }
     }
 
@@ -84,10 +99,34 @@ impl Server {
 
     /// The same with additional flags of each.
     pub fn tiers_with(gateway_flags: &[&str], node_flags: &[&str]) -> Server {
-        let (node, address, node_metrics_url) = start_node(NODE_LISTEN, node_flags);
+        Server::with_gateway(start_node(NODE_LISTEN, node_flags), gateway_flags)
+    }
+
+    /// Two processes with a data directory, for the offsets of [`Server::dev_on_disk`].
+    ///
+    /// # Panics
+    /// If the directory or the cluster cannot be created.
+    pub fn tiers_on_disk(gateway_flags: &[&str]) -> Server {
+        let data = TempDir::new().expect("a folder");
+        let node = start_node(NODE_LISTEN, &["--disk-reserve-bytes", "0", "--data-dir", text(&data)]);
+        let formed = run("ursula", &["cluster", "init", "--node", &format!("1={}", node.1)], &[]);
+        assert!(formed.status.success(), "{}", String::from_utf8_lossy(&formed.stderr));
+        Server { _data: Some(data), ..Server::with_gateway(node, gateway_flags) }
+    }
+
+    fn with_gateway((node, address, node_metrics_url): (Process, String, String), gateway_flags: &[&str]) -> Server {
         let (gateway, [base_url, gateway_metrics_url]) = start_gateway(&address, gateway_flags);
         let (node, node_address) = (Some(node), Some(address));
-        let server = Server { base_url, tls: None, gateway_metrics_url, node_metrics_url, node_address, gateway, node };
+        let server = Server {
+            base_url,
+            tls: None,
+            gateway_metrics_url,
+            node_metrics_url,
+            node_address,
+            gateway,
+            node,
+            _data: None,
+        };
         server.wait_until_ready()
     }
 
@@ -121,7 +160,16 @@ impl Server {
         let (gateway, [base_url, gateway_metrics_url]) = start_gateway(&node, flags);
         let node_metrics_url = self.node_metrics_url.clone();
         let (tls, node_address) = (self.tls.clone(), Some(node));
-        let server = Server { base_url, tls, gateway_metrics_url, node_metrics_url, node_address, gateway, node: None };
+        let server = Server {
+            base_url,
+            tls,
+            gateway_metrics_url,
+            node_metrics_url,
+            node_address,
+            gateway,
+            node: None,
+            _data: None,
+        };
         server.wait_until_ready()
     }
 
@@ -172,6 +220,10 @@ impl Server {
         });
         self
     }
+}
+
+fn text(folder: &TempDir) -> &str {
+    folder.path().to_str().expect("a path of text")
 }
 
 fn start_node(listen: &str, flags: &[&str]) -> (Process, String, String) {

@@ -18,7 +18,7 @@ const OUT_OF_REACH: [&str; 7] =
 #[test]
 fn responses_are_as_the_document_says() {
     let document = Document::read();
-    let server = Server::dev();
+    let server = Server::dev_on_disk(&[]);
     let mut problems = Vec::new();
     let mut reached = BTreeSet::new();
     let (mut etag, mut claim, mut id) = (String::new(), Value::Null, String::new());

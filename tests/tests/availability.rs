@@ -155,6 +155,21 @@ fn a_gateway_reconnects_to_a_restarted_storage_node() {
 }
 
 #[test]
+fn the_offsets_of_a_lost_stream_are_refused_by_its_successor() {
+    let mut server = server(&[]);
+    let lost = server.request("GET", STREAM, &[], "").header("stream-next-offset").expect("an offset").to_owned();
+    // One successor in 1,843 gets the same number.
+    let statuses = [(); 2].map(|()| {
+        server.restart_node(&[]);
+        eventually("a new stream", || {
+            (server.request("PUT", STREAM, &[TEXT], "other and longer").status == 201).then_some(())
+        });
+        server.request("GET", &format!("{STREAM}?offset={lost}"), &[], "").status
+    });
+    assert!(statuses.contains(&410), "{statuses:?}");
+}
+
+#[test]
 fn the_tag_of_a_lost_stream_does_not_match_its_successor() {
     let mut server = server(&[]);
     let before = server.request("GET", STREAM, &[], "");

@@ -97,7 +97,7 @@ fn a_stream_keeps_several_snapshots_after_a_restart() {
 
 #[test]
 fn a_reader_learns_which_snapshot_to_continue_from() {
-    let server = Server::tiers();
+    let server = Server::tiers_on_disk(&[]);
     let mut http = server.connect();
     let at = fill(&mut http, &[("Stream-Retention-Snapshot", "true")], 2);
     let gone = http.request("GET", &format!("{STREAM}?offset=0000000000000000_0000000000000001"), &[], "");

@@ -29,7 +29,7 @@ fn next(response: &Response) -> String {
 
 #[test]
 fn creates_appends_and_reads() {
-    let server = Server::dev();
+    let server = Server::dev_on_disk(&[]);
     let http = &mut server.connect();
     let path = "/v1/stream/app/log";
     let url = format!("{}{path}", server.base_url);
@@ -114,7 +114,7 @@ fn produces_messages_and_follows_them() {
 
 #[test]
 fn keeps_buckets_forks_and_snapshots() {
-    let server = Server::dev();
+    let server = Server::dev_on_disk(&[]);
     let http = &mut server.connect();
     assert_eq!(check(http.request("PUT", "/app", &[], ""), 201, &[]).text(), r#"{"bucket":"app","ack":"quorum"}"#);
     check(http.request("PUT", "/app", &[], ""), 200, &[]);

@@ -12,7 +12,7 @@ fn reads(offset: &str) -> [String; 3] {
 
 #[test]
 fn a_trimmed_stream_reports_its_earliest_offset() {
-    let server = Server::tiers();
+    let server = Server::tiers_on_disk(&[]);
     let first = server.request("PUT", STREAM, &[JSON], "[1,2]");
     let second = first.header("stream-next-offset").expect("an offset").to_owned();
     let third = server.request("POST", STREAM, &[JSON], "[3]").header("stream-next-offset").expect("one").to_owned();
@@ -40,7 +40,7 @@ fn a_trimmed_stream_reports_its_earliest_offset() {
 
 #[test]
 fn retention_is_reported_and_applied() {
-    let server = Server::dev();
+    let server = Server::dev_on_disk(&[]);
     let limits = [JSON, ("Stream-Retention-Max-Bytes", "4"), ("Stream-Retention-Max-Age", "3600")];
     assert_eq!(server.request("PUT", STREAM, &limits, "").status, 201);
     assert_eq!(server.request("PUT", STREAM, &limits, "").status, 200);

@@ -169,7 +169,7 @@ fn the_newest_snapshot_wins_and_only_if_match_replaces_it() {
 
 #[test]
 fn a_stream_can_begin_at_its_snapshot() {
-    let server = Server::dev();
+    let server = Server::dev_on_disk(&[]);
     let mut http = server.connect();
     let kept = [JSON, ("Stream-Retention-Snapshot", "true")];
     let first = next(&http.request("PUT", STREAM, &kept, "[1]")).to_owned();

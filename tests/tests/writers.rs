@@ -57,7 +57,7 @@ fn a_client_that_sends_before_reading_receives_the_rejection() {
 fn a_compressed_body_is_stored_decompressed() {
     const LINE: &[u8] =
         b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\xcb\xc9OW\xc8\xc9\xccK\xe5\x02\x00G\x11\xd2\xbc\x09\x00\x00\x00";
-    let server = Server::dev();
+    let server = Server::dev_on_disk(&[]);
     let mut http = server.connect();
     let gzip = [TEXT, ("Content-Encoding", "gzip")];
     let made = http.request("PUT", PATH, &gzip, LINE);

@@ -48,8 +48,6 @@ pub struct State {
     /// The stamp of the last creation or append.
     pub(crate) last_stamp: Stamp,
     pub(crate) next_stream: u64,
-    /// The id that the first stream of this state got; see [`State::with_first_stream`].
-    pub(crate) first_stream: u64,
     /// Number of streams, including hidden ones that only forks need.
     pub(crate) stream_count: usize,
     pub(crate) buckets: SharedMap<BucketName, Bucket>,
@@ -128,7 +126,6 @@ impl State {
             now: Millis::default(),
             last_stamp: Stamp::default(),
             next_stream: 1,
-            first_stream: 1,
             stream_count: 0,
             buckets: SharedMap::from_iter([(BucketName::default_bucket(), Bucket::default())]),
             dropped_buckets: BTreeMap::new(),
@@ -157,11 +154,11 @@ impl State {
     }
 
     /// Sets the id of the group's first stream. For a group whose state does not outlive its process: the next
-    /// process must not reuse ids that clients may remember in entity tags.
+    /// process must not reuse the ids and offsets that clients and caches remember. The earlier ids count as
+    /// removed streams.
     #[must_use]
     pub fn with_first_stream(mut self, first: StreamId) -> State {
         self.next_stream = self.next_stream.max(first.0);
-        self.first_stream = self.next_stream;
         self
     }
 
@@ -372,7 +369,7 @@ impl State {
     /// so each stream gets offsets in a number range of its own. Ranges repeat only after all of them were
     /// used.
     pub(crate) fn first_offset(&self) -> Offset {
-        let all_there = self.next_stream - self.first_stream == (self.stream_count - self.kept.count) as u64;
+        let all_there = self.next_stream - 1 == (self.stream_count - self.kept.count) as u64;
         if all_there { Offset::ZERO } else { Offset::first_of(1 + self.next_stream % (Offset::NUMBERS - 1)) }
     }
 

@@ -58,6 +58,8 @@ pub(crate) struct World {
     slots: SlotTable,
     caller: Lane,
     calls: u64,
+    /// Streams with other names begin at offset 0, also in memory, so that tests can compute offsets.
+    deleted: Vec<StreamKey>,
 }
 
 impl World {
@@ -83,7 +85,7 @@ impl World {
         let client = node_client(node.channel());
         // A restarted node remembers earlier sessions.
         let caller = Lane::open(&client, NEXT_SESSION.fetch_sub(1, Ordering::Relaxed)).await;
-        World { node, client, slots: SlotTable::spread(GROUPS), caller, calls: 0 }
+        World { node, client, slots: SlotTable::spread(GROUPS), caller, calls: 0, deleted: Vec::new() }
     }
 
     pub(crate) async fn lane(&self, session: u64) -> Lane {
@@ -113,7 +115,13 @@ impl World {
     }
 
     /// Submits an op once.
-    pub(crate) async fn submit(&mut self, op: Op) -> OpResult {
+    pub(crate) async fn submit(&mut self, mut op: Op) -> OpResult {
+        match &mut op {
+            Op::Create(create) => create.numbered = self.deleted.contains(&create.key),
+            Op::Delete(key) => self.deleted.push(key.clone()),
+            _ => {}
+        }
+
         let (seq, group) = (self.calls, self.group(&op));
         self.calls += 1;
         self.caller.acked = seq;
@@ -374,7 +382,7 @@ pub(crate) fn create(key: &StreamKey, content_type: &str) -> Op {
         closed: false,
         body: Bytes::new(),
         fork: None,
-        numbered: true,
+        numbered: false,
         attributes: None,
         retention: Retention::default(),
     })
@@ -390,7 +398,7 @@ pub(crate) fn fork(key: &StreamKey, source: &StreamKey, offset: Option<u64>, sub
         closed: false,
         body: Bytes::new(),
         fork,
-        numbered: true,
+        numbered: false,
         attributes: None,
         retention: Retention::default(),
     })

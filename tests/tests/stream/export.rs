@@ -315,7 +315,7 @@ fn an_export_shows_progress_on_a_terminal() {
 
 #[test]
 fn the_example_of_the_format_can_be_imported() {
-    let server = Server::dev();
+    let server = Server::dev_on_disk(&[]);
     let (code, _, err) = import(&server.base_url, &[], &blocks("docs/formats/export.md", "json")[0]);
     assert_eq!(code, 0, "{err}");
     let without_times = |export: &str| -> Vec<Value> {
