@@ -27,6 +27,7 @@ FAULTS: dict[str, dict[str, type]] = {
     "drop-after": {},
     "status": {"status": int, "headers": dict, "body": object},
     "status-after": {"status": int, "headers": dict, "body": object},
+    "redirect": {"status": int, "headers": dict},
     "cut": {"bytes": int},
     "slow": {"bytes": int, "delay_ms": int},
     "delay": {"delay_ms": int},
@@ -35,7 +36,14 @@ FAULTS: dict[str, dict[str, type]] = {
     "hang-before": {},
 }
 FIELDS = {"method": str, "path": str, "fault": str, "times": int, "skip": int}
-REQUIRED = {"status": ["status"], "status-after": ["status"], "cut": ["bytes"], "slow": ["bytes", "delay_ms"], "delay": ["delay_ms"]}
+REQUIRED = {
+    "status": ["status"],
+    "status-after": ["status"],
+    "redirect": ["status"],
+    "cut": ["bytes"],
+    "slow": ["bytes", "delay_ms"],
+    "delay": ["delay_ms"],
+}
 
 # The log keeps this many requests.
 REQUESTS_MAX = 1000
@@ -220,6 +228,10 @@ class Client:
         if kind in ("status", "status-after"):
             note["status"] = fault["status"]
             return self.answer(fault["status"], fault.get("body", ""), fault.get("headers", {}))
+        if kind == "redirect":
+            note["status"] = fault["status"]
+            host, port = self.state.server
+            return self.answer(fault["status"], "", {"location": f"http://{host}:{port}{path}", **fault.get("headers", {})})
         return await self.forward(request, note, fault)
 
     async def delay(self, request: Message, seconds: float) -> None:

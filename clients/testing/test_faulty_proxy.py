@@ -110,6 +110,13 @@ class FaultyProxy(unittest.TestCase):
             self.assertEqual((status, json.loads(body), Origin.arrived), (503, error, arrived))
         self.assertEqual(self.ask("POST", "/a", b"x"), (200, b"2 x"))
 
+    def test_redirects_to_the_server(self) -> None:
+        self.script({"fault": "redirect", "status": 301})
+        self.client.request("POST", "/a?b", b"x")
+        response = self.client.getresponse()
+        address = f"http://127.0.0.1:{self.origin.server_port}/a?b"
+        self.assertEqual((response.status, response.getheader("location"), Origin.arrived), (301, address, 0))
+
     def test_cuts_slows_and_duplicates(self) -> None:
         self.script({"fault": "cut", "bytes": 3}, {"fault": "slow", "bytes": 1, "delay_ms": 1}, {"fault": "duplicate"})
         self.client.request("GET", "/a")

@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use http::Method;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use ursula_client::Client;
 use ursula_client::request::{Repeat, Request, Response, encoded};
 
@@ -220,8 +220,8 @@ async fn list(client: &Client, root: &str, output: &Output) -> Result<(), Failur
 }
 
 fn object(response: &Response) -> Result<Value, Failure> {
-    let parsed: Result<Map<String, Value>, _> = serde_json::from_slice(&response.body);
-    parsed.map(Value::Object).map_err(|_| unexpected())
+    let parsed: Value = serde_json::from_slice(&response.body).map_err(|_| unexpected())?;
+    if parsed["id"].is_string() { Ok(parsed) } else { Err(unexpected()) }
 }
 
 fn unexpected() -> Failure {

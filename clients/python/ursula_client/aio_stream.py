@@ -377,7 +377,10 @@ class AsyncStream(Generic[T]):
             raise
 
     async def _publish(self, offset: str, headers: Mapping[str, str], body: bytes, expected: tuple[str, ...]) -> Answer:
-        return await self._session.ask("PUT", f"{self._path}/snapshot/{quote(offset)}", headers, body, expected=expected)
+        answer = await self._session.ask("PUT", f"{self._path}/snapshot/{quote(offset)}", headers, body, expected=expected)
+        if answer.code is None:
+            answer.header("stream-snapshot-offset")
+        return answer
 
 
 class StreamSource:

@@ -128,6 +128,9 @@ def unreachable(reason: str) -> Failure:
 
 def refused(status: int, headers: Mapping[str, str], body: bytes, sent_bytes: int = 0) -> Failure:
     """An error response of the server, or of a proxy in front of it."""
+    if 300 <= status < 400 and "location" in headers:
+        return redirected(status, headers)
+
     wait_ms = (number_in(headers, "retry-after") or 0) * 1000
     try:
         return of_server(json.loads(body)["error"], status, headers, wait_ms)
@@ -141,6 +144,14 @@ def refused(status: int, headers: Mapping[str, str], body: bytes, sent_bytes: in
         # A proxy refuses with 429 what it does not pass on. After another error it may have done so.
         retry = "later" if status == 429 else "if_idempotent" if status >= 500 or status == 408 else "no"
         return Failure(message, retry, retry == "if_idempotent", None, status, headers, wait_ms)
+
+
+def redirected(status: int, headers: Mapping[str, str]) -> Failure:
+    """A redirect, which is not followed. 303 says that the request was handled."""
+    # A query can contain secrets, such as the state of a login.
+    address = headers["location"].partition("?")[0]
+    message = f"the request was redirected with status {status} to {address}: check the URL"
+    return Failure(message, "no", status == 303, None, status, headers)
 
 
 def number_in(headers: Mapping[str, str], name: str) -> int | None:

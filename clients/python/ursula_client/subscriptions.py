@@ -198,6 +198,9 @@ async def create_missing(session: Session, bucket: str, name: str, headers: Mapp
 def check_echo(fields: Mapping[str, Any], answer: Answer) -> None:
     described = answer.json()
     with parsing("subscription"):
+        # A login page can be JSON, too.
+        if "id" not in described:
+            raise ValueError("it has no id")
         for name, wanted in without_none(fields).items():
             if name in ECHOED and not confirms(described.get(name, ECHOED[name]), wanted):
                 message = f"the subscription exists, but the gateway has not applied {name}: upgrade the gateway, or call update"

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::Method;
+use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -94,7 +94,11 @@ impl Stream {
         request.headers.push(("content-type", "application/merge-patch+json".to_owned()));
         request.headers.extend(condition.map(|etag| ("if-match", etag.to_owned())));
         request.body = Bytes::from(patch);
-        etag(&self.transport().send(&request).await.map_err(explained)?)
+        let response = self.transport().send(&request).await.map_err(explained)?;
+        if response.status != StatusCode::NO_CONTENT {
+            return Err(Error::foreign(response.status));
+        }
+        etag(&response)
     }
 }
 

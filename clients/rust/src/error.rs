@@ -5,7 +5,8 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderMap, StatusCode};
+use http::header::LOCATION;
+use http::{HeaderMap, HeaderValue, StatusCode};
 use serde::Deserialize;
 
 use crate::Offset;
@@ -309,7 +310,7 @@ pub(crate) enum Retry {
     No,
     Later,
     IfIdempotent,
-    /// Advice that this version does not know: the request is not repeated, and may have been applied.
+    /// Advice that this version does not know, or a 303: the request is not repeated, and may have been applied.
     #[serde(other)]
     Unknown,
 }
@@ -372,6 +373,11 @@ impl Refusal {
             Ok(ErrorBody { error: ErrorDetails { code, message, retry, forks } }) => {
                 (Some(code.clone()), format!("{message} ({code})"), retry, forks)
             }
+            Err(_) if status.is_redirection() && headers.contains_key(LOCATION) => {
+                // 303 says that the request was handled.
+                let retry = if status == StatusCode::SEE_OTHER { Retry::Unknown } else { Retry::No };
+                (None, redirect_message(status, &headers[LOCATION]), retry, Vec::new())
+            }
             Err(_) => {
                 let retry = match status {
                     StatusCode::TOO_MANY_REQUESTS => Retry::Later,
@@ -389,4 +395,11 @@ impl Refusal {
         };
         Refusal { code, message, retry, retry_after, status, headers, forks }
     }
+}
+
+fn redirect_message(status: StatusCode, location: &HeaderValue) -> String {
+    let location = String::from_utf8_lossy(location.as_bytes());
+    // A query can contain secrets, such as the state of a login.
+    let address = location.split('?').next().unwrap_or_default();
+    format!("the request was redirected with status {} to {address}: check the URL", status.as_u16())
 }

@@ -10,7 +10,7 @@ import { parseObject } from "./json.js"
 import { followMany, list } from "./many.js"
 import type { FollowManyOptions, StreamEvent, StreamMessage } from "./many.js"
 import { checked } from "./reader.js"
-import { bucketHeaders, bucketSettings } from "./settings.js"
+import { bucketHeaders, bucketSettings, ignoredOption } from "./settings.js"
 import type { BucketOptions, BucketSettings, StreamOptions } from "./settings.js"
 import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
@@ -112,7 +112,7 @@ export class Ursula {
     return waitForErasure(this.#http, id, signal)
   }
 
-  /** Fails if the gateway has ignored the default lifetime, as older ones do. */
+  /** Fails if the gateway has ignored a setting, as older ones do with the default lifetime. */
   async #configure(method: "PUT" | "PATCH", options: BucketOptions): Promise<BucketSettings> {
     const { defaultTtlSeconds } = options
     const settings = await this.#settings({ method, headers: bucketHeaders(options) }).catch((error) => {
@@ -120,6 +120,9 @@ export class Ursula {
       throw isIgnored ? needsUpgrade("`defaultTtlSeconds`") : error
     })
     if (defaultTtlSeconds && !settings.defaultTtlSeconds) throw needsUpgrade("`defaultTtlSeconds`", true)
+
+    const ignored = ignoredOption(options, settings)
+    if (ignored) throw malformed(`the settings of the bucket without the new \`${ignored}\``)
     return settings
   }
 

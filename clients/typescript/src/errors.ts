@@ -150,12 +150,31 @@ export function isOneOf(error: unknown, codes: string[]): error is UrsulaError {
 
 /** The error of a response that does not come from Ursula. */
 export function foreign(status: number, headers: Headers): UrsulaError {
+  const location = headers.get("location")
+  if (location && status >= 300 && status < 400) {
+    // 303 says that the request was handled.
+    const details = { status, headers, mayBeApplied: status === 303 }
+    return new UrsulaError("foreign_response", redirectText(`with status ${status} to ${location}`), details)
+  }
+
   // A proxy has answered. Only a rate limit says that the server did not get the request.
   const retry = status === 429 ? "later" : status >= 500 || status === 408 ? "if_idempotent" : "no"
   const text = [502, 503, 504].includes(status)
     ? `a proxy has reached no gateway, and answers with status ${status}`
     : `the response with status ${status} does not come from Ursula: check the URL`
   return new UrsulaError("foreign_response", text, { status, headers, retry })
+}
+
+/** The error of a change that `fetch` has taken elsewhere, or may have repeated as a GET. */
+export function redirected({ status, headers, url, redirected: knowsAddress }: Response): UrsulaError {
+  if (status >= 300 && status < 400) return foreign(status, headers)
+  const text = redirectText(knowsAddress ? `to ${url}` : "to an address that `fetch` does not reveal")
+  return new UrsulaError("foreign_response", text, { status, headers, mayBeApplied: true })
+}
+
+/** A query can contain secrets, such as the state of a login. */
+function redirectText(where: string): string {
+  return `the request was redirected ${where.split("?")[0]}: check the URL`
 }
 
 /** The error of a response that breaks the protocol. */

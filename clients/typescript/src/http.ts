@@ -17,6 +17,7 @@ import {
   lost,
   pauseMs,
   quickPauseMs,
+  redirected,
   refusal,
   unsent,
 } from "./errors.js"
@@ -26,6 +27,7 @@ import type { Hedged, Sent } from "./hedge.js"
 import { NodeHttp } from "./node-http.js"
 import type { Pool } from "./node-pools.js"
 import { Pacer } from "./pacer.js"
+import { Redirects } from "./redirects.js"
 import { Sender } from "./sender.js"
 import { PREEMPTED, PREEMPTED_MS, watch } from "./sharing.js"
 import { Tokens } from "./tokens.js"
@@ -130,6 +132,7 @@ export class Http {
   readonly policy: HedgePolicy = new HedgePolicy()
   readonly #tokens: Tokens
   readonly #node: NodeHttp | undefined
+  readonly #redirects = new Redirects()
   #hasResponded = false
 
   constructor(
@@ -231,7 +234,7 @@ export class Http {
     // A web server can have a page for every path.
     const isKnown = headers.has("stream-next-offset") || headers.has("stream-snapshot-offset") || status === 204
     if (isKnown || /^(application\/(x-nd)?json|text\/event-stream)/.test(headers.get("content-type") ?? "")) return response
-    throw foreign(status, headers)
+    throw response.redirected && !isRead(request) ? redirected(response) : foreign(status, headers)
   }
 
   /** What the address means. */
@@ -305,18 +308,18 @@ export class Http {
     const { method = "GET", silentSince } = request
     const pools = this.#node?.pools
     if (request.isLongPoll) return longPoll(() => send(pools?.usual, false), this.policy)
-    const isRead = method === "GET" || method === "HEAD"
-    if (!(request.isHedged ?? isRead)) return send(pools?.usual, false).result
+    if (!(request.isHedged ?? isRead(request))) return send(pools?.usual, false).result
     const hedged: Hedged<Response> = { send, extraMs: extraMsOf(request), signal, silentSince }
     // The other copy may have created what this one has found.
     if (method === "PUT") hedged.isTentative = ({ status }) => status !== 201
-    return isRead ? hedge(hedged, this.policy, pools) : this.#hedgeChange(hedged, request)
+    return isRead(request) ? hedge(hedged, this.policy, pools) : this.#hedgeChange(hedged, request)
   }
 
   async #fetchOnce(url: string, init: RequestInit, pool: Pool | undefined): Promise<Response> {
     const send = this.options.fetch ?? fetch
     const dispatcher = pool && this.#node?.dispatcherOf(pool)
-    return send(url, dispatcher ? ({ ...init, dispatcher } as RequestInit) : init)
+    if (dispatcher) init = { ...init, dispatcher } as RequestInit
+    return isRead(init) ? send(url, init) : this.#redirects.send(send, url, init)
   }
 
   /** The next request does not use the token of this connection. */
@@ -332,6 +335,10 @@ export class Http {
   patienceMs(wanted: number): number {
     return this.#hasResponded ? wanted : Math.min(wanted, FIRST_PATIENCE_MS)
   }
+}
+
+function isRead({ method = "GET" }: { method?: string }): boolean {
+  return method === "GET" || method === "HEAD"
 }
 
 /** The time until the response to a request. */

@@ -6,6 +6,7 @@ import type { Sent } from "./hedge.js"
 import type { Post, Reply } from "./http.js"
 import { Pools } from "./node-pools.js"
 import type { AgentClass, Pool } from "./node-pools.js"
+import { keepsMethod } from "./redirects.js"
 import { builtin } from "./runtime.js"
 
 /** The parts of `node:http` and `node:https` that this file uses. The package compiles without the types of Node. */
@@ -87,7 +88,7 @@ export class NodeHttp {
     return true
   }
 
-  /** The whole response. Nothing if it is a redirect or compressed: then this and all later requests need `fetch`. */
+  /** The whole response. Nothing if it is compressed or a redirect to follow: then this and all later requests need `fetch`. */
   post(path: string, post: Post, token: string | undefined, limitMs: number, pool: Pool): Sent<Reply | undefined> {
     const { body, signal } = post
     // Firewalls often refuse a request without a user agent.
@@ -128,8 +129,7 @@ export class NodeHttp {
   }
 
   #replyOf({ statusCode: status, headers }: Incoming, text: string): Reply | undefined {
-    const isRedirect = status >= 300 && status < 400
-    if (!isRedirect && !headers["content-encoding"]) return { status, headers, text }
+    if (!keepsMethod(status) && !headers["content-encoding"]) return { status, headers, text }
     this.#needsFetch = true
     return undefined
   }

@@ -66,7 +66,8 @@ const UPGRADE_WAIT_MS = 3000
 export async function setTimer(source: Source<Http>, id: string, timer: Timer, call: TimerCall): Promise<void> {
   const body = toJson(bodyOf(timer), source.http.options.bigInts)
   const request = { method: "PUT", body, isEmpty: true, extraMs: UPGRADE_WAIT_MS }
-  await send(source, `?${query({ id: checkId(id), key: call.key ?? randomName() })}`, request, call)
+  const answer = await send(source, `?${query({ id: checkId(id), key: call.key ?? randomName() })}`, request, call)
+  if (answer.body.length > 0) throw foreign(answer.status, answer.headers)
 }
 
 export async function cancelTimer(source: Source<Http>, id: string, call: TimerCall): Promise<void> {

@@ -1,5 +1,7 @@
 //! Appends, conditions, forks, snapshots, folds and buckets.
 
+mod redirects;
+
 use std::time::Duration;
 
 use ursula_client::{Ack, BucketOptions, CreateOptions};

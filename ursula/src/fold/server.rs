@@ -107,7 +107,9 @@ pub(super) async fn push(flags: &PushFlags) -> Result<Printed, Failure> {
     request.body = body;
     let response = common.server.client()?.send(&request).await?;
     let pushed: Value = serde_json::from_slice(&response.body).map_err(|error| unexpected(&error))?;
-    let version = pushed["version"].as_str().unwrap_or_default();
+    let Some(version) = pushed["version"].as_str() else {
+        return Err(Failure::refused("the server did not return a fold: check --url"));
+    };
     if *skip_refused && pushed["skipRefused"] != true {
         let reason = "the server is an earlier version that cannot skip events";
         return Err(Failure::refused(format!("pushed {name}, but it stops at events that it refuses: {reason}")));

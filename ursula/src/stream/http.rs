@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use http::Method;
-use ursula_client::request::{Repeat, Request};
+use ursula_client::request::{Repeat, Request, Response};
 use ursula_client::{Client, Error, ErrorKind, TlsProblem, base_url};
 use ursula_common::BucketName;
 
@@ -74,10 +74,13 @@ impl ServerFlags {
 
 /// Deletes what is at a path. Only the status tells a gateway from a server that accepts every request.
 pub(crate) async fn delete(client: &Client, path: String, repeat: Repeat) -> Result<(), Failure> {
-    match client.send(&Request::new(Method::DELETE, path, repeat)).await?.status {
-        status if status == 204 => Ok(()),
-        status => Err(Failure::refused(format!("the response {status} does not come from a gateway: check --url"))),
-    }
+    let response = client.send(&Request::new(Method::DELETE, path, repeat)).await?;
+    if response.status == 204 { Ok(()) } else { Err(foreign(&response)) }
+}
+
+/// The failure for a success that no gateway would send for its request.
+pub(super) fn foreign(response: &Response) -> Failure {
+    Failure::refused(format!("the response {} does not come from a gateway: check --url", response.status))
 }
 
 /// Checks a URL: `http://host:port` or `https://host`, and optionally a path.

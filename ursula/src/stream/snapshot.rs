@@ -12,6 +12,7 @@ use ursula_client::{Client, Stream};
 use ursula_common::encoding::Decoder;
 
 use super::append::is_text;
+use super::http::foreign;
 use super::input::Input;
 use super::sink::Sink;
 use crate::failure::Failure;
@@ -110,5 +111,10 @@ pub(super) async fn publish(client: &Client, stream: &Stream, flags: &PublishFla
     let path = format!("{}/snapshot/{}", stream.path(), encoded(&flags.at));
     let mut request = Request::new(Method::PUT, path, Repeat::Idempotent);
     (request.headers, request.body) = (vec![("content-type", flags.content_type.clone())], body);
-    Ok(client.send(&request).await?)
+
+    let response = client.send(&request).await?;
+    if response.header("stream-snapshot-offset").is_none() {
+        return Err(foreign(&response));
+    }
+    Ok(response)
 }

@@ -112,10 +112,18 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
     const result = parse(text)
     if (response.status === 409 && result?.error?.code === "outdated") return {}
     if (!response.ok) throw new Error(result?.error?.message ?? (text || `The backend has responded with ${response.status}.`))
-    const isComplete = "message" in request ? typeof result?.turn === "string" : result !== undefined
-    if (!isComplete) throw new Error(`${api} does not return the response of \`UrsulaChats.respond\`.`)
-    return result
+    if (answers(request, result)) return result
+
+    const source = response.redirected ? `${api} redirects to ${response.url.split("?")[0]}, which` : api
+    throw new Error(`${source} does not return the response of \`UrsulaChats.respond\`.`)
   }
+}
+
+/** A login page can be a success, too. So can the GET that `fetch` sends after some redirects. */
+function answers({ trigger }: ChatRequest, result: any): boolean {
+  if (trigger === "clear") return JSON.stringify(result) === "{}"
+  if (trigger === "stop") return typeof result?.stopped === "boolean"
+  return typeof result?.turn === "string"
 }
 
 async function resolve<T extends object>(value: Resolvable<T> | undefined): Promise<T | undefined> {

@@ -45,6 +45,7 @@ async function ask({ http, path, patienceMs }: Source, request: Request): Promis
     throw isOneOf(error, ["not_found"]) ? tooOld("attributes") : error
   })
   const etag = answer.headers.get("etag")
-  if (etag === null) throw foreign(answer.status, answer.headers)
+  const expectedStatus = request.method === "PATCH" ? 204 : 200
+  if (etag === null || answer.status !== expectedStatus) throw foreign(answer.status, answer.headers)
   return { ...answer, etag }
 }
