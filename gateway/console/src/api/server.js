@@ -2,6 +2,7 @@
 
 import { join, shellWord } from "../lib/format.js"
 import { nextEvent, sleep } from "../lib/tasks.js"
+import { answers, explain, isChange } from "./changes.js"
 import { EventParser } from "./events.js"
 import { SILENCE_MAX_MS, SLOW_READ_MS, Silence, setAlarm } from "./silence.js"
 
@@ -63,6 +64,23 @@ export const hasStatus = (error, ...statuses) => error instanceof ApiError && st
 function isQuick({ method = "GET", path, query = {} }) {
   const isSearch = [query["where"], query["contains"]].flat().some(Boolean) && !query["live"] && !("list" in query)
   return ["GET", "HEAD"].includes(method) && !isSearch && !path.includes("__ds/preview/")
+}
+
+/**
+ * Sends a change, and returns its own response or a refusal.
+ * @param {Request} request @param {(redirect: RequestRedirect) => Promise<Response>} send
+ */
+async function change(request, send) {
+  /** @param {Response} response */
+  const foreign = (response) => new ApiError(response.status || 302, "foreign_response", explain(response))
+
+  // A redirect to another origin fails like a lost connection, and would be retried. A closing page has only one attempt.
+  const first = await send(request.outlivesPage ? "follow" : "manual")
+  const response = first.type === "opaqueredirect" ? await send("follow").catch(() => Promise.reject(foreign(first))) : first
+
+  const isOfRead = response.redirected && response.status === 405
+  if (isOfRead || (response.ok && !answers(request, response))) throw foreign(response)
+  return response
 }
 
 /** A server. It emits `status` when `trouble` or `tokenProblem` changes, and `token` when there is another token. */
@@ -186,9 +204,10 @@ export class Server extends EventTarget {
     if (this.hasToken) headers.set("Authorization", `Bearer ${this.#token}`)
     const exchange = new AbortController()
     const abort = () => exchange.abort()
-    /** @returns {never} */
-    const fail = () => {
+    /** @param {unknown} cause @returns {never} */
+    const fail = (cause) => {
       signal.throwIfAborted()
+      if (cause instanceof ApiError) throw cause
       throw new ApiError(0, "offline", "the server cannot be reached")
     }
     const onSilence = () => {
@@ -240,8 +259,10 @@ export class Server extends EventTarget {
    */
   #open(request, headers, ended, onRepeat) {
     const { method = "GET", body = null, outlivesPage: keepalive = false } = request
-    /** @param {AbortSignal} signal */
-    const send = (signal) => fetch(this.url(request), { method, headers, body, signal, keepalive, cache: "no-store" })
+    /** @param {AbortSignal} signal @param {RequestRedirect} redirect */
+    const send = (signal, redirect = "follow") =>
+      fetch(this.url(request), { method, headers, body, signal, keepalive, redirect, cache: "no-store" })
+    if (isChange(request)) return change(request, (redirect) => send(ended, redirect))
     if (!isQuick(request)) return send(ended)
     return this.#silence.open(send, ended, onRepeat)
   }

@@ -187,11 +187,12 @@ class Upload {
     const path = `${encodeURIComponent(this.bucket)}/__ds/otlp/${encodeName(`${prefix}v1/${batch.signal}`)}`
     const headers = { "Content-Type": "application/json" }
     const request = { path, method: "POST", headers, body: batch.body, isRepeatable: true }
-    const { partialSuccess } = await this.server.json(request, this.signal).catch((error) => {
+    const { partialSuccess, ...others } = await this.server.json(request, this.signal).catch((error) => {
       if (!hasStatus(error, 400, 413)) throw error
       // The other batches can still be valid.
       return { partialSuccess: { rejectedSpans: batch.count, errorMessage: error.message } }
     })
+    if (Object.keys(others).length > 0) throw new Error("The response does not come from the server. Reload the page")
     const rejected = Number(partialSuccess?.rejectedSpans ?? partialSuccess?.rejectedLogRecords ?? 0)
     this.rejected += rejected
     this.#accepted += batch.count - rejected
