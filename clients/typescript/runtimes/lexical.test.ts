@@ -39,6 +39,13 @@ for (const [form, code] of Object.entries(forms)) {
     await stored
     const b = await open()
     await shows(b, "one")
+    // Undo takes back only the edits of its own page.
+    await write(b, "")
+    await b.keyboard.press("Control+z")
+    await write(b, " two")
+    await shows(a, "one two")
+    for (let n = 0; n < 3; n += 1) await b.keyboard.press("Control+z")
+    await shows(a, "one")
     await write(b, " two")
     await shows(a, "one two")
     // Lexical draws the cursors of others outside the editor, each with a name.

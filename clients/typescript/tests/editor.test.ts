@@ -4,6 +4,7 @@ import { before, suite, test } from "node:test"
 import type { TestContext } from "node:test"
 
 import { readHistory } from "ursula-client/yjs"
+import type * as Y from "yjs"
 
 import { Browser, CHROMIUM } from "./lib/browser.js"
 import type { Page } from "./lib/browser.js"
@@ -62,6 +63,41 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
     const late = await browser.open(url)
     await late.until(`document.querySelector(".cm-content")?.innerText.includes("hello")`)
   })
+
+  for (const [editor, folder, read] of [
+    ["editor", "notes", (doc: Y.Doc) => doc.getText("body").toString()],
+    ["tiptap", "articles", (doc: Y.Doc) => doc.getXmlFragment("default").toString().replace(/<.*?>/g, "")],
+  ] as const) {
+    test(`undo takes back only the edits of its own page: ${editor}.html`, async (t) => {
+      const { browser, pages } = await start(t)
+      const name = freshName()
+      const isStored = (wanted: string) =>
+        eventually(async () => {
+          const found = read(await stored(`${folder}/${name}`))
+          return found === wanted || new Error(found)
+        }, wanted)
+      const author = await browser.open(`${pages}/${editor}.html#${name}`)
+      await shows(author, "saved")
+      await write(author, "theirs")
+      await shows(author, "saved")
+
+      const page = await browser.open(`${pages}/${editor}.html#${name}`)
+      await page.until(`document.querySelector("[contenteditable=true]").textContent.includes("theirs")`)
+      await write(page, "")
+      await page.press("Control+z")
+      // In CodeMirror's own history, this key undoes changes, too.
+      if (editor === "editor") await page.press("Control+u")
+      await page.evaluate(`document.activeElement.dispatchEvent(new InputEvent("beforeinput", { inputType: "historyUndo" }))`)
+      await page.press("Control+End")
+      await write(page, "!")
+      await isStored("theirs!")
+
+      for (let n = 0; n < 3; n += 1) await page.press("Control+z")
+      await isStored("theirs")
+      await page.press("Control+y")
+      await isStored("theirs!")
+    })
+  }
 
   test("the last edits of a page that is closed without a question are sent", async (t) => {
     const { browser, pages } = await start(t, { '"beforeunload"': '"never"' })
