@@ -45,7 +45,7 @@ export class NodeHttp {
   readonly #host: string
   readonly #port: string
   readonly #fetch = fetch
-  readonly #dispatchers = DISPATCHERS.map((name) => ({ key: Symbol.for(name), checked: undefined as unknown }))
+  readonly #dispatchers = DISPATCHERS.map((name) => ({ key: Symbol.for(name), checked: undefined as object | undefined }))
   #needsFetch = false
 
   /** Nothing in other runtimes, before Node 20.16, and if the program has replaced `fetch`. */
@@ -74,15 +74,21 @@ export class NodeHttp {
   /** What makes `fetch` use a pool. Nothing if the program has its own route. */
   dispatcherOf(pool: Pool): object | undefined {
     if (!this.#hasDefaultFetch()) return undefined
-    const dispatcher = this.#dispatchers.find(({ checked }) => checked)?.checked
-    return dispatcher ? pool.dispatcher(dispatcher.constructor as AgentClass) : undefined
+    const [first, second] = this.#dispatchers.map(({ checked }) => checked)
+    const isWrapped = isWrapper(first)
+    const agent = isWrapped ? second : (first ?? second)
+    const dispatcher = agent && pool.dispatcher(agent.constructor as AgentClass)
+
+    // The `fetch` of an earlier Node needs the wrapper, if the program has loaded undici 8 from a package.
+    return dispatcher && isWrapped ? new (first!.constructor as AgentClass)(dispatcher) : dispatcher
   }
 
   #hasDefaultFetch(): boolean {
     if (fetch !== this.#fetch) return false
     for (const slot of this.#dispatchers) {
       const dispatcher = Reflect.get(globalThis, slot.key)
-      if (dispatcher && dispatcher !== slot.checked && !isDefaultDispatcher(dispatcher)) return false
+      const isNew = dispatcher && dispatcher !== slot.checked
+      if (isNew && !isWrapper(dispatcher) && !isDefaultDispatcher(dispatcher)) return false
       slot.checked = dispatcher
     }
     return true
@@ -133,6 +139,11 @@ export class NodeHttp {
     this.#needsFetch = true
     return undefined
   }
+}
+
+/** Since version 8, undici fills the first slot with a wrapper of the dispatcher in the second. */
+function isWrapper(dispatcher: object | undefined): boolean {
+  return dispatcher?.constructor?.name === "Dispatcher1Wrapper"
 }
 
 /** Whether this is an `Agent` of undici without settings or interceptors. What is not recognised counts as changed. */
