@@ -138,6 +138,8 @@ gateway:
     # See docs/servers.md#behind-a-proxy. For ingress-nginx, with the prefix nginx.ingress.kubernetes.io/:
     #   proxy-connect-timeout: "1"
     #   proxy-buffering: "off"
+    #   proxy-request-buffering: "off"
+    #   proxy-body-size: "0"
     # For an ALB, with the prefix alb.ingress.kubernetes.io/:
     #   target-type: ip
     #   healthcheck-path: /ready
