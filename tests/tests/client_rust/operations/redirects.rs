@@ -38,6 +38,8 @@ fn every_change_of_the_command_line_takes_effect_or_fails() {
         match output.status.code() {
             Some(0) => Ok(()),
             Some(code @ (1 | 4)) => Err(Failure { message, may_be_applied: code == 4 }),
+            // An import can be repeated, whatever was applied.
+            Some(3) if operation == "import" => Err(Failure { message, may_be_applied: true }),
             code => panic!("{command} has ended with {code:?}: {message}"),
         }
     });
