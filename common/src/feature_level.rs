@@ -16,8 +16,10 @@ impl FeatureLevel {
     pub const TABLES: FeatureLevel = FeatureLevel(2);
     /// Upkeep in pieces, default lifetimes of buckets, erasures with conditions, compressed packs, and timers.
     pub const UPKEEP: FeatureLevel = FeatureLevel(3);
+    /// Groups record how far their time is ahead of the clocks.
+    pub const CLOCKS: FeatureLevel = FeatureLevel(4);
     /// The level of this build.
-    pub const LATEST: FeatureLevel = FeatureLevel::UPKEEP;
+    pub const LATEST: FeatureLevel = FeatureLevel::CLOCKS;
 }
 
 impl fmt::Display for FeatureLevel {

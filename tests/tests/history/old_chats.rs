@@ -202,7 +202,7 @@ fn kills_during_a_conversion_lose_no_record_and_leave_no_object() {
     let chat = world.write_chat(4, 1);
     let old = world.packs(2);
     let key = old[2].strip_prefix(world.s3.folder("")).expect("an object").display().to_string();
-    fs::write(&world.config, SETTINGS).expect("settings");
+    fs::write(&world.config, format!("{SETTINGS}feature_level_max = 3")).expect("settings");
     world.restart();
     world.await_level(3);
 
