@@ -80,10 +80,15 @@ impl KeyRing {
     /// it.
     pub fn rotated(&self, secret: Secret, now: Millis) -> Result<KeyRing, Millis> {
         let last = self.0.last().map_or(Millis(0), |key| key.since);
-        if last > now {
+        // Only a wrong clock announces a key for twice as long.
+        if last > now && last <= now.after(2 * ANNOUNCED) {
             return Err(last);
         }
+
         let mut keys: Vec<Key> = self.published(now).cloned().collect();
+        for key in &mut keys {
+            key.since = key.since.min(now);
+        }
         keys.push(Key::new(secret, now.after(ANNOUNCED)));
         Ok(KeyRing(keys))
     }

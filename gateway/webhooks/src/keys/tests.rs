@@ -79,6 +79,16 @@ fn receivers_know_every_key_before_and_after_it_signs() {
 }
 
 #[test]
+fn keys_from_a_clock_that_was_ahead_can_be_rotated() {
+    let secret = || Secret::generate().expect("randomness");
+    let old = KeyRing::new(secret(), after(86_400));
+    let ring = old.rotated(secret(), START).expect("a rotation");
+    let stored = KeyRing::parse(ring.to_json().as_bytes()).expect("keys in order");
+    assert_eq!(stored.id(after(599)), old.id(START));
+    assert_ne!(stored.id(after(600)), old.id(START));
+}
+
+#[test]
 fn stored_keys_sign_like_before() {
     let ring = KeyRing::new(Secret::generate().expect("randomness"), START);
     let ring = ring.rotated(Secret::generate().expect("randomness"), after(1)).expect("a rotation");
