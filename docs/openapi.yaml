@@ -2236,6 +2236,7 @@ components:
       required: [now, timers]
       properties:
         now: { type: string, format: date-time, description: The time of the clock that fires the timers. }
+        ahead_ms: { type: integer, description: How far commit times are ahead of `now`. Only after a wrong clock. }
         timers:
           type: array
           items:

@@ -29,8 +29,14 @@ impl Millis {
 
 /// A source of wall-clock time.
 pub trait Clock: fmt::Debug + Send + Sync {
-    /// The current time.
+    /// The current time. It follows a jump of the system clock only once that has lasted.
     fn now(&self) -> Millis;
+
+    /// The time of the system clock, with every jump. Times that others have written, as in tokens and certificates, are
+    /// compared with this one.
+    fn system_time(&self) -> Millis {
+        self.now()
+    }
 
     /// How many milliseconds the system clock is ahead of this clock after a jump; 0 without one.
     fn clock_jump_ms(&self) -> i64 {
@@ -41,7 +47,7 @@ pub trait Clock: fmt::Debug + Send + Sync {
     fn adopt_system_time(&self) {}
 }
 
-/// The system clock without its jumps; see [`SteadyClock`].
+/// The system clock without its short jumps; see [`SteadyClock`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SystemClock;
 
@@ -55,11 +61,14 @@ const UPTIME: ClockId = ClockId::Boottime;
 const UPTIME: ClockId = ClockId::Monotonic;
 
 impl Clock for SystemClock {
-    #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
     fn now(&self) -> Millis {
         let uptime = Duration::try_from(clock_gettime(UPTIME)).unwrap_or_default();
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let wall = wall_time();
         STEADY.lock().read(uptime, wall)
+    }
+
+    fn system_time(&self) -> Millis {
+        Millis(0).after(wall_time())
     }
 
     fn clock_jump_ms(&self) -> i64 {
@@ -69,6 +78,11 @@ impl Clock for SystemClock {
     fn adopt_system_time(&self) {
         STEADY.lock().adopt();
     }
+}
+
+#[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
+fn wall_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// A clock for tests that advances only on request.

@@ -121,3 +121,9 @@ pub const FOLDS_MAX: usize = 100;
 /// The deepest nesting of arrays and objects in a message. Common parsers accept 127 levels, and a page adds one around
 /// all messages.
 pub const JSON_DEPTH_MAX: usize = 126;
+
+/// Clocks agree if they differ by at most this. Times to live are whole seconds, and a comparison is accurate to half the
+/// round trip.
+pub const CLOCKS_DIFFER_MS_MAX: u64 = 5000;
+/// The time of a group that is ahead of the clocks runs slower by this part, so that they catch up with it.
+pub const SKEW_DECAY_PART: u64 = 100;

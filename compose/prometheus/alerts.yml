@@ -155,11 +155,18 @@ groups:
           runbook_url: docs/runbook.md#unfittolead
       - alert: ClockWrong
         expr: abs(ursula_node_clock_ahead_seconds) > 5 or abs(ursula_node_clock_jumped_seconds) > 0
-        for: 30s
+        for: 20s
         labels: { severity: warning }
         annotations:
           summary: "the clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}"
           runbook_url: docs/runbook.md#clockwrong
+      - alert: GroupTimeAhead
+        expr: max by (job, group) (ursula_node_group_ahead_seconds) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "the time of group {{ $labels.group }} is {{ $value | humanizeDuration }} ahead of the clocks"
+          runbook_url: docs/runbook.md#grouptimeahead
 
   - name: disks
     rules:

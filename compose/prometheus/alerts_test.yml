@@ -341,7 +341,7 @@ tests:
       - { series: 'ursula_node_clock_jumped_seconds{job="storage-nodes", instance="o"}', values: "3600x30" }
     alert_rule_test:
       - { alertname: UnfitToLead, eval_time: 30s }
-      - { alertname: ClockWrong, eval_time: 20s }
+      - { alertname: ClockWrong, eval_time: 10s }
       - alertname: UnfitToLead
         eval_time: 2m
         exp_alerts:
@@ -356,6 +356,21 @@ tests:
             exp_annotations: { summary: the clock of m is off by 1m 0s, runbook_url: "docs/runbook.md#clockwrong" }
           - exp_labels: { severity: warning, job: storage-nodes, instance: o }
             exp_annotations: { summary: the clock of o is off by 1h 0m 0s, runbook_url: "docs/runbook.md#clockwrong" }
+
+  - name: GroupTimeAhead, unless a clock was behind only for a moment
+    interval: 5s
+    input_series:
+      - { series: 'ursula_node_group_ahead_seconds{job="storage-nodes", instance="n", group="1"}', values: "3600x30" }
+      - { series: 'ursula_node_group_ahead_seconds{job="storage-nodes", instance="m", group="1"}', values: "0x30" }
+      - { series: 'ursula_node_group_ahead_seconds{job="storage-nodes", instance="n", group="2"}', values: "0x18 60x6 0x6" }
+    alert_rule_test:
+      - alertname: GroupTimeAhead
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: storage-nodes, group: "1" }
+            exp_annotations:
+              summary: the time of group 1 is 1h 0m 0s ahead of the clocks
+              runbook_url: docs/runbook.md#grouptimeahead
 
   - name: LogSlow for a slow and for a hanging disk, but not for one slow batch
     interval: 5s

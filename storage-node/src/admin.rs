@@ -92,7 +92,10 @@ impl v1::admin_server::Admin for AdminService {
             disk: self.disk().await,
             store_failing: self.object_store.as_ref().map(ObjectStore::is_failing),
             unfit: hosting.fitness().reasons(),
-            certificate_warning: self.tls.as_ref().and_then(|tls| tls.validity().warning(hosting.fitness().now())),
+            certificate_warning: self
+                .tls
+                .as_ref()
+                .and_then(|tls| tls.validity().warning(hosting.fitness().system_time())),
             clock_ahead_ms: hosting.fitness().clock_ahead_ms(),
             fold_reports: self.fold_reports.all(self.purger.as_ref().and_then(Purger::stage_began_at)),
             feature_level: identity.feature_level.0,
@@ -123,9 +126,11 @@ impl v1::admin_server::Admin for AdminService {
     async fn condition(&self, _: Request<v1::ConditionRequest>) -> Result<Response<v1::ConditionReply>, Status> {
         let fitness = self.controller.hosting().fitness();
         let damaged_groups = self.controller.hosting().refused().keys().map(|group| group.0).collect();
+        let (now, clock_jump_ms) = fitness.read_clock();
         Ok(Response::new(v1::ConditionReply {
             unfit: fitness.reasons(),
-            clock_ms: Some(fitness.now().0),
+            clock_ms: Some(now.0),
+            clock_jump_ms,
             damaged_groups,
             sync_us: fitness.usual_sync().map(|time| time.as_micros() as u64),
         }))
@@ -310,5 +315,6 @@ fn group_status(status: ReplicaStatus, task: Option<Task>) -> v1::GroupStatus {
         writes_stopped: status.writes_stopped,
         had_own_streams: status.had_own_streams,
         is_restored: status.is_restored,
+        ahead_ms: status.ahead.as_millis() as u64,
     }
 }

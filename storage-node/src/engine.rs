@@ -214,8 +214,17 @@ impl Hosting for Engine {
             let had_own_streams = group.state.borrow().streams().had_own_streams();
             let is_restored = group.state.borrow().streams().is_restored();
             let damaged_objects = group.pack_health.report();
+            let ahead = group.ahead();
             let replica = group.replica.report(group.id).await;
-            ReplicaStatus { unpacked_bytes, writes_stopped, had_own_streams, is_restored, damaged_objects, ..replica }
+            ReplicaStatus {
+                unpacked_bytes,
+                writes_stopped,
+                had_own_streams,
+                is_restored,
+                ahead,
+                damaged_objects,
+                ..replica
+            }
         };
         self.directory.on(group, status).await.ok()?
     }

@@ -21,8 +21,9 @@ use tracing::{info, warn};
 use ursula_common::metrics::Registry;
 use ursula_common::{Clock, GroupId, Millis, NodeId};
 
+pub(crate) use clocks::is_ahead;
+use trust::Comparison;
 pub(crate) use trust::Reading;
-use trust::Trust;
 
 /// How long a report of another node is valid. Each node is asked every second.
 const REPORT_VALID_FOR: Duration = Duration::from_secs(4);
@@ -91,9 +92,12 @@ struct Inner {
 #[derive(Default)]
 struct Peers {
     reports: BTreeMap<NodeId, PeerReport>,
-    /// How many milliseconds the clock of this node is ahead of most peers.
-    ahead_ms: i64,
-    trust: Trust,
+    /// The clocks of the processes, which ignore short jumps.
+    steady: Comparison,
+    /// The clocks of their machines.
+    system: Comparison,
+    /// When the clock of this machine has last jumped. Earlier reports cannot tell whether the others have jumped, too.
+    jumped_at: Option<Instant>,
 }
 
 /// The last report of another node.
@@ -102,6 +106,8 @@ pub(crate) struct PeerReport {
     pub(crate) fit: bool,
     /// Earlier versions do not report it.
     pub(crate) clock: Option<Reading>,
+    /// How far the clock of its machine is ahead of `clock`.
+    pub(crate) clock_jump_ms: i64,
     /// The groups whose replicas there have lost data.
     pub(crate) damaged: BTreeSet<GroupId>,
     pub(crate) usual_sync: Option<Duration>,
@@ -110,7 +116,20 @@ pub(crate) struct PeerReport {
 impl PeerReport {
     /// A report of now without details.
     pub(crate) fn new(fit: bool) -> PeerReport {
-        PeerReport { at: Instant::now(), fit, clock: None, damaged: BTreeSet::new(), usual_sync: None }
+        PeerReport {
+            at: Instant::now(),
+            fit,
+            clock: None,
+            clock_jump_ms: 0,
+            damaged: BTreeSet::new(),
+            usual_sync: None,
+        }
+    }
+
+    /// The time of its machine, unless it was read before `since`.
+    fn system_time(&self, since: Option<Instant>) -> Option<Millis> {
+        let reading = self.clock.filter(|reading| Some(reading.at) >= since)?;
+        Some(Millis(reading.now().0.saturating_add_signed(self.clock_jump_ms)))
     }
 
     fn is_valid(&self) -> bool {
@@ -191,8 +210,24 @@ impl Fitness {
     /// The time for a group with other members, whose last entry has the time `last`. `None` until another node or
     /// that entry has confirmed a clock.
     pub(crate) fn agreed_time(&self, last: Millis) -> Option<Millis> {
-        let trust = self.peers().trust;
+        let trust = self.peers().steady.trust;
         trust.time(self.now(), last)
+    }
+
+    /// The time of this machine, with every jump.
+    pub(crate) fn system_time(&self) -> Millis {
+        self.0.clock.system_time()
+    }
+
+    /// Like [`Fitness::agreed_time`], by the clocks of the machines.
+    pub(crate) fn agreed_system_time(&self, last: Millis) -> Option<Millis> {
+        let trust = self.peers().system.trust;
+        trust.time(self.system_time(), last)
+    }
+
+    /// The time of this node, and how many milliseconds the clock of its machine is ahead of that after a jump.
+    pub(crate) fn read_clock(&self) -> (Millis, i64) {
+        (self.now(), self.0.clock.clock_jump_ms())
     }
 
     /// Whether another node has reported since the start.
@@ -200,14 +235,19 @@ impl Fitness {
         !self.peers().reports.is_empty()
     }
 
-    /// Logs and measures jumps of the system clock.
+    /// Notes, logs and measures jumps of the system clock.
     pub(crate) fn watch_clock(&self) {
-        let jumped_ms = self.0.clock.clock_jump_ms();
+        let (now, jumped_ms) = self.read_clock();
+        if jumped_ms != 0 {
+            self.peers().steady.detach(now);
+        }
+
         let before = self.0.jumped_ms.swap(jumped_ms, Ordering::Relaxed);
         let seconds = jumped_ms as f64 / 1000.0;
         self.0.clock_jumped_seconds.set(seconds);
         if before == 0 && jumped_ms != 0 {
-            warn!("the clock of the machine has jumped by {seconds} s: the node approaches its time slowly");
+            self.peers().jumped_at = Some(Instant::now());
+            warn!("the clock of the machine has jumped by {seconds} s: the node follows it if that lasts");
         } else if before != 0 && jumped_ms == 0 {
             info!("the node has the time of its machine again");
         }
@@ -215,24 +255,29 @@ impl Fitness {
 
     /// How many milliseconds the clock of this node is ahead of most peers.
     pub(crate) fn clock_ahead_ms(&self) -> i64 {
-        self.peers().ahead_ms
+        self.peers().steady.ahead_ms
     }
 
     /// Records the report of another node.
     pub(crate) fn record_report(&self, node: NodeId, report: PeerReport) {
+        self.watch_clock();
+        let (own, jumped_ms) = self.read_clock();
         let now = {
-            let mut peers = self.peers();
+            let peers = &mut *self.peers();
             peers.reports.insert(node, report);
-            let own = self.now();
-            let readings = peers.reports.values().filter(|report| report.is_valid()).filter_map(|report| report.clock);
-            let others: Vec<Millis> = readings.map(|reading| reading.now()).collect();
-            let differences = others.iter().map(|other| clocks::difference(*other, own)).collect();
-            peers.ahead_ms = clocks::ahead_of_most(peers.ahead_ms, differences);
-            peers.trust = peers.trust.after_report(own, peers.ahead_ms, &others);
-            peers.ahead_ms
+            let valid = || peers.reports.values().filter(|report| report.is_valid());
+            let steady: Vec<Millis> = valid().filter_map(|report| report.clock).map(|reading| reading.now()).collect();
+            let system: Vec<Millis> = valid().filter_map(|report| report.system_time(peers.jumped_at)).collect();
+
+            peers.steady.update(own, &steady);
+            peers.system.update(self.system_time(), &system);
+            if jumped_ms != 0 {
+                peers.steady.detach(own);
+            }
+            peers.steady.ahead_ms
         };
+
         self.0.clock_ahead_seconds.set(now as f64 / 1000.0);
-        let jumped_ms = self.0.clock.clock_jump_ms();
         if clocks::is_wrong(now) && !clocks::is_wrong(now + jumped_ms) {
             info!("the clock of the machine is that of most nodes: this node follows it");
             self.0.clock.adopt_system_time();

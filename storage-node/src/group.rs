@@ -51,6 +51,7 @@ use queue::{Batch, Queue};
 use quota::AllotmentQueue;
 use state::GroupState;
 use tables::TableWork;
+use time::{Anchor, Times};
 use timers::TimerWork;
 
 /// Limit of ops in an entry.
@@ -72,6 +73,7 @@ pub(crate) struct Group {
     purge: PurgeProgress,
     tables: TableWork,
     timers: TimerWork,
+    anchor: Cell<Option<Anchor>>,
     turns: Turns,
     /// While the offload is far behind: how many streams may still be created, and until when that holds.
     creations_left: Cell<Option<(usize, Instant)>>,
@@ -138,6 +140,7 @@ impl Group {
             purge: PurgeProgress::default(),
             tables: TableWork::default(),
             timers: TimerWork::default(),
+            anchor: Cell::new(None),
             turns: Turns::default(),
             creations_left: Cell::new(None),
             queue: RefCell::new(Queue::new(id, memory_for_bodies(usize::MAX))),
@@ -344,11 +347,11 @@ impl Group {
             }
             self.proposing_since.set(Some(Instant::now()));
             self.replica.log_idle().await;
-            let at = self.time_of_next_entry().await;
+            let times = self.time_of_next_entry().await;
             let batch = self.take_batch();
             // The group may have been closed in the meantime.
             if !batch.proposals.is_empty() {
-                self.propose(batch, at).await;
+                self.propose(batch, times).await;
                 applied();
             }
             self.proposing_since.set(None);
@@ -361,7 +364,8 @@ impl Group {
         self.queue.borrow_mut().take(BATCH_OPS_MAX, bytes_max)
     }
 
-    async fn propose(&self, Batch { proposals: batch, memory }: Batch, at: Millis) {
+    async fn propose(&self, Batch { proposals: batch, memory }: Batch, times: Times) {
+        let at = times.group;
         let reserved = body_bytes(&batch);
         let mut replies = Vec::with_capacity(batch.len());
         let mut commands = Vec::with_capacity(batch.len());
@@ -373,11 +377,21 @@ impl Group {
                 reply.send(Err(Error::NOT_HERE));
                 continue;
             }
+            if let Some(error) = self.deadline_refusal(&op, origin, times) {
+                reply.send(Err(error));
+                continue;
+            }
             replies.push((reply, self.subject(&op)));
             commands.push(Proposed { command: Command { at, origin, op }, encoded });
         }
         if commands.is_empty() {
+            self.state.borrow().release(reserved);
             return;
+        }
+        // No op may see the time of this entry with the skew of an earlier one.
+        if let Some(op) = self.clock_op(times) {
+            replies.insert(0, (ReplyTo::Discard, None));
+            commands.insert(0, Proposed { command: Command { at, origin: None, op }, encoded: None });
         }
         self.metrics.batch_ops.record(commands.len() as f64);
         match self.replica.commit(commands).await {

@@ -203,7 +203,6 @@ impl Node {
             dir: dir.clone(),
             object_store: object_store.clone(),
             signals: signals.clone(),
-            clock: platform.clock,
             metrics: metrics.clone(),
             deadlines: Deadlines {
                 erase: Duration::from_millis(config.erase_deadline_ms),

@@ -14,7 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use ursula_common::task::spawn;
-use ursula_common::{Clock, GroupId, Millis};
+use ursula_common::{GroupId, Millis};
 use ursula_proto::admin::v1::{PendingErasures, PurgeReply, PurgeRequest, PurgeStage};
 use ursula_stream_core::{Purges, StorePurge};
 
@@ -43,7 +43,6 @@ pub(crate) struct PurgerParts {
     pub(crate) dir: Option<DataDir>,
     pub(crate) object_store: Option<ObjectStore>,
     pub(crate) signals: NodeSignals,
-    pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) deadlines: Deadlines,
 }
@@ -62,6 +61,8 @@ struct Progress {
     disk_status: String,
     /// The purges as the local replica of the meta group last had them.
     purges: Purges,
+    /// The time of that group then. The times of purges are in it.
+    now: Millis,
     /// At the leader of the meta group: what the running purge waits for.
     waiting_for: Vec<String>,
     /// The last request of the leader, and when it first arrived.
@@ -102,9 +103,9 @@ impl Purger {
 
     /// The erasures that are not done, as far as this node knows.
     pub(crate) fn pending_erasures(&self) -> Option<PendingErasures> {
-        let (progress, now) = (self.progress(), self.0.parts.clock.now());
+        let progress = self.progress();
         let pending = Some(progress.purges.pending()).filter(|pending| pending.count > 0)?;
-        let left_ms = pending.oldest.after(self.deadlines().erase).0.wrapping_sub(now.0) as i64;
+        let left_ms = pending.oldest.after(self.deadlines().erase).0.wrapping_sub(progress.now.0) as i64;
         Some(PendingErasures { count: pending.count, left_ms, waiting_for: progress.waiting_for.clone() })
     }
 

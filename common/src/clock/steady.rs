@@ -1,18 +1,17 @@
-//! Follows the wall clock of the machine without its jumps. Pure: callers pass in the readings of both clocks.
+//! Follows the wall clock of the machine without its short jumps. Pure: callers pass in the readings of both clocks.
 //!
-//! Streams expire by this time, so setting the clock of the machine must not expire any. This clock advances with the
-//! uptime of the machine, which cannot be set, and corrects its difference to the wall clock slowly:
+//! Streams expire by this time, so a wall clock that is wrong for a moment must not expire any. This clock advances with
+//! the uptime of the machine, which cannot be set:
 //!
 //! | the wall clock | this clock |
 //! |---|---|
 //! | differs by up to 2 s | corrects a tenth of the elapsed time |
-//! | differs by more: a jump | corrects a hundredth of the elapsed time |
+//! | differs by more: a jump | adopts it once the jump has lasted for 30 s |
 //! | differs, and most other nodes agree with it | adopts it at once ([`SteadyClock::adopt`]) |
 //! | is set for the first time after a start without a valid time | adopts it at once |
 //!
-//! If the wall clock is an hour ahead for some seconds, nothing happens. If it stays there, a stream with 20 minutes to
-//! live expires 12 seconds early. After a suspended laptop wakes up there is no difference, because the uptime includes
-//! the suspension. A virtual machine that was paused is behind for a while, and its streams expire later.
+//! A jump that lasts cannot be told from a correction. After a suspended laptop wakes up there is no difference, because
+//! the uptime includes the suspension.
 
 use std::time::Duration;
 
@@ -22,7 +21,8 @@ use super::Millis;
 const JUMP_MIN: i64 = 2_000_000;
 /// The correction is at most the elapsed time divided by this number.
 const SLEW: i64 = 10;
-const SLEW_OF_JUMP: i64 = 100;
+/// A jump is adopted after this time.
+const JUMP_LASTS: i64 = 30_000_000;
 /// 2023-01-01 in microseconds. An earlier time means that the machine has no valid time yet.
 const UNSET_BEFORE: i64 = 1_672_531_200_000_000;
 
@@ -34,12 +34,14 @@ pub struct SteadyClock {
     /// The wall clock minus this clock at the last reading.
     ahead: i64,
     last_look: i64,
+    /// The uptime at the first reading after the last jump.
+    jumped_at: i64,
 }
 
 impl SteadyClock {
     /// A clock without readings. The first one adopts the wall clock.
     pub const fn new() -> SteadyClock {
-        SteadyClock { offset: None, ahead: 0, last_look: 0 }
+        SteadyClock { offset: None, ahead: 0, last_look: 0, jumped_at: 0 }
     }
 
     /// The current time for these readings of the uptime and of the wall clock, which counts from the Unix epoch.
@@ -48,10 +50,23 @@ impl SteadyClock {
         let seen = wall - uptime;
         let was_unset = |offset: &i64| uptime + *offset < UNSET_BEFORE && wall >= UNSET_BEFORE;
         let before = self.offset.filter(|offset| !was_unset(offset)).unwrap_or(seen);
-        let slew = if (seen - before).abs() > JUMP_MIN { SLEW_OF_JUMP } else { SLEW };
-        let step_max = (uptime - self.last_look).max(0) / slew;
-        let offset = before + (seen - before).clamp(-step_max, step_max);
-        *self = SteadyClock { offset: Some(offset), ahead: seen - offset, last_look: self.last_look.max(uptime) };
+
+        let ahead = seen - before;
+        if self.ahead.abs() <= JUMP_MIN || (ahead - self.ahead).abs() > JUMP_MIN {
+            self.jumped_at = uptime;
+        }
+        let offset = if ahead.abs() <= JUMP_MIN {
+            let step_max = (uptime - self.last_look).max(0) / SLEW;
+            before + ahead.clamp(-step_max, step_max)
+        } else if uptime - self.jumped_at >= JUMP_LASTS {
+            seen
+        } else {
+            before
+        };
+
+        self.offset = Some(offset);
+        self.ahead = seen - offset;
+        self.last_look = self.last_look.max(uptime);
         Millis(u64::try_from((uptime + offset) / 1000).unwrap_or_default())
     }
 

@@ -8,6 +8,7 @@ impl Op {
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
             Op::Cluster(op) => op.change.feature_level(),
+            Op::RecordClock(_) => FeatureLevel::CLOCKS,
             Op::Upkeep(_) | Op::EraseUnchanged(_) => FeatureLevel::UPKEEP,
             Op::ChangeTimer(_) | Op::FireTimer(_) => FeatureLevel::UPKEEP,
             Op::Create(create) if create.lifetime == Lifetime::NoDefault => FeatureLevel::UPKEEP,

@@ -115,12 +115,14 @@ pub struct TimerFired {
 pub struct TimerList {
     /// The type of the stream.
     pub content_type: ContentType,
-    /// The time of the group.
+    /// The time of the clocks. The deadlines are in this time, too.
     pub now: Millis,
     /// In the order in which they would fire.
     pub pending: Vec<ListedTimer>,
     /// The id of the last timer that was [incomplete](TimerFired::is_incomplete).
     pub incomplete: Option<Arc<str>>,
+    /// How far commit times are ahead of `now`.
+    pub ahead_ms: u64,
 }
 
 /// A pending timer.

@@ -9,7 +9,7 @@ use super::{
     decode_quota, encode_quota, import, packs, snapshot, timer,
 };
 use crate::verb::{self, Ack};
-use crate::{BucketName, Error};
+use crate::{BucketName, Error, Millis};
 
 /// The message for [`verb::Op`]. Numbers 1 to 31 are for ops of clients, 32 to 63 for ops between groups, 64 and up for ops
 /// of a group to itself. Reserved: 40 to 47 (slot freeze, import, drop), 69, 70, 73, 74, 78 and 79
@@ -20,7 +20,7 @@ pub struct Op {
     #[prost(
         oneof = "Kind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 32, 33, 34, 35, 36, 37, 38, 64, 65, \
-                66, 67, 68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96, 97, 98"
+                66, 67, 68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96, 97, 98, 99"
     )]
     pub kind: Option<Kind>,
 }
@@ -131,6 +131,8 @@ pub enum Kind {
     Upkeep(u32),
     #[prost(message, tag = 98)]
     FireTimer(timer::FireTimer),
+    #[prost(uint64, tag = 99)]
+    RecordClock(u64),
 }
 
 impl From<verb::Op> for Op {
@@ -155,6 +157,7 @@ impl From<verb::Op> for Op {
             verb::Op::EraseUnchanged(erase) => Kind::EraseUnchanged(erase.into_wire()),
             verb::Op::ChangeTimer(change) => Kind::ChangeTimer(Box::new((*change).into_wire())),
             verb::Op::FireTimer(fire) => Kind::FireTimer(fire.into_wire()),
+            verb::Op::RecordClock(clock) => Kind::RecordClock(clock.0),
             verb::Op::Upkeep(streams) => Kind::Upkeep(streams.into()),
             verb::Op::RequestPurge => Kind::RequestPurge(Empty {}),
             verb::Op::Purge(step) => Kind::Purge(step.into_wire()),
@@ -218,6 +221,7 @@ impl TryFrom<Op> for verb::Op {
             Kind::EraseUnchanged(erase) => verb::Op::EraseUnchanged(Field::from_wire(erase)?),
             Kind::ChangeTimer(change) => verb::Op::ChangeTimer(Box::new(Field::from_wire(*change)?)),
             Kind::FireTimer(fire) => verb::Op::FireTimer(Field::from_wire(fire)?),
+            Kind::RecordClock(clock) => verb::Op::RecordClock(Millis(clock)),
             Kind::Upkeep(0) => return Err(Error::Malformed),
             Kind::Upkeep(streams) => verb::Op::Upkeep(streams.try_into().map_err(|_| Error::Malformed)?),
             Kind::RequestPurge(Empty {}) => verb::Op::RequestPurge,

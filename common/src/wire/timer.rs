@@ -99,6 +99,7 @@ message! {
         now: u64 = 2 (uint64),
         pending: Vec<ListedTimer> = 3 (message, repeated),
         incomplete: Option<String> = 4 (string, optional),
+        ahead_ms: u64 = 5 (uint64),
     }
 }
 

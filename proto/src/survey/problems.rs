@@ -33,6 +33,7 @@ pub enum Runbook {
     ReplicaDamaged,
     ReplicaLags,
     UnfitToLead,
+    GroupTimeAhead,
     DiskNearlyFull,
     StoreFailing,
     BackupDamaged,
@@ -75,6 +76,7 @@ impl Survey {
     /// The problems that nodes report about themselves.
     pub fn reports(&self) -> Vec<Problem> {
         let mut reports = Vec::from_iter(self.stopped_writes());
+        reports.extend(self.times_ahead());
         let overdue = erasures::pending(self).filter(|pending| erasures::is_overdue(pending));
         reports.extend(overdue.map(|pending| Runbook::ErasureOverdue.problem(erasures::sentence(pending))));
         for (node, status) in self.nodes.iter().filter_map(|(node, answer)| Some((node, answer.as_ref().ok()?))) {
@@ -91,6 +93,26 @@ impl Survey {
         let message =
             format!("writes are stopped in {stopped} of {all} groups: `ursula cluster resume-writes` undoes that");
         (stopped > 0).then(|| Runbook::WritesStopped.problem(message))
+    }
+
+    /// Names the groups whose time is ahead of the clocks.
+    fn times_ahead(&self) -> Option<Problem> {
+        let mut groups = Vec::new();
+        let mut ahead_ms = 0;
+        for group in self.cluster.groups.keys() {
+            if let Some((_, leader)) = self.leader(*group).filter(|(_, leader)| leader.ahead_ms > 0) {
+                groups.push(group.to_string());
+                ahead_ms = ahead_ms.max(leader.ahead_ms);
+            }
+        }
+        if groups.is_empty() {
+            return None;
+        }
+
+        let (groups, seconds) = (groups.join(", "), ahead_ms / 1000);
+        let message =
+            format!("the time of group {groups} is up to {seconds} s ahead of the clocks: a clock is or was wrong");
+        Some(Runbook::GroupTimeAhead.problem(message))
     }
 
     /// Names the groups that a restarted node still replays, or whose leader is ahead of it. Groups without a leader, with changing

@@ -37,10 +37,10 @@ fn try_append(
     is_first: bool,
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, Error> {
-    let (now, evicts, counting) = (state.now, state.eviction.is_enabled, state.counting);
+    let (now, skew, evicts, counting) = (state.now, state.skew, state.eviction.is_enabled, state.counting);
     let Bucket { shares, usage, .. } = state.buckets.get_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
     let stream = state.streams.live(&append.key);
-    if is_first && stream.as_ref().map_or(true, |stream| stream.due(now) || stream.has_expired_records(now)) {
+    if is_first && stream.as_ref().map_or(true, |stream| stream.due(now, skew) || stream.has_expired_records(now)) {
         state.expire_if_due(&append.key, effects);
         return try_append(state, append, author, false, effects);
     }
@@ -141,7 +141,9 @@ fn check(stream: &Stream, append: &Append, now: Millis, evicts: bool) -> Result<
 
 /// Whether an append would change its stream.
 pub(crate) fn is_new(state: &State, append: &Append) -> bool {
-    let stream = state.stream(&append.key).filter(|stream| stream.presence == Presence::Live && !stream.due(state.now));
+    let stream = state
+        .stream(&append.key)
+        .filter(|stream| stream.presence == Presence::Live && !stream.due(state.now, state.skew));
     let checked = stream.map(|stream| check(&stream, append, state.now, state.eviction.is_enabled));
     matches!(checked, Some(Ok(Checked::New(..))))
 }

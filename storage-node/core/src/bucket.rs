@@ -246,10 +246,10 @@ pub(crate) fn drop(state: &mut State, step: BucketStep, effects: &mut Vec<Effect
 
 /// Ends the expired streams of a bucket. `Ok` if the bucket is empty then.
 fn expire_due_streams(state: &mut State, name: &BucketName, effects: &mut Vec<Effect>) -> Result<(), Error> {
-    let now = state.now;
+    let (now, skew) = (state.now, state.skew);
     // Companions end with their stream.
     let streams = state.streams.all(name, Bound::Unbounded).filter(|(name, _)| !name.is_companion());
-    let due = streams.take_while(|(_, stream)| stream.due(now)).take(state.expire_streams_max());
+    let due = streams.take_while(|(_, stream)| stream.due(now, skew)).take(state.expire_streams_max());
     let due: Vec<_> = due.map(|(stream, _)| stream).collect();
     for stream in due {
         state.end_stream(&StreamKey { bucket: name.clone(), name: stream }, Presence::Expired, effects);
@@ -257,7 +257,7 @@ fn expire_due_streams(state: &mut State, name: &BucketName, effects: &mut Vec<Ef
     match state.streams.all(name, Bound::Unbounded).next() {
         None => Ok(()),
         // One command may not be enough: the meta group asks again.
-        Some((_, stream)) if stream.due(now) => Err(Error::Overloaded),
+        Some((_, stream)) if stream.due(now, skew) => Err(Error::Overloaded),
         Some(_) => Err(Error::BucketNotEmpty),
     }
 }

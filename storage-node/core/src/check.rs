@@ -16,6 +16,7 @@ use crate::offload::Queued;
 use crate::quota::usage::Usage;
 use crate::retained::{MARKS_MAX, Retained};
 use crate::saga::{Phase, Saga};
+use crate::skew::Skew;
 use crate::state::Bucket;
 use crate::stream::{ForkStart, Life, Presence, RareState, Stream};
 use crate::stream_snapshots::RETIRED_MAX;
@@ -55,6 +56,9 @@ impl State {
             assert!(self.group != GroupId::META, "the meta group holds no streams");
             assert!(ids.insert(stream.id) && stream.id.0 < self.next_stream, "the id of {key} is unique");
             check_stream(stream);
+            let due =
+                stream.deadline(self.skew_max()).into_iter().chain(stream.retained().and_then(Retained::due_at)).min();
+            assert!(due.is_none_or(|due| stream.indexed <= due), "indexed <= due");
             assert!(stream.appended <= self.last_stamp, "the stamp of {key} was assigned");
             // During an import, a stream and its uploads arrive in any order.
             if !self.is_importing() {
@@ -73,6 +77,11 @@ impl State {
         assert_eq!(indexed, self.deadlines, "the index holds exactly the live streams with a deadline");
     }
 
+    /// No earlier skew was larger. Entries of absolute deadlines may still be in the orders with that one.
+    fn skew_max(&self) -> Skew {
+        if self.skew == Skew::default() { self.skew } else { Skew { ms: self.now.0, ..self.skew } }
+    }
+
     fn check_timers(&self) {
         let mut pending = 0;
         let mut changed = SharedMap::default();
@@ -82,7 +91,10 @@ impl State {
             let is_open = stream.presence == Presence::Live && !stream.closed;
             assert!(is_open && key.name.kind().is_visible(), "only open streams of clients have timers");
             let mut fixed = stream.pending_timers().iter().filter(|timer| !timer.is_idle());
-            assert!(fixed.all(|timer| entry.0 <= timer.due(Millis(0))), "no timer is due before its entry");
+            assert!(
+                fixed.all(|timer| entry.0 <= timer.due(Millis(0), self.skew_max())),
+                "no timer is due before its entry"
+            );
             if self.streams.changed.get(&key).is_some() {
                 changed.insert(entry, key);
             } else {
@@ -250,7 +262,6 @@ impl State {
 
 fn check_stream(stream: &Stream) {
     assert!(stream.tail <= Offset::MAX, "tail <= max");
-    assert!(stream.due_at().is_none_or(|due| stream.indexed <= due), "indexed <= due");
     assert!(stream.presence == Presence::Live || stream.has_forks(), "an ended stream has forks");
     let Some(rare) = &stream.rare else { return };
     assert!(rare.producers.len() <= PRODUCERS_ACTIVE_MAX + PRODUCERS_EVICTED, "producers are within the limit");

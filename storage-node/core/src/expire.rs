@@ -40,9 +40,9 @@ pub(crate) fn expire(state: &mut State, effects: &mut Vec<Effect>) -> Result<Rep
         let Some((&(at, id), _)) = state.deadlines.first().filter(|((at, _), _)| *at <= state.now) else { break };
         let Some(key) = state.deadlines.remove(&(at, id)) else { break };
         keep::catch_up(state, &key);
-        let now = state.now;
+        let (now, skew) = (state.now, state.skew);
         let Some(stream) = state.streams.changed_mut(&key) else { continue };
-        if stream.due(now) {
+        if stream.due(now, skew) {
             state.end_stream(&key, Presence::Expired, effects);
             continue;
         }
@@ -50,7 +50,7 @@ pub(crate) fn expire(state: &mut State, effects: &mut Vec<Effect>) -> Result<Rep
             trim::trim_expired(state, &key, effects);
         }
         let Some(stream) = state.streams.changed_mut(&key) else { continue };
-        if let Some(at) = stream.due_at() {
+        if let Some(at) = stream.next_look(now, skew) {
             // Catching up may have given it another entry.
             state.deadlines.remove(&(stream.indexed, id));
             stream.indexed = at;

@@ -10,6 +10,7 @@ use ursula_common::{Condition, Error, Millis, Selection, Stamp, StreamName};
 
 use crate::View;
 use crate::recency::{Latest, Shortcut};
+use crate::skew::Skew;
 use crate::stream::{Presence, Stream};
 use crate::work::Budget;
 
@@ -46,7 +47,8 @@ impl View<'_> {
             ListOrder::Name | ListOrder::Folders(_) => Stamp(0),
         };
         let part = ListPart { last_stamp, ..ListPart::default() };
-        let mut finder = Finder { query, now: self.now.max(now), budget: self.page_budget(), last: None, part };
+        let mut finder =
+            Finder { query, now: self.now.max(now), skew: self.skew, budget: self.page_budget(), last: None, part };
         let is_complete = match query.order {
             ListOrder::MovedSince(since) if since >= last_stamp => true,
             ListOrder::Recent => finder.look_at_latest(all),
@@ -72,6 +74,7 @@ impl View<'_> {
 struct Finder<'a> {
     query: &'a FindQuery,
     now: Millis,
+    skew: Skew,
     budget: Budget<'a>,
     /// The place of the last stream that was looked at, or of the folder that it has added.
     last: Option<ListPosition>,
@@ -151,7 +154,7 @@ impl<'a> Finder<'a> {
         let is_found = self.budget.matches(stream, conditions)
             && name.kind().is_visible()
             && stream.presence == Presence::Live
-            && !stream.due(self.now)
+            && !stream.due(self.now, self.skew)
             && !matches!(order, ListOrder::MovedSince(since) if stream.created > *since || stream.appended <= *since);
         let folder = self.folder(name.as_str()).filter(|_| is_found);
         let stamp = if *order == ListOrder::Recent { stream.appended } else { Stamp(0) };

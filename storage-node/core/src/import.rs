@@ -7,7 +7,7 @@ use std::mem;
 use std::sync::Arc;
 
 use ursula_common::packs::PackRef;
-use ursula_common::verb::{EndImport, Import as More, ImportRun, Op, Reply};
+use ursula_common::verb::{EndImport, Import as More, ImportRun, Op, Reply, TimerClock};
 use ursula_common::{Error, GroupId, StreamId};
 
 use crate::offload::Packs;
@@ -131,7 +131,7 @@ pub(crate) fn import(state: &mut State, more: More) -> Result<Reply, Error> {
                 // Packs lack the last renewals.
                 timers.postpone(state.now);
                 // The lost cluster may have ordered them by a clock that was ahead.
-                timers.reindex(state.now);
+                timers.reindex(TimerClock { now: state.now, available_since: state.now }, state.skew);
             }
             stream.indexed = stream.due_at().unwrap_or_default();
             state.insert_unchanged(&key, stream);

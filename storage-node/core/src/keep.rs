@@ -166,7 +166,9 @@ fn reschedule_at_once(state: &mut State, bucket: &BucketName, seconds: Option<u3
         bucket,
         |streams, from| present(streams.walk_kept(bucket, &all, from, Millis(0))),
         |state, key| {
-            let stream = state.stream(key).filter(|stream| stream.presence == Presence::Live && !stream.due(state.now));
+            let stream = state
+                .stream(key)
+                .filter(|stream| stream.presence == Presence::Live && !stream.due(state.now, state.skew));
             if let Some(Deletion { at, .. }) = stream.and_then(|stream| stream.deletion()) {
                 rename(state, key, key, |stream| stream.set_deletion(Some(Deletion::new(at, seconds))));
             }

@@ -36,6 +36,7 @@ mod renumber;
 mod retained;
 mod saga;
 mod session;
+mod skew;
 mod snapshot;
 mod state;
 mod stored_list;

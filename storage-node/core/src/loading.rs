@@ -66,12 +66,17 @@ impl State {
         }
         let Some(tables) = self.streams.reader.tables().cloned() else { return Needs::Nothing };
         let now = commands.first().map_or(self.now, |first| first.at.max(self.now));
+        let mut skew = self.skew;
         let mut missing = Vec::new();
         for Command { op, at, .. } in commands {
-            let Some(key) = only_stream(op, now).filter(|_| *at <= now) else { return Needs::Tables };
+            if let Op::RecordClock(clock) = op {
+                skew.record(now, *clock);
+                continue;
+            }
+            let Some(key) = only_stream(op, skew.clock_time(now)).filter(|_| *at <= now) else { return Needs::Tables };
             match self.streams.in_memory(key) {
                 // Its companions end with it.
-                Some(Some(stream)) if stream.due(now) => return Needs::Tables,
+                Some(Some(stream)) if stream.due(now, skew) => return Needs::Tables,
                 Some(_) => {}
                 None if tables.may_have(&entries::name_key(&key.bucket, key.name.as_str())) => {
                     missing.push(key.clone())
@@ -110,6 +115,7 @@ impl State {
     pub fn for_lists(&self) -> State {
         State {
             now: self.now,
+            skew: self.skew,
             buckets: self.buckets.clone(),
             streams: self.streams.clone(),
             upkeep: self.upkeep.clone(),
@@ -120,13 +126,13 @@ impl State {
 }
 
 /// The stream of an op that looks at no other one, unless that stream has expired.
-fn only_stream(op: &Op, now: Millis) -> Option<&StreamKey> {
+fn only_stream(op: &Op, clock: Millis) -> Option<&StreamKey> {
     match op {
         Op::Create(create) => {
             let is_over = match &create.lifetime {
                 Lifetime::Forever | Lifetime::NoDefault => false,
                 Lifetime::Ttl(seconds) => *seconds == 0,
-                Lifetime::ExpiresAt { at, .. } => *at <= now,
+                Lifetime::ExpiresAt { at, .. } => *at <= clock,
             };
             (!is_over && !create.key.name.is_companion()).then_some(&create.key)
         }

@@ -144,7 +144,7 @@ impl StreamMetadata {
 
     /// Its pending timers.
     pub fn timers(&self) -> Vec<ListedTimer> {
-        timer_order::listed(&self.stream, Millis(0))
+        timer_order::listed(&self.stream, Millis(0), Default::default())
     }
 
     /// Drops its timers and their idempotency keys, for a cluster whose nodes may not know them.

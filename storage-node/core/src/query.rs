@@ -9,6 +9,7 @@ use ursula_common::{BucketName, Error, Millis, Offset, Selection, StreamId, Stre
 
 use crate::entries::{LARGE_BYTES, Term};
 use crate::retained::Retained;
+use crate::skew::Skew;
 use crate::state::Bucket;
 use crate::stream::{Presence, Stream};
 use crate::streams::Streams;
@@ -94,7 +95,7 @@ impl View<'_> {
         let stream = self.as_rescheduled(&key.bucket, stream);
         match stream.presence {
             Presence::Deleted | Presence::Expired => Err(Error::StreamGone),
-            Presence::Live if !stream.due(now) => Ok(stream.info(stream.earliest(now))),
+            Presence::Live if !stream.due(now, self.skew) => Ok(stream.info(stream.earliest(now))),
             Presence::Live if stream.has_forks() => Err(Error::StreamGone),
             Presence::Live => Err(Error::StreamNotFound),
         }
@@ -160,7 +161,7 @@ impl View<'_> {
         let Lifetime::Ttl(seconds) = stream.lifetime() else { return false };
         let step = (seconds * 1000 / TOUCH_PART).min(step_ms_max);
         let age = now.0.saturating_sub(stream.touched.0);
-        stream.presence == Presence::Live && !stream.due(self.now.max(now)) && age >= step
+        stream.presence == Presence::Live && !stream.due(self.now.max(now), self.skew) && age >= step
     }
 
     /// The live streams of clients and gateways in a bucket, in the order of their names: those after `after` that start with
@@ -185,7 +186,7 @@ impl View<'_> {
             if page.streams.len() == limit {
                 break;
             }
-            if let Some(stream) = stream.filter(|stream| is_listed(&name, stream, now)) {
+            if let Some(stream) = stream.filter(|stream| is_listed(&name, stream, now, self.skew)) {
                 page.streams.push((name.clone(), stream.info(stream.earliest(now))));
             }
             if searched == self.page_streams {
@@ -221,7 +222,7 @@ impl View<'_> {
                 Sieve::Large(bytes_min) => name.kind().is_visible() && stream.is_large(bytes_min),
                 Sieve::Open => name.kind().is_visible() && !stream.closed,
             };
-            if is_wanted && is_listed(&name, &stream, now) && stream.touched >= since {
+            if is_wanted && is_listed(&name, &stream, now, self.skew) && stream.touched >= since {
                 found.streams.push((name, stream.info(stream.earliest(now))));
             }
         }
@@ -289,6 +290,6 @@ impl State {
     }
 }
 
-fn is_listed(name: &StreamName, stream: &Stream, now: Millis) -> bool {
-    name.kind().is_announced() && stream.presence == Presence::Live && !stream.due(now)
+fn is_listed(name: &StreamName, stream: &Stream, now: Millis, skew: Skew) -> bool {
+    name.kind().is_announced() && stream.presence == Presence::Live && !stream.due(now, skew)
 }

@@ -26,6 +26,7 @@ use crate::quota::share::{self, Counting, Shares};
 use crate::quota::usage::Usage;
 use crate::saga::{self, Saga, Sagas};
 use crate::session::Sessions;
+use crate::skew::{self, Skew};
 use crate::stream::{ContentTypes, ForkId, Presence, Stream};
 use crate::streams::Streams;
 use crate::timer_order::TimerOrder;
@@ -45,6 +46,7 @@ pub struct State {
     pub(crate) group: GroupId,
     pub(crate) data_groups: u32,
     pub(crate) now: Millis,
+    pub(crate) skew: Skew,
     /// The stamp of the last creation or append.
     pub(crate) last_stamp: Stamp,
     pub(crate) next_stream: u64,
@@ -124,6 +126,7 @@ impl State {
             group,
             data_groups,
             now: Millis::default(),
+            skew: Skew::default(),
             last_stamp: Stamp::default(),
             next_stream: 1,
             stream_count: 0,
@@ -200,6 +203,7 @@ impl State {
             Op::Cluster(op) if meta => cluster::apply(self, *op),
             Op::RequestPurge if meta => Ok(purge::request(self)),
             Op::Purge(step) => purge::step(self, step),
+            Op::RecordClock(clock) => Ok(skew::record(self, clock)),
             Op::Upkeep(streams) => upkeep::step(self, streams),
             _ if self.is_importing() && !import::is_allowed_during_import(&op) => Err(Error::Restoring),
             Op::StopWrites => Ok(writes::set_stopped(self, true)),
@@ -291,7 +295,7 @@ impl State {
         self.pull(key);
         keep::catch_up(self, key);
         let Some(stream) = self.stream(key) else { return };
-        if stream.due(self.now) {
+        if stream.due(self.now, self.skew) {
             self.end_stream(key, Presence::Expired, effects);
         } else if stream.has_expired_records(self.now) {
             trim::trim_expired(self, key, effects);

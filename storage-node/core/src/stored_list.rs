@@ -8,6 +8,7 @@ use ursula_common::verb::{Incarnation, StreamInfo};
 use ursula_common::{BucketName, Condition, Error, Millis, Selection, StreamId, StreamKey, StreamKind, StreamName};
 
 use crate::recency::{Latest, Shortcut};
+use crate::skew::Skew;
 use crate::stream::{Presence, Stream};
 use crate::{Deletion, View};
 
@@ -69,7 +70,7 @@ impl View<'_> {
         if let Some(id) = id {
             let key = StreamKey::parse(bucket.as_str(), &part.text).map_err(|_| Error::Malformed)?;
             if let Some((key, stream)) = self.incarnation(&key, *id) {
-                page.streams.push(stored(&key.name, &self.as_rescheduled(bucket, stream), now, &mut room));
+                page.streams.push(stored(&key.name, &self.as_rescheduled(bucket, stream), now, self.skew, &mut room));
             }
             return Ok(page);
         }
@@ -85,7 +86,9 @@ impl View<'_> {
         while let Some((name, stream)) = walk.next() {
             let stream = stream.filter(|stream| budget.matches(stream, conditions));
             match stream.filter(|stream| name.kind() == kind && times.contains(&stream.appended.time())) {
-                Some(stream) => page.streams.push(stored(&name, &self.as_rescheduled(bucket, stream), now, &mut room)),
+                Some(stream) => {
+                    page.streams.push(stored(&name, &self.as_rescheduled(bucket, stream), now, self.skew, &mut room))
+                }
                 // Kept streams have no terms.
                 None if !kept && shortcut.missed() => walk = shortcut.walk(part, Excluded(name.as_str()), Millis(0)),
                 None => {}
@@ -100,11 +103,11 @@ impl View<'_> {
 }
 
 /// `room` counts the forks that the answer can still name.
-fn stored(name: &StreamName, stream: &Stream, now: Millis, room: &mut usize) -> StoredStream {
+fn stored(name: &StreamName, stream: &Stream, now: Millis, skew: Skew, room: &mut usize) -> StoredStream {
     let forks = stream.forks().take((*room).max(1));
     let forks: Vec<Incarnation> = forks.map(|(key, id)| Incarnation { key: key.clone(), id: *id }).collect();
     *room = room.saturating_sub(forks.len());
-    let deletion = stream.deletion().zip(stream.deadline());
+    let deletion = stream.deletion().zip(stream.deadline(skew));
     let deletion = deletion.filter(|(_, end)| stream.presence == Presence::Live && *end > now);
     let deletion = deletion.map(|(deletion, kept_until)| Deletion { kept_until, ..deletion });
     StoredStream { name: name.clone(), info: stream.info(stream.earliest(now)), deletion, forks }

@@ -10,6 +10,7 @@ use ursula_common::{Attributes, ContentType, Former, Millis, Offset, Stamp, Stre
 use crate::keep::Deletion;
 use crate::offload::StreamOffload;
 use crate::retained::Retained;
+use crate::skew::Skew;
 use crate::stream_snapshots::{PublishedSnapshot, StreamSnapshots};
 use crate::stream_timers::StreamTimers;
 
@@ -362,8 +363,13 @@ impl Stream {
         self.rare.as_ref().is_some_and(|rare| !rare.forks.is_empty())
     }
 
-    /// When the stream expires; `None` for never.
-    pub(crate) fn deadline(&self) -> Option<Millis> {
+    /// When the stream expires, in the time of its group; `None` for never.
+    pub(crate) fn deadline(&self, skew: Skew) -> Option<Millis> {
+        self.deadline_with(|at| skew.group_time(at))
+    }
+
+    /// `translate` gives the time of the group for an absolute deadline.
+    fn deadline_with(&self, translate: impl Fn(Millis) -> Millis) -> Option<Millis> {
         let kept_until = self.deletion().map(|deletion| deletion.kept_until);
         match self.life {
             Life::Forever => kept_until,
@@ -373,14 +379,19 @@ impl Stream {
             Life::Ttl(seconds) | Life::DefaultTtl(seconds) => {
                 kept_until.or(Some(Millis(self.touched.0.saturating_add(seconds.get() * 1000))))
             }
-            Life::Until => self.rare.as_ref()?.expires_at.iter().map(|(_, at)| *at).chain(kept_until).min(),
+            Life::Until => self.rare.as_ref()?.expires_at.iter().map(|(_, at)| translate(*at)).chain(kept_until).min(),
         }
     }
 
-    /// When the sweep must look at the stream: it expires, or its oldest records do.
+    /// When the sweep must first look at the stream: it expires, or its oldest records do. A skew can only delay that.
     pub(crate) fn due_at(&self) -> Option<Millis> {
+        self.next_look(Millis(0), Skew::default())
+    }
+
+    /// When the sweep must look again, after a look at `now`.
+    pub(crate) fn next_look(&self, now: Millis, skew: Skew) -> Option<Millis> {
         let old = self.retained().and_then(Retained::due_at);
-        self.deadline().into_iter().chain(old).min()
+        self.deadline_with(|at| skew.next_look(at, now)).into_iter().chain(old).min()
     }
 
     /// Whether the stream still holds expired records.
@@ -390,8 +401,8 @@ impl Stream {
     }
 
     /// Whether the stream has expired and was not ended yet.
-    pub(crate) fn due(&self, now: Millis) -> bool {
-        self.presence == Presence::Live && self.deadline().is_some_and(|deadline| deadline <= now)
+    pub(crate) fn due(&self, now: Millis, skew: Skew) -> bool {
+        self.presence == Presence::Live && self.deadline(skew).is_some_and(|deadline| deadline <= now)
     }
 
     /// The lifetime, as the creator or the bucket of the stream gave it.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ursula_common::Millis;
 use ursula_common::limits::{TIMER_KEYS_MAX, TIMERS_BYTES_MAX, TIMERS_MAX};
-use ursula_common::verb::{Timer, TimerTime};
+use ursula_common::verb::{Timer, TimerClock, TimerTime};
 
+use crate::skew::Skew;
 use crate::stream::Stream;
 
 /// After an outage, writers get their idle time again, but no more than this. Otherwise a daily election would keep a
@@ -46,13 +47,21 @@ impl PendingTimer {
         PendingTimer { timer: Arc::new(Timer { body, ..timer }), since, key }
     }
 
-    /// Its deadline, if clients have been able to write since `available_since`.
-    pub(crate) fn due(&self, available_since: Millis) -> Millis {
+    /// Its deadline in the time of the group, if clients have been able to write since `available_since`.
+    pub(crate) fn due(&self, available_since: Millis, skew: Skew) -> Millis {
         let after = |start: Millis, ms: u64| Millis(start.0.saturating_add(ms));
         match self.timer.time {
             TimerTime::After(ms) => after(self.since, ms),
-            TimerTime::At(at) => at.max(self.since),
+            TimerTime::At(at) => skew.group_time(at).max(self.since),
             TimerTime::Idle(ms) => after(self.since, ms).max(after(available_since, ms.min(IDLE_RESTART_MS_MAX))),
+        }
+    }
+
+    /// When the leader must look at it again.
+    fn next_look(&self, clock: TimerClock, skew: Skew) -> Millis {
+        match self.timer.time {
+            TimerTime::At(at) => skew.next_look(at, clock.now).max(self.since),
+            TimerTime::After(_) | TimerTime::Idle(_) => self.due(clock.available_since, skew),
         }
     }
 
@@ -63,8 +72,8 @@ impl PendingTimer {
 
 impl StreamTimers {
     /// The timer that fires first. Of two with the same deadline, that is the one that was set first.
-    pub(crate) fn next(&self, available_since: Millis) -> Option<&PendingTimer> {
-        self.pending.iter().min_by_key(|pending| pending.due(available_since))
+    pub(crate) fn next(&self, available_since: Millis, skew: Skew) -> Option<&PendingTimer> {
+        self.pending.iter().min_by_key(|pending| pending.due(available_since, skew))
     }
 
     pub(crate) fn get(&self, id: &str) -> Option<&PendingTimer> {
@@ -100,9 +109,9 @@ impl StreamTimers {
         }
     }
 
-    /// Sets `indexed` to the next deadline.
-    pub(crate) fn reindex(&mut self, available_since: Millis) {
-        self.indexed = self.next(available_since).map(|next| next.due(available_since)).unwrap_or_default();
+    /// Sets `indexed` to the time when the next timer may be due.
+    pub(crate) fn reindex(&mut self, clock: TimerClock, skew: Skew) {
+        self.indexed = self.pending.iter().map(|pending| pending.next_look(clock, skew)).min().unwrap_or_default();
     }
 
     /// The bytes that the timers will append. They count in the quota from the start, so that no timer is refused later.

@@ -1,12 +1,13 @@
 //! Sets, cancels, renews and fires the timers of a stream. See `docs/adr/0071-timers.md`.
 
 use ursula_common::verb::{
-    Append, ChangeTimer, ClusterQuota, FireTimer, PatchAttributes, Reply, Timer, TimerChange, TimerFired,
+    Append, ChangeTimer, ClusterQuota, FireTimer, PatchAttributes, Reply, Timer, TimerChange, TimerClock, TimerFired,
 };
 use ursula_common::{Attributes, Error, Millis, StreamKey};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::append::{self, Author};
+use crate::skew::Skew;
 use crate::state::Bucket;
 use crate::stream::{Life, Presence, Stream};
 use crate::stream_timers::{PendingTimer, StreamTimers};
@@ -17,9 +18,9 @@ const ALWAYS_AVAILABLE: Millis = Millis(0);
 
 /// Decides a request of a client.
 pub(crate) fn change(state: &mut State, op: ChangeTimer, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
-    let now = state.now;
+    let (now, skew) = (state.now, state.skew);
     let stream = state.live_stream(&op.key, effects)?;
-    let Checked::New { added_bytes } = check(stream, &op, now)? else { return Ok(Reply::TimerChanged(false)) };
+    let Checked::New { added_bytes } = check(stream, &op, now, skew)? else { return Ok(Reply::TimerChanged(false)) };
     let key_hash = key_hash(&op);
     match op.change {
         // Packs need not learn of a renewal, because a restore restarts the idle time.
@@ -34,7 +35,7 @@ pub(crate) fn change(state: &mut State, op: ChangeTimer, effects: &mut Vec<Effec
                 return Err(Error::QuotaPending);
             }
             let pending = PendingTimer::new(timer.clone(), now, key_hash);
-            let is_due = pending.due(ALWAYS_AVAILABLE) <= now;
+            let is_due = pending.due(ALWAYS_AVAILABLE, skew) <= now;
             update(state, &op.key, ALWAYS_AVAILABLE, |timers| {
                 timers.remove(&timer.id);
                 timers.pending.reserve_exact(1);
@@ -68,14 +69,16 @@ enum Checked {
 
 /// How much more of the quota of bytes a request needs; `None` unless it would change its stream.
 pub(crate) fn added_bytes(state: &State, op: &ChangeTimer) -> Option<u64> {
-    let stream = state.stream(&op.key).filter(|stream| stream.presence == Presence::Live && !stream.due(state.now))?;
-    match check(&stream, op, state.now) {
+    let stream = state
+        .stream(&op.key)
+        .filter(|stream| stream.presence == Presence::Live && !stream.due(state.now, state.skew))?;
+    match check(&stream, op, state.now, state.skew) {
         Ok(Checked::New { added_bytes }) => Some(added_bytes),
         Ok(Checked::Known) | Err(_) => None,
     }
 }
 
-fn check(stream: &Stream, op: &ChangeTimer, now: Millis) -> Result<Checked, Error> {
+fn check(stream: &Stream, op: &ChangeTimer, now: Millis, skew: Skew) -> Result<Checked, Error> {
     if let Some(producer) = &op.producer
         && let Some((current, _)) = append::last_of_producer(stream, &producer.id)
         && producer.epoch < current
@@ -98,13 +101,13 @@ fn check(stream: &Stream, op: &ChangeTimer, now: Millis) -> Result<Checked, Erro
     if !timers.has_room_for(timer) {
         return Err(Error::TooManyTimers);
     }
-    check_can_fire(stream, timer, now)?;
+    check_can_fire(stream, timer, now, skew)?;
     let replaced_bytes = timers.get(&timer.id).map_or(0, |pending| pending.timer.body.len());
     Ok(Checked::New { added_bytes: timer.body.len().saturating_sub(replaced_bytes) as u64 })
 }
 
 /// Refuses a timer that would not have its effects even if the stream stayed as it is.
-fn check_can_fire(stream: &Stream, timer: &Timer, now: Millis) -> Result<(), Error> {
+fn check_can_fire(stream: &Stream, timer: &Timer, now: Millis, skew: Skew) -> Result<(), Error> {
     let attributes = stream.attributes().cloned().unwrap_or_default();
     if !condition_holds(timer, &attributes) {
         return Err(Error::TimerConditionUnmet);
@@ -113,7 +116,8 @@ fn check_can_fire(stream: &Stream, timer: &Timer, now: Millis) -> Result<(), Err
         attributes.patched(patch)?;
     }
     stream.tail.checked_add(timer.body.len() as u64).ok_or(Error::StreamFull)?;
-    if stream.life == Life::Until && stream.due(PendingTimer::new(timer.clone(), now, None).due(ALWAYS_AVAILABLE)) {
+    let due = || PendingTimer::new(timer.clone(), now, None).due(ALWAYS_AVAILABLE, skew);
+    if stream.life == Life::Until && stream.due(due(), skew) {
         return Err(Error::TimerAfterExpiry);
     }
     Ok(())
@@ -138,12 +142,12 @@ fn key_hash(op: &ChangeTimer) -> Option<u64> {
 /// Decides an op of the leader. Anything may have happened to the stream since the leader made the op.
 pub(crate) fn fire(state: &mut State, op: FireTimer, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let FireTimer { key, body, clock } = op;
-    let now = state.now;
+    let (now, skew) = (state.now, state.skew);
     let Ok(stream) = state.live_stream(&key, effects) else { return Ok(Reply::Done) };
-    let Some(next) = stream.timers().and_then(|timers| timers.next(clock.available_since)) else {
+    let Some(next) = stream.timers().and_then(|timers| timers.next(clock.available_since, skew)) else {
         return Ok(Reply::Done);
     };
-    let due = next.due(clock.available_since);
+    let due = next.due(clock.available_since, skew);
     let timer = next.timer.clone();
     if due > clock.now.min(now) || timer.body != body {
         update(state, &key, clock.available_since, |_| {});
@@ -215,7 +219,7 @@ fn update(state: &mut State, key: &StreamKey, available_since: Millis, change: i
     let weight_before = timers.weight();
     change(&mut timers);
     // The clock of the leader may have gone back since it made its op.
-    timers.reindex(available_since.min(state.now));
+    timers.reindex(TimerClock { now: state.now, available_since: available_since.min(state.now) }, state.skew);
 
     let added_bytes = timers.body_bytes().saturating_sub(bytes_before);
     shares.add_bytes(added_bytes);

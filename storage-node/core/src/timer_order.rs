@@ -8,6 +8,7 @@ use ursula_common::{Error, Millis, StreamKey};
 
 use crate::entries::TIMER;
 use crate::indexes::{Deadline, stored_order};
+use crate::skew::Skew;
 use crate::stream::Stream;
 use crate::{SharedMap, State, View};
 
@@ -120,8 +121,8 @@ impl View<'_> {
     /// The op for a stream whose timers may be due, and the deadline of its next timer.
     pub fn timer_op(&self, key: &StreamKey, clock: TimerClock) -> Option<(FireTimer, Millis)> {
         let stream = self.stream(key)?;
-        let next = stream.timers()?.next(clock.available_since)?;
-        let due = next.due(clock.available_since);
+        let next = stream.timers()?.next(clock.available_since, self.skew)?;
+        let due = next.due(clock.available_since, self.skew);
         let body = if due <= clock.now { next.timer.body.clone() } else { Default::default() };
         Some((FireTimer { key: key.clone(), body, clock }, due))
     }
@@ -134,15 +135,23 @@ impl View<'_> {
         let content_type = self.info(key, clock.now)?.content_type;
         let stream = self.stream(key).ok_or(Error::StreamNotFound)?;
         let incomplete = stream.timers().and_then(|timers| timers.incomplete.clone());
-        Ok(TimerList { content_type, now: clock.now, pending: listed(&stream, clock.available_since), incomplete })
+        let pending = listed(&stream, clock.available_since, self.skew);
+        Ok(TimerList {
+            content_type,
+            now: self.skew.clock_time(clock.now),
+            pending,
+            incomplete,
+            ahead_ms: self.skew.ms,
+        })
     }
 }
 
-/// The pending timers of a stream, in the order in which they would fire.
-pub(crate) fn listed(stream: &Stream, available_since: Millis) -> Vec<ListedTimer> {
+/// The pending timers of a stream, in the order in which they would fire. Their deadlines are in the time of the clocks.
+pub(crate) fn listed(stream: &Stream, available_since: Millis, skew: Skew) -> Vec<ListedTimer> {
     let mut listed = Vec::new();
     for pending in stream.pending_timers() {
-        listed.push(ListedTimer { timer: (*pending.timer).clone(), due: pending.due(available_since) });
+        let due = skew.clock_time(pending.due(available_since, skew));
+        listed.push(ListedTimer { timer: (*pending.timer).clone(), due });
     }
     listed.sort_by_key(|listed| listed.due);
     listed

@@ -37,10 +37,12 @@ async fn follow_condition(controller: &ClusterController, node: NodeId) {
                 // This process was paused, so it is unknown when the other clock was read.
                 Ok(Ok(_)) if asked.elapsed() > CONDITION_TIMEOUT => {}
                 Ok(Ok(condition)) => {
-                    let admin::v1::ConditionReply { unfit, clock_ms, damaged_groups, sync_us } = condition.into_inner();
+                    let admin::v1::ConditionReply { unfit, clock_ms, damaged_groups, sync_us, clock_jump_ms } =
+                        condition.into_inner();
                     let at = asked + asked.elapsed() / 2;
                     let report = PeerReport {
                         clock: clock_ms.map(|time| Reading { time: Millis(time), at }),
+                        clock_jump_ms,
                         damaged: damaged_groups.into_iter().map(GroupId).collect(),
                         usual_sync: sync_us.map(Duration::from_micros),
                         ..PeerReport::new(unfit.is_empty())

@@ -79,6 +79,7 @@ impl Core {
         for Hosted { group, outbox, .. } in &hosted {
             let left = group.state.borrow_mut().forget_abandoned_tails();
             group.maintain_tables();
+            group.watch_time();
             group.state.borrow_mut().drop_unused_changes();
             // Only leaders propose maintenance ops.
             if group.replica.leads() {
@@ -170,6 +171,7 @@ impl Core {
             self.signals.is_led(group.id, standing.knows_leader);
             self.signals.set_caught_up(group.id, group.replica.has_caught_up());
             gauges.set(standing);
+            gauges.set_ahead(group.ahead());
         }
         if let Some(log) = &self.log {
             if let Some(space) = log.dir.space().filter(|_| self.index == 0) {

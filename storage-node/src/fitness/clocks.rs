@@ -1,10 +1,12 @@
 //! Finds out whether the clock of this node is wrong, by comparison with others. Pure.
 
 use ursula_common::Millis;
+use ursula_common::limits::CLOCKS_DIFFER_MS_MAX;
 
-/// Largest valid difference to most other clocks. Times to live are whole seconds, and a comparison is accurate to
-/// half the round trip.
-const AHEAD_MAX: i64 = 5000;
+/// Whether one time is later than another by more than clocks may differ.
+pub(crate) fn is_ahead(one: Millis, other: Millis) -> bool {
+    one.0.saturating_sub(other.0) > CLOCKS_DIFFER_MS_MAX
+}
 
 /// How many milliseconds one time is ahead of another.
 pub(super) fn difference(one: Millis, other: Millis) -> i64 {
@@ -13,7 +15,7 @@ pub(super) fn difference(one: Millis, other: Millis) -> i64 {
 
 /// Whether a clock with this difference is wrong.
 pub(super) fn is_wrong(ahead_ms: i64) -> bool {
-    ahead_ms.abs() > AHEAD_MAX
+    ahead_ms.unsigned_abs() > CLOCKS_DIFFER_MS_MAX
 }
 
 /// How many milliseconds a clock is ahead of most; `others` are ahead of it by these. With two clocks that differ it

@@ -4,7 +4,7 @@
 use tokio::time::Instant;
 use ursula_common::Millis;
 
-use super::clocks::{difference, is_wrong};
+use super::clocks::{ahead_of_most, difference, is_wrong};
 
 /// The time of a clock at one instant. Jumps of this node's clock do not affect it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,6 +20,31 @@ impl Reading {
     }
 }
 
+/// How a clock of this node compares with the same clock of the others.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Comparison {
+    /// How many milliseconds it is ahead of most.
+    pub(super) ahead_ms: i64,
+    pub(super) trust: Trust,
+}
+
+impl Comparison {
+    /// Compares again. `others` are the clocks of the nodes that report now.
+    pub(super) fn update(&mut self, own: Millis, others: &[Millis]) {
+        let differences = others.iter().map(|other| difference(*other, own)).collect();
+        self.ahead_ms = ahead_of_most(self.ahead_ms, differences);
+        self.trust = self.trust.after_report(own, self.ahead_ms, others);
+    }
+
+    /// Continues a confirmed time with the monotonic clock. The own clock is about to follow a jump, and that must not
+    /// reach a group before other nodes have confirmed it.
+    pub(super) fn detach(&mut self, own: Millis) {
+        if self.trust == Trust::Own {
+            self.trust = Trust::Majority(Reading { time: own, at: Instant::now() });
+        }
+    }
+}
+
 /// The result of comparing the clock of this node with others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Trust {
@@ -30,14 +55,14 @@ pub(super) enum Trust {
     Disputed(Reading),
     /// The own clock agrees with most others.
     Own,
-    /// The own clock is wrong, and this is the time of most nodes.
+    /// The own clock is wrong or has jumped, and this is the time of most nodes.
     Majority(Reading),
 }
 
 impl Trust {
     /// The trust after a report. `others` are the clocks of the nodes that report now, and `own` is `ahead_ms` ahead of
     /// most of them.
-    pub(super) fn after_report(self, own: Millis, ahead_ms: i64, others: &[Millis]) -> Trust {
+    fn after_report(self, own: Millis, ahead_ms: i64, others: &[Millis]) -> Trust {
         let reading = |time| Reading { time, at: Instant::now() };
         let is_decided = matches!(self, Trust::Own | Trust::Majority(_));
         let is_tie = |other: Millis| is_wrong(difference(other, own));

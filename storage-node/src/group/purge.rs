@@ -18,7 +18,7 @@ use crate::record_index::Chain;
 const POLL: Duration = Duration::from_millis(50);
 /// A failed fork ends with a release, so the sagas are awaited twice.
 const SETTLE_ROUNDS: u8 = 2;
-/// Only a wrong clock puts the time of a group this far ahead of its leader.
+/// Only a wrong clock puts the time of a group this far ahead of the clocks.
 const FAR_AHEAD: Duration = Duration::from_secs(60);
 
 /// What a replica remembers of the last purge. A new replica of the group begins again.
@@ -72,7 +72,7 @@ impl Group {
     /// What the group still has to do in the object store after the mark, and what its leader waits for.
     pub(crate) fn store_purge(&self) -> (StorePurge, Option<String>) {
         let store = self.state.borrow().streams().purge().store;
-        if matches!(store, StorePurge::Delete(until) if until.since(self.now()) > FAR_AHEAD) && self.replica.leads() {
+        if matches!(store, StorePurge::Delete(_)) && self.ahead() > FAR_AHEAD {
             debug!(situation = "purges_ahead_of_the_clock", group = %self.id, "objects were replaced at a future time");
         }
         (store, self.purge.store_obstacle.borrow().clone())

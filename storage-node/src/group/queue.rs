@@ -56,6 +56,10 @@ impl Queue {
         self.ops.len()
     }
 
+    pub(super) fn ops(&self) -> impl Iterator<Item = &Op> {
+        self.ops.iter().map(|queued| &queued.proposal.op)
+    }
+
     /// Reserves room for an op; `None` if the queue, or the share of its bucket, is full.
     pub(super) fn reserve(&self, op: &Op) -> Option<Room> {
         let bucket = op.stream_key().map(|key| &key.bucket);

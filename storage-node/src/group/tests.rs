@@ -261,7 +261,7 @@ async fn full_tables_refuse_only_new_streams() {
 async fn retries_a_refused_expiry() {
     with_group(usize::MAX, async |world| {
         let created = world.enqueue(create(Lifetime::Ttl(10)));
-        world.group.propose(world.group.take_batch(), world.group.now()).await;
+        world.group.propose(world.group.take_batch(), world.group.time_of_next_entry().await).await;
         created.await.expect("an answer").expect("created");
         let start = async || {
             world.group.start_upkeep();

@@ -86,7 +86,7 @@ impl Group {
         if can_begin && (!streams.works_in_pieces() || streams.stats().upkeep_jobs > 0) {
             ops.push(Op::Upkeep(state.tables().store().shared.sizes.piece_streams));
         }
-        if streams.next_expiry().is_some_and(|at| at <= self.now()) {
+        if streams.next_expiry().is_some_and(|at| at <= self.now()) || self.is_skew_outdated() {
             ops.push(Op::Expire);
         }
         ops

@@ -1,5 +1,7 @@
 //! Gauges of each replica. Their label is the group, so a cluster has a fixed number of series.
 
+use std::time::Duration;
+
 use metrics::Gauge;
 use ursula_common::metrics::Registry;
 
@@ -14,6 +16,8 @@ ursula_common::metrics! {
         unapplied: Gauge = "ursula_node_raft_apply_lag_entries", "Log entries that this replica did not apply yet";
         behind: Gauge = "ursula_node_raft_replication_lag_entries",
             "Log entries that the slowest responsive voter does not have yet; reported by the leader";
+        ahead: Gauge = "ursula_node_group_ahead_seconds",
+            "How far the time of the group is ahead of the clocks, if by more than 5 s; reported by the leader";
     }
 }
 
@@ -44,11 +48,15 @@ impl ReplicaGauges {
         self.unapplied.set(unapplied as f64);
         self.behind.set(behind as f64);
     }
+
+    pub(crate) fn set_ahead(&self, ahead: Duration) {
+        self.ahead.set(ahead.as_secs_f64());
+    }
 }
 
 impl Drop for ReplicaGauges {
     fn drop(&mut self) {
-        [&self.role, &self.term, &self.leaderless, &self.unapplied, &self.behind]
+        [&self.role, &self.term, &self.leaderless, &self.unapplied, &self.behind, &self.ahead]
             .into_iter()
             .for_each(|gauge| gauge.set(0.0));
     }

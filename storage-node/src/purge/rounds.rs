@@ -37,9 +37,7 @@ pub(super) async fn run(purger: Purger) {
                     continue;
                 }
             }
-            Some(purges)
-                if purger.deadlines().is_due(&purges, purger.0.parts.clock.now(), paused_until <= Instant::now()) =>
-            {
+            Some(purges) if is_due(&purger, &purges, paused_until) => {
                 if propose(&purger, PurgeStep::Begin).await {
                     continue;
                 }
@@ -51,11 +49,17 @@ pub(super) async fn run(purger: Purger) {
     }
 }
 
+fn is_due(purger: &Purger, purges: &Purges, paused_until: Instant) -> bool {
+    let now = purger.progress().now;
+    purger.deadlines().is_due(purges, now, paused_until <= Instant::now())
+}
+
 /// Updates what the node reports about purges. Returns them if it leads the meta group.
 async fn read_purges(purger: &Purger) -> Option<Purges> {
     let PurgerParts { directory, metrics, .. } = &purger.0.parts;
-    let read = async |meta: Rc<Group>| (meta.state.borrow().streams().purges(), meta.replica.leads());
-    let (purges, leads) = directory.on(GroupId::META, read).await.ok().flatten().unwrap_or_default();
+    let read = async |meta: Rc<Group>| (meta.state.borrow().streams().purges(), meta.now(), meta.replica.leads());
+    let (purges, now, leads) = directory.on(GroupId::META, read).await.ok().flatten().unwrap_or_default();
+    purger.progress().now = now;
     purger.progress().purges = purges;
     let pending = purger.pending_erasures().unwrap_or_default();
     metrics.erasures_pending.set(pending.count as f64);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::time::Duration;
 
 use openraft::alias::LogIdOf;
 use openraft::async_runtime::WatchReceiver;
@@ -230,6 +231,7 @@ impl<M: StateMachine> Replica<M> {
             writes_stopped: false,
             had_own_streams: false,
             is_restored: false,
+            ahead: Duration::ZERO,
             damaged_objects: Vec::new(),
         }
     }

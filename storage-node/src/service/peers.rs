@@ -130,6 +130,7 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         | Op::Erase(_)
         | Op::EraseUnchanged(_)
         | Op::Upkeep(_)
+        | Op::RecordClock(_)
         | Op::RequestPurge
         | Op::Purge(_)
         | Op::Trim(_)

@@ -40,13 +40,13 @@ impl Machine {
 }
 
 #[test]
-fn a_short_jump_moves_the_time_by_a_hundredth_of_its_duration() {
+fn ignores_a_short_jump() {
     let mut machine = Machine::new(0);
     machine.pass(HOUR);
     for jump in [HOUR * 1000, -HOUR * 1000, 400 * 24 * HOUR * 1000] {
         machine.wrong_ms = jump;
         let wrong = machine.pass(20);
-        assert_eq!((wrong, machine.steady.clock_jump_ms()), (200 * jump.signum(), jump - wrong));
+        assert_eq!((wrong, machine.steady.clock_jump_ms()), (0, jump));
         machine.wrong_ms = 0;
         machine.pass(20);
         assert_eq!((machine.look(), machine.steady.clock_jump_ms()), (0, 0));
@@ -54,12 +54,32 @@ fn a_short_jump_moves_the_time_by_a_hundredth_of_its_duration() {
 }
 
 #[test]
-fn approaches_a_permanent_jump_slowly() {
+fn follows_a_corrected_clock_after_30_seconds() {
+    for wrong in [-600, 365 * 24 * HOUR] {
+        let mut machine = Machine::new(wrong);
+        machine.wrong_ms = 0;
+        machine.pass(30);
+        assert_eq!(machine.look(), wrong * 1000);
+        machine.pass(1);
+        assert_eq!((machine.look(), machine.steady.clock_jump_ms()), (0, 0));
+    }
+}
+
+#[test]
+fn each_jump_must_last_by_itself() {
     let mut machine = Machine::new(0);
+    for jump in [HOUR, 2 * HOUR, -HOUR] {
+        machine.wrong_ms = jump * 1000;
+        assert_eq!(machine.pass(20), 0);
+    }
+}
+
+#[test]
+fn the_time_before_a_jump_was_seen_does_not_count() {
+    let mut machine = Machine::new(0);
+    machine.uptime_ms += HOUR * 1000;
     machine.wrong_ms = HOUR * 1000;
-    assert_eq!(machine.pass(20 * 60), 12_000);
-    machine.pass(100 * HOUR);
-    assert_eq!(machine.look(), HOUR * 1000);
+    assert_eq!(machine.look(), 0);
 }
 
 #[test]

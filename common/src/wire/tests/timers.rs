@@ -51,6 +51,14 @@ fn golden_bytes_of_ops() {
 }
 
 #[test]
+fn golden_bytes_of_a_clock() {
+    let op = Op::RecordClock(Millis(300));
+    assert_eq!(op.feature_level(), FeatureLevel::CLOCKS);
+    assert_eq!(hex(&encode_op(&op)), "9806ac02");
+    assert_eq!(decode_op(encode_op(&op).into()), Ok(op));
+}
+
+#[test]
 fn golden_bytes_of_outcomes() {
     let outcomes = [
         (Ok(Reply::TimerChanged(false)), "7000"),

@@ -17,6 +17,8 @@ struct Listing<'a> {
     timers: Vec<Entry<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     incomplete: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ahead_ms: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -49,6 +51,7 @@ pub fn listed(list: &TimerList, id: Option<&str>) -> Response<Bytes> {
         now: at::in_millis(list.now),
         timers: wanted.map(|listed| entry(listed, &list.content_type)).collect(),
         incomplete: list.incomplete.as_deref(),
+        ahead_ms: Some(list.ahead_ms).filter(|ms| *ms > 0),
     };
     response::json(status::OK, &listing)
 }

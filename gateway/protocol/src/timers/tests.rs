@@ -49,8 +49,13 @@ fn data_is_one_message_or_a_text_and_is_listed_as_it_was_sent() {
         let timer = timer(content_type, &format!(r#"{{"after_ms":1,"data":{data}}}"#));
         assert_eq!(timer.body, stored);
         let pending = vec![ListedTimer { timer, due: Millis(2) }];
-        let list =
-            TimerList { content_type: ContentType::parse(content_type), now: Millis(1), pending, incomplete: None };
+        let list = TimerList {
+            content_type: ContentType::parse(content_type),
+            now: Millis(1),
+            pending,
+            incomplete: None,
+            ahead_ms: 0,
+        };
         let entry = format!(r#"{{"id":"t","due_at":"1970-01-01T00:00:00.002Z","data":{data}}}"#);
         assert_eq!(*listed(&list, None).body(), format!(r#"{{"now":"1970-01-01T00:00:00.001Z","timers":[{entry}]}}"#));
     }

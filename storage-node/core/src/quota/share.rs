@@ -182,7 +182,7 @@ impl View<'_> {
         let (quota, amount) = match op {
             Op::Create(create) => {
                 let lacked = shares.lacked_by(self.counting, &key.name, create.body.len() as u64)?;
-                let is_free = self.stream(key).is_none_or(|known| known.due(self.now) && !known.has_forks());
+                let is_free = self.stream(key).is_none_or(|known| known.due(self.now, self.skew) && !known.has_forks());
                 let has_owner = !key.name.is_companion() || self.info(&key.owner(), self.now).is_ok();
                 (is_free && has_owner).then_some(lacked)?
             }

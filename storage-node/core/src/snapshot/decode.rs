@@ -20,6 +20,7 @@ use crate::offload::{Packs, Queued, StreamOffload};
 use crate::retained::{MARKS_MAX, Mark, Retained};
 use crate::saga::{BucketSaga, ForkSaga, Phase, Saga};
 use crate::session::Session;
+use crate::skew::Skew;
 use crate::state::{Bucket, Caller, DATA_GROUPS_MAX};
 use crate::stream::{ForkId, ForkStart, Life, Presence, ProducerState, Stream};
 use crate::stream_snapshots::{PublishedSnapshot, RETIRED_MAX, StreamSnapshots};
@@ -40,6 +41,7 @@ impl Decoder {
         let mut state = prepare(State::new(GroupId(head.group), head.data_groups));
         state.buckets = SharedMap::default();
         state.now = Millis(head.now);
+        state.skew = Skew { ms: head.skew_ms, since: Millis(head.skew_since) };
         state.last_stamp = Stamp(head.last_stamp);
         state.next_stream = head.next_stream;
         state.sagas.last = head.last_saga;
@@ -177,7 +179,8 @@ impl Decoder {
         check(
             key.name.is_kept() == stream.deletion().is_some() && (!key.name.is_kept() || key == key.kept(stream.id)),
         )?;
-        check(stream.due_at().is_none_or(|due| stream.indexed <= due))?;
+        // A skew delays an absolute deadline, and packs do not have it.
+        check(stream.life == Life::Until || stream.due_at().is_none_or(|due| stream.indexed <= due))?;
         check(stream.presence == Presence::Live || stream.has_forks())?;
         self.add_offload(&key, &stream)?;
         self.state.insert_unchanged(&key, stream);

@@ -112,6 +112,8 @@ fn head(state: &State) -> Kind {
         exempts_internal_streams: state.counting.exempts_internal,
         writes_stopped: state.writes_stopped,
         last_stamp: state.last_stamp.0,
+        skew_ms: state.skew.ms,
+        skew_since: state.skew.since.0,
     })
 }
 

@@ -77,6 +77,10 @@ pub(super) struct Head {
     pub(super) writes_stopped: bool,
     #[prost(uint64, tag = "12")]
     pub(super) last_stamp: u64,
+    #[prost(uint64, tag = "13")]
+    pub(super) skew_ms: u64,
+    #[prost(uint64, tag = "14")]
+    pub(super) skew_since: u64,
 }
 
 /// A bucket; its streams follow.

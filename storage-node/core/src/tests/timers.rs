@@ -1,6 +1,7 @@
 //! Timers: their limits, and what they mean for quotas, lifetimes and outages.
 
 mod random;
+mod skew;
 
 use ursula_common::limits::{TIMER_KEYS_MAX, TIMERS_MAX};
 use ursula_common::verb::{

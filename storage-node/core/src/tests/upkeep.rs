@@ -123,7 +123,7 @@ fn kept(world: &World, name: &str) -> BTreeMap<StreamName, Deletion> {
 }
 
 fn deadlines(world: &World) -> BTreeMap<StreamKey, Option<Millis>> {
-    world.state(GROUP).all_streams().map(|(key, stream)| (key, stream.deadline())).collect()
+    world.state(GROUP).all_streams().map(|(key, stream)| (key, stream.deadline(Default::default()))).collect()
 }
 
 #[test]

@@ -430,6 +430,7 @@ impl Hosting for Engine {
             writes_stopped: false,
             had_own_streams: false,
             is_restored: false,
+            ahead: Duration::ZERO,
             damaged_objects: Vec::new(),
         })
     }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ursula_common::NodeId;
+use parking_lot::Mutex;
 use ursula_common::clock::ManualClock;
 use ursula_common::metrics::Registry;
+use ursula_common::{Clock, NodeId};
 
 use super::*;
 use crate::fitness::{Fitness, PeerReport};
@@ -83,4 +84,62 @@ async fn a_node_beside_earlier_versions_uses_its_own_clock() {
     let (fitness, _) = started_at(NOW);
     fitness.record_report(NodeId(2), PeerReport::new(true));
     assert_eq!(fitness.agreed_time(LAST), Some(Millis(NOW)));
+}
+
+/// A clock whose machine can jump, and that follows only on request.
+#[derive(Debug, Default)]
+struct JumpingClock {
+    /// The times of the process and of the machine.
+    times: Mutex<(u64, u64)>,
+}
+
+impl Clock for JumpingClock {
+    fn now(&self) -> Millis {
+        Millis(self.times.lock().0)
+    }
+
+    fn system_time(&self) -> Millis {
+        Millis(self.times.lock().1)
+    }
+
+    fn clock_jump_ms(&self) -> i64 {
+        difference(self.system_time(), self.now())
+    }
+}
+
+/// A node of five whose clocks have all shown this time.
+fn confirmed_at(time: u64) -> (Fitness, Arc<JumpingClock>) {
+    let clock = Arc::new(JumpingClock { times: Mutex::new((time, time)) });
+    let fitness = Fitness::new(clock.clone(), &Registry::new().expect("a registry"));
+    (2..=5).for_each(|node| report(&fitness, node, time));
+    (fitness, clock)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_jump_of_the_own_clock_needs_other_nodes_also_after_it_has_lasted() {
+    let (fitness, clock) = confirmed_at(NOW);
+    *clock.times.lock() = (NOW, NOW + DAY);
+    fitness.watch_clock();
+    report(&fitness, 2, NOW);
+
+    *clock.times.lock() = (NOW + DAY, NOW + DAY);
+    assert_eq!(fitness.agreed_time(LAST), Some(Millis(NOW)));
+    (2..=3).for_each(|node| report(&fitness, node, NOW + DAY));
+    assert_eq!(fitness.agreed_time(LAST), Some(Millis(NOW + DAY)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_later_reports_overrule_a_jump_of_the_machine() {
+    let (fitness, clock) = confirmed_at(NOW + DAY);
+    tokio::time::advance(Duration::from_millis(1)).await;
+    *clock.times.lock() = (NOW + DAY, NOW);
+    assert_eq!(fitness.agreed_system_time(LAST), Some(Millis(NOW)));
+    report(&fitness, 2, NOW + DAY);
+    assert_eq!(fitness.agreed_system_time(LAST), Some(Millis(NOW)));
+    report(&fitness, 3, NOW + DAY);
+    assert_eq!(fitness.agreed_system_time(LAST), Some(Millis(NOW + DAY)));
+
+    let clock = Some(Reading { time: Millis(NOW + DAY), at: Instant::now() });
+    fitness.record_report(NodeId(2), PeerReport { clock, clock_jump_ms: -(DAY as i64), ..PeerReport::new(true) });
+    assert_eq!(fitness.agreed_system_time(LAST), Some(Millis(NOW)));
 }
