@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use tempfile::TempDir;
-use ursula_tests::{Server, blocks, eventually, python, run};
+use ursula_tests::{Http, Process, Server, WallClock, blocks, eventually, python, run};
 
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 
@@ -34,6 +34,29 @@ fn token(key: &Path, allow: &str) -> String {
 fn status(server: &Server, method: &str, path: &str, token: &str) -> u16 {
     let bearer = format!("Bearer {token}");
     server.request(method, path, &[TEXT, ("Authorization", &bearer)], "").status
+}
+
+#[test]
+fn a_new_token_is_accepted_as_soon_as_the_clock_of_the_server_is_corrected() {
+    let folder = TempDir::new().expect("a folder");
+    let key = key(folder.path(), "backend");
+    let clock = WallClock::prepare(folder.path(), "server");
+    clock.jump(-600_000);
+    let keys = format!("{}.json", key.display());
+    let listen = ["--listen", "--operations-listen", "--node-operations-listen"];
+    let mut args = vec!["dev", "--token-keys", &keys];
+    args.extend(listen.into_iter().flat_map(|flag| [flag, "127.0.0.1:0"]));
+    let variables = clock.variables().map(|(name, path)| (name, path.to_str().expect("a path of text")));
+    let server = Process::start("ursula", &args, &variables);
+    let line = server.line_with("serves streams on ");
+    let mut http = Http::connect(line.rsplit(' ').next().expect("a URL"));
+
+    let bearer = format!("Bearer {}", token(&key, "read"));
+    let mut read = || http.request("GET", "/default/missing", &[("Authorization", &bearer)], "");
+    eventually("a refusal", || read().has_code("token_not_yet_valid").then_some(()));
+    clock.jump(0);
+    assert!(!read().has_code("token_not_yet_valid"));
+    eventually("an answer", || read().has_code("stream_not_found").then_some(()));
 }
 
 #[test]

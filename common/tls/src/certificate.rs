@@ -44,7 +44,7 @@ impl CertificateFiles {
     /// Parses the contents of both files. Whether the key belongs to the certificate is checked when it is used.
     pub(crate) fn parse(&self, certificate: &[u8], key: &[u8]) -> Result<Identity, String> {
         let chain = certificates(&self.certificate, certificate)?;
-        let validity = validity(&self.certificate, &chain[0], SystemClock.now())?;
+        let validity = validity(&self.certificate, &chain[0], SystemClock.system_time())?;
         let text = text(&self.key, key)?;
         if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
             return Err(format!("{} has a key with a password: remove that with `openssl pkey`", self.key.display()));

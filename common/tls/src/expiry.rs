@@ -41,7 +41,7 @@ pub(crate) fn log_warnings<T: Send + Sync + 'static>(
     tokio::spawn(async move {
         let mut logged = None;
         while let Some(validity) = certificate.upgrade().map(|certificate| validity(&certificate.get())) {
-            let now = SystemClock.now();
+            let now = SystemClock.system_time();
             let due = validity.warning(now).map(|warning| (warning, now.0 / DAY_MS));
             if let Some((warning, _)) = due.as_ref().filter(|_| due != logged) {
                 warn!("{name} {warning}");

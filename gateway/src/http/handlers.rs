@@ -205,7 +205,7 @@ async fn authenticate(
     headers: &HeaderMap,
     in_query: Option<String>,
 ) -> Result<Caller, ProtocolError> {
-    let checked = match (gateway.access.admit(request, headers, in_query, gateway.clock.now()).await, request) {
+    let checked = match (gateway.access.admit(request, headers, in_query, gateway.clock.system_time()).await, request) {
         (Ok(caller), Request::Control(parts)) => {
             Box::pin(subscriptions::admit(gateway, parts, &caller)).await.map(|()| caller)
         }

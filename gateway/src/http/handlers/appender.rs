@@ -88,7 +88,7 @@ impl Appender<'_> {
         let line = self.audit_line(&Request::Create(parts.clone()));
         let gateway = self.gateway.clone();
         let creation = async move {
-            parts.check_lifetime(gateway.clock.now())?;
+            parts.check_lifetime(gateway.clock.system_time())?;
             prepare_creation(&gateway, &mut parts).await?;
             match gateway.cluster.submit(&parts.into_op(body)).await {
                 Ok(Reply::Created(created)) => Ok(created.new),

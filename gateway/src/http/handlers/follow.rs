@@ -32,7 +32,7 @@ pub(super) async fn events(gateway: &Arc<App>, parts: FollowParts, caller: &Call
     if let Some(answer) = event_stream::turn_away(gateway, heartbeat, reconnect) {
         return answer;
     }
-    let (selection, admission) = gateway.access.select(caller, selection, gateway.clock.now()).await?;
+    let (selection, admission) = gateway.access.select(caller, selection, gateway.clock.system_time()).await?;
     match gateway.cluster.describe_bucket(selection.bucket()).await {
         Err(error) if error.retry() == Retry::Later => {}
         Err(error) => return Ok(refuse(error, reconnect)?),

@@ -39,12 +39,12 @@ pub(super) async fn serve(
     caller: &Caller,
     head: http::request::Parts,
 ) -> Answer<Body> {
-    parts.check_until(gateway.clock.now())?;
+    parts.check_until(gateway.clock.system_time())?;
     let quotas: Option<RequestQuotas> = head.extensions.get().cloned();
     if parts.live == Live::Sse {
         let (session, outlet) = (ReadSession::new(gateway, parts, quotas), head.extensions.get().cloned());
         return respond_with(
-            events::serve(session, gateway.access.admission(caller, gateway.clock.now()), outlet).await,
+            events::serve(session, gateway.access.admission(caller, gateway.clock.system_time()), outlet).await,
         );
     }
     if !head.headers.contains_key(ACCEPT_ENCODING) {

@@ -53,7 +53,7 @@ pub(super) async fn resolve(
     let Some(owner) = owner.map(|name| StreamKey { bucket: key.bucket.clone(), name }) else { return request };
     let may_read = async |key: &StreamKey| {
         let request = Request::Head(key.clone());
-        gateway.access.admit(&request, &head.headers, token.clone(), gateway.clock.now()).await.is_ok()
+        gateway.access.admit(&request, &head.headers, token.clone(), gateway.clock.system_time()).await.is_ok()
     };
     if !may_read(&owner).await || !gateway.folds.has_fold(&owner).await {
         return request;
@@ -104,7 +104,7 @@ async fn follow(gateway: &Arc<App>, parts: StateParts, caller: &Caller) -> Answe
     };
     let StateParts { key, seen, accepts_patches, heartbeat, .. } = parts;
     let live = LiveState { gateway: gateway.clone(), key, seen, accepts_patches, is_base64: kind == DataKind::Base64 };
-    let admission = gateway.access.admission(caller, gateway.clock.now());
+    let admission = gateway.access.admission(caller, gateway.clock.system_time());
     Ok(event_stream::respond(gateway, admission, heartbeat, kind, Format::Content, |sink| live.run(sink, first)))
 }
 

@@ -44,7 +44,7 @@ fn same_type(sent: Option<&ContentType>, expected: &ContentType) -> bool {
 }
 
 pub(super) async fn create(gateway: &App, mut parts: CreateParts, caller: &Caller, head: &Parts, body: Body) -> Answer {
-    let lifetime = parts.check_lifetime(gateway.clock.now());
+    let lifetime = parts.check_lifetime(gateway.clock.system_time());
     let Upload { bytes, reserved: _reserved } = read_body(gateway, &parts.key.bucket, head, body).await?;
     lifetime?;
     if let Some(source) = parts.needs_source_type(&bytes) {

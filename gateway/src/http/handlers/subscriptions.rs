@@ -69,7 +69,7 @@ pub(super) async fn admit(gateway: &App, parts: &ControlParts, caller: &Caller) 
 async fn admit_worker(gateway: &App, key: &SubscriptionKey, token: Option<&str>) -> Result<(), RequestError> {
     let token = token.ok_or(SubscriptionError::TokenInvalid)?;
     if let Some(access) = gateway.subscriptions.authenticate(key, token).await?
-        && !gateway.access.is_valid(access, &key.bucket, gateway.clock.now()).await
+        && !gateway.access.is_valid(access, &key.bucket, gateway.clock.system_time()).await
     {
         gateway.subscriptions.withdraw(key, token).await?;
         return Err(SubscriptionError::Fenced.into());

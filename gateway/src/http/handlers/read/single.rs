@@ -30,7 +30,7 @@ pub(super) async fn serve(mut session: ReadSession, caller: &Caller) -> Answer<B
 async fn long_poll(session: &mut ReadSession, caller: &Caller) -> Answer<Body> {
     let gateway = session.gateway.clone();
     let deadline = Instant::now() + gateway.config.long_poll_timeout();
-    let mut admission = gateway.access.admission(caller, gateway.clock.now());
+    let mut admission = gateway.access.admission(caller, gateway.clock.system_time());
     let mut has_waited = false;
     loop {
         let batch = match session.read().await? {

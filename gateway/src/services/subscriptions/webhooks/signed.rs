@@ -93,7 +93,7 @@ impl SignedWebhooks {
         let body = Body { subscription_id: id, wake_id, generation, streams, callback_url, callback_token };
         let body = serde_json::to_vec(&body).map_err(|error| failed(error, None))?;
         let keys = self.keys.get().await.map_err(|error| failed(format!("the server has no keys: {error}"), None))?;
-        let signature = keys.sign(&body, self.clock.now());
+        let signature = keys.sign(&body, self.clock.system_time());
         let authorization = authorization.as_ref().map(Authorization::expose);
         let message = Message { body: Bytes::from(body), signature: &signature, authorization };
         let sent = self.sender.send(url, message, TIMEOUT).await;
