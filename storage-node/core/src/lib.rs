@@ -34,6 +34,7 @@ mod quota;
 mod recency;
 mod renumber;
 mod retained;
+mod rewind;
 mod saga;
 mod session;
 mod skew;

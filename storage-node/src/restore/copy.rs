@@ -13,7 +13,7 @@ use ursula_cold::pack::{self, Builder, Head, Link, PackId, Packed, Version};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::limits::PACK_STREAMS_MAX;
 use ursula_common::packs::PackRef;
-use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId};
+use ursula_common::{ClusterId, GroupId, InternalKind, Millis, Offset, Record, StreamId};
 use ursula_stream_core::{StreamMetadata, encode_stream_metadata};
 
 use super::place_map::PlaceMap;
@@ -41,6 +41,15 @@ pub struct Copier<'a> {
     held: u64,
     /// The stream records of all import steps.
     steps: Spool,
+    rewind: Option<Rewind>,
+}
+
+/// What a restore does with times in the future, which a cluster has after a wrong clock.
+#[derive(Clone, Copy)]
+struct Rewind {
+    to: Millis,
+    /// Large subscriptions would skip what is before their horizons then, so only a backup without any allows it.
+    has_commit_times: bool,
 }
 
 /// A new group that has begun to import.
@@ -95,7 +104,24 @@ impl<'a> Copier<'a> {
                 },
             )
         };
-        Copier { store, plan, groups: begun.into_iter().map(packs).collect(), held: 0, steps: Spool::default() }
+        Copier {
+            store,
+            plan,
+            groups: begun.into_iter().map(packs).collect(),
+            held: 0,
+            steps: Spool::default(),
+            rewind: None,
+        }
+    }
+
+    /// Takes the times after `now` back to it. Returns false if commit times must stay, because there are subscriptions.
+    pub(super) fn rewind_to(&mut self, now: Millis) -> Result<bool, BackupError> {
+        let mut has_subscriptions = false;
+        for image in self.plan.groups.keys().flat_map(|group| self.plan.images(*group)) {
+            has_subscriptions |= InternalKind::of(&image?.key().name) == Some(InternalKind::Subscription);
+        }
+        self.rewind = Some(Rewind { to: now, has_commit_times: !has_subscriptions });
+        Ok(!has_subscriptions)
     }
 
     /// Deletes the packs of an earlier attempt. They count in no group, because none has ended its import.
@@ -117,11 +143,16 @@ impl<'a> Copier<'a> {
     ///
     /// # Errors
     /// If a temporary file fails.
-    pub fn take(&mut self, group: GroupId, piece: Piece) -> Result<(), BackupError> {
+    pub fn take(&mut self, group: GroupId, mut piece: Piece) -> Result<(), BackupError> {
         let Some(((group, id), start)) = self.plan.translate((group, piece.stream), piece.start)? else {
             return Ok(());
         };
         let Some(packs) = self.groups.get_mut(&group) else { return Ok(()) };
+        if let Some(Rewind { to, has_commit_times: true }) = self.rewind {
+            for record in &mut piece.records {
+                record.time = record.time.min(to);
+            }
+        }
         match packs.parts.entry(id) {
             Entry::Vacant(slot) => {
                 slot.insert((start, piece.records));
@@ -164,7 +195,7 @@ impl<'a> Copier<'a> {
         self.flush().await?;
         let Plan { cluster, data_groups, next_stream, .. } = *self.plan;
         for (group, packs) in &mut self.groups {
-            for some in images(self.plan, *group, packs.newest.clone()) {
+            for some in images(self.plan, *group, packs.newest.clone(), self.rewind) {
                 let some = some?;
                 for step in some.chunks(STEP_STREAMS).flat_map(|step| encode_steps(self.plan, *group, step)) {
                     packs.steps.push(self.steps.push(&step)?);
@@ -201,11 +232,18 @@ fn images(
     plan: &Plan,
     group: GroupId,
     newest: Arc<PlaceMap<1>>,
+    rewind: Option<Rewind>,
 ) -> impl Iterator<Item = io::Result<Vec<StreamMetadata>>> {
     let mut all = plan.images(group).map(move |image| {
         let mut image = image?;
         let [pack] = newest.get((group, image.id()))?.unwrap_or([0]);
         image.relocate(image.id(), pack);
+        if let Some(Rewind { to, has_commit_times }) = rewind {
+            image.rewind_durations(to);
+            if has_commit_times {
+                image.rewind_commit_times(to);
+            }
+        }
         Ok(image)
     });
     std::iter::from_fn(move || {

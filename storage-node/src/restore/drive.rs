@@ -3,11 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ursula_cold::pack::Version;
 use ursula_common::verb::{Ack, BucketSettings, ConfigureBucket, EndImport, Import, ImportRun, Op, Reply};
-use ursula_common::{BucketName, Clock, ClusterId, Error, GroupId};
+use ursula_common::{BucketName, Clock, ClusterId, Error, GroupId, Millis};
 use ursula_proto::AdminClient;
+use ursula_proto::admin::v1::ConditionRequest;
 
 use super::{Backup, BackupError, Copier, ImportTarget, MissingBytes, Plan, Scan, Store, Tracker, owner};
 use crate::runtime;
@@ -16,6 +18,8 @@ use crate::runtime;
 const VERSION_TRIES: usize = 20;
 /// How often a step waits for a rule to start before it reports nodes of an earlier version.
 const QUIET_TRIES: usize = 20;
+/// A backup that is further ahead has its times from a wrong clock. Otherwise the clocks soon reach them.
+const AHEAD_MAX: Duration = Duration::from_secs(60);
 
 /// The interface to the program that restores.
 pub trait Guide {
@@ -76,6 +80,12 @@ impl<G: Guide> Restore<'_, G> {
         }
         self.wait_for_versions(run, &mut begun).await?;
         let mut copier = Copier::new(to, self.plan, begun.clone(), clock.now());
+        if let Some(now) = self.present_behind_backup(clock).await? {
+            self.guide.progress(match copier.rewind_to(now).map_err(failed)? {
+                true => "commit times in the future become the time of the restore",
+                false => "commit times in the future stay, because the backup has subscriptions",
+            });
+        }
         copier.clear().await.map_err(|error| failed(error.into()))?;
         self.copy(&mut copier).await?;
         copier.finish().await.map_err(failed)?;
@@ -93,6 +103,24 @@ impl<G: Guide> Restore<'_, G> {
             self.step(*group, Op::EndImport(end)).await?;
         }
         Ok(true)
+    }
+
+    /// The current time, if that of a group of the backup was ahead of it.
+    async fn present_behind_backup(&self, clock: &dyn Clock) -> Result<Option<Millis>, G::Failure> {
+        let newest = self.backup.groups.values().filter_map(|cut| cut.history.made()).max().unwrap_or_default();
+        if newest.since(clock.now()) <= AHEAD_MAX {
+            return Ok(None);
+        }
+
+        // The clock of this machine may be the wrong one, and durations that begin too early end early.
+        loop {
+            if let Ok(condition) = self.node.clone().condition(ConditionRequest {}).await {
+                let of_node = Millis(condition.into_inner().clock_ms.unwrap_or_default());
+                let now = clock.now().max(of_node);
+                return Ok((newest.since(now) > AHEAD_MAX).then_some(now));
+            }
+            self.guide.pause("the node does not tell its time").await?;
+        }
     }
 
     /// Begins to import a group. `None` if it was restored before.

@@ -1,5 +1,6 @@
 //! Moves `ursula dev` to a cluster with the commands of the manual. The cluster must answer as the server did.
 
+mod clocks;
 mod new_directory;
 mod timers;
 
@@ -10,7 +11,7 @@ use std::process::Command;
 use serde_json::json;
 use tempfile::TempDir;
 use ursula_tests::tree::{self, Tree};
-use ursula_tests::{Matches, Response, example, program};
+use ursula_tests::{Matches, Response, WallClock, example, program};
 
 use super::*;
 
@@ -24,6 +25,8 @@ const ERASED: &str = "name-of-an-erased-stream";
 struct Machine {
     s3: S3,
     folder: TempDir,
+    /// The clock of the programs, if it may be wrong.
+    clock: Option<WallClock>,
 }
 
 /// A running `ursula dev`.
@@ -45,7 +48,7 @@ impl Dev {
 
 impl Machine {
     fn new() -> Machine {
-        Machine { s3: S3::start(), folder: tempfile::tempdir().expect("a folder") }
+        Machine { s3: S3::start(), folder: tempfile::tempdir().expect("a folder"), clock: None }
     }
 
     fn data(&self) -> PathBuf {
@@ -65,6 +68,7 @@ impl Machine {
         command.args(line.strip_prefix("ursula ").expect("a command").split_whitespace());
         command.current_dir(self.folder.path()).env_clear().envs(S3::env());
         command.env("PATH", std::env::var("PATH").expect("a PATH"));
+        command.envs(self.clock.iter().flat_map(WallClock::variables));
         command
     }
 
