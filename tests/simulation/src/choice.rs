@@ -23,13 +23,15 @@ const CHAT_DIGITS: [u64; 5] = [16, 18, 23, 28, 96];
 /// Seeds with these last two digits have [`Load::Timers`].
 const TIMER_DIGITS: [u64; 8] = [11, 12, 15, 41, 52, 83, 98, 99];
 /// Seeds with these last two digits have [`Load::Forks`].
-const FORK_DIGITS: [u64; 4] = [40, 61, 70, 81];
+const FORK_DIGITS: [u64; 4] = [40, 62, 70, 81];
 /// Seeds whose last two digits are a multiple of this have [`Load::OldPacks`], but not the long ones with features.
 const OLD_PACKS_EVERY: u64 = 3;
 /// Seeds with these last two digits start with [`AccidentKind::LastingFault`].
 const LASTING_DIGITS: Range<u64> = 30..34;
 /// Seeds with these last two digits start with [`AccidentKind::UnreadableTables`].
 const UNREADABLE_DIGITS: Range<u64> = 20..22;
+/// Seeds with these last two digits have only [`AccidentKind::CorrectedClocks`].
+const CORRECTION_DIGITS: [u64; 2] = [13, 61];
 
 /// Every 200th seed starts with an accident.
 const ACCIDENT_EVERY: u64 = 200;
@@ -121,6 +123,8 @@ pub(crate) enum AccidentKind {
     UnreadableTables,
     /// The whole cluster is away for five minutes, and idle timers must mark only the dead run.
     Outage,
+    /// The clocks of one node, of all nodes or of a single server are wrong by a year, and are corrected.
+    CorrectedClocks,
 }
 
 /// A single fault that stays in place. Its node is the one that leads most groups.
@@ -186,6 +190,9 @@ impl Choice {
         }
         if UNREADABLE_DIGITS.contains(&(seed % 100)) {
             return (loads.collect(), Some(AccidentKind::UnreadableTables));
+        }
+        if CORRECTION_DIGITS.contains(&(seed % 100)) {
+            return (Vec::new(), Some(AccidentKind::CorrectedClocks));
         }
         (loads.collect(), (seed % ACCIDENT_EVERY == ACCIDENT_FIRST).then_some(accident))
     }

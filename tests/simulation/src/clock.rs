@@ -43,15 +43,16 @@ impl SimulatedClock {
 
 impl Clock for SimulatedClock {
     fn now(&self) -> Millis {
+        let wall = self.system_time();
+        let Some(steady) = &self.steady else { return wall };
+        let elapsed = turmoil::sim_elapsed().unwrap_or_default();
+        steady.lock().unwrap_or_else(PoisonError::into_inner).read(elapsed, Duration::from_millis(wall.0))
+    }
+
+    fn system_time(&self) -> Millis {
         let elapsed = turmoil::sim_elapsed().unwrap_or_default();
         let now = BEGIN_MS + elapsed.as_millis() as i64 + self.wrong_by_ms.load(Ordering::Relaxed);
-        match &self.steady {
-            None => Millis(now.unsigned_abs()),
-            Some(steady) => {
-                let wall = Duration::from_millis(now.unsigned_abs());
-                steady.lock().unwrap_or_else(PoisonError::into_inner).read(elapsed, wall)
-            }
-        }
+        Millis(now.unsigned_abs())
     }
 
     fn clock_jump_ms(&self) -> i64 {

@@ -142,7 +142,7 @@ impl Machine {
             sizes.piece_streams = 2;
             sizes.page_streams = 40;
         }
-        let is_steady = plan.load.lifetimes > 0 || plan.load.features.is_some_and(|features| features.steady_clocks);
+        let is_steady = plan.load.lifetimes > 0 || plan.has_steady_clocks();
         let clock = if is_steady { SimulatedClock::steady() } else { SimulatedClock::default() };
         let machine = Machine {
             host,

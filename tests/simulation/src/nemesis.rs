@@ -2,6 +2,7 @@
 
 mod accident;
 mod clock;
+mod correction;
 mod disk;
 mod election;
 mod failover;

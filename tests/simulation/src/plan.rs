@@ -1,5 +1,6 @@
 //! What a seed determines before the simulation starts.
 
+mod clocks;
 mod history;
 mod timers;
 
@@ -14,6 +15,7 @@ use ursula_storage_node::Work;
 use crate::choice::{AccidentKind, Choice, LastingFault, Load};
 use crate::clock;
 use crate::nemesis::Kind;
+pub(crate) use clocks::{Scope, WrongClocks};
 pub(crate) use timers::{OUTAGE, Outage};
 
 /// Duration of other faults after an accident, which takes long itself.
@@ -127,6 +129,8 @@ pub enum Accident {
     UnreadableTables,
     /// The whole cluster is away for five minutes.
     Outage(Outage),
+    /// Clocks are wrong by a year, and are corrected.
+    CorrectedClocks(WrongClocks),
 }
 
 /// A selection of disks.
@@ -298,6 +302,7 @@ impl Plan {
                 AccidentKind::LaggingFollower => Accident::LaggingFollower,
                 AccidentKind::UnreadableTables => Accident::UnreadableTables,
                 AccidentKind::Outage => Accident::Outage(Outage::of(seed)),
+                AccidentKind::CorrectedClocks => Accident::CorrectedClocks(WrongClocks::of(seed)),
                 AccidentKind::LastingFault => Accident::Lasting(choice.lasting_fault(seed)),
             });
             plan.loss = None;
@@ -364,6 +369,9 @@ impl Plan {
         }
         if accident == Some(AccidentKind::Outage) {
             plan = plan.with_outage();
+        }
+        if let Some(Accident::CorrectedClocks(clocks)) = plan.accident {
+            plan = plan.with_wrong_clocks(clocks);
         }
         if accident == Some(AccidentKind::LaggingFollower) {
             plan = plan.with_lagging_follower();

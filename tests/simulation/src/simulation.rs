@@ -227,7 +227,7 @@ impl World {
             .tcp_capacity(SOCKET_CAPACITY)
             .enable_random_order()
             .build();
-        let is_steady = plan.load.features.is_some_and(|features| features.steady_clocks);
+        let is_steady = plan.has_steady_clocks();
         let clock = || if is_steady { SimulatedClock::steady() } else { SimulatedClock::default() };
         let gateway_clocks = (0..plan.gateways).map(|_| Arc::new(clock())).collect();
         let (machines, all_machines, violations) = Default::default();

@@ -3,6 +3,7 @@
 mod acks;
 mod answer;
 mod client;
+mod deadlines;
 mod idle_runs;
 mod ledger;
 mod live_runs;
@@ -17,6 +18,7 @@ mod store;
 mod violation;
 
 pub use client::{Connect, Gateways, Opening, Socket};
+pub use deadlines::{DeadlineKind, Deadlines};
 pub use idle_runs::{IdleReport, IdleRuns};
 pub use ledger::{Ledger, Limits, Page, Promised, Restored, Shot, Since};
 pub use live_runs::{Freeze, LiveRuns};

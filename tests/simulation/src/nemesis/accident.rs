@@ -47,6 +47,7 @@ impl Nemesis {
             Accident::UnreadableTables => self.break_and_repair_tables(world, desk),
             Accident::Lasting(fault) => return self.leave_fault(world, desk, fault),
             Accident::Outage(outage) => return self.take_cluster_away(world, desk, outage),
+            Accident::CorrectedClocks(clocks) => return self.correct_wrong_clocks(world, desk, clocks),
             // The cluster cannot lose another node until the replica is repaired.
             Accident::DamagedLeader => return self.damage_leader(world, desk),
             Accident::DamagedRecords => return self.damage_records(world),

@@ -193,8 +193,14 @@ impl Owner {
         Ok(())
     }
 
+    /// The right time, in milliseconds since 1970.
+    fn time_of_day(&self) -> u64 {
+        ((self.shared.options.time_of_day)().unix_timestamp_nanos() / 1_000_000) as u64
+    }
+
     async fn list(&mut self, run: &mut Run) -> Result<Pending, Violation> {
         let pending = self.requests.list(&run.name).await?;
+        run.model.note_time(self.time_of_day());
         run.model.listed(&pending).map_err(|found| found.seen(&run.name))?;
         Ok(pending)
     }

@@ -82,6 +82,8 @@ pub(crate) struct Pending {
     pub(crate) now: u64,
     /// The deadlines by the numbers of the timers.
     pub(crate) due: BTreeMap<u64, u64>,
+    /// How far the time of the group is ahead of the clocks, by which [`Time::At`] is judged.
+    pub(crate) ahead_ms: u64,
 }
 
 /// What the client knows about a stream.
@@ -96,6 +98,10 @@ pub(crate) struct TimedStream {
     /// The latest known commit time. The `now` of a list is none: the next leader may have an earlier clock.
     committed: u64,
     is_restored: bool,
+    /// The right time of day at the last list.
+    listed_at: Option<u64>,
+    /// Until the first read after a restore: later times were in the future, and may have been taken back to this one.
+    rewound_to: Option<u64>,
 }
 
 /// An acknowledged timer.
@@ -124,6 +130,11 @@ enum Stage {
 impl TimedStream {
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed
+    }
+
+    /// Notes the right time of day at a list.
+    pub(crate) fn note_time(&mut self, time_of_day: u64) {
+        self.listed_at = Some(time_of_day);
     }
 
     /// Checks the response to a step.
@@ -193,14 +204,16 @@ impl TimedStream {
                 return fail(ViolationKind::Returned, format!("timer {number} is pending after its end: {known:?}"));
             }
             // The clock of a restored cluster may be behind that of the lost one.
-            let due_max = if self.is_restored { u64::MAX } else { known.timer.time.due(pending.now) };
-            if due < known.due_min || due > due_max || known.due.is_some_and(|before| before != due) {
+            let skew_ms = if matches!(known.timer.time, Time::At(_)) { pending.ahead_ms } else { 0 };
+            let due_max = if self.is_restored { u64::MAX } else { known.timer.time.due(pending.now) + skew_ms };
+            let has_moved = skew_ms == 0 && known.due.is_some_and(|before| before != due);
+            if due < known.due_min || due > due_max || has_moved {
                 return fail(
                     ViolationKind::Unexpected,
                     format!("a wrong deadline of {number}: {pending:?}, {known:?}"),
                 );
             }
-            if !matches!(known.timer.time, Time::Idle(_)) {
+            if !matches!(known.timer.time, Time::Idle(_)) && skew_ms == 0 {
                 known.due = Some(due);
             }
             if let Time::After(ms) = known.timer.time {
@@ -217,6 +230,11 @@ impl TimedStream {
 
     /// Checks all records of the stream. Returns the timers whose events are new.
     pub(crate) fn read(&mut self, events: &[Event], is_closed: bool) -> Result<Vec<Timer>, Violation> {
+        if let Some(rewound_to) = self.rewound_to {
+            for (known, found) in self.events.iter_mut().zip(events) {
+                known.time = known.time.min(found.time.max(rewound_to));
+            }
+        }
         let Some(new) = events.strip_prefix(self.events.as_slice()) else {
             return fail(ViolationKind::RolledBack, format!("{events:?} after {:?}", self.events));
         };
@@ -239,6 +257,7 @@ impl TimedStream {
             return fail(ViolationKind::Unexpected, format!("closed is {is_closed} after {:?}", events.last()));
         }
         self.is_closed = is_closed;
+        self.rewound_to = None;
         self.settle()?;
         Ok(fired)
     }
@@ -255,7 +274,8 @@ impl TimedStream {
         if let (Time::Idle(ms), Some(append)) = (known.timer.time, append) {
             due = due.max(append.time + ms);
         }
-        if event.time < due {
+        let may_be_rewound = self.rewound_to.is_some_and(|time| event.time >= time);
+        if event.time < due && !may_be_rewound {
             let early_ms = due - event.time;
             return fail(ViolationKind::Reordered, format!("a timer fires {early_ms} ms early: {event:?}, {known:?}"));
         }
@@ -301,7 +321,12 @@ impl TimedStream {
     pub(crate) fn restore(&mut self, is_complete: bool) {
         self.is_restored = true;
         self.committed = 0;
+        self.rewound_to = self.listed_at;
         for known in self.timers.values_mut() {
+            if let Some(due) = self.rewound_to.map(|time| known.timer.time.due(time)) {
+                known.due_min = known.due_min.min(due);
+                known.due = known.due.filter(|known| *known <= due);
+            }
             if matches!(known.timer.time, Time::Idle(_)) {
                 known.due_min = 0;
             }
@@ -349,9 +374,13 @@ impl Progress {
     /// Each election postpones idle timers, which then are never overdue.
     const POSTPONED_MS_MAX: u64 = 8 * Progress::HORIZON_MS;
 
+    /// While a group is ahead of the clocks, [`Time::At`] is late by as long as the group was down.
+    const LATE_WITH_SKEW_MS_MAX: u64 = 8000;
+
     /// Whether no timer is left to wait for.
     pub(crate) fn is_done(&mut self, pending: &Pending, late_ms_max: u64) -> Result<bool, Violation> {
-        // After a leader whose clock was ahead, the time of the group stands still.
+        let late_ms_max = late_ms_max + if pending.ahead_ms > 0 { Progress::LATE_WITH_SKEW_MS_MAX } else { 0 };
+        // After a leader whose clock was ahead by some seconds, the time of the group stands still.
         let stands_still = self.last_now.replace(pending.now) == Some(pending.now);
         let horizon = pending.now + if stands_still { 0 } else { Progress::HORIZON_MS };
         if pending.due.values().all(|due| *due > horizon) {

@@ -101,9 +101,10 @@ impl Requests {
         let list = parse(&self.send(&Request::new("GET", &path)).await?.text())?;
         let timers = list["timers"].as_array().filter(|_| list["incomplete"].is_null());
         let Some(timers) = timers else { return fail(ViolationKind::Unexpected, format!("{path}: {list}")) };
-        let mut pending = Pending { now: time(&list["now"])?, ..Pending::default() };
+        let ahead_ms = list["ahead_ms"].as_u64().unwrap_or_default();
+        let mut pending = Pending { now: time(&list["now"])? + ahead_ms, ahead_ms, ..Pending::default() };
         for timer in timers {
-            pending.due.insert(number(&timer["data"])?, time(&timer["due_at"])?);
+            pending.due.insert(number(&timer["data"])?, time(&timer["due_at"])? + ahead_ms);
         }
         Ok(pending)
     }

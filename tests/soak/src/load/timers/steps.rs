@@ -46,7 +46,7 @@ impl Owner {
     }
 
     pub(super) fn some_timer(&mut self) -> Timer {
-        let now = ((self.shared.options.time_of_day)().unix_timestamp_nanos() / 1_000_000) as u64;
+        let now = self.time_of_day();
         let (id, time) = match self.random.random_range(0..5) {
             0 | 1 => (IDLE_ID, Time::Idle(self.pick(&IDLE_MS))),
             2 | 3 => (self.pick(&IDS), Time::After(self.pick(&DELAYS_MS))),

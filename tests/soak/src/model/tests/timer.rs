@@ -22,7 +22,7 @@ fn fired(time: u64) -> Event {
 }
 
 fn pending(now: u64, due: u64) -> Pending {
-    Pending { now, due: [(1, due)].into() }
+    Pending { now, due: [(1, due)].into(), ahead_ms: 0 }
 }
 
 #[test]
