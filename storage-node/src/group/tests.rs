@@ -46,7 +46,7 @@ async fn with_group(hot_bytes: usize, test: impl AsyncFnOnce(World)) {
         let group = Rc::new(group.with_memory(bodies.clone(), Budget::new(usize::MAX)));
         test(World { group, clock, bodies }).await;
     };
-    LocalSet::new().run_until(run).await;
+    LocalSet::new().run_until(Box::pin(run)).await;
 }
 
 impl World {

@@ -45,7 +45,7 @@ async fn with_group(test: impl AsyncFnOnce(World)) {
         let outbox = OutboxDispatcher::new(group.clone(), Directory::new(1, vec![mailbox]));
         test(World { group, outbox, others }).await;
     };
-    LocalSet::new().run_until(run).await;
+    LocalSet::new().run_until(Box::pin(run)).await;
 }
 
 impl World {
