@@ -2327,7 +2327,7 @@ components:
       properties:
         id: { type: string }
         subscription_id: { type: string, description: The same as `id`. }
-        type: { enum: [pull-wake, webhook] }
+        type: { enum: [pull-wake, webhook, unknown], description: "`unknown` in a list, if the object store has lost the subscription." }
         pattern: { type: string }
         streams:
           description: The linked streams, without finished ones of the pattern. Absent in lists.
