@@ -7,11 +7,13 @@
 //! |---|---|
 //! | differs by up to 2 s | corrects a tenth of the elapsed time |
 //! | differs by more: a jump | adopts it once the jump has lasted for 30 s |
+//! | jumps more than 10 minutes into new time | adopts it once it has lasted for a twentieth of that distance |
 //! | differs, and most other nodes agree with it | adopts it at once ([`SteadyClock::adopt`]) |
 //! | is set for the first time after a start without a valid time | adopts it at once |
 //!
-//! A jump that lasts cannot be told from a correction. After a suspended laptop wakes up there is no difference, because
-//! the uptime includes the suspension.
+//! A jump that lasts cannot be told from a correction. But one into the future deletes streams, so operators get more time
+//! to notice it the further it goes: 72 minutes for a day, and 18 days for a year. A return from a jump into the past
+//! reaches no new time. After a suspended laptop wakes up there is no difference, because the uptime includes the suspension.
 
 use std::time::Duration;
 
@@ -23,6 +25,8 @@ const JUMP_MIN: i64 = 2_000_000;
 const SLEW: i64 = 10;
 /// A jump is adopted after this time.
 const JUMP_LASTS: i64 = 30_000_000;
+/// Or after this part of its distance into new time, if that is longer.
+const JUMP_LASTS_PART: i64 = 20;
 /// 2023-01-01 in microseconds. An earlier time means that the machine has no valid time yet.
 const UNSET_BEFORE: i64 = 1_672_531_200_000_000;
 
@@ -36,12 +40,14 @@ pub struct SteadyClock {
     last_look: i64,
     /// The uptime at the first reading after the last jump.
     jumped_at: i64,
+    /// The highest `offset` so far.
+    offset_max: i64,
 }
 
 impl SteadyClock {
     /// A clock without readings. The first one adopts the wall clock.
     pub const fn new() -> SteadyClock {
-        SteadyClock { offset: None, ahead: 0, last_look: 0, jumped_at: 0 }
+        SteadyClock { offset: None, ahead: 0, last_look: 0, jumped_at: 0, offset_max: i64::MIN }
     }
 
     /// The current time for these readings of the uptime and of the wall clock, which counts from the Unix epoch.
@@ -55,10 +61,13 @@ impl SteadyClock {
         if self.ahead.abs() <= JUMP_MIN || (ahead - self.ahead).abs() > JUMP_MIN {
             self.jumped_at = uptime;
         }
+
+        self.offset_max = self.offset_max.max(before);
+        let must_last = JUMP_LASTS.max((seen - self.offset_max) / JUMP_LASTS_PART);
         let offset = if ahead.abs() <= JUMP_MIN {
             let step_max = (uptime - self.last_look).max(0) / SLEW;
             before + ahead.clamp(-step_max, step_max)
-        } else if uptime - self.jumped_at >= JUMP_LASTS {
+        } else if uptime - self.jumped_at >= must_last {
             seen
         } else {
             before

@@ -66,9 +66,28 @@ fn follows_a_corrected_clock_after_30_seconds() {
 }
 
 #[test]
+fn a_long_jump_into_the_future_must_last_for_a_twentieth_of_its_distance() {
+    let mut machine = Machine::new(0);
+    machine.wrong_ms = 24 * HOUR * 1000;
+    assert_eq!(machine.pass(72 * 60), 0);
+    machine.pass(1);
+    assert_eq!(machine.look(), machine.wrong_ms);
+}
+
+#[test]
+fn returns_from_the_past_after_30_seconds() {
+    let mut machine = Machine::new(0);
+    for wrong_ms in [-365 * 24 * HOUR * 1000, 0] {
+        machine.wrong_ms = wrong_ms;
+        machine.pass(31);
+        assert_eq!(machine.look(), wrong_ms);
+    }
+}
+
+#[test]
 fn each_jump_must_last_by_itself() {
     let mut machine = Machine::new(0);
-    for jump in [HOUR, 2 * HOUR, -HOUR] {
+    for jump in [60, 120, -HOUR] {
         machine.wrong_ms = jump * 1000;
         assert_eq!(machine.pass(20), 0);
     }
@@ -78,7 +97,7 @@ fn each_jump_must_last_by_itself() {
 fn the_time_before_a_jump_was_seen_does_not_count() {
     let mut machine = Machine::new(0);
     machine.uptime_ms += HOUR * 1000;
-    machine.wrong_ms = HOUR * 1000;
+    machine.wrong_ms = 60_000;
     assert_eq!(machine.look(), 0);
 }
 

@@ -15,7 +15,9 @@ use crate::simulation::{LoadControl, World};
 use crate::{clock, gateway, network};
 
 const YEAR: Duration = Duration::from_secs(365 * 86_400);
-/// After this time, all processes have followed a step of their clocks.
+/// A step into the future that processes follow as soon as one into the past.
+const FOLLOWED_STEP: Duration = Duration::from_secs(500);
+/// After this time, all processes have followed such a step of their clocks.
 const FOLLOWED: Duration = Duration::from_secs(33);
 const SHORT: Duration = Duration::from_secs(2);
 /// Outlasts [`FOLLOWED`].
@@ -72,17 +74,31 @@ impl Script<'_> {
     }
 
     fn correct_clocks_that_are_ahead(&mut self) -> Result<(), String> {
+        if self.clocks.is_stepped {
+            self.step_clocks_into_the_future()?;
+        }
+
         // The wrong clocks do not reach these deadlines. The time of the groups does, after the correction.
-        let wrong_for_max = SERVED_MAX + if self.clocks.is_stepped { FOLLOWED } else { Duration::ZERO };
-        self.set(&DeadlineKind::ABSOLUTE, YEAR + wrong_for_max + SHORT)?;
-        self.set_clocks(YEAR.as_millis() as i64);
-        self.let_processes_follow();
+        self.set(&DeadlineKind::ABSOLUTE, YEAR + SERVED_MAX + SHORT)?;
+        // Only a process that starts takes a time so far ahead at once.
+        self.change_clocks(YEAR.as_millis() as i64, false);
         self.step(async |client| client.append().await)?;
 
         self.set_clocks(0);
         self.set_all(LONG)?;
         self.check_service()?;
         self.watch(LONG, self.late_max_beside_elections())
+    }
+
+    /// No deadline may pass early. One node follows its short step, but its groups must not. No process follows a long one.
+    fn step_clocks_into_the_future(&mut self) -> Result<(), String> {
+        let step = if self.clocks.scope == Scope::OneNode { FOLLOWED_STEP } else { YEAR };
+        self.set_all(LONG)?;
+        self.set_clocks(step.as_millis() as i64);
+        self.watch(LONG, self.late_max_beside_elections())?;
+
+        self.set_clocks(0);
+        Ok(())
     }
 
     fn correct_clocks_that_are_behind(&mut self) -> Result<(), String> {
@@ -142,11 +158,15 @@ impl Script<'_> {
 
     /// Gives the clocks an error, with a step or with a restart.
     fn set_clocks(&mut self, error_ms: i64) {
+        self.change_clocks(error_ms, self.clocks.is_stepped);
+    }
+
+    fn change_clocks(&mut self, error_ms: i64, is_stepped: bool) {
         let Script { nemesis, world, clocks, machines, .. } = self;
         nemesis.note(world, format!("{clocks:?}: the clocks are wrong by {error_ms} ms"));
         for &index in &*machines {
             world.machines[index].clock.set_error_ms(error_ms);
-            if !clocks.is_stepped {
+            if !is_stepped {
                 nemesis.stop(world, index, false);
                 nemesis.run_action(world, Action::Start(index));
             }
@@ -155,13 +175,13 @@ impl Script<'_> {
         let gateways = if clocks.scope == Scope::OneNode { 0 } else { nemesis.plan.gateways };
         for index in 0..gateways {
             world.gateway_clocks[index].set_error_ms(error_ms);
-            if !clocks.is_stepped {
+            if !is_stepped {
                 world.gateway_clocks[index].start_process();
                 world.sim.bounce(gateway::host(index));
             }
         }
 
-        if !clocks.is_stepped {
+        if !is_stepped {
             nemesis.wait_until_served(world, self.desk, SERVED_MAX, "after a restart with another time");
         }
     }
