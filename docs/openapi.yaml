@@ -2323,7 +2323,7 @@ components:
             max_attempts: { type: integer, minimum: 1, maximum: 1000, default: 5 }
     Subscription:
       type: object
-      required: [id, subscription_id, type, lease_ttl_ms, created_at, status, generation]
+      required: [id, subscription_id, type, lease_ttl_ms, status, generation]
       properties:
         id: { type: string }
         subscription_id: { type: string, description: The same as `id`. }
@@ -2351,7 +2351,7 @@ components:
             signing: { type: object, properties: { alg: { type: string }, kid: { type: string }, jwks_url: { type: string } } }
         wake_stream: { type: string }
         lease_ttl_ms: { type: integer }
-        created_at: { type: string, format: date-time }
+        created_at: { type: string, format: date-time, description: Absent only if the `type` is `unknown`. }
         status: { enum: [active, failed], description: "`failed` while wakes cannot be delivered, or workers make no progress." }
         failure: { type: string, description: Why the status is `failed`. }
         wakes_without_progress: { type: integer, description: Leases in a row that ended without an acknowledgement. }
