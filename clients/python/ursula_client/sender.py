@@ -159,18 +159,24 @@ class Queue:
         if isinstance(answer, Failure):
             if answer.status != 501 and (answer.retry != "no" or answer.status == 401):
                 return [answer] * len(lines)
-            self._refused_until = self._loop.time() + REFUSED_SECONDS
-            return [Next.AGAIN if answer.has_copy else Next.PLAIN] * len(lines)
+            return [self._stop_sharing(answer.has_copy)] * len(lines)
         missing = retries.lost("the response has no result for this append")
         outcomes: list[Outcome] = [Next.LATE if "?" in self._target else missing] * len(lines)
         try:
             for result in json.loads(b"[%b]" % answer.body.rstrip().replace(b"\n", b",")):
                 outcomes[result["line"] - 1] = result_of_line(result)
         except (ValueError, LookupError, TypeError):
-            return [missing] * len(lines)
+            # A login page can be JSON, too. A plain append reports it.
+            is_foreign = answer.headers.get("content-type", "").startswith("application/json")
+            return [self._stop_sharing(answer.has_copy) if is_foreign else missing] * len(lines)
         if answer.has_copy:
             for outcome in outcomes:
                 failure = outcome.failure if isinstance(outcome, Refused) else outcome
                 if isinstance(failure, Failure):
                     failure.has_copy = True
         return outcomes
+
+    def _stop_sharing(self, has_copy: bool) -> Next:
+        """Appends are plain for a while. Returns what follows for those of the refused request."""
+        self._refused_until = self._loop.time() + REFUSED_SECONDS
+        return Next.AGAIN if has_copy else Next.PLAIN

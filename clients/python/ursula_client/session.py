@@ -422,16 +422,13 @@ def is_foreign(method: str, target: str, response: Response) -> bool:
     """Whether a success has none of the forms that Ursula uses, like the page that a web server has for every path."""
     in_bucket = target.partition("?")[0].removeprefix("/").partition("/")[2]
     is_of_timers = in_bucket.startswith("__ds/timers/")
-    kind = media_type(response.headers.get("content-type", ""))
     if method == "PUT" and is_of_timers:
         return response.headers.get("content-length", "0") != "0" or "content-type" in response.headers
     if (method in ("POST", "DELETE") and is_of_timers) or (method == "PATCH" and in_bucket.startswith("__ds/attributes/")):
         return response.status != 204
-    if in_bucket == "__ds/append":
-        return kind != "application/x-ndjson"
 
     if response.status == 204 or not response.headers.keys().isdisjoint(
         ("stream-next-offset", "stream-snapshot-offset", "stream-has-more")
     ):
         return False
-    return kind not in ("application/json", "application/x-ndjson", "text/event-stream")
+    return media_type(response.headers.get("content-type", "")) not in ("application/json", "application/x-ndjson", "text/event-stream")
