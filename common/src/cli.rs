@@ -10,10 +10,15 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::{self, ConfigError, Settings};
+use crate::resources::Resources;
 
 /// Connections that wait to be accepted. With the usual 128, a crowd of clients makes the system drop the packets of all
 /// others, which then try again only after seconds.
 const BACKLOG: u32 = 4096;
+
+/// Below this limit, freed memory returns to the system after [`FREED_MEMORY_MS`].
+const AMPLE_MEMORY_BYTES: usize = 2 << 30;
+const FREED_MEMORY_MS: std::ffi::c_long = 25;
 
 /// Why a program exits early. Its text is printed on the terminal.
 pub type Failure = Box<dyn Error>;
@@ -67,7 +72,10 @@ impl ConfigFlags {
         serve: impl FnOnce(S) -> W,
     ) -> Result<(), Failure> {
         match self.settings(load)? {
-            Some(settings) => block_on(serve(settings)),
+            Some(settings) => {
+                return_freed_memory_soon();
+                block_on(serve(settings))
+            }
             None => Ok(()),
         }
     }
@@ -90,6 +98,20 @@ pub fn run(work: impl FnOnce() -> Result<(), Failure>) -> ExitCode {
 fn use_small_pages() {
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
+}
+
+/// The allocator keeps freed memory for a second. Under large appends that is as much again as the budgets allow, which a
+/// small process does not have. A larger one keeps the default, because fresh pages cost time.
+#[expect(unsafe_code, reason = "there is no safe way to the options of the allocator")]
+fn return_freed_memory_soon() {
+    if Resources::of_process().memory_bytes() >= AMPLE_MEMORY_BYTES {
+        return;
+    }
+
+    // The bindings have no name for `mi_option_purge_delay`, which precedes this option in all versions.
+    let purge_delay = libmimalloc_sys::mi_option_use_numa_nodes - 1;
+    // SAFETY: the call sets a number, before the server has started a thread.
+    unsafe { libmimalloc_sys::mi_option_set_default(purge_delay, FREED_MEMORY_MS) };
 }
 
 /// Runs `server` on a multi-threaded runtime.

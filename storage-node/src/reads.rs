@@ -230,7 +230,7 @@ async fn range(group: &Group, read: &Read, now: Millis) -> Result<ReadDone, Erro
     }
 
     let end = until.map_or(info.tail, |until| until.min(info.tail));
-    let mut memory = group.reserve_for_read(key, info.id, start, end).await?;
+    let mut memory = group.reserve_for_read(key, info.id, start, end, bytes_max).await?;
     let (until, bytes_max) = limits(group, read, &info, start).await?;
     let (start, range) = match is_divisible(&info) {
         true => (start, group.bytes(key, &info, start, until, bytes_max, ends).await?),

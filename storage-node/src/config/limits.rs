@@ -53,8 +53,9 @@ impl NodeConfig {
         (resources.memory_bytes() / resources.tiers / 8 / self.cores).min(QUEUE_BYTES_MAX)
     }
 
-    /// Memory for what reads fetch from the log and from packs, until it is sent.
+    /// Memory for what reads fetch from the log and from packs, until it is sent. A read reserves for the largest
+    /// record, so most of this is rarely used.
     pub(crate) fn read_bytes(&self) -> usize {
-        Resources::of_process().memory_part(8)
+        Resources::of_process().memory_part(4)
     }
 }

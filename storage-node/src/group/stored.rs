@@ -11,7 +11,7 @@ use tracing::error;
 use ursula_cold::reader::{ReadError as PackError, Wanted};
 use ursula_cold::store::StoreError;
 use ursula_common::budget::Reservation;
-use ursula_common::limits::PAGE_BYTES_MAX;
+use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::packs::{Catalogue, OffloadWatermark};
 use ursula_common::task::spawn_local;
 use ursula_common::verb::StreamInfo;
@@ -28,8 +28,8 @@ use crate::tails::{TailPage, TailWaiter};
 const READ_MEMORY_WAIT: Duration = Duration::from_secs(5);
 
 impl Group {
-    /// Waits until the bucket has memory for a page of the bytes from `from` to `end`. A page can end with a large record,
-    /// whatever size was asked for. Bytes in the hot buffer need no memory, so live readers never wait behind the store.
+    /// Waits until the bucket has memory for about `bytes_max` of the bytes from `from` to `end`. They can end with a
+    /// record of the largest size. Bytes in the hot buffer need no memory, so live readers never wait behind the store.
     ///
     /// # Errors
     /// [`Error::Overloaded`] after [`READ_MEMORY_WAIT`].
@@ -39,12 +39,13 @@ impl Group {
         stream: StreamId,
         from: Offset,
         end: Offset,
+        bytes_max: usize,
     ) -> Result<Option<Reservation>, Error> {
         if self.state.borrow().hot_record(stream, from).is_some() {
             return Ok(None);
         }
 
-        let bytes = end.0.saturating_sub(from.0).min(PAGE_BYTES_MAX as u64) as usize;
+        let bytes = end.0.saturating_sub(from.0).min((bytes_max + APPEND_BYTES_MAX) as u64) as usize;
         let reserved = self.read_memory.share(&key.bucket).reserve(bytes);
         timeout(READ_MEMORY_WAIT, reserved).await.map(Some).map_err(|_| Error::Overloaded)
     }
@@ -139,7 +140,8 @@ impl Group {
         // The bytes have left memory.
         spawn_local(async move {
             // Gateways reopen a tail that is unavailable, and end it after other errors.
-            let Ok(_memory) = self.reserve_for_read(&key, info.id, waiter.from, info.tail).await else {
+            let Ok(_memory) = self.reserve_for_read(&key, info.id, waiter.from, info.tail, waiter.bytes_max).await
+            else {
                 return waiter.answer(Err(Error::Unavailable));
             };
 
