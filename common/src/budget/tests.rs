@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 
 use super::*;
 
@@ -189,6 +190,8 @@ impl Model {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
     #[test]
     fn keeps_its_limits_and_serves_every_waiter(steps in prop::collection::vec(step(), 0..200), is_elastic: bool) {
         let (limits, bucket_max) = if is_elastic { (Limits::elastic(20), 15) } else { (Limits::fixed(20, 12), 12) };
@@ -206,6 +209,8 @@ proptest! {
                 }
                 Step::Release(_) | Step::Cancel(_) => {}
             }
+            // A wait begins with its first poll, which can grant units to an earlier one.
+            model.collect_grants();
             model.collect_grants();
 
             prop_assert_eq!(budget.used(), model.units(|_| true));

@@ -9,7 +9,6 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::spawn_blocking;
 use tokio::time::advance;
 use ursula_common::clock::ManualClock;
-use ursula_common::limits::PAGE_BYTES_MAX;
 
 use super::*;
 use crate::app::Gateway;
@@ -236,7 +235,7 @@ async fn closes_for_a_blocked_client_but_not_for_a_slow_one() {
         pass(WRITE - 2 * CHECK_INTERVAL_MAX).await;
         assert_eq!(world.metric("ursula_gateway_connections"), connections);
         let held = world.metric("ursula_gateway_page_bytes");
-        assert_eq!(held, pages * PAGE_BYTES_MAX as f64, "memory is held until the client has taken the page");
+        assert_eq!(held, pages * LEN as f64, "memory is held until the client has taken the page");
         slow.socket.read_exact(&mut part).await.expect("the next part");
     }
     assert!(slow.since.elapsed() > 2 * WRITE);

@@ -9,6 +9,7 @@ use ursula_common::verb::{Ack, BucketStep, EndImport, Import, ImportRun};
 use super::packs::plain;
 use super::*;
 use crate::offload::StreamOffload;
+use crate::retained::Retained;
 use crate::stream::{ForkStart, Stream};
 use crate::{StreamMetadata, encode_stream_metadata};
 
@@ -158,7 +159,9 @@ impl Walk {
         }
         let start = |((fork, id), start): (&(StreamKey, StreamId), &ForkStart)| {
             let known = self.world.state(home(fork)).stream(fork).expect("a fork of it");
-            let from = known.retained().map_or(known.tail.first(), |retained| retained.earliest).min(start.anchor);
+            // The forks of a fork may need more than its readers.
+            let needed = known.retained().map_or(known.tail.first(), Retained::floor);
+            let from = needed.min(start.anchor);
             ((fork.clone(), ids[&(fork.clone(), *id)]), ForkStart { from, ..*start })
         };
         rare.forks = rare.forks.iter().map(start).collect();
