@@ -256,7 +256,7 @@ impl PageReader {
         timeout(self.timeout, reserved).await.map_err(|_| Error::Overloaded)
     }
 
-    /// The size of a further page. The nth of the pages in memory gets an nth of an eighth of the budget. So 300 clients
+    /// The size of a further page. The nth of the pages in memory gets an nth of a sixteenth of the budget. So 300 clients
     /// that stall one after the other hold about half of it, and more need little.
     fn fair_page_bytes(&self) -> usize {
         let pages = self.budget.reservations().max(1);
@@ -264,7 +264,7 @@ impl PageReader {
             return PAGE_BYTES_MAX;
         }
 
-        (self.budget_bytes / 8 / pages).max(SMALL_PAGE_BYTES)
+        (self.budget_bytes / 16 / pages).max(SMALL_PAGE_BYTES)
     }
 }
 
