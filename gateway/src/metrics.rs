@@ -69,7 +69,7 @@ ursula_common::metrics! {
         pub(crate) connections: Gauge = "ursula_gateway_connections",
             "Open client connections; limit ursula_gateway_connections_max";
         pub(crate) connections_refused: Counter = "ursula_gateway_connections_refused_total",
-            "Connections that were closed because their bucket had its share of connections_max";
+            "Connections, and requests over HTTP/2, that were refused because their bucket had its share";
         pub(crate) cluster_certificate_expires: Gauge = "ursula_gateway_cluster_certificate_expires_timestamp_seconds",
             "When the certificate for storage nodes expires, in seconds since 1970; 0 without TLS";
         pub(crate) lingering: Gauge = "ursula_gateway_lingering_connections",

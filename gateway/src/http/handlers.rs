@@ -63,12 +63,14 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: Ht
     let (parsed, caller, exchange) = admit(gateway, peer, &mut head).await;
 
     // After the check of the token, so that no stranger can use up the share of a bucket.
-    if let (Some(place), Ok(request)) = (place, &parsed)
-        && let Some(bucket) = limited::counted_bucket(request)
-        && !place.count_for(bucket)
-    {
-        return finish(gateway, exchange, limited::refuse_connection(gateway, &head));
-    }
+    let taken = match (place, &parsed) {
+        (Some(place), Ok(request)) => limited::take_place(place, request, head.version),
+        _ => Ok(None),
+    };
+    let request_place = match taken {
+        Ok(request_place) => request_place,
+        Err(error) => return finish(gateway, exchange, limited::refuse_place(gateway, &head, error)),
+    };
 
     let quotas = match &parsed {
         Ok(request) => limited::quotas(gateway, request, &caller).await,
@@ -84,7 +86,12 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: Ht
             Box::pin(gateway.audit.record(line, trace(span, answer), effect_of)).await
         }
     };
-    finish(gateway, exchange, answer)
+
+    let mut response = finish(gateway, exchange, answer);
+    if let Some(request_place) = request_place {
+        response.extensions_mut().insert(request_place);
+    }
+    response
 }
 
 /// The handler of a fixed path, which needs neither a body nor a storage node.

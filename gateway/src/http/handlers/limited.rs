@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use http::HeaderMap;
 use http::request::Parts;
+use http::{HeaderMap, Version};
 use http_body::Body as _;
 use tokio::time::sleep;
 use ursula_common::{BucketName, Error};
@@ -18,6 +18,7 @@ use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::origin::Peer;
 use crate::http::quotas::{Limits, Owner, RequestQuotas, Traffic};
+use crate::http::server::places::{Place, RequestPlace, User};
 
 /// A refusal is sent after this time: a client that ignores `Retry-After` sends its next request at once.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
@@ -37,7 +38,7 @@ pub(super) async fn quotas(gateway: &App, request: &Request, caller: &Caller) ->
 
 /// The bucket whose quotas and share of the connections count a request. They do not count requests for the bucket itself, so
 /// that its quotas can always be changed, nor those for the keys of webhooks, which need no token.
-pub(super) fn counted_bucket(request: &Request) -> Option<&BucketName> {
+fn counted_bucket(request: &Request) -> Option<&BucketName> {
     match request {
         Request::CreateBucket(_)
         | Request::ChangeBucket(..)
@@ -58,13 +59,7 @@ pub(super) async fn serve(
     mut head: Parts,
     body: Body,
 ) -> Answer<Body> {
-    let live = match &request {
-        Request::Read(parts) => parts.live,
-        Request::Follow(_) => Live::Sse,
-        Request::State(parts) if parts.is_live => Live::Sse,
-        Request::Control(parts) if parts.is_wait() => Live::LongPoll,
-        _ => Live::No,
-    };
+    let live = liveness(&request);
     let permits = match quotas.take(!body.is_end_stream(), live != Live::No) {
         Ok(permits) => permits,
         Err(exceeded) => return refuse(gateway, &quotas, exceeded, live, &head, body).await,
@@ -80,16 +75,44 @@ pub(super) async fn serve(
     answer
 }
 
-/// The answer to a request whose bucket has its share of the connections.
-pub(super) fn refuse_connection(gateway: &App, head: &Parts) -> Answer<Body> {
+fn liveness(request: &Request) -> Live {
+    match request {
+        Request::Read(parts) => parts.live,
+        Request::Follow(_) => Live::Sse,
+        Request::State(parts) if parts.is_live => Live::Sse,
+        Request::Control(parts) if parts.is_wait() => Live::LongPoll,
+        _ => Live::No,
+    }
+}
+
+/// Counts a request and its connection in the shares of its bucket. A request over HTTP/2 gets a place of its own.
+///
+/// # Errors
+/// [`Error::Overloaded`] if the bucket has its share already.
+pub(super) fn take_place(place: &Place, request: &Request, version: Version) -> Result<Option<RequestPlace>, Error> {
+    let Some(bucket) = counted_bucket(request) else { return Ok(None) };
+    let user = User { bucket: bucket.clone(), is_live: liveness(request) != Live::No };
+    if version < Version::HTTP_2 {
+        return if place.count_for(&user) { Ok(None) } else { Err(Error::Overloaded) };
+    }
+
+    // The connection has room for writers beside its readers.
+    if !place.count_for(&User { is_live: false, ..user.clone() }) {
+        return Err(Error::Overloaded);
+    }
+    place.for_http2_request(&user).map(Some).ok_or(Error::Overloaded)
+}
+
+/// The answer to a request that has got no place.
+pub(super) fn refuse_place(gateway: &App, head: &Parts, error: Error) -> Answer<Body> {
     gateway.metrics.connections_refused.increment(1);
     if !protocol::accepts_events(&head.headers) {
-        return closing(Err(Error::Overloaded.into()));
+        return closing(Err(error.into()));
     }
 
     // An `EventSource` gives up after any status but 200.
     let pause = Duration::from_secs(1).mul_f64(rand::random_range(1.0..3.0));
-    closing(Ok(sse::come_back(pause, &Error::Overloaded).map(Body::from)))
+    closing(Ok(sse::come_back(pause, &error).map(Body::from)))
 }
 
 async fn refuse(

@@ -12,6 +12,7 @@ use http::Extensions;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use ursula_common::budget::Reservation;
 
+use super::places::RequestPlace;
 use super::watchdog::InFlightRequest;
 use crate::http::handlers::CompressorMemory;
 use crate::http::quotas::ReaderPermits;
@@ -31,6 +32,7 @@ pub(super) struct ResponseBody {
     _in_flight: InFlightRequest,
     _reserved: Option<Arc<Reservation>>,
     _compressor: Option<CompressorMemory>,
+    _place: Option<RequestPlace>,
     _permits: Option<ReaderPermits>,
 }
 
@@ -43,6 +45,7 @@ impl ResponseBody {
             _in_flight: in_flight,
             _reserved: extensions.remove(),
             _compressor: extensions.remove(),
+            _place: extensions.remove(),
             _permits: extensions.remove(),
         }
     }

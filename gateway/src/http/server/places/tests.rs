@@ -2,15 +2,25 @@
 
 use super::*;
 
-fn bucket(name: &str) -> BucketName {
-    BucketName::parse(name).expect("a name")
+fn bucket(name: &str) -> User {
+    User { bucket: BucketName::parse(name).expect("a name"), is_live: false }
+}
+
+#[test]
+fn live_readers_leave_places_for_the_writers_of_their_bucket() {
+    let shares = shares_of(80);
+    let fill = |user: User| std::iter::from_fn(|| user.try_reserve(&shares)).collect::<Vec<_>>();
+
+    let readers = fill(User { is_live: true, ..bucket("busy") });
+    let writers = fill(bucket("busy"));
+    assert_eq!((readers.len(), writers.len()), (50, 20));
 }
 
 #[tokio::test]
-async fn a_bucket_leaves_an_eighth_of_the_places() {
+async fn a_bucket_leaves_places_for_others() {
     let places = Places::new(80);
     let mut held = Vec::new();
-    for _ in 0..70 {
+    for _ in 0..66 {
         let place = places.take().await;
         assert!(place.count_for(&bucket("busy")));
         held.push(place);
