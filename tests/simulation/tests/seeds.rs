@@ -185,6 +185,13 @@ fn keeps_deadlines_when_a_node_follows_a_step_of_its_own_clock() {
 
 #[test]
 #[ignore = "slow"]
+fn restores_chains_of_trimmed_and_deleted_forks() {
+    let situations = ["restored_deep_forks", "restored_forks_of_kept_streams", "restored_forks_of_trimmed_forks"];
+    pinned("--load forks", 2, &situations);
+}
+
+#[test]
+#[ignore = "slow"]
 fn passes_when_an_erasure_follows_a_leader_whose_clock_was_ahead() {
     pinned("--load erasures,store --faults clock", 373, &["purges_ahead_of_the_clock"]);
 }
