@@ -18,6 +18,7 @@ from pathlib import Path
 
 from limited import NoControlGroupsError, Server, free_port, running
 from tenants import Load
+from wire import FAILURES
 
 ENVIRONMENT = {
     "NO_COLOR": "1",
@@ -99,8 +100,12 @@ async def overload(deployment: Deployment, seconds: float) -> list[str]:
     report(deployment.servers, loads)
 
     if not faults:
-        for load in loads:
-            await load.verify()
+        try:
+            for load in loads:
+                await load.verify()
+        except FAILURES as error:
+            faults.append(f"the check of the appends has failed: {error!r}")
+            faults += await watch(deployment.servers, 1)
 
     for load in loads:
         faults += load.faults
