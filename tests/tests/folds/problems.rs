@@ -42,8 +42,8 @@ fn refuses_states_that_do_not_exist() {
     let end = add(&mut http, "PUT", "/v1/stream/sums/a", &json!([{ "n": 1 }, { "n": 2 }]));
     add(&mut http, "PUT", "/v1/stream/other", &json!([1]));
     assert_eq!(http.request("PUT", "/v1/stream/sums/text", &[("Content-Type", "text/plain")], "1").status, 201);
-    let within = end.replace("16", "03");
-    let beyond = end.replace("16", "17");
+    let stem = end.strip_suffix("16").expect("an offset after 16 bytes");
+    let (within, beyond) = (format!("{stem}03"), format!("{stem}17"));
     let rows = [
         ("sums/missing".to_owned(), 404, "stream_not_found"),
         ("other".to_owned(), 404, "state_not_found"),

@@ -140,7 +140,7 @@ export function outcomeTests(stage) {
     await send(dev, [call, span(3, 1, "large", [2, 3], { photo: "x".repeat(3 << 20) }), span(1, 0, "main", [0, 3])])
     let release
     const released = new Promise((resolve) => (release = resolve))
-    const isFromStart = ({ searchParams }) => /^[0_]+$/.test(searchParams.get("offset") ?? "")
+    const isFromStart = ({ searchParams }) => /_0+$/.test(searchParams.get("offset") ?? "")
     await page.route(isFromStart, (route) => released.then(() => route.fallback()))
     await tab.open(NAME)
     await tab.sees("Reading the whole run")
