@@ -211,15 +211,17 @@ impl Reservation {
             return true;
         }
 
-        let mut ledger = self.budget.shared.ledger.lock();
-        let is_alone = ledger.used() == self.units;
-        if !is_alone && !ledger.has_room(self.budget.owner, more) {
-            return false;
-        }
+        // Growth can fill the part of the first waiter, and then the next one may fit.
+        self.budget.change(|ledger| {
+            let is_alone = ledger.used() == self.units;
+            if !is_alone && !ledger.has_room(self.budget.owner, more) {
+                return false;
+            }
 
-        ledger.resize(self.budget.owner, self.units, self.units + more);
-        self.units += more;
-        true
+            ledger.resize(self.budget.owner, self.units, self.units + more);
+            self.units += more;
+            true
+        })
     }
 
     /// The usual case of [`Budget::reserve`], which needs no allocation.

@@ -213,6 +213,7 @@ proptest! {
             model.collect_grants();
             model.collect_grants();
 
+            prop_assert!(budget.shared.ledger.lock().grant_next().is_none(), "a caller waits for units that are free");
             prop_assert_eq!(budget.used(), model.units(|_| true));
             prop_assert_eq!((budget.reservations(), budget.waiters()), (model.held.len(), model.waiting.len()));
             prop_assert!(budget.used() <= 20);
