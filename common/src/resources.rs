@@ -65,9 +65,14 @@ impl Resources {
         self.memory_limit_bytes.unwrap_or(self.machine_memory_bytes)
     }
 
+    /// The memory of one tier in this process.
+    pub fn tier_memory_bytes(&self) -> usize {
+        self.memory_bytes() / self.tiers
+    }
+
     /// The default of a budget: the memory of a tier, up to 4 GiB, divided by `divisor`.
     pub fn memory_part(&self, divisor: usize) -> usize {
-        (self.memory_bytes() / self.tiers).min(TIER_MEMORY_BYTES_MAX) / divisor
+        self.tier_memory_bytes().min(TIER_MEMORY_BYTES_MAX) / divisor
     }
 
     /// The default number of threads: three quarters of the processors, at least 1. The others remain for the logs, the

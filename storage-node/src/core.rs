@@ -53,6 +53,8 @@ pub(crate) struct CoreConfig {
     pub(crate) hot_bytes: usize,
     /// Memory for the bodies of queued ops.
     pub(crate) queue_bytes: usize,
+    /// Without a data directory, the memory for the tables of all groups of the node.
+    pub(crate) tables_in_memory_bytes: usize,
     /// Memory for reads, which all cores share.
     pub(crate) read_memory: Budget,
     pub(crate) tables: Arc<SharedTables>,
@@ -79,6 +81,7 @@ pub(crate) struct CoreDisk {
 pub(crate) struct Core {
     index: usize,
     data_groups: u32,
+    tables_in_memory_bytes: usize,
     groups: RefCell<BTreeMap<GroupId, Hosted>>,
     /// Groups whose replica is starting or stopping.
     changing: RefCell<BTreeSet<GroupId>>,
@@ -133,6 +136,7 @@ impl Core {
             data_groups,
             hot_bytes,
             queue_bytes,
+            tables_in_memory_bytes,
             read_memory,
             tables,
             disk,
@@ -162,6 +166,7 @@ impl Core {
             found: RefCell::new(found),
             hot: Rc::new(RefCell::new(hot)),
             queue_memory: memory_for_bodies(queue_bytes),
+            tables_in_memory_bytes,
             read_memory,
             tables,
             scrub_bytes_per_second: scrub.as_ref().map_or(0, |(_, rate)| *rate),

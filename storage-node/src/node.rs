@@ -159,6 +159,7 @@ impl Node {
                 data_groups,
                 hot_bytes: config.hot_bytes() / config.cores,
                 queue_bytes: config.queue_bytes(),
+                tables_in_memory_bytes: config.tables_in_memory_bytes(),
                 read_memory: read_memory.clone(),
                 tables: tables.clone(),
                 disk: dir.clone().map(|dir| CoreDisk {

@@ -7,11 +7,11 @@ use super::{CACHE_BYTES_MIN, NodeConfig};
 /// The least memory for each core: its hot buffer, its queue and the buffers of its log.
 const CORE_BYTES_MIN: usize = 128 << 20;
 /// The most memory for the bodies of the queued ops of a core.
-const QUEUE_BYTES_MAX: usize = 256 << 20;
+const CORE_QUEUE_BYTES_MAX: usize = 256 << 20;
 
 pub(super) fn cores() -> usize {
     let resources = Resources::of_process();
-    let within_memory = resources.memory_bytes() / resources.tiers / CORE_BYTES_MIN;
+    let within_memory = resources.tier_memory_bytes() / CORE_BYTES_MIN;
     resources.threads().min(within_memory).max(1)
 }
 
@@ -23,7 +23,7 @@ pub(super) fn table_cache_bytes() -> usize {
 pub(super) fn cache_bytes() -> usize {
     let resources = Resources::of_process();
     let bytes = match resources.memory_limit_bytes {
-        Some(limit) => limit / resources.tiers / 8,
+        Some(_) => resources.tier_memory_bytes() / 8,
         None => resources.memory_part(8).min(256 << 20),
     };
     bytes.max(CACHE_BYTES_MIN)
@@ -49,8 +49,12 @@ impl NodeConfig {
 
     /// Memory for the bodies of the queued ops of one core.
     pub(crate) fn queue_bytes(&self) -> usize {
-        let resources = Resources::of_process();
-        (resources.memory_bytes() / resources.tiers / 8 / self.cores).min(QUEUE_BYTES_MAX)
+        (Resources::of_process().tier_memory_bytes() / 8 / self.cores).min(CORE_QUEUE_BYTES_MAX)
+    }
+
+    /// Memory for the tables of all groups, on a node without a data directory.
+    pub(crate) fn tables_in_memory_bytes(&self) -> usize {
+        Resources::of_process().tier_memory_bytes() / 8
     }
 
     /// Memory for what reads fetch from the log and from packs, until it is sent. A read reserves for the largest

@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::error;
 use ursula_common::GroupId;
-use ursula_common::resources::Resources;
 use ursula_stream_core::OffloadLag;
 
 use super::log_retention::LogPurger;
@@ -110,8 +109,7 @@ impl Core {
             return;
         }
 
-        let resources = Resources::of_process();
-        let group_bytes_max = resources.memory_bytes() / resources.tiers / 8 / self.data_groups.max(1) as usize;
+        let group_bytes_max = self.tables_in_memory_bytes / self.data_groups.max(1) as usize;
         for Hosted { group, .. } in hosted {
             let bytes: u64 = group.all_tables().iter().map(|table| table.bytes()).sum();
             group.set_tables_full(bytes > group_bytes_max as u64);
