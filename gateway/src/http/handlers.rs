@@ -51,9 +51,10 @@ use crate::http::origin::Peer;
 use crate::http::quotas::RequestQuotas;
 use crate::http::requests::Operation;
 use crate::http::server::places::Place;
+use crate::http::server::response_body::hold_until_sent;
 use answer::{Answer, HandlerError, closing, effect_of, respond_with};
 use dispatch::{handle, skip_body};
-pub(crate) use read::CompressorMemory;
+use limited::NoPlace;
 
 /// Serves one request of the protocol. `place` is that of its connection.
 pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: HttpRequest) -> Response<Body> {
@@ -69,7 +70,7 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: Ht
     };
     let request_place = match taken {
         Ok(request_place) => request_place,
-        Err(error) => return finish(gateway, exchange, limited::refuse_place(gateway, &head, error)),
+        Err(NoPlace) => return finish(gateway, exchange, limited::refuse_place(gateway, &head)),
     };
 
     let quotas = match &parsed {
@@ -89,7 +90,7 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: Ht
 
     let mut response = finish(gateway, exchange, answer);
     if let Some(request_place) = request_place {
-        response.extensions_mut().insert(request_place);
+        hold_until_sent(&mut response, request_place);
     }
     response
 }

@@ -7,7 +7,7 @@ mod oversized;
 pub(crate) mod places;
 mod proxy;
 mod public;
-mod response_body;
+pub(crate) mod response_body;
 mod tls;
 mod watchdog;
 mod when_woken;

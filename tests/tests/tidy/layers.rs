@@ -30,6 +30,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
             "cluster/lanes cluster cluster/pages cluster/companions",
             "live services",
             "http/access http/failures http/quotas http/server/lingering http/server/places",
+            "http/server/busy_poll http/server/watchdog http/server/response_body",
             "http/audit app http/handlers http/server http process",
         ],
     ),

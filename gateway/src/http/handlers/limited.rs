@@ -8,6 +8,7 @@ use http::request::Parts;
 use http::{HeaderMap, Version};
 use http_body::Body as _;
 use tokio::time::sleep;
+use ursula_common::budget::Reservation;
 use ursula_common::{BucketName, Error};
 use ursula_protocol::{self as protocol, ControlAction, Live, ProtocolError, Quota, Request, sse};
 
@@ -18,7 +19,7 @@ use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::origin::Peer;
 use crate::http::quotas::{Limits, Owner, RequestQuotas, Traffic};
-use crate::http::server::places::{Place, RequestPlace, User};
+use crate::http::server::places::{Place, User};
 
 /// A refusal is sent after this time: a client that ignores `Retry-After` sends its next request at once.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
@@ -85,34 +86,34 @@ fn liveness(request: &Request) -> Live {
     }
 }
 
+/// The bucket of a request has its share of the places already.
+pub(super) struct NoPlace;
+
 /// Counts a request and its connection in the shares of its bucket. A request over HTTP/2 gets a place of its own.
-///
-/// # Errors
-/// [`Error::Overloaded`] if the bucket has its share already.
-pub(super) fn take_place(place: &Place, request: &Request, version: Version) -> Result<Option<RequestPlace>, Error> {
+pub(super) fn take_place(place: &Place, request: &Request, version: Version) -> Result<Option<Reservation>, NoPlace> {
     let Some(bucket) = counted_bucket(request) else { return Ok(None) };
     let user = User { bucket: bucket.clone(), is_live: liveness(request) != Live::No };
     if version < Version::HTTP_2 {
-        return if place.count_for(&user) { Ok(None) } else { Err(Error::Overloaded) };
+        return if place.count_for(&user) { Ok(None) } else { Err(NoPlace) };
     }
 
     // The connection has room for writers beside its readers.
     if !place.count_for(&User { is_live: false, ..user.clone() }) {
-        return Err(Error::Overloaded);
+        return Err(NoPlace);
     }
-    place.for_http2_request(&user).map(Some).ok_or(Error::Overloaded)
+    place.for_http2_request(&user).map(Some).ok_or(NoPlace)
 }
 
 /// The answer to a request that has got no place.
-pub(super) fn refuse_place(gateway: &App, head: &Parts, error: Error) -> Answer<Body> {
+pub(super) fn refuse_place(gateway: &App, head: &Parts) -> Answer<Body> {
     gateway.metrics.connections_refused.increment(1);
     if !protocol::accepts_events(&head.headers) {
-        return closing(Err(error.into()));
+        return closing(Err(Error::Overloaded.into()));
     }
 
     // An `EventSource` gives up after any status but 200.
     let pause = Duration::from_secs(1).mul_f64(rand::random_range(1.0..3.0));
-    closing(Ok(sse::come_back(pause, &error).map(Body::from)))
+    closing(Ok(sse::come_back(pause, &Error::Overloaded).map(Body::from)))
 }
 
 async fn refuse(

@@ -16,13 +16,14 @@ use http::{HeaderValue, Request, Response};
 use tower::{ServiceExt, service_fn};
 use tower_http::compression::Compression;
 use tower_http::compression::predicate::{NotForContentType, Predicate, SizeAbove};
-use ursula_common::budget::{Budget, Reservation};
+use ursula_common::budget::Budget;
 use ursula_protocol::{Live, ReadParts};
 
 use super::answer::{Answer, respond_with};
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::quotas::RequestQuotas;
+use crate::http::server::response_body::hold_until_sent;
 use session::ReadSession;
 
 /// Smaller bodies are sent uncompressed.
@@ -74,13 +75,9 @@ async fn compress(response: Response<Body>, request: Request<()>, share: Budget)
         Some(encoding) if encoding == "gzip" => reserved.shrink_to(GZIP_BYTES),
         Some(_) => {}
     }
-    response.extensions_mut().insert(CompressorMemory(Arc::new(reserved)));
+    hold_until_sent(&mut response, reserved);
     weak_if_encoded(response.map(Body::new))
 }
-
-/// The memory of the compressor of a response, which the connection keeps with the body.
-#[derive(Clone)]
-pub(crate) struct CompressorMemory(#[expect(dead_code, reason = "it is only dropped")] Arc<Reservation>);
 
 /// Makes the entity tag of a compressed body weak, since a strong tag names the exact bytes.
 fn weak_if_encoded(mut response: Response<Body>) -> Response<Body> {

@@ -30,7 +30,7 @@ const CROWDED_AFTER: Duration = Duration::from_millis(500);
 
 /// The most places in the share of a bucket that its live readers leave for its other requests.
 const WRITER_PLACES_MAX: usize = 1024;
-/// The memory for each request over HTTP/2. A live reader takes about half as much.
+/// The memory of a live reader over HTTP/2.
 const REQUEST_BYTES: usize = 24 << 10;
 
 /// What a request counts for.
@@ -47,10 +47,6 @@ impl User {
         if self.is_live { share.part("live").try_reserve(1) } else { share.try_reserve(1) }
     }
 }
-
-/// The place of a request over HTTP/2, which the connection keeps with the body of the response.
-#[derive(Clone)]
-pub(crate) struct RequestPlace(#[expect(dead_code, reason = "it is only dropped")] Arc<Reservation>);
 
 /// The places of one listener.
 pub(super) struct Places {
@@ -69,7 +65,7 @@ impl Places {
         Arc::new(Places {
             free: Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS))),
             shares: shares_of(connections_max - for_new_connections),
-            http2_requests: shares_of(resources.memory_bytes() / resources.tiers / 2 / REQUEST_BYTES),
+            http2_requests: shares_of(resources.tier_memory_bytes() / 4 / REQUEST_BYTES),
             is_crowded: AtomicBool::new(false),
         })
     }
@@ -132,9 +128,8 @@ impl Place {
     }
 
     /// A place for a request over HTTP/2; `None` if its bucket has its share already.
-    pub(crate) fn for_http2_request(&self, user: &User) -> Option<RequestPlace> {
-        let reservation = user.try_reserve(&self.places.http2_requests)?;
-        Some(RequestPlace(Arc::new(reservation)))
+    pub(crate) fn for_http2_request(&self, user: &User) -> Option<Reservation> {
+        user.try_reserve(&self.places.http2_requests)
     }
 
     /// Returns when a request was refused by [`Place::count_for`].

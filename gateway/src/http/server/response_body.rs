@@ -8,13 +8,11 @@ use std::task::{Context, Poll};
 
 use axum::body::Body;
 use bytes::{Buf, Bytes};
-use http::Extensions;
+use http::{Extensions, Response};
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use ursula_common::budget::Reservation;
 
-use super::places::RequestPlace;
 use super::watchdog::InFlightRequest;
-use crate::http::handlers::CompressorMemory;
 use crate::http::quotas::ReaderPermits;
 
 /// The largest chunk given to the connection at once. Each write ends with a short segment and wakes the client.
@@ -22,7 +20,17 @@ const CHUNK_BYTES_MAX: usize = 1 << 20;
 /// The largest chunk that may be the last one, which the connection keeps after the reservation has ended.
 const LAST_CHUNK_BYTES_MAX: usize = 256 << 10;
 
-/// A response body that keeps its request in flight, the memory of its page reserved, and the permits of a live reader taken.
+/// The reservations of a response, as one of its extensions.
+#[derive(Clone, Default)]
+struct Reservations(Vec<Arc<Reservation>>);
+
+/// Keeps a reservation until the client has received the body of a response.
+pub(crate) fn hold_until_sent<B>(response: &mut Response<B>, reservation: Reservation) {
+    let reservations: &mut Reservations = response.extensions_mut().get_or_insert_default();
+    reservations.0.push(Arc::new(reservation));
+}
+
+/// A response body that keeps its request in flight, and holds its reservations and the permits of a live reader.
 /// It hands out limited chunks: hyper buffers all that it can get, and would drop the body long before the client has received
 /// it.
 pub(super) struct ResponseBody {
@@ -30,9 +38,7 @@ pub(super) struct ResponseBody {
     /// The rest of the last frame of `body`.
     rest: Bytes,
     _in_flight: InFlightRequest,
-    _reserved: Option<Arc<Reservation>>,
-    _compressor: Option<CompressorMemory>,
-    _place: Option<RequestPlace>,
+    _reservations: Option<Reservations>,
     _permits: Option<ReaderPermits>,
 }
 
@@ -43,9 +49,7 @@ impl ResponseBody {
             body,
             rest: Bytes::new(),
             _in_flight: in_flight,
-            _reserved: extensions.remove(),
-            _compressor: extensions.remove(),
-            _place: extensions.remove(),
+            _reservations: extensions.remove(),
             _permits: extensions.remove(),
         }
     }

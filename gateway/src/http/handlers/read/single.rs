@@ -1,7 +1,5 @@
 //! Reads with one response: plain ones, and long polls.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use http::Response;
 use tokio::time::{Instant, sleep_until};
@@ -13,6 +11,7 @@ use super::whole;
 use crate::cluster::pages::{self, Page, Span};
 use crate::http::access::Caller;
 use crate::http::handlers::answer::Answer;
+use crate::http::server::response_body::hold_until_sent;
 use crate::live::hub::Content;
 use crate::services::scan::Matches;
 
@@ -125,7 +124,7 @@ fn page_alone(ReadSession { gateway, parts, .. }: &ReadSession, head: &PageHead,
         return respond::page_head(head, &parts.if_none_match, now).map(body);
     }
     let mut response = respond::page(head, &parts.if_none_match, now, &page.pieces);
-    response.extensions_mut().insert(Arc::new(page.reserved));
+    hold_until_sent(&mut response, page.reserved);
     response.map(pages::body)
 }
 

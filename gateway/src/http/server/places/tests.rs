@@ -37,6 +37,20 @@ async fn a_bucket_leaves_places_for_others() {
 }
 
 #[tokio::test]
+async fn live_readers_over_http2_leave_places_for_writers_and_other_buckets() {
+    let places = Places::new(1);
+    let place = places.take().await;
+    let reader = User { is_live: true, ..bucket("busy") };
+
+    let mut readers: Vec<_> = std::iter::from_fn(|| place.for_http2_request(&reader)).collect();
+    assert!(place.for_http2_request(&bucket("busy")).is_some());
+    assert!(place.for_http2_request(&User { is_live: true, ..bucket("quiet") }).is_some());
+
+    readers.pop();
+    assert!(place.for_http2_request(&reader).is_some());
+}
+
+#[tokio::test]
 async fn the_connection_of_a_proxy_counts_for_its_latest_bucket() {
     let places = Places::new(1);
     let place = places.take().await;
