@@ -77,7 +77,7 @@ impl State {
         assert_eq!(indexed, self.deadlines, "the index holds exactly the live streams with a deadline");
     }
 
-    /// No earlier skew was larger. Entries of absolute deadlines may still be in the orders with that one.
+    /// An upper bound of all earlier skews. An absolute deadline may still be sorted by the skew of an earlier time.
     fn skew_max(&self) -> Skew {
         if self.skew == Skew::default() { self.skew } else { Skew { ms: self.now.0, ..self.skew } }
     }

@@ -241,7 +241,7 @@ impl Owner {
         }
     }
 
-    /// The offset after so many bytes of a stream. A restore changes it.
+    /// Converts a position in bytes to an offset. That contains the id of the stream, which a restore changes.
     async fn offset(&mut self, path: &str, bytes: usize) -> Result<String, Violation> {
         let (head, _) = self.caller.send(&Request::new("HEAD", path), &[200]).await?;
         Ok(offset(number_of(&head), bytes as u64))
