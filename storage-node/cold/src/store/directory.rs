@@ -24,6 +24,8 @@ const UNFINISHED: &str = ".unfinished";
 
 /// The size of a chunk in a streamed read.
 const PIECE_BYTES: u64 = 256 << 10;
+/// The allocator has no pools for larger buffers.
+const POOLED_BYTES_MAX: u64 = 512 << 10;
 
 /// A store in a directory. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -138,13 +140,19 @@ impl Store for DirectoryStore {
 
     fn get<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Bytes> {
         let wanted = range.clone();
+        let length = wanted.end - wanted.start;
+        // The allocator keeps freed pieces for the thread that allocated them, and dozens of threads read. A larger range
+        // may be invalid, and gets its memory after the check.
+        let mut body = Vec::with_capacity(if length <= POOLED_BYTES_MAX { length as usize } else { 0 });
+
         let read = self.blocking(name, move |store, name| {
             let file = File::open(store.path(name))?;
             let bytes = file.metadata()?.len();
             if wanted.end > bytes {
                 return Ok(Err(bytes));
             }
-            let mut body = vec![0; (wanted.end - wanted.start) as usize];
+
+            body.resize(length as usize, 0);
             file.read_exact_at(&mut body, wanted.start)?;
             Ok(Ok(Bytes::from(body)))
         });
