@@ -16,9 +16,8 @@ use crate::resources::Resources;
 /// others, which then try again only after seconds.
 const BACKLOG: u32 = 4096;
 
-/// Below this limit, freed memory returns to the system after [`FREED_MEMORY_MS`].
-const AMPLE_MEMORY_BYTES: usize = 2 << 30;
-const FREED_MEMORY_MS: std::ffi::c_long = 25;
+/// Below these limits of memory, freed memory returns to the system after so many milliseconds.
+const PURGE_DELAYS: [(usize, std::ffi::c_long); 2] = [(1 << 30, 0), (2 << 30, 25)];
 
 /// Why a program exits early. Its text is printed on the terminal.
 pub type Failure = Box<dyn Error>;
@@ -104,14 +103,13 @@ fn use_small_pages() {
 /// small process does not have. A larger one keeps the default, because fresh pages cost time.
 #[expect(unsafe_code, reason = "there is no safe way to the options of the allocator")]
 fn return_freed_memory_soon() {
-    if Resources::of_process().memory_bytes() >= AMPLE_MEMORY_BYTES {
-        return;
-    }
+    let memory_bytes = Resources::of_process().memory_bytes();
+    let Some((_, delay_ms)) = PURGE_DELAYS.into_iter().find(|(limit, _)| memory_bytes < *limit) else { return };
 
     // The bindings have no name for `mi_option_purge_delay`, which precedes this option in all versions.
     let purge_delay = libmimalloc_sys::mi_option_use_numa_nodes - 1;
     // SAFETY: the call sets a number, before the server has started a thread.
-    unsafe { libmimalloc_sys::mi_option_set_default(purge_delay, FREED_MEMORY_MS) };
+    unsafe { libmimalloc_sys::mi_option_set_default(purge_delay, delay_ms) };
 }
 
 /// Runs `server` on a multi-threaded runtime.
