@@ -4,6 +4,7 @@
 //! number, to the leader of that moment, and is applied once. One task owns all sessions and one lane to each node,
 //! and sends all queued ops in one frame.
 
+mod backlog;
 mod lane;
 mod session;
 mod window;
@@ -30,14 +31,15 @@ use crate::cluster::jitter::Jitter;
 use crate::cluster::traced;
 use crate::cluster::view::{SharedView, View};
 use crate::metrics::Metrics;
+use backlog::Backlog;
 use lane::{Lane, LaneEvent, QueueSpace};
 use session::{ReplyKind, Session};
 use window::{LaneId, Pending};
 
 /// The memory of a pending op beside its body.
 const OP_OVERHEAD_BYTES: usize = 256;
-/// The memory of the ops of one bucket in a session: enough for two entries. A session is answered in order, so the ops of
-/// other buckets queue behind this much. Further ops of the bucket wait outside the session.
+/// The memory of the ops of one bucket in a session: enough for two entries. Further ops of the bucket wait in the budget, so
+/// that a stalled group leaves memory for the others.
 const SESSION_BYTES_MAX: usize = 8 << 20;
 /// Ops of one bucket in a session; at most half as many are in flight.
 const SESSION_OPS_MAX: usize = 2 * SESSION_RESULTS_MAX;
@@ -110,6 +112,7 @@ impl Lanes {
     /// ops are pending, or the op has got no memory until the deadline; at the deadline [`Error::Unavailable`] if no node
     /// can have applied the op, and otherwise [`Error::OutcomeUnknown`].
     pub(crate) async fn submit(&self, to: (GroupId, SessionClass), op: &Op, deadline: Instant) -> OpResult {
+        let since = Instant::now();
         let bucket = op.stream_key().map(|key| key.bucket.clone());
         let share = self.budget.share_if_any(bucket.as_ref()).part(to);
         let reserved = share.reserve(op.body_bytes() + OP_OVERHEAD_BYTES);
@@ -119,15 +122,14 @@ impl Lanes {
         reserved.force_resize(encoded.len().max(reserved.units()));
 
         let (reply, answer) = oneshot::channel();
-        let (op, since) = (encoded.into(), Instant::now());
         let traceparent = traced::parent();
         let pending = Pending {
-            op,
+            op: encoded.into(),
             traceparent,
             since,
             deadline,
             reply,
-            _reserved: reserved,
+            reserved,
             place: None,
             unknown_attempts: 0,
             attempt: None,
@@ -239,7 +241,8 @@ impl Dispatcher {
 
     fn push(&mut self, Submitted { to: key, bucket, mut pending }: Submitted, now: Instant) {
         let index = *self.by_key.entry(key).or_insert_with(|| {
-            let session = Session::new(key.0, self.jitter.clone());
+            let backlog = if key.1 == SessionClass::Remote { Backlog::unlimited() } else { Backlog::new(now) };
+            let session = Session::new(key.0, backlog, self.jitter.clone());
             self.by_id.insert(session.id().0, self.sessions.len());
             self.sessions.push(session);
             self.places.push(Budget::with_limits(Limits::elastic_for_one(SESSION_OPS_MAX)));
@@ -254,7 +257,7 @@ impl Dispatcher {
         }
 
         let session = &mut self.sessions[index];
-        session.window.push(pending);
+        session.backlog.push(bucket, pending, &mut session.window);
         if session.target().is_none() {
             self.follow_leader(index, now);
             self.sessions[index].search_if_silent(now);
@@ -265,6 +268,8 @@ impl Dispatcher {
     /// Queues a session at the lane of its target if it has ops to send.
     fn enqueue(&mut self, index: usize) {
         let session = &mut self.sessions[index];
+        session.backlog.fill(&mut session.window);
+
         let Some(node) = session.target().filter(|_| session.window.next_unsent().is_some()) else { return };
         if let Some(lane) = self.lanes.get_mut(&node) {
             lane.enqueue(index, session);
@@ -299,6 +304,7 @@ impl Dispatcher {
         for index in 0..self.sessions.len() {
             self.follow_leader(index, now);
             if self.view.placement(self.sessions[index].group).is_none() {
+                self.sessions[index].backlog.fail_all();
                 self.sessions[index].window.fail_unapplied();
             }
         }
@@ -371,7 +377,7 @@ impl Dispatcher {
     fn tick(&mut self, now: Instant) {
         self.ticks = self.ticks.wrapping_add(1);
         if self.ticks.is_multiple_of(DEADLINE_TICKS) {
-            self.sessions.iter_mut().for_each(|session| session.window.expire(now));
+            self.sessions.iter_mut().for_each(|session| session.check_times(now));
         }
         let silent = self.lanes.iter().filter(|(_, lane)| lane.open_timed_out(now)).map(|(node, _)| *node);
         for node in silent.collect::<Vec<_>>() {

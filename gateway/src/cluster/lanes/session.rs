@@ -13,6 +13,7 @@ use ursula_common::verb::OpResult;
 use ursula_common::{Error, GroupId, NodeId, SessionId, error::Retry};
 use ursula_proto::v1;
 
+use super::backlog::Backlog;
 use super::window::{LaneId, Window};
 use crate::cluster::jitter::Jitter;
 use crate::cluster::view::{Placement, View};
@@ -35,6 +36,7 @@ pub(super) struct Session {
     pub(super) group: GroupId,
     id: SessionId,
     pub(super) window: Window,
+    pub(super) backlog: Backlog,
     /// The node whose lane has this session in its queue.
     pub(super) queued: Option<NodeId>,
     /// The node that ops are sent to: the believed leader, if there is one.
@@ -94,11 +96,12 @@ impl LeaderSearch {
 }
 
 impl Session {
-    pub(super) fn new(group: GroupId, jitter: Jitter) -> Session {
+    pub(super) fn new(group: GroupId, backlog: Backlog, jitter: Jitter) -> Session {
         Session {
             group,
             id: SessionId(jitter.next()),
             window: Window::default(),
+            backlog,
             queued: None,
             target: None,
             term: 0,
@@ -117,6 +120,14 @@ impl Session {
 
     pub(super) fn target(&self) -> Option<NodeId> {
         self.target
+    }
+
+    /// Fails the ops that are past their deadline, and adapts the limit of the window.
+    pub(super) fn check_times(&mut self, now: Instant) {
+        self.backlog.adapt(&mut self.window, now);
+        self.backlog.expire(now);
+        self.window.expire(now);
+        self.backlog.fill(&mut self.window);
     }
 
     /// Whether ops may be sent to the node now.
@@ -191,7 +202,7 @@ impl Session {
         let certain = pending.unknown_attempts == 0;
         match kind {
             ReplyKind::Final(result) => {
-                self.window.finish(seq, result);
+                self.window.finish_applied(seq, result);
                 (self.redirects, self.backoff_until) = (0, None);
                 if expected {
                     (self.last_answer, self.search) = (Some(now), None);

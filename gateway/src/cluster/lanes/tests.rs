@@ -12,6 +12,7 @@ use ursula_common::verb::{Append, Reply};
 use super::*;
 use crate::tests::{FakeLane, FakeNode, SentOp, quiet, topology};
 
+mod backlog;
 mod chaos;
 mod replicas;
 
@@ -21,6 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 struct World {
     node: FakeNode,
     lanes: Lanes,
+    class: SessionClass,
 }
 
 impl World {
@@ -28,7 +30,7 @@ impl World {
         let node = FakeNode::new();
         let views = SharedView::new(Arc::new(ursula_proto::remote));
         views.merge(&topology(1), &node.link()).expect("a topology");
-        World { node, lanes: start(views) }
+        World { node, lanes: start(views), class: SessionClass::Local }
     }
 
     /// Submits an op of about `bytes` in a task of its own.
@@ -37,8 +39,8 @@ impl World {
     }
 
     fn submit_until(&self, bytes: usize, deadline: Instant) -> JoinHandle<OpResult> {
-        let lanes = self.lanes.clone();
-        tokio::spawn(async move { lanes.submit((GROUP, SessionClass::Local), &append(bytes), deadline).await })
+        let (lanes, class) = (self.lanes.clone(), self.class);
+        tokio::spawn(async move { lanes.submit((GROUP, class), &append(bytes), deadline).await })
     }
 }
 
@@ -275,7 +277,8 @@ fn assert_frames_are_bounded(frames: &[Vec<SentOp>]) {
 
 #[tokio::test(start_paused = true)]
 async fn limits_the_ops_and_bytes_of_a_frame() {
-    let mut world = World::new();
+    // The window of this class takes all ops at once.
+    let mut world = World { class: SessionClass::Remote, ..World::new() };
     let mut lane = world.node.lane(8192).await;
     quiet().await;
     let mut callers: Vec<_> = (0..FRAME_OPS_MAX * 2 + 10).map(|_| world.submit(1)).collect();
@@ -300,21 +303,6 @@ async fn limits_the_ops_and_bytes_of_a_frame() {
     let again = frames(&mut lane).await;
     assert_frames_are_bounded(&again);
     assert!(again.iter().flat_map(seqs).eq(0..callers.len() as u64));
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_op_of_a_quiet_bucket_passes_the_backlog_of_another() {
-    let mut world = World::new();
-    let mut lane = world.node.lane(8192).await;
-    let _backlog: Vec<_> = (0..20).map(|_| world.submit(1 << 20)).collect();
-    quiet().await;
-
-    let (lanes, op) = (world.lanes.clone(), Op::Delete(StreamKey::parse("quiet", "stream").expect("a name")));
-    tokio::spawn(async move { lanes.submit((GROUP, SessionClass::Local), &op, Instant::now() + PATIENCE).await });
-    let frames = frames(&mut lane).await;
-
-    let is_large: Vec<bool> = frames.iter().flatten().map(|op| op.op.len() > 1 << 20).collect();
-    assert_eq!(is_large, [true, true, true, true, true, true, true, false]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -398,7 +386,7 @@ async fn the_lane_closes_with_its_last_handle() {
     assert_eq!(sent(&mut open).await, [0]);
     open.answer(0, answer(0));
     assert_eq!(first.await.expect("no panic"), answer(0));
-    let World { node: _node, lanes } = world;
+    let World { node: _node, lanes, .. } = world;
     let other = lanes.clone();
     drop(lanes);
     quiet().await;

@@ -31,7 +31,7 @@ pub(super) struct Pending {
     pub(super) deadline: Instant,
     pub(super) reply: oneshot::Sender<OpResult>,
     /// Its share of the memory for pending ops.
-    pub(super) _reserved: Reservation,
+    pub(super) reserved: Reservation,
     /// Its place in its session, once it has one.
     pub(super) place: Option<Reservation>,
     /// Attempts with an unknown outcome: sent to a node that did not say that it refused the op.
@@ -63,6 +63,10 @@ pub(super) struct Window {
     /// The number and the bytes of ops in flight.
     in_flight: usize,
     in_flight_bytes: usize,
+    /// The memory of all its ops.
+    bytes: usize,
+    /// The memory of the ops that nodes have answered since [`Window::take_answered_bytes`].
+    answered_bytes: usize,
 }
 
 impl Window {
@@ -81,6 +85,16 @@ impl Window {
         (self.in_flight, self.in_flight_bytes)
     }
 
+    /// The memory of all its ops.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The memory of the ops that nodes have answered since the last call.
+    pub(super) fn take_answered_bytes(&mut self) -> usize {
+        std::mem::take(&mut self.answered_bytes)
+    }
+
     /// The oldest unanswered op.
     pub(super) fn oldest(&self) -> Option<&Pending> {
         self.slots.front().and_then(Option::as_ref)
@@ -88,6 +102,7 @@ impl Window {
 
     /// Adds an op.
     pub(super) fn push(&mut self, pending: Pending) {
+        self.bytes += pending.reserved.units();
         self.slots.push_back(Some(pending));
     }
 
@@ -146,10 +161,18 @@ impl Window {
         std::mem::take(&mut self.in_flight)
     }
 
+    /// Like [`Window::finish`], for an op that a node has applied.
+    pub(super) fn finish_applied(&mut self, seq: u64, result: OpResult) {
+        let before = self.bytes;
+        self.finish(seq, result);
+        self.answered_bytes += before - self.bytes;
+    }
+
     /// Answers an op; does nothing if it was answered or abandoned before.
     pub(super) fn finish(&mut self, seq: u64, result: OpResult) {
         let Some(index) = self.index(seq) else { return };
         if let Some(pending) = self.slots.get_mut(index).and_then(Option::take) {
+            self.bytes -= pending.reserved.units();
             if pending.attempt.is_some() {
                 self.in_flight -= 1;
                 self.in_flight_bytes -= pending.op.len();

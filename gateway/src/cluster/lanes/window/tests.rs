@@ -18,7 +18,7 @@ fn pending(deadline: Instant, unknown_attempts: u32) -> (Pending, Receiver<OpRes
             since: deadline,
             deadline,
             reply,
-            _reserved: Budget::new(usize::MAX).open(),
+            reserved: Budget::new(usize::MAX).open(),
             place: None,
             unknown_attempts,
             attempt: None,
