@@ -322,6 +322,9 @@ impl Dispatcher {
                 }
             }
             LaneEvent::Replies(batch) => {
+                if !batch.sessions.is_empty() {
+                    lane.link.count_response();
+                }
                 lane.update_credit(&batch);
                 batch.sessions.into_iter().for_each(|replies| self.handle_replies(id, replies, now));
             }

@@ -3,6 +3,7 @@
 mod reported;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -34,6 +35,7 @@ struct Inner {
     channel: NodeChannel,
     client: NodeClient,
     via: Option<NodeId>,
+    responses: AtomicU64,
 }
 
 /// A range of stored bytes, with the stream as the replica knew it.
@@ -91,7 +93,8 @@ pub(crate) struct RangeRequest {
 
 impl NodeLink {
     pub(crate) fn new(address: String, channel: NodeChannel) -> NodeLink {
-        NodeLink(Arc::new(Inner { address, client: node_client(channel.clone()), channel, via: None }))
+        let client = node_client(channel.clone());
+        NodeLink(Arc::new(Inner { address, client, channel, via: None, responses: AtomicU64::new(0) }))
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -117,6 +120,7 @@ impl NodeLink {
             channel: channel.clone(),
             client: node_client(calls),
             via,
+            responses: AtomicU64::new(0),
         }))
     }
 
@@ -127,6 +131,17 @@ impl NodeLink {
 
     pub(crate) fn client(&self) -> NodeClient {
         self.0.client.clone()
+    }
+
+    /// Counts the replies to ops, and the chunks of large reads. Events do not count: they also come from a node that
+    /// receives nothing.
+    pub(crate) fn responses(&self) -> u64 {
+        self.0.responses.load(Ordering::Relaxed)
+    }
+
+    /// See [`NodeLink::responses`].
+    pub(crate) fn count_response(&self) {
+        self.0.responses.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Whether both are clones of one link.
@@ -165,6 +180,7 @@ impl NodeLink {
         let v1::ReadChunk { head, mut pieces, mut records } = first;
         let head = head.ok_or(Error::Malformed)?;
         while let Some(chunk) = next(&mut chunks).await? {
+            self.count_response();
             pieces.extend(chunk.pieces);
             records.extend(chunk.records);
         }

@@ -79,8 +79,7 @@ impl Routes {
             self.metrics.set_forwarded(node, via.is_some());
             if !self.answers(node, via, PATIENCE).await {
                 direct_answers = 0;
-                let found = self.find_route(node).await;
-                self.change_route(node, found);
+                self.replace_route(node).await;
             } else if via.is_some() && self.answers(node, None, PATIENCE).await {
                 direct_answers += 1;
             } else {
@@ -89,6 +88,18 @@ impl Routes {
             if direct_answers == RETURN_AFTER_PINGS {
                 self.change_route(node, None);
             }
+        }
+    }
+
+    /// Looks for another route after a late ping. A route that delivers responses meanwhile is only busy, and stays: a
+    /// change would send all its ops and reads again.
+    async fn replace_route(&self, node: NodeId) {
+        let Some(link) = self.views.get().link(node).cloned() else { return };
+        let responses = link.responses();
+
+        let found = self.find_route(node).await;
+        if link.responses() == responses {
+            self.change_route(node, found);
         }
     }
 

@@ -347,3 +347,23 @@ async fn a_slow_read_that_always_fails_after_some_progress_ends() {
     let page = tokio::time::timeout(2 * TIMEOUT, nodes.page(at(1))).await.expect("an end");
     assert_eq!(page.expect_err("no page"), Error::StoreUnavailable);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_route_with_late_pings_stays_while_it_delivers_responses() {
+    let (nodes, connect) = nodes(3);
+    let cluster = Cluster::start(vec![nodes[0].seed()], connect, 1, TIMEOUT, usize::MAX, crate::tests::metrics());
+    let id = ursula_proto::cluster_id_bytes(ursula_common::ClusterId(7));
+    nodes[0].announce(v1::Topology { cluster: id, ..topology_of(1, &[1, 2, 3], Some(1), 1) });
+    quiet().await;
+
+    let (busy, views) = (nodes[1].id(), &cluster.0.views);
+    nodes[1].turn(Mode::Frozen);
+    for _ in 0..50 {
+        views.get().link(busy).expect("a link").count_response();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        assert_eq!(views.get().via(busy), None);
+    }
+
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(views.get().via(busy).is_some());
+}
