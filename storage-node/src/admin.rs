@@ -157,6 +157,7 @@ impl v1::admin_server::Admin for AdminService {
             op @ (Op::BeginImport(_)
             | Op::Import(_)
             | Op::EndImport(_)
+            | Op::RecordClock(_)
             | Op::StopWrites
             | Op::ResumeWrites
             | Op::OffloadAll

@@ -6,6 +6,7 @@ mod buffered;
 mod copy;
 mod drive;
 mod extract;
+mod future_times;
 mod place_map;
 mod plan;
 mod point;

@@ -230,7 +230,7 @@ async fn wait_for_clocks(worker: &Worker<'_>, view: &View, backup: &Backup) -> R
             );
             // The clock of the old cluster may have been the wrong one, and that must not prevent a restore.
             if Duration::from_millis(behind_ms) > CLOCK_WAIT_MAX {
-                warn_of_clock(worker.output, &problem);
+                worker.output.warning(&problem);
                 break;
             }
             worker.pause(&problem).await?;
@@ -241,12 +241,6 @@ async fn wait_for_clocks(worker: &Worker<'_>, view: &View, backup: &Backup) -> R
 
 fn newest_pack_time(backup: &Backup) -> Option<Millis> {
     backup.groups.values().filter_map(|cut| cut.history.made()).max()
-}
-
-fn warn_of_clock(output: &Output, problem: &str) {
-    output.warning(&format!(
-        "{problem}. Correct it before clients write, or create subscriptions again: they may skip events until then"
-    ));
 }
 
 /// Looks at the new cluster once it has a feature level, which it gets soon after it is formed.
@@ -300,6 +294,10 @@ impl Guide for Worker<'_> {
 
     fn progress(&self, line: &str) {
         self.output.progress(line);
+    }
+
+    fn warning(&self, line: &str) {
+        self.output.warning(line);
     }
 
     fn pause(&self, waits_for: &str) -> impl Future<Output = Result<(), Failure>> {

@@ -64,9 +64,15 @@ impl Skew {
     }
 }
 
-/// Records the time of the clocks.
+/// Records the time of the clocks. During an import, a later time is that of the old cluster, and the group continues it.
 pub(crate) fn record(state: &mut State, clock: Millis) -> Reply {
-    state.skew.record(state.now, clock);
+    if state.is_importing() && clock > state.now {
+        let own_clock = state.skew.clock_time(state.now);
+        state.now = clock;
+        state.skew.record(state.now, own_clock);
+    } else {
+        state.skew.record(state.now, clock);
+    }
     Reply::Done
 }
 

@@ -13,9 +13,10 @@ use ursula_cold::pack::{self, Builder, Head, Link, PackId, Packed, Version};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::limits::PACK_STREAMS_MAX;
 use ursula_common::packs::PackRef;
-use ursula_common::{ClusterId, GroupId, InternalKind, Millis, Offset, Record, StreamId};
+use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId};
 use ursula_stream_core::{StreamMetadata, encode_stream_metadata};
 
+use super::future_times::Rewind;
 use super::place_map::PlaceMap;
 use super::spool::Spool;
 use super::{BackupError, Piece, Plan};
@@ -42,14 +43,6 @@ pub struct Copier<'a> {
     /// The stream records of all import steps.
     steps: Spool,
     rewind: Option<Rewind>,
-}
-
-/// What a restore does with times in the future, which a cluster has after a wrong clock.
-#[derive(Clone, Copy)]
-struct Rewind {
-    to: Millis,
-    /// Large subscriptions would skip what is before their horizons then, so only a backup without any allows it.
-    has_commit_times: bool,
 }
 
 /// A new group that has begun to import.
@@ -114,14 +107,10 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Takes the times after `now` back to it. Returns false if commit times must stay, because there are subscriptions.
-    pub(super) fn rewind_to(&mut self, now: Millis) -> Result<bool, BackupError> {
-        let mut has_subscriptions = false;
-        for image in self.plan.groups.keys().flat_map(|group| self.plan.images(*group)) {
-            has_subscriptions |= InternalKind::of(&image?.key().name) == Some(InternalKind::Subscription);
-        }
-        self.rewind = Some(Rewind { to: now, has_commit_times: !has_subscriptions });
-        Ok(!has_subscriptions)
+    /// Takes the times after a time back to it.
+    #[must_use]
+    pub(super) fn with_rewind(self, rewind: Option<Rewind>) -> Copier<'a> {
+        Copier { rewind, ..self }
     }
 
     /// Deletes the packs of an earlier attempt. They count in no group, because none has ended its import.

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use ursula_cold::pack::Version;
 use ursula_common::verb::{Ack, BucketSettings, ConfigureBucket, EndImport, Import, ImportRun, Op, Reply};
@@ -11,6 +10,7 @@ use ursula_common::{BucketName, Clock, ClusterId, Error, GroupId, Millis};
 use ursula_proto::AdminClient;
 use ursula_proto::admin::v1::ConditionRequest;
 
+use super::future_times::{self, FutureTimes};
 use super::{Backup, BackupError, Copier, ImportTarget, MissingBytes, Plan, Scan, Store, Tracker, owner};
 use crate::runtime;
 
@@ -18,8 +18,6 @@ use crate::runtime;
 const VERSION_TRIES: usize = 20;
 /// How often a step waits for a rule to start before it reports nodes of an earlier version.
 const QUIET_TRIES: usize = 20;
-/// A backup that is further ahead has its times from a wrong clock. Otherwise the clocks soon reach them.
-const AHEAD_MAX: Duration = Duration::from_secs(60);
 
 /// The interface to the program that restores.
 pub trait Guide {
@@ -28,6 +26,9 @@ pub trait Guide {
 
     /// Reports progress.
     fn progress(&self, line: &str);
+
+    /// Reports something that the operator must know, although the restore goes on.
+    fn warning(&self, line: &str);
 
     /// Waits before a retry, or gives up.
     fn pause(&self, waits_for: &str) -> impl Future<Output = Result<(), Self::Failure>>;
@@ -79,13 +80,19 @@ impl<G: Guide> Restore<'_, G> {
             return Ok(false);
         }
         self.wait_for_versions(run, &mut begun).await?;
-        let mut copier = Copier::new(to, self.plan, begun.clone(), clock.now());
-        if let Some(now) = self.present_behind_backup(clock).await? {
-            self.guide.progress(match copier.rewind_to(now).map_err(failed)? {
-                true => "commit times in the future become the time of the restore",
-                false => "commit times in the future stay, because the backup has subscriptions",
-            });
-        }
+
+        let (now, rewind) = match self.future_times(clock).await? {
+            None => (clock.now(), None),
+            Some(FutureTimes::Rewind(rewind)) => (clock.now(), Some(rewind)),
+            Some(FutureTimes::Continue(time)) => {
+                for group in begun.keys() {
+                    self.step(*group, Op::RecordClock(time)).await?;
+                }
+                (time, None)
+            }
+        };
+
+        let mut copier = Copier::new(to, self.plan, begun.clone(), now).with_rewind(rewind);
         copier.clear().await.map_err(|error| failed(error.into()))?;
         self.copy(&mut copier).await?;
         copier.finish().await.map_err(failed)?;
@@ -105,19 +112,26 @@ impl<G: Guide> Restore<'_, G> {
         Ok(true)
     }
 
-    /// The current time, if that of a group of the backup was ahead of it.
-    async fn present_behind_backup(&self, clock: &dyn Clock) -> Result<Option<Millis>, G::Failure> {
-        let newest = self.backup.groups.values().filter_map(|cut| cut.history.made()).max().unwrap_or_default();
-        if newest.since(clock.now()) <= AHEAD_MAX {
+    /// Decides about the times of the backup that are in the future, and tells the operator.
+    async fn future_times(&self, clock: &dyn Clock) -> Result<Option<FutureTimes>, G::Failure> {
+        if !future_times::is_ahead(self.backup, clock.now()) {
             return Ok(None);
         }
 
         // The clock of this machine may be the wrong one, and durations that begin too early end early.
+        let now = self.time_of_node().await?.max(clock.now());
+        let decided =
+            FutureTimes::of(self.backup, self.plan, now).map_err(|error| self.guide.refused(error.to_string()))?;
+        if let Some(decided) = decided {
+            self.guide.warning(decided.warning());
+        }
+        Ok(decided)
+    }
+
+    async fn time_of_node(&self) -> Result<Millis, G::Failure> {
         loop {
             if let Ok(condition) = self.node.clone().condition(ConditionRequest {}).await {
-                let of_node = Millis(condition.into_inner().clock_ms.unwrap_or_default());
-                let now = clock.now().max(of_node);
-                return Ok((newest.since(now) > AHEAD_MAX).then_some(now));
+                return Ok(Millis(condition.into_inner().clock_ms.unwrap_or_default()));
             }
             self.guide.pause("the node does not tell its time").await?;
         }

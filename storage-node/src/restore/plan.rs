@@ -144,6 +144,11 @@ impl Plan {
         (self.backup.is_compressed && self.pack_version() < Version::V3).then_some(self.payload_bytes)
     }
 
+    /// The feature level of the new cluster.
+    pub(super) fn feature_level(&self) -> FeatureLevel {
+        self.level
+    }
+
     /// The newest format that the level of the new cluster allows. A level never falls, and that of a new cluster rises
     /// from none to its final one in a single step.
     pub(super) fn pack_version(&self) -> Version {

@@ -119,7 +119,7 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         @ (Op::BeginImport(_) | Op::Import(_) | Op::EndImport(_) | Op::CreateBucket(..) | Op::ConfigureBucket(_)) => {
             Ok(op)
         }
-        op @ (Op::StopWrites | Op::ResumeWrites | Op::OffloadAll) => Ok(op),
+        op @ (Op::RecordClock(_) | Op::StopWrites | Op::ResumeWrites | Op::OffloadAll) => Ok(op),
         Op::Create(_)
         | Op::Append(_)
         | Op::Delete(_)
@@ -130,7 +130,6 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         | Op::Erase(_)
         | Op::EraseUnchanged(_)
         | Op::Upkeep(_)
-        | Op::RecordClock(_)
         | Op::RequestPurge
         | Op::Purge(_)
         | Op::Trim(_)

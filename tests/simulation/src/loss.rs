@@ -200,6 +200,10 @@ impl Guide for LogGuide {
         tracing::info!("restore: {line}");
     }
 
+    fn warning(&self, line: &str) {
+        self.progress(line);
+    }
+
     async fn pause(&self, _: &str) -> Result<(), String> {
         sleep(PAUSE).await;
         Ok(())

@@ -16,9 +16,7 @@ use ursula_common::{FeatureLevel, GroupId, StreamId, resources};
 use ursula_storage_node::restore::{Backup, Guide, Plan, Restore, owner};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
 
-use super::{
-    CLOCK_WAIT_MAX, RestoreFlags, accepted_damage, data_dir, newest_pack_time, report, skipped_text, warn_of_clock,
-};
+use super::{CLOCK_WAIT_MAX, RestoreFlags, accepted_damage, data_dir, newest_pack_time, report, skipped_text};
 use crate::backup::{Found, Source, damages_text, failed, groups_text, text_of};
 use crate::dev::{DISK_RESERVE_BYTES, LOG_FILTER};
 use crate::failure::Failure;
@@ -122,7 +120,7 @@ async fn wait_for_clock(backup: &Backup, output: &Output) {
     let Some(latest) = newest_pack_time(backup) else { return };
     let behind = latest.since(SystemClock.now());
     if behind > CLOCK_WAIT_MAX {
-        warn_of_clock(output, &format!("the clock is {} s before the newest pack of the backup", behind.as_secs()));
+        output.warning(&format!("the clock is {} s before the newest pack of the backup", behind.as_secs()));
     } else {
         sleep(behind).await;
     }
@@ -197,6 +195,10 @@ impl Guide for Import<'_> {
 
     fn progress(&self, line: &str) {
         self.output.progress(line);
+    }
+
+    fn warning(&self, line: &str) {
+        self.output.warning(line);
     }
 
     async fn pause(&self, waits_for: &str) -> Result<(), Failure> {

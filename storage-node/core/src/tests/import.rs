@@ -1,5 +1,7 @@
 //! Import of streams from another cluster: unchanged, all or none, and never visible in part.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use ursula_common::packs::PackRef;
 use ursula_common::verb::{
@@ -116,6 +118,19 @@ fn snapshots_stay_readable_after_a_restore_from_a_clock_that_was_ahead() {
         let info = state.view().info(&key("a"), state.now()).expect("the stream exists");
         assert_eq!((info.earliest.bytes(), info.tail.bytes()), (0, 603));
     }
+}
+
+#[test]
+fn only_an_importing_group_continues_a_later_time() {
+    const DAY: Duration = Duration::from_secs(86_400);
+    let mut world = World::new();
+    let later = world.now.after(DAY);
+    apply(&mut world, Op::RecordClock(later));
+    assert_eq!((world.state(GROUP).now(), world.state(GROUP).skew()), (world.now, Duration::ZERO));
+
+    apply(&mut world, Op::BeginImport(RUN));
+    apply(&mut world, Op::RecordClock(later));
+    assert_eq!((world.state(GROUP).now(), world.state(GROUP).skew()), (later, DAY));
 }
 
 #[test]

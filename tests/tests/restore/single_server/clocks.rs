@@ -71,13 +71,15 @@ fn a_server_that_was_ahead_keeps_deadlines_and_a_restore_sets_its_time_right() {
     accepted(&mut http, "PUT", SUBSCRIPTION, &[JSON], &settings);
     dev.stop();
     let dev = restore(&machine, "data", "with-subscription");
-    wait_until_reported(&mut dev.connect());
-    dev.stop();
+    let mut http = dev.connect();
+    wait_until_reported(&mut http);
+    accepted(&mut http, "PUT", "/default/new", &[JSON], "2");
+    assert_eq!(get_json(&mut http, &format!("/default/new?at={at}")), json!([2]), "commit times do not go back");
+    accepted(&mut http, "HEAD", "/default/ends", &[], "");
 
-    let dev = machine.dev("--store local");
-    accepted(&mut dev.connect(), "DELETE", SUBSCRIPTION, &[], "");
+    accepted(&mut http, "DELETE", SUBSCRIPTION, &[], "");
     dev.stop();
-    let dev = restore(&machine, "data", "restored");
+    let dev = restore(&machine, "with-subscription", "restored");
     let mut http = dev.connect();
     eventually("health", || (get_json(&mut http, "/v1/cluster")["status"] == "healthy").then_some(()));
     accepted(&mut http, "HEAD", "/default/ends", &[], "");
