@@ -245,6 +245,15 @@ fn slow_clients_are_disconnected() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_slow_handshake_makes_way_for_a_waiting_connection() {
+    let folder = Folder::new();
+    let server = folder.serve("header_timeout_ms = 3600000\nconnections_max = 1\n");
+    let _silent = Http::connect(&server.base_url);
+    assert_eq!(server.request("GET", "/health", &[], "").status, 200);
+}
+
+#[test]
 fn a_client_that_does_not_read_is_disconnected() {
     let server = Folder::new().serve("write_timeout_ms = 300\n");
     let mut writer = server.connect();

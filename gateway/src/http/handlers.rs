@@ -50,7 +50,7 @@ use crate::http::failures::{REQUEST_ID, RequestInfo};
 use crate::http::origin::Peer;
 use crate::http::quotas::RequestQuotas;
 use crate::http::requests::Operation;
-use crate::http::server::places::Place;
+use crate::http::server::places::{Held, Place};
 use crate::http::server::response_body::hold_until_sent;
 use answer::{Answer, HandlerError, closing, effect_of, respond_with};
 use dispatch::{handle, skip_body};
@@ -66,7 +66,7 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: Ht
     // After the check of the token, so that no stranger can use up the share of a bucket.
     let taken = match (place, &parsed) {
         (Some(place), Ok(request)) => limited::take_place(place, request, head.version),
-        _ => Ok(None),
+        _ => Ok(Held::new()),
     };
     let request_place = match taken {
         Ok(request_place) => request_place,
@@ -89,8 +89,8 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: Ht
     };
 
     let mut response = finish(gateway, exchange, answer);
-    if let Some(request_place) = request_place {
-        hold_until_sent(&mut response, request_place);
+    for reservation in request_place {
+        hold_until_sent(&mut response, reservation);
     }
     response
 }

@@ -252,7 +252,18 @@ impl Connection {
     /// Serves a connection after a TLS handshake.
     async fn serve_tls(mut self, socket: TcpStream) {
         let watchdog = self.watchdog();
-        let opened = tls::open(&self.gateway, socket, |socket| self.watch(socket, &watchdog)).await;
+        let make_way = async {
+            match &self.place {
+                Some(place) => place.wanted_after(watchdog::CROWDED_IDLE).await,
+                None => std::future::pending().await,
+            }
+        };
+        let opened = tokio::select! {
+            biased;
+            opened = tls::open(&self.gateway, socket, |socket| self.watch(socket, &watchdog)) => opened,
+            () = make_way => None,
+        };
+
         match opened {
             Some(Opened::Tls(socket)) => self.serve_http(socket, watchdog).await,
             Some(Opened::Plain(socket)) => {

@@ -8,7 +8,6 @@ use http::request::Parts;
 use http::{HeaderMap, Version};
 use http_body::Body as _;
 use tokio::time::sleep;
-use ursula_common::budget::Reservation;
 use ursula_common::{BucketName, Error};
 use ursula_protocol::{self as protocol, ControlAction, Live, ProtocolError, Quota, Request, sse};
 
@@ -19,7 +18,7 @@ use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::origin::Peer;
 use crate::http::quotas::{Limits, Owner, RequestQuotas, Traffic};
-use crate::http::server::places::{Place, User};
+use crate::http::server::places::{Held, Place, User};
 
 /// A refusal is sent after this time: a client that ignores `Retry-After` sends its next request at once.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
@@ -90,18 +89,18 @@ fn liveness(request: &Request) -> Live {
 pub(super) struct NoPlace;
 
 /// Counts a request and its connection in the shares of its bucket. A request over HTTP/2 gets a place of its own.
-pub(super) fn take_place(place: &Place, request: &Request, version: Version) -> Result<Option<Reservation>, NoPlace> {
-    let Some(bucket) = counted_bucket(request) else { return Ok(None) };
+pub(super) fn take_place(place: &Place, request: &Request, version: Version) -> Result<Held, NoPlace> {
+    let Some(bucket) = counted_bucket(request) else { return Ok(Held::new()) };
     let user = User { bucket: bucket.clone(), is_live: liveness(request) != Live::No };
     if version < Version::HTTP_2 {
-        return if place.count_for(&user) { Ok(None) } else { Err(NoPlace) };
+        return if place.count_for(&user) { Ok(Held::new()) } else { Err(NoPlace) };
     }
 
     // The connection has room for writers beside its readers.
     if !place.count_for(&User { is_live: false, ..user.clone() }) {
         return Err(NoPlace);
     }
-    place.for_http2_request(&user).map(Some).ok_or(NoPlace)
+    place.for_http2_request(&user).ok_or(NoPlace)
 }
 
 /// The answer to a request that has got no place.

@@ -1,9 +1,9 @@
 //! The places for the connections of a listener. Must not know requests, only their buckets.
 //!
 //! A connection counts for the bucket of its latest request, also while it is idle. A bucket gets about four fifths
-//! of the places if it is alone, so the listener can still accept the connections of other buckets. Its live readers get
-//! less, because they would wait for ever for writers that find no place. A request over HTTP/2 needs no connection of its
-//! own, but memory, so it counts in a second budget.
+//! of the places if it is alone, so the listener can still accept the connections of other buckets. The live readers of
+//! all buckets together get less, because they would wait for ever for writers that find no place. A request over
+//! HTTP/2 needs no connection of its own, but memory, so it counts in a second budget.
 //!
 //! Many buckets, or clients that name none, can still take all places. The listener is then crowded: connections close
 //! after their next response or a short idle time, so that those in the backlog get their turns.
@@ -17,7 +17,7 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use ursula_common::BucketName;
 use ursula_common::budget::{Budget, Limits, Reservation, Share};
 use ursula_common::resources::Resources;
@@ -28,7 +28,7 @@ use crate::http::origin::Peer;
 /// A listener is crowded once a connection has waited this long for a place, and until its backlog is empty.
 const CROWDED_AFTER: Duration = Duration::from_millis(500);
 
-/// The most places in the share of a bucket that its live readers leave for its other requests.
+/// The most places that live readers leave for other requests.
 const WRITER_PLACES_MAX: usize = 1024;
 /// The memory of a live reader over HTTP/2.
 const REQUEST_BYTES: usize = 24 << 10;
@@ -41,18 +41,43 @@ pub(crate) struct User {
     pub(crate) is_live: bool,
 }
 
-impl User {
-    fn try_reserve(&self, budget: &Budget) -> Option<Reservation> {
-        let share = budget.share(&self.bucket);
-        if self.is_live { share.part("live").try_reserve(1) } else { share.try_reserve(1) }
+/// The shares of buckets in one kind of place.
+struct Shares {
+    all: Budget,
+    /// Live readers count here, too.
+    live: Budget,
+    /// One more place for each bucket, but not for its live readers. Many busy buckets can take all of `all`.
+    spare: Budget,
+}
+
+/// What a request holds of the [`Shares`].
+pub(crate) type Held = Vec<Reservation>;
+
+impl Shares {
+    /// A single bucket gets seven eighths.
+    fn new(all: usize) -> Shares {
+        let budget = |all| Budget::with_limits(Limits { all, bucket: Share::TimesFree(7), part: all });
+        let for_writers = (all / 4).min(WRITER_PLACES_MAX);
+        let spare = Budget::with_limits(Limits::fixed(all / 8, 1));
+        Shares { all: budget(all), live: budget(all - for_writers), spare }
+    }
+
+    fn try_reserve(&self, user: &User) -> Option<Held> {
+        let reserve_in = |budget: &Budget| budget.share(&user.bucket).try_reserve(1);
+        if user.is_live {
+            return Some(vec![reserve_in(&self.live)?, reserve_in(&self.all)?]);
+        }
+
+        let place = reserve_in(&self.all).or_else(|| reserve_in(&self.spare))?;
+        Some(vec![place])
     }
 }
 
 /// The places of one listener.
 pub(super) struct Places {
     free: Arc<Semaphore>,
-    shares: Budget,
-    http2_requests: Budget,
+    connections: Shares,
+    http2_requests: Shares,
     is_crowded: AtomicBool,
 }
 
@@ -64,8 +89,8 @@ impl Places {
 
         Arc::new(Places {
             free: Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS))),
-            shares: shares_of(connections_max - for_new_connections),
-            http2_requests: shares_of(resources.tier_memory_bytes() / 4 / REQUEST_BYTES),
+            connections: Shares::new(connections_max - for_new_connections),
+            http2_requests: Shares::new(resources.tier_memory_bytes() / 4 / REQUEST_BYTES),
             is_crowded: AtomicBool::new(false),
         })
     }
@@ -93,19 +118,13 @@ impl Places {
     }
 }
 
-/// A single bucket gets seven eighths.
-fn shares_of(all: usize) -> Budget {
-    let for_writers = (all / 4).min(WRITER_PLACES_MAX);
-    Budget::with_limits(Limits { all, bucket: Share::TimesFree(7), part: all - all / 8 - for_writers })
-}
-
 /// The place of one connection.
 pub(crate) struct Place {
     /// Where the connection comes from, once that is known.
     pub(crate) peer: Option<Peer>,
     places: Arc<Places>,
     _permit: OwnedSemaphorePermit,
-    share: Mutex<Option<(User, Reservation)>>,
+    share: Mutex<Option<(User, Held)>>,
     refused: Notify,
 }
 
@@ -119,22 +138,30 @@ impl Place {
 
         // The old share is returned first, because the connection needs only one place.
         *share = None;
-        let Some(reservation) = user.try_reserve(&self.places.shares) else {
+        let Some(held) = self.places.connections.try_reserve(user) else {
             self.refused.notify_one();
             return false;
         };
-        *share = Some((user.clone(), reservation));
+        *share = Some((user.clone(), held));
         true
     }
 
     /// A place for a request over HTTP/2; `None` if its bucket has its share already.
-    pub(crate) fn for_http2_request(&self, user: &User) -> Option<Reservation> {
-        user.try_reserve(&self.places.http2_requests)
+    pub(crate) fn for_http2_request(&self, user: &User) -> Option<Held> {
+        self.places.http2_requests.try_reserve(user)
     }
 
     /// Returns when a request was refused by [`Place::count_for`].
     pub(super) async fn refused(&self) {
         self.refused.notified().await;
+    }
+
+    /// Returns when the connection has had `time`, and others wait for its place.
+    pub(super) async fn wanted_after(&self, time: Duration) {
+        sleep(time).await;
+        while !self.is_wanted() {
+            sleep(CROWDED_AFTER).await;
+        }
     }
 
     /// Whether other connections have been waiting for a place.

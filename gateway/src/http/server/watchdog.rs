@@ -28,8 +28,8 @@ pub(super) struct Limits {
 /// The longest interval between two checks, and so the precision of the limits.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
-/// The longest idle time while other connections wait for a place.
-const CROWDED_IDLE: Duration = Duration::from_secs(2);
+/// The longest idle time, and the longest TLS handshake, while other connections wait for a place.
+pub(super) const CROWDED_IDLE: Duration = Duration::from_secs(2);
 
 /// Tracks the activity of one connection.
 #[derive(Debug, Clone)]

@@ -8,19 +8,34 @@ fn bucket(name: &str) -> User {
 
 #[test]
 fn live_readers_leave_places_for_the_writers_of_their_bucket() {
-    let shares = shares_of(80);
-    let fill = |user: User| std::iter::from_fn(|| user.try_reserve(&shares)).collect::<Vec<_>>();
+    let shares = Shares::new(80);
+    let fill = |user: User| std::iter::from_fn(|| shares.try_reserve(&user)).collect::<Vec<_>>();
 
     let readers = fill(User { is_live: true, ..bucket("busy") });
     let writers = fill(bucket("busy"));
-    assert_eq!((readers.len(), writers.len()), (50, 20));
+    assert_eq!((readers.len(), writers.len()), (53, 18));
+}
+
+#[test]
+fn many_busy_buckets_leave_places_for_writers_and_for_a_quiet_bucket() {
+    let shares = Shares::new(585);
+    let fill = |is_live| {
+        let users = (0..30).map(|number| User { is_live, ..bucket(&format!("busy-{number}")) });
+        let wanted = users.flat_map(|user| std::iter::repeat_n(user, 24));
+        wanted.filter_map(|user| shares.try_reserve(&user)).collect::<Vec<_>>()
+    };
+
+    let readers = fill(true);
+    let writers = fill(false);
+    assert!(readers.len() > 400 && writers.len() > 146, "{} and {}", readers.len(), writers.len());
+    assert!(shares.try_reserve(&bucket("quiet")).is_some());
 }
 
 #[tokio::test]
 async fn a_bucket_leaves_places_for_others() {
     let places = Places::new(80);
     let mut held = Vec::new();
-    for _ in 0..66 {
+    for _ in 0..67 {
         let place = places.take().await;
         assert!(place.count_for(&bucket("busy")));
         held.push(place);
@@ -56,11 +71,11 @@ async fn the_connection_of_a_proxy_counts_for_its_latest_bucket() {
     let place = places.take().await;
     for name in ["first", "second", "first"] {
         assert!(place.count_for(&bucket(name)));
-        assert_eq!(places.shares.used(), 1);
+        assert_eq!(places.connections.all.used(), 1);
     }
 
     drop(place);
-    assert_eq!(places.shares.used(), 0);
+    assert_eq!(places.connections.all.used(), 0);
 }
 
 #[tokio::test(start_paused = true)]
