@@ -2,12 +2,13 @@
 """Gives servers with default settings, 512 MiB and 1,024 descriptors more writers and slow readers than they can serve.
 None may end, nothing acknowledged may be lost, and a quiet tenant must be served throughout.
 
-Needs root, for control groups, and ends with 69 without them. `cluster` also needs MinIO."""
+Needs root, for control groups, and ends with 69 without them. `gateway` and `nodes` also need MinIO."""
 
 import argparse
 import asyncio
 import collections
 import contextlib
+import math
 import os
 import resource
 import statistics
@@ -35,11 +36,11 @@ ANY_PORT = "127.0.0.1:0"
 
 
 class Deployment:
-    """Servers, and the ports of their gateways."""
+    """Servers, and the port of their gateway."""
 
     def __init__(self, stack: contextlib.ExitStack, folder: Path, options: argparse.Namespace) -> None:
         self.servers: list[Server] = []
-        self.ports: list[int] = []
+        self.port = free_port()
         self._stack = stack
         self._folder = folder
         self._options = options
@@ -47,7 +48,7 @@ class Deployment:
     def start_single(self) -> None:
         self._start_gateway("server", ["dev", "--data-dir", str(self._folder / "data"), "--node-operations-listen", ANY_PORT])
 
-    def start_cluster(self) -> None:
+    def start_cluster(self, is_gateway_limited: bool) -> None:
         store = f"127.0.0.1:{free_port()}"
         (self._folder / "objects" / "history").mkdir(parents=True)
         minio = [self._options.minio, "server", f"--address={store}", str(self._folder / "objects")]
@@ -59,14 +60,10 @@ class Deployment:
         for number, node in enumerate(nodes, 1):
             self._start(f"node-{number}", ["storage-node", f"--listen={node}", f"--data-dir={self._folder}/{number}", *common])
 
-        gateway = ["gateway", *(f"--node={node}" for node in nodes)]
-        self._start_gateway("gateway", gateway)
-        # A small gateway protects its nodes. This one lets much more through.
-        self._start_gateway("gateway-without-limits", gateway, is_limited=False)
+        self._start_gateway("gateway", ["gateway", *(f"--node={node}" for node in nodes)], is_gateway_limited)
 
     def _start_gateway(self, name: str, arguments: list[str], is_limited: bool = True) -> None:
-        self.ports.append(free_port())
-        self._start(name, [*arguments, f"--listen=127.0.0.1:{self.ports[-1]}"], is_limited)
+        self._start(name, [*arguments, f"--listen=127.0.0.1:{self.port}"], is_limited)
 
     def _start(self, name: str, arguments: list[str], is_limited: bool = True) -> None:
         command = [self._options.program, "--end-with", str(os.getpid()), *arguments, "--operations-listen", ANY_PORT]
@@ -85,49 +82,51 @@ async def watch(servers: list[Server], seconds: float) -> list[str]:
     return []
 
 
-async def overload(deployment: Deployment, seconds: float) -> list[str]:
+async def overload(servers: list[Server], load: Load, seconds: float) -> list[str]:
     """Returns the faults."""
-    loads = [Load(port) for port in deployment.ports]
-    for load in loads:
-        await load.prepare()
+    await load.prepare()
 
-    clients = [asyncio.create_task(client) for load in loads for client in load.clients()]
-    faults = await watch(deployment.servers, seconds)
+    clients = [asyncio.create_task(client) for client in load.clients()]
+    faults = await watch(servers, seconds)
     faults += [f"a client has failed: {client.exception()!r}" for client in clients if client.done()]
     for client in clients:
         client.cancel()
     await asyncio.wait(clients)
-    report(deployment.servers, loads)
 
     if not faults:
-        try:
-            for load in loads:
-                await load.verify()
-        except FAILURES as error:
-            faults.append(f"the check of the appends has failed: {error!r}")
-            faults += await watch(deployment.servers, 1)
+        faults += await verify(servers, load)
+    report(servers, load)
 
-    for load in loads:
-        faults += load.faults
-        if not any(outcome.endswith("503") for outcome in load.outcomes):
-            faults.append("the load was no overload")
-    return faults
+    if not any(outcome.endswith("503") for outcome in load.outcomes):
+        faults.append("the load was no overload")
+    return faults + load.faults
 
 
-def report(servers: list[Server], loads: list[Load]) -> None:
+async def verify(servers: list[Server], load: Load) -> list[str]:
+    """Reads everything back as fast as the servers can. Returns the faults."""
+    watching = asyncio.create_task(watch(servers, math.inf))
+    try:
+        await load.verify()
+    except FAILURES as error:
+        return [f"the check of the appends has failed: {error!r}", *await watch(servers, 1)]
+    finally:
+        watching.cancel()
+    return []
+
+
+def report(servers: list[Server], load: Load) -> None:
     for server in servers:
         print(f"{server.name}: at most {server.peak_memory_bytes >> 20} MiB and {server.peak_descriptors} descriptors")
 
-    for load in loads:
-        print("greedy tenant:", ", ".join(f"{outcome}: {count}" for outcome, count in sorted(load.outcomes.items())))
-        seconds = load.quiet_seconds or [0.0]
-        print(f"quiet tenant: {len(seconds)} answers, median {statistics.median(seconds):.2f} s, slowest {max(seconds):.2f} s", flush=True)
+    print("greedy tenant:", ", ".join(f"{outcome}: {count}" for outcome, count in sorted(load.outcomes.items())))
+    seconds = load.quiet_seconds or [0.0]
+    print(f"quiet tenant: {len(seconds)} answers, median {statistics.median(seconds):.2f} s, slowest {max(seconds):.2f} s", flush=True)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program")
-    parser.add_argument("deployments", nargs="+", choices=["single", "cluster"])
+    parser.add_argument("deployments", nargs="+", choices=["single", "gateway", "nodes"])
     parser.add_argument("--seconds", type=int, default=600)
     parser.add_argument("--minio", default="minio", metavar="PROGRAM")
     options = parser.parse_args()
@@ -139,11 +138,18 @@ def main() -> int:
         with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
             deployment = Deployment(stack, Path(folder), options)
             try:
-                {"single": deployment.start_single, "cluster": deployment.start_cluster}[name]()
+                if name == "single":
+                    deployment.start_single()
+                else:
+                    # A small gateway protects its nodes. One without limits lets much more through.
+                    deployment.start_cluster(is_gateway_limited=name == "gateway")
             except NoControlGroupsError as error:
                 print(f"overload: not run, because this user cannot limit memory: {error}")
                 return 69
-            faults = asyncio.run(overload(deployment, options.seconds))
+
+            # Idle readers cost a node nothing.
+            load = Load(deployment.port, has_proxies=name != "nodes")
+            faults = asyncio.run(overload(deployment.servers, load, options.seconds))
 
         if faults:
             for fault, count in collections.Counter(faults).most_common(10):

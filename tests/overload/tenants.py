@@ -20,6 +20,9 @@ WRITERS = {200: 150, 100 * KIB: 100, MIB: 60, 15 * MIB: 10}
 SHARING_WRITERS = 30
 LINES = 1000
 SLOW_READERS = 700
+# Connections over HTTP/2, and the live readers on each.
+PROXIES = 40
+PROXY_READERS = 1000
 # What slow readers download: the size of its records, and their number.
 HISTORIES = {"small": (10 * KIB, 1000), "medium": (MIB, 30), "large": (15 * MIB, 3)}
 ENCODINGS = ["identity", "identity", "gzip", "zstd"]
@@ -39,6 +42,7 @@ class Load:
     """The clients of one gateway."""
 
     port: int
+    has_proxies: bool
     # Numbers of acknowledged messages, by the path of their stream.
     acknowledged: dict[str, list[int]] = dataclasses.field(default_factory=lambda: collections.defaultdict(list))
     outcomes: collections.Counter[str] = dataclasses.field(default_factory=collections.Counter)
@@ -47,7 +51,7 @@ class Load:
     numbers: int = 0
 
     async def prepare(self) -> None:
-        for path in ["/greedy", "/quiet", f"/quiet/{self.port}"]:
+        for path in ["/greedy", "/quiet", f"/quiet/{self.port}", f"/greedy/{self.port}/idle"]:
             await self._insist("PUT", path)
         for name, (size, count) in HISTORIES.items():
             await self._insist("PUT", f"/greedy/{self.port}/{name}")
@@ -61,6 +65,8 @@ class Load:
         sessions = [self._writer(size, index) for size, count in WRITERS.items() for index in range(count)]
         sessions += [self._sharing_writer(index) for index in range(SHARING_WRITERS)]
         sessions += [self._slow_reader] * SLOW_READERS
+        if self.has_proxies:
+            sessions += [self._proxy] * PROXIES
         random.shuffle(sessions)
         return [self._quiet_tenant(), *(self._again_and_again(session) for session in sessions)]
 
@@ -156,6 +162,11 @@ class Load:
         bytes_per_second = random.choice([10, 30, 100]) * KIB
         async for piece in connection.pieces(response):
             await asyncio.sleep(len(piece) / bytes_per_second)
+
+    async def _proxy(self, connection: Connection) -> None:
+        await connection.hold_http2_requests(f"/greedy/{self.port}/idle?offset=now&live=sse", PROXY_READERS)
+        self.outcomes["proxy refused"] += 1
+        await asyncio.sleep(30)
 
     async def _quiet_tenant(self) -> None:
         """Appends a word and reads it, each time on a new connection."""

@@ -1,4 +1,4 @@
-"""A small HTTP/1.1 client that can read slowly. It never repeats a request."""
+"""A small HTTP/1.1 client that can read slowly, and begin requests over HTTP/2. It never repeats a request."""
 
 import asyncio
 import contextlib
@@ -10,11 +10,19 @@ from collections.abc import AsyncIterator
 FAILURES = (OSError, EOFError, TimeoutError)
 PIECE_BYTES = 64 << 10
 
+HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+HEADERS, SETTINGS = 1, 4
+END_OF_REQUEST = 5
+
 
 @dataclasses.dataclass
 class Response:
     status: int
     headers: dict[str, str]
+
+
+def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    return len(payload).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big") + payload
 
 
 class Connection:
@@ -52,6 +60,16 @@ class Connection:
     async def ask(self, method: str, path: str, body: bytes = b"", headers: dict[str, str] | None = None) -> tuple[Response, bytes]:
         response = await self.send(method, path, body, headers)
         return response, b"".join([piece async for piece in self.pieces(response)])
+
+    async def hold_http2_requests(self, path: str, count: int) -> None:
+        """Sends GETs at once, and ignores their responses until the server closes the connection."""
+        # HPACK for the method, the scheme, the authority and the path.
+        fields = b"\x82\x86\x01\x01x\x04" + bytes([len(path)]) + path.encode()
+        requests = (frame(HEADERS, END_OF_REQUEST, 2 * index + 1, fields) for index in range(count))
+        self._writer.write(HTTP2_PREFACE + frame(SETTINGS, 0, 0, b"") + b"".join(requests))
+
+        while await self._reader.read(PIECE_BYTES):
+            pass
 
     async def _exactly(self, size: int) -> AsyncIterator[bytes]:
         while size:
