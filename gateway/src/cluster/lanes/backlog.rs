@@ -69,13 +69,15 @@ impl Backlog {
         {
             let queue = self.queues.get_mut(&bucket).expect("invariant: each turn has a queue");
             let pending = queue.pop_front().expect("invariant: no queue is empty");
+
             if queue.is_empty() {
+                // Its bucket may be a quiet one, which has only waited for a large op of another.
                 self.queues.remove(&bucket);
+                window.push(pending);
             } else {
                 self.turns.push_back(bucket);
+                self.admit(pending, window);
             }
-
-            self.admit(pending, window);
         }
     }
 

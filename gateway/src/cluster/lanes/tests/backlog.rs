@@ -96,3 +96,22 @@ async fn a_slow_node_stays_busy_and_answers_a_quiet_bucket_soon() {
         assert!(written_bytes as f64 > 0.9 * possible_bytes, "seed {seed}: {written_bytes} of {possible_bytes} bytes");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn late_ops_of_a_busy_bucket_are_refused_but_not_that_of_a_quiet_one() {
+    let mut world = World::new();
+    let mut lane = world.node.lane(8192).await;
+    let callers = [5 << 20, 1, 1].map(|bytes| world.submit(bytes));
+    assert_eq!(sent(&mut lane).await, [0]);
+    let lanes = world.lanes.clone();
+    let quiet_caller = tokio::spawn(async move { submit(&lanes, quiet_op()).await });
+
+    sleep(PATIENCE * 6 / 10).await;
+    lane.answer(0, Ok(Reply::Done));
+    assert_eq!(sent(&mut lane).await, [1, 2]);
+    lane.answer(1, Ok(Reply::Done));
+
+    let [_, refused, _] = callers;
+    assert_eq!(refused.await.expect("no panic"), Err(Error::Overloaded));
+    assert_eq!(quiet_caller.await.expect("no panic"), Ok(Reply::Done));
+}
