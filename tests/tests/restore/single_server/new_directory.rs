@@ -55,6 +55,12 @@ impl Machine {
         wait_for_level(&mut http);
         let lines: String = (0..RUNS).map(line).collect();
         accepted(&mut http, "POST", "/default/__ds/append", &[("Content-Type", "application/x-ndjson")], &lines);
+
+        // The tick that sets this gauge also begins the upkeep, which reads all streams once. In a later run, that
+        // entry could follow the last checkpoint, and a start would need the record of the victim.
+        let banner = dev.process.line_with("Metrics: ");
+        let url = banner.rsplit(' ').find(|word| word.starts_with("http")).expect("a URL");
+        eventually("a tick", || (Metrics::fetch(url).value("ursula_node_streams") > RUNS as f64).then_some(()));
         dev.stop();
     }
 
