@@ -234,6 +234,12 @@ impl<M: StateMachine> Replica<M> {
             let prepared = M::prepare(&self.state, &commands).await.map_err(|_| Error::NOT_HERE)?;
             return Ok(self.state.borrow_mut().apply(commands, prepared, None));
         }
+
+        // A damaged log stops a leader. Gateways would retry an unknown outcome here for ever.
+        if self.has_stopped() {
+            return Err(self.not_leader());
+        }
+
         let write = self.raft.client_write(Batch::new(proposed));
         let written = if self.is_alone() {
             write.await
@@ -311,8 +317,11 @@ impl<M: StateMachine> Replica<M> {
 
     /// Whether this replica is in memory and leads: then no other replica exists.
     fn leads_in_memory(&self) -> bool {
-        let is_running = || self.raft.metrics().borrow_watched().running_state.is_ok();
-        self.disk.is_none() && self.led_term().is_some() && is_running()
+        self.disk.is_none() && self.led_term().is_some()
+    }
+
+    fn has_stopped(&self) -> bool {
+        self.raft.server_metrics().borrow_watched().state == ServerState::Shutdown
     }
 
     /// Waits until this replica is deposed. Never returns if it does not lead now.

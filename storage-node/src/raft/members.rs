@@ -57,11 +57,12 @@ impl<M: StateMachine> Replica<M> {
         Ok(())
     }
 
-    /// The leader and its term, as far as this replica knows.
+    /// The leader and its term, as far as this replica knows. A stopped replica knows no leader.
     pub(crate) fn lead(&self) -> Lead {
         let server = self.raft.server_metrics();
         let server = server.borrow_watched();
-        Lead { term: server.vote.leader_id.term, leader: server.current_leader.map(NodeId) }
+        let leader = server.current_leader.filter(|_| server.state != ServerState::Shutdown);
+        Lead { term: server.vote.leader_id.term, leader: leader.map(NodeId) }
     }
 
     /// Whether this replica believes that it leads.
@@ -208,6 +209,7 @@ impl<M: StateMachine> Replica<M> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
+        let leader = metrics.current_leader.filter(|_| metrics.state != ServerState::Shutdown);
         let nodes = |ids: &BTreeSet<u64>| ids.iter().copied().map(NodeId).collect();
         let silent = |node: &u64| Some((*metrics.heartbeat.as_ref()?.get(node)?)?.elapsed());
         let progress = |(node, matched): (&u64, &Option<LogIdOf<TypeConfig>>)| {
@@ -218,7 +220,7 @@ impl<M: StateMachine> Replica<M> {
         ReplicaStatus {
             group,
             role: role(metrics.state),
-            lead: Lead { term: metrics.current_term, leader: metrics.current_leader.map(NodeId) },
+            lead: Lead { term: metrics.current_term, leader: leader.map(NodeId) },
             last: metrics.last_log_index.unwrap_or(0),
             applied: metrics.last_applied.as_ref().map_or(0, |id| id.index),
             voters: membership.get_joint_config().iter().map(nodes).collect(),

@@ -109,14 +109,16 @@ async fn answers_every_command_in_order() {
 }
 
 #[tokio::test]
-async fn a_stopped_replica_refuses_commands() {
+async fn a_stopped_replica_refuses_commands_and_names_no_leader() {
     let not_leader = Error::NotLeader { leader: None, term: 1 };
-    for (on_disk, refusal) in [(true, Error::OutcomeUnknown), (false, not_leader.clone())] {
+    for on_disk in [true, false] {
         with_replica(on_disk, async |replica, machine| {
             replica.propose(vec![command(1, 0)]).await.expect("an answer");
             replica.stop().await;
-            assert_eq!(replica.propose(vec![command(2, 0)]).await, Err(refusal));
+            assert_eq!(replica.propose(vec![command(2, 0)]).await, Err(not_leader.clone()));
             assert_eq!(replica.confirm_leadership().await, Err(not_leader.clone()));
+            assert_eq!(replica.lead().leader, None);
+            assert_eq!(replica.status(GroupId::META).lead.leader, None);
             assert_eq!(machine.borrow().sum, 1);
         })
         .await;
