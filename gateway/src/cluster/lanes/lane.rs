@@ -221,9 +221,10 @@ impl Lane {
     /// Sends the oldest op of a session alone, as a leader probe.
     pub(super) fn send_probe(&mut self, session: &mut Session, space: &QueueSpace) -> Option<LaneId> {
         let Connection::Open { frames, .. } = &self.state else { return None };
-        if self.in_flight.ops >= self.credit.ops {
+        if !self.may_send((0, 0), session.window.oldest()?.op.len()) {
             return None;
         }
+
         let slot = reserve_slot(frames, space)?;
         let op = session.window.send_oldest()?;
         self.in_flight.ops += 1;

@@ -24,6 +24,9 @@ const SILENT_AFTER: Duration = Duration::from_millis(500);
 const LEADERLESS_AFTER: Duration = Duration::from_secs(1);
 /// How long the gateway waits for the answer to a leader probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
+/// A larger op is no probe while its target is only silent. That leader is probably overloaded, and copies of large ops
+/// would fill the lanes to all nodes. The pings of the gateway find its successor, if it has one.
+const SILENT_PROBE_BYTES_MAX: usize = 16 << 10;
 /// Pause between two leader probes, and before an op is retried at a node that refused it. While the target is only
 /// silent, the pause between probes doubles up to the maximum.
 const RETRY_PAUSE: std::ops::Range<Duration> = Duration::from_millis(20)..Duration::from_millis(50);
@@ -257,6 +260,10 @@ impl Session {
 
     /// The next replica to probe, if it is time.
     pub(super) fn next_probe(&mut self, view: &View, now: Instant) -> Option<NodeId> {
+        if self.target.is_some() && self.window.oldest()?.op.len() > SILENT_PROBE_BYTES_MAX {
+            return None;
+        }
+
         let pause = self.pause();
         let search = self.search.as_mut().filter(|search| search.next_at <= now)?;
         let replicas = &view.placement(self.group)?.replicas;

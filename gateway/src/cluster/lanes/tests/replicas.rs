@@ -216,6 +216,34 @@ async fn a_slow_leader_keeps_its_ops() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_large_op_stays_at_a_slow_leader_until_a_successor_is_known() {
+    let mut cluster = Cluster::new().await;
+    let caller = cluster.submit(append(1 << 20));
+    let sent = cluster.sent(1).await;
+
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!((cluster.sent(2).await, cluster.sent(3).await), (vec![], vec![]));
+
+    cluster.views.observe_claim(GROUP, NodeId(3), 2);
+    let moved = cluster.sent(3).await;
+    assert_eq!(core(&moved), core(&sent));
+
+    cluster.answer(3, &moved[0], answer(0));
+    assert_eq!(all(vec![caller]).await, [answer(0)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn probes_stay_within_the_credit_of_a_lane() {
+    let mut cluster = Cluster::new().await;
+    cluster.submit(append(15 << 20));
+    let sent = cluster.sent(1).await;
+
+    cluster.answer(1, &sent[0], not_leader(None, 2));
+    tokio::time::sleep(Duration::from_secs(9)).await;
+    assert_eq!(cluster.sent(2).await.len(), 4, "the credit is 64 MiB");
+}
+
+#[tokio::test(start_paused = true)]
 async fn circular_hints_are_followed_at_a_limited_rate() {
     let mut cluster = Cluster::new().await;
     let callers = vec![cluster.submit(append(1)), cluster.submit(append(1))];
