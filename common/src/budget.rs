@@ -204,6 +204,11 @@ impl Reservation {
         self.units
     }
 
+    /// The units that all reservations of its bucket hold; 0 without a bucket.
+    pub fn held_by_bucket(&self) -> usize {
+        self.budget.shared.ledger.lock().held_by_bucket(self.budget.owner)
+    }
+
     /// Reserves `more` units; returns `false` if they are not free. The only reservation of a budget may exceed every
     /// limit, so that nothing is too large for ever.
     pub fn grow(&mut self, more: usize) -> bool {

@@ -68,6 +68,10 @@ impl<G> Ledger<G> {
         self.waiting.len()
     }
 
+    pub(super) fn held_by_bucket(&self, owner: Owner) -> usize {
+        self.held(owner.bucket)
+    }
+
     /// Whether `more` units are within all limits.
     pub(super) fn has_room(&self, owner: Owner, more: usize) -> bool {
         let Some(free) = self.limits.all.checked_sub(self.used + more) else { return false };

@@ -3,6 +3,9 @@
 //! Ops are numbered in a session of their group, not of a node. An op without an answer is sent again under its
 //! number, to the leader of that moment, and is applied once. One task owns all sessions and one lane to each node,
 //! and sends all queued ops in one frame.
+//!
+//! A lane keeps its order, so a few large appends can delay all ops behind them for seconds. While that much is pending,
+//! the ops of quiet buckets take a bypass: a second such task, with its own sessions and lanes.
 
 mod backlog;
 mod lane;
@@ -10,7 +13,7 @@ mod session;
 mod window;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -43,6 +46,10 @@ const OP_OVERHEAD_BYTES: usize = 256;
 const SESSION_BYTES_MAX: usize = 8 << 20;
 /// Ops of one bucket in a session; at most half as many are in flight.
 const SESSION_OPS_MAX: usize = 2 * SESSION_RESULTS_MAX;
+/// With more pending bytes than this, quiet buckets take the bypass.
+const BUSY_BYTES: usize = SESSION_BYTES_MAX;
+/// A bucket is quiet while it has at most this many pending bytes.
+const QUIET_BYTES_MAX: usize = 64 << 10;
 /// Interval of probes, retries and reconnects while ops are pending.
 const TICK: Duration = Duration::from_millis(10);
 /// Ticks between two checks of the deadlines.
@@ -51,10 +58,14 @@ const DEADLINE_TICKS: u32 = 5;
 /// A handle to all lanes of a gateway. Cheap to clone; the lanes close with the last handle.
 #[derive(Debug, Clone)]
 pub(crate) struct Lanes {
-    /// Bounded by `budget`.
-    queue: mpsc::UnboundedSender<Submitted>,
+    queue: Queue,
+    /// Starts with its first op, so most gateways never have it.
+    bypass: Arc<LazyLock<Queue, Box<dyn FnOnce() -> Queue + Send>>>,
     budget: Budget,
 }
+
+/// The way to a dispatcher. Bounded by the budget of the lanes.
+type Queue = mpsc::UnboundedSender<Submitted>;
 
 /// An op on its way to its session.
 #[derive(Debug)]
@@ -99,10 +110,16 @@ impl Lanes {
         jitter: Jitter,
         metrics: Arc<Metrics>,
     ) -> Lanes {
-        let (queue, ops) = mpsc::unbounded_channel();
         let budget = Budget::with_limits(Limits::elastic(bytes_max).with_part(SESSION_BYTES_MAX));
-        spawn(Dispatcher::new(views, budget.clone(), leaderless, jitter, metrics).run(ops));
-        Lanes { queue, budget }
+        let shared = budget.clone();
+        let start_dispatcher = move || {
+            let (queue, ops) = mpsc::unbounded_channel();
+            spawn(Dispatcher::new(views, shared, leaderless, jitter, metrics).run(ops));
+            queue
+        };
+
+        let queue = start_dispatcher.clone()();
+        Lanes { queue, bypass: Arc::new(LazyLock::new(Box::new(start_dispatcher))), budget }
     }
 
     /// Submits an op and waits for its answer until `deadline`.
@@ -121,6 +138,9 @@ impl Lanes {
         let encoded = wire::encode_op(op);
         reserved.force_resize(encoded.len().max(reserved.units()));
 
+        let takes_bypass = self.budget.used() > BUSY_BYTES && reserved.held_by_bucket() <= QUIET_BYTES_MAX;
+        let queue = if takes_bypass { LazyLock::force(&self.bypass) } else { &self.queue };
+
         let (reply, answer) = oneshot::channel();
         let traceparent = traced::parent();
         let pending = Pending {
@@ -134,7 +154,7 @@ impl Lanes {
             unknown_attempts: 0,
             attempt: None,
         };
-        self.queue.send(Submitted { to, bucket, pending }).map_err(|_| Error::Unavailable)?;
+        queue.send(Submitted { to, bucket, pending }).map_err(|_| Error::Unavailable)?;
         answer.await.unwrap_or(Err(Error::OutcomeUnknown))
     }
 

@@ -71,6 +71,31 @@ async fn the_op_of_a_quiet_bucket_passes_the_backlog_of_another() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_quiet_bucket_bypasses_a_lane_with_a_large_op() {
+    let mut world = World::new();
+    let mut lane = world.node.lane(8192).await;
+    let _large = world.submit(15 << 20);
+    let large = frames(&mut lane).await.concat();
+    assert!(world.node.lane_calls().is_empty(), "a busy bucket alone opens no bypass");
+
+    let lanes = world.lanes.clone();
+    let caller = tokio::spawn(async move { submit(&lanes, quiet_op()).await });
+    let mut bypass = world.node.lane(8192).await;
+    let passed = frames(&mut bypass).await.concat();
+    assert_ne!(passed[0].session, large[0].session);
+
+    bypass.answer(0, Ok(Reply::Done));
+    assert_eq!(caller.await.expect("no panic"), Ok(Reply::Done));
+
+    // Without the large op, all buckets share their frames again.
+    lane.answer(0, Ok(Reply::Done));
+    quiet().await;
+    let lanes = world.lanes.clone();
+    tokio::spawn(async move { submit(&lanes, quiet_op()).await });
+    assert_eq!(sent(&mut lane).await, [1]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_node_stays_busy_and_answers_a_quiet_bucket_soon() {
     for (seed, writers) in [(1, 100), (2, 130), (3, 400)] {
         let mut world = World::new();
