@@ -66,7 +66,7 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: Ht
     // After the check of the token, so that no stranger can use up the share of a bucket.
     let taken = match (place, &parsed) {
         (Some(place), Ok(request)) => limited::take_place(place, request, head.version),
-        _ => Ok(Held::new()),
+        _ => Ok(Held::default()),
     };
     let request_place = match taken {
         Ok(request_place) => request_place,
@@ -89,7 +89,7 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: Ht
     };
 
     let mut response = finish(gateway, exchange, answer);
-    for reservation in request_place {
+    for reservation in request_place.into_iter().flatten() {
         hold_until_sent(&mut response, reservation);
     }
     response

@@ -90,10 +90,10 @@ pub(super) struct NoPlace;
 
 /// Counts a request and its connection in the shares of its bucket. A request over HTTP/2 gets a place of its own.
 pub(super) fn take_place(place: &Place, request: &Request, version: Version) -> Result<Held, NoPlace> {
-    let Some(bucket) = counted_bucket(request) else { return Ok(Held::new()) };
+    let Some(bucket) = counted_bucket(request) else { return Ok(Held::default()) };
     let user = User { bucket: bucket.clone(), is_live: liveness(request) != Live::No };
     if version < Version::HTTP_2 {
-        return if place.count_for(&user) { Ok(Held::new()) } else { Err(NoPlace) };
+        return if place.count_for(&user) { Ok(Held::default()) } else { Err(NoPlace) };
     }
 
     // The connection has room for writers beside its readers.

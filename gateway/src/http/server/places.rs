@@ -48,28 +48,43 @@ struct Shares {
     live: Budget,
     /// One more place for each bucket, but not for its live readers. Many busy buckets can take all of `all`.
     spare: Budget,
+    /// The same for a live reader.
+    spare_live: Budget,
 }
 
 /// What a request holds of the [`Shares`].
-pub(crate) type Held = Vec<Reservation>;
+pub(crate) type Held = [Option<Reservation>; 2];
 
 impl Shares {
     /// A single bucket gets seven eighths.
     fn new(all: usize) -> Shares {
         let budget = |all| Budget::with_limits(Limits { all, bucket: Share::TimesFree(7), part: all });
         let for_writers = (all / 4).min(WRITER_PLACES_MAX);
-        let spare = Budget::with_limits(Limits::fixed(all / 8, 1));
-        Shares { all: budget(all), live: budget(all - for_writers), spare }
+        let spare = |all| Budget::with_limits(Limits::fixed(all, 1));
+
+        Shares {
+            all: budget(all),
+            live: budget(all - for_writers),
+            spare: spare(all / 8),
+            spare_live: spare(for_writers / 3),
+        }
     }
 
     fn try_reserve(&self, user: &User) -> Option<Held> {
         let reserve_in = |budget: &Budget| budget.share(&user.bucket).try_reserve(1);
-        if user.is_live {
-            return Some(vec![reserve_in(&self.live)?, reserve_in(&self.all)?]);
+        if !user.is_live {
+            let place = reserve_in(&self.all).or_else(|| reserve_in(&self.spare))?;
+            return Some([Some(place), None]);
         }
 
-        let place = reserve_in(&self.all).or_else(|| reserve_in(&self.spare))?;
-        Some(vec![place])
+        if let Some(live) = reserve_in(&self.live)
+            && let Some(place) = reserve_in(&self.all)
+        {
+            return Some([Some(place), Some(live)]);
+        }
+
+        let place = reserve_in(&self.spare_live)?;
+        Some([Some(place), None])
     }
 }
 

@@ -13,7 +13,7 @@ fn live_readers_leave_places_for_the_writers_of_their_bucket() {
 
     let readers = fill(User { is_live: true, ..bucket("busy") });
     let writers = fill(bucket("busy"));
-    assert_eq!((readers.len(), writers.len()), (53, 18));
+    assert_eq!((readers.len(), writers.len()), (54, 18));
 }
 
 #[test]
@@ -28,6 +28,9 @@ fn many_busy_buckets_leave_places_for_writers_and_for_a_quiet_bucket() {
     let readers = fill(true);
     let writers = fill(false);
     assert!(readers.len() > 400 && writers.len() > 146, "{} and {}", readers.len(), writers.len());
+
+    let quiet_reader = shares.try_reserve(&User { is_live: true, ..bucket("quiet") });
+    assert!(quiet_reader.is_some());
     assert!(shares.try_reserve(&bucket("quiet")).is_some());
 }
 
