@@ -1,66 +1,31 @@
-//! The load, the faults and the accident of a simulation, by name. Without names, the last digits of the seed choose them.
-
-use std::ops::Range;
+//! The flags that name what is simulated, and the names of loads, accidents and their cases.
 
 use clap::ValueEnum;
+use clap::builder::{PossibleValue, PossibleValuesParser};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
 
 use crate::nemesis::Kind;
-
-/// Seeds with these last digits have [`Load::Features`], unless they end with a restore.
-const FEATURE_DIGITS: [u64; 3] = [4, 7, 9];
-/// Seeds with this last digit have [`Load::Zones`].
-const ZONE_DIGIT: u64 = 5;
-/// Seeds with these last two digits have [`Load::Finding`].
-const FINDING_DIGITS: Range<u64> = 35..50;
-/// Seeds with these last two digits have [`Load::Parallel`].
-const PARALLEL_DIGITS: Range<u64> = 50..65;
-/// Seeds with these last two digits have [`Load::Times`].
-const TIMES_DIGITS: Range<u64> = 56..59;
-/// Seeds with these last two digits have [`Load::Erasures`].
-const ERASURE_DIGITS: Range<u64> = 65..95;
-/// Seeds with these last two digits have [`Load::Chats`] and [`Load::OldPacks`].
-const CHAT_DIGITS: [u64; 5] = [16, 18, 23, 28, 96];
-/// Seeds with these last two digits have [`Load::Timers`].
-const TIMER_DIGITS: [u64; 8] = [11, 12, 15, 41, 52, 83, 98, 99];
-/// Seeds with these last two digits have [`Load::Forks`].
-const FORK_DIGITS: [u64; 4] = [40, 62, 70, 81];
-/// Seeds whose last two digits are a multiple of this have [`Load::OldPacks`], but not the long ones with features.
-const OLD_PACKS_EVERY: u64 = 3;
-/// Seeds with these last two digits start with [`AccidentKind::LastingFault`].
-const LASTING_DIGITS: Range<u64> = 30..34;
-/// Seeds with these last two digits start with [`AccidentKind::UnreadableTables`].
-const UNREADABLE_DIGITS: Range<u64> = 20..22;
-/// Seeds with these last two digits have only [`AccidentKind::CorrectedClocks`].
-const CORRECTION_DIGITS: [u64; 2] = [13, 61];
-
-/// Every 200th seed starts with an accident.
-const ACCIDENT_EVERY: u64 = 200;
-/// The first seed with an accident.
-const ACCIDENT_FIRST: u64 = 100;
-/// The accidents that these seeds take in turn.
-const ACCIDENTS: [AccidentKind; 5] = [
-    AccidentKind::OlderCopies,
-    AccidentKind::FollowerDiskHangs,
-    AccidentKind::LeaderDiskHangs,
-    AccidentKind::Clocks,
-    AccidentKind::AllDisksHang,
-];
+use crate::profile::{Profile, Setup};
 
 /// What the flags name. The seed draws everything else.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct Choice {
-    /// The load. Without --load and --accident, the last digits of the seed choose both.
+    /// The profile of all seeds. Without --profile, --load and --accident, the seeds take all profiles in turn.
+    #[arg(long, value_enum, conflicts_with_all = ["loads", "accident"])]
+    profile: Option<Profile>,
+    /// Exactly these loads, instead of a profile.
     #[arg(long = "load", value_name = "LOAD", value_enum, value_delimiter = ',')]
-    pub(crate) loads: Vec<Load>,
+    loads: Vec<Load>,
     /// An accident before the other faults.
     #[arg(long, value_enum)]
-    pub(crate) accident: Option<AccidentKind>,
-    /// The fault of the accident lasting-fault. Without it, the seeds take all in turn.
-    #[arg(long, value_enum)]
-    pub(crate) lasting: Option<LastingFault>,
+    accident: Option<AccidentKind>,
+    /// The case of the accident, instead of one that the seed draws.
+    #[arg(long = "case", alias = "lasting", value_name = "CASE", value_parser = case_names(), value_delimiter = ',')]
+    cases: Vec<String>,
     /// Only these kinds of faults, instead of those that the seed draws.
     #[arg(long, value_enum, value_delimiter = ',')]
-    pub(crate) faults: Vec<Kind>,
+    faults: Vec<Kind>,
 }
 
 /// A part of the load, or of the cluster that it needs.
@@ -70,6 +35,8 @@ pub(crate) enum Load {
     Plain,
     /// An object store, also if the seed draws none.
     Store,
+    /// An object store, the loss of all nodes at the end, and a restore.
+    Restore,
     /// Five nodes and a spare one in three zones.
     Zones,
     /// Readers of many streams, states, subscriptions and quotas.
@@ -119,7 +86,7 @@ pub(crate) enum AccidentKind {
     LaggingFollower,
     /// One fault stays in place, and tokens must go on flowing.
     LastingFault,
-    /// The tables of one node become unreadable, with odd seeds those of two, and an operator repairs them.
+    /// The tables of one node or two become unreadable, and an operator repairs them.
     UnreadableTables,
     /// The whole cluster is away for five minutes, and idle timers must mark only the dead run.
     Outage,
@@ -158,54 +125,95 @@ pub enum LastingFault {
     HungDisk,
 }
 
+/// What is away when clients cannot write at all.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub enum Outage {
+    /// All nodes are killed.
+    Nodes,
+    /// All processes are killed, and the nodes are back long before the gateways.
+    LateGateways,
+    /// All gateways are killed.
+    Gateways,
+    /// No node or gateway reaches another.
+    Network,
+    /// The nodes reach only the gateways.
+    Quorum,
+}
+
+/// The nodes whose clocks are wrong.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Scope {
+    /// The leading one of three nodes has a wrong clock.
+    OneNode,
+    /// Three nodes and the gateways have wrong clocks.
+    AllNodes,
+    /// The only node and the gateways have wrong clocks.
+    SingleServer,
+}
+
+/// How a clock is wrong.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Direction {
+    /// The wrong clocks are ahead.
+    Ahead,
+    /// The wrong clocks are behind.
+    Behind,
+}
+
+/// How a clock becomes wrong, and right again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ClockChange {
+    /// The clocks of running processes are stepped.
+    Steps,
+    /// The processes restart with another time.
+    Restarts,
+}
+
 impl Choice {
-    pub(crate) fn lasting_fault(&self, seed: u64) -> LastingFault {
-        let all = LastingFault::value_variants();
-        self.lasting.unwrap_or(all[seed as usize % all.len()])
+    /// The loads, the accident and the faults of a seed.
+    pub(crate) fn setup(&self, seed: u64, random: &mut StdRng) -> Setup {
+        let has_profile = self.loads.is_empty() && self.accident.is_none();
+        let mut setup = if has_profile {
+            self.profile.unwrap_or(Profile::of(seed)).draw(random)
+        } else {
+            Setup { loads: self.loads.clone(), accident: self.accident, faults: Vec::new() }
+        };
+
+        if !self.faults.is_empty() {
+            setup.faults.clone_from(&self.faults);
+        }
+        setup
     }
 
-    /// The loads and the accident of a seed.
-    pub(crate) fn of(&self, seed: u64) -> (Vec<Load>, Option<AccidentKind>) {
-        if !self.loads.is_empty() || self.accident.is_some() {
-            return (self.loads.clone(), self.accident);
-        }
-        let has_features = FEATURE_DIGITS.contains(&(seed % 10));
-        let has_chats = CHAT_DIGITS.contains(&(seed % 100));
-        let loads = [
-            (Load::Zones, seed % 10 == ZONE_DIGIT),
-            (Load::Features, has_features),
-            (Load::Finding, FINDING_DIGITS.contains(&(seed % 100))),
-            (Load::Erasures, ERASURE_DIGITS.contains(&(seed % 100))),
-            (Load::Parallel, PARALLEL_DIGITS.contains(&(seed % 100))),
-            (Load::Times, TIMES_DIGITS.contains(&(seed % 100))),
-            (Load::OldPacks, has_chats || !has_features && (seed % 100).is_multiple_of(OLD_PACKS_EVERY)),
-            (Load::Chats, has_chats),
-            (Load::Timers, TIMER_DIGITS.contains(&(seed % 100))),
-            (Load::Forks, FORK_DIGITS.contains(&(seed % 100))),
-        ];
-        let accident = ACCIDENTS[(seed / ACCIDENT_EVERY) as usize % ACCIDENTS.len()];
-        let loads = loads.into_iter().filter_map(|(load, is_chosen)| is_chosen.then_some(load));
-        if LASTING_DIGITS.contains(&(seed % 100)) {
-            return (loads.collect(), Some(AccidentKind::LastingFault));
-        }
-        if UNREADABLE_DIGITS.contains(&(seed % 100)) {
-            return (loads.collect(), Some(AccidentKind::UnreadableTables));
-        }
-        if CORRECTION_DIGITS.contains(&(seed % 100)) {
-            return (Vec::new(), Some(AccidentKind::CorrectedClocks));
-        }
-        (loads.collect(), (seed % ACCIDENT_EVERY == ACCIDENT_FIRST).then_some(accident))
+    /// The case of this type that the flags name, or else a random one.
+    pub(crate) fn case<T: ValueEnum>(&self, random: &mut StdRng) -> T {
+        let drawn = T::value_variants().choose(random).expect("there are cases").clone();
+        let named = self.cases.iter().find_map(|name| T::from_str(name, false).ok());
+        named.unwrap_or(drawn)
     }
 
     /// The flags that name the same.
     pub fn flags(&self) -> Vec<String> {
-        let loads = self.loads.iter().map(|load| flag("load", load));
-        let accident = self.accident.iter().map(|accident| flag("accident", accident));
-        let lasting = self.lasting.iter().map(|fault| flag("lasting", fault));
-        loads.chain(accident).chain(lasting).chain(self.faults.iter().map(|kind| flag("faults", kind))).collect()
+        let mut flags = Vec::new();
+        flags.extend(self.profile.iter().map(|profile| flag("profile", profile)));
+        flags.extend(self.loads.iter().map(|load| flag("load", load)));
+        flags.extend(self.accident.iter().map(|accident| flag("accident", accident)));
+        flags.extend(self.cases.iter().map(|case| format!("--case={case}")));
+        flags.extend(self.faults.iter().map(|kind| flag("faults", kind)));
+        flags
     }
 }
 
 fn flag(name: &str, value: &impl ValueEnum) -> String {
     format!("--{name}={}", value.to_possible_value().expect("no value is hidden").get_name())
+}
+
+fn case_names() -> PossibleValuesParser {
+    fn names<T: ValueEnum>() -> Vec<PossibleValue> {
+        T::value_variants().iter().filter_map(T::to_possible_value).collect()
+    }
+
+    let all =
+        [names::<LastingFault>(), names::<Outage>(), names::<Scope>(), names::<Direction>(), names::<ClockChange>()];
+    PossibleValuesParser::new(all.concat())
 }

@@ -24,7 +24,7 @@ fn fold_delay() -> Duration {
 /// With small sizes, processed streams leave the state of a subscription within one run, and two of three runs sweep.
 fn subscription_sizes(plan: &Plan) -> SubscriptionSizes {
     let mut sizes = SubscriptionSizes { batch: 1, ..SubscriptionSizes::default() };
-    if plan.seed % 3 != 2 {
+    if plan.sweeps_early {
         sizes.open = 1;
     }
     if plan.load.features.is_some_and(|features| features.small_windows) {

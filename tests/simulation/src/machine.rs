@@ -126,7 +126,7 @@ impl Machine {
         if let Some(erasures) = plan.erasures {
             config.erase_deadline_ms = erasures.deadline_ms;
         }
-        if matches!(plan.accident, Some(Accident::UnreadableTables)) {
+        if matches!(plan.accident, Some(Accident::UnreadableTables { .. })) {
             config.log_scrub_bytes_per_second = 1 << 20;
         }
         let mut sizes = Sizes {

@@ -38,7 +38,7 @@ struct Arguments {
 fn main() -> ExitCode {
     let Arguments { seed, count, scenario, choice, jobs, first, verbose, trace } = Arguments::parse();
     if scenario == Scenario::Formation && !choice.flags().is_empty() {
-        let why = "--load, --accident and --faults belong to --scenario faults";
+        let why = "--profile, --load, --accident, --case and --faults belong to --scenario faults";
         Arguments::command().error(ErrorKind::ArgumentConflict, why).exit();
     }
     let mut out = std::io::stdout();

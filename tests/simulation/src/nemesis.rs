@@ -183,7 +183,7 @@ impl Nemesis {
         if now >= self.next {
             self.next = now + self.paced(REST_MS);
             self.strike(world);
-            if self.plan.faults.is_empty() && self.plan.seed % 11 == 6 {
+            if self.plan.has_bad_sectors {
                 self.break_some_sectors(world);
             }
         }

@@ -2,21 +2,23 @@
 
 mod clocks;
 mod history;
+mod reads;
 mod timers;
 
 use std::time::Duration;
 
-use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, SeedableRng as _};
 use ursula_soak::{DeletionOptions, FeatureOptions, LoadOptions};
 use ursula_storage_node::Work;
 
-use crate::choice::{AccidentKind, Choice, LastingFault, Load};
+use crate::choice::{AccidentKind, Choice, Direction, LastingFault, Load, Outage};
 use crate::clock;
 use crate::nemesis::Kind;
-pub(crate) use clocks::{Scope, WrongClocks};
-pub(crate) use timers::{OUTAGE, Outage};
+use crate::profile::Setup;
+pub(crate) use clocks::WrongClocks;
+pub(crate) use timers::OUTAGE;
 
 /// Duration of other faults after an accident, which takes long itself.
 const TIME_AFTER_ACCIDENT: Duration = Duration::from_secs(2);
@@ -57,6 +59,10 @@ pub struct Plan {
     pub has_tiny_tables: bool,
     /// Whether the first node keeps the cluster at feature level 1 until it restarts. Then all replicas convert their checkpoints.
     pub converts: bool,
+    /// Whether sectors become unreadable beside each other fault.
+    pub has_bad_sectors: bool,
+    /// Whether subscriptions begin to sweep with their second open stream.
+    pub sweeps_early: bool,
     /// Minimum latency of a message.
     pub latency_min: Duration,
     /// Maximum latency of a message.
@@ -112,7 +118,7 @@ pub enum Accident {
     /// Clocks of nodes jump, one after the other.
     Clocks,
     /// A node starts with a wrong clock, and must lead.
-    WrongClockAtStart,
+    WrongClockAtStart(Direction),
     /// Leaders are killed, one after the other.
     Failovers,
     /// Only a node that is unfit to lead has the whole log.
@@ -126,7 +132,10 @@ pub enum Accident {
     /// One fault stays in place, and tokens must go on flowing.
     Lasting(LastingFault),
     /// The tables of one node or two become unreadable, and an operator repairs them.
-    UnreadableTables,
+    UnreadableTables {
+        /// The number of these nodes.
+        nodes: usize,
+    },
     /// The whole cluster is away for five minutes.
     Outage(Outage),
     /// Clocks are wrong by a year, and are corrected.
@@ -183,14 +192,17 @@ pub struct Packs {
 }
 
 impl Plan {
-    /// The plan of a seed whose last digits choose its load.
+    /// The plan of a seed, with the profile whose turn it is.
     pub fn of(seed: u64) -> Plan {
         Plan::new(seed, &Choice::default())
     }
 
-    /// The plan of a seed. It is the same whether flags or the last digits choose a load.
+    /// The plan of a seed. It is the same whether its profile is named or taken in turn.
     pub fn new(seed: u64, choice: &Choice) -> Plan {
-        let (loads, accident) = choice.of(seed);
+        // Named loads and cases replace drawn ones, and must not change the rest of the plan.
+        let mut names = StdRng::seed_from_u64(seed ^ 0x5e70);
+        let Setup { loads, accident, faults } = choice.setup(seed, &mut names);
+
         let mut random = StdRng::seed_from_u64(seed);
         let mut choose = |from: &[u64]| *from.choose(&mut random).expect("there is something to choose from");
         let nodes = choose(&[3, 3, 3, 5]);
@@ -237,22 +249,25 @@ impl Plan {
             checkpoint_log_bytes: choose(&[8 << 10, 32 << 10, 1 << 20]),
             entries_kept: choose(&[1, 32, 1000]),
             recent_bytes: choose(&[0, 0, 4 << 10, 1 << 20]) as usize,
-            has_tiny_tables: seed % 2 == 1,
-            converts: seed % 7 == 3,
+            has_tiny_tables: choose(&[0, 1]) > 0,
+            converts: choose(&[0, 0, 0, 0, 0, 0, 1]) > 0,
+            has_bad_sectors: faults.is_empty() && choose(&[0, 0, 0, 0, 0, 0, 0, 0, 1]) > 0,
+            sweeps_early: choose(&[0, 1, 1]) > 0,
             latency_min,
             latency_max: latency_min + Duration::from_millis(choose(&[2, 6, 20])),
             disk_max: Duration::from_micros(choose(&[500, 2000, 8000])),
             op_timeout_ms: choose(&[1500, 4000, 10_000]),
             scan_bytes_max: 64 << 20,
             accident: None,
-            faults: choice.faults.clone(),
+            faults,
             time: Duration::from_secs(choose(&[3, 3, 4, 4, 5, 6, 6, 10])),
             load,
             packs: None,
             loss: None,
             erasures: None,
         };
-        let needs_store = loads.contains(&Load::Store) || loads.contains(&Load::Chats) || plan.load.forks;
+        let needs_loss = loads.contains(&Load::Restore) || plan.load.forks;
+        let needs_store = loads.contains(&Load::Store) || loads.contains(&Load::Chats) || needs_loss;
         plan.packs = (choose(&[0, 1]) > 0 || needs_store).then(|| Packs {
             bytes: choose(&[1 << 10, 8 << 10, 64 << 10]),
             interval: Duration::from_millis(choose(&[50, 200, 1000])),
@@ -263,7 +278,7 @@ impl Plan {
             object_bytes: 1 << 20,
             upgrades: false,
         });
-        if plan.packs.is_some() && (choose(&[0, 0, 1]) > 0 || plan.load.forks) {
+        if plan.packs.is_some() && (choose(&[0, 0, 1]) > 0 || needs_loss) {
             let faults = choose(&[0, 1]) > 0;
             plan.loss = Some(Loss {
                 under_load: choose(&[0, 1]) > 0,
@@ -281,7 +296,7 @@ impl Plan {
             (Some(_), Some(loss)) if loss.under_load => true,
             (Some(_), _) => choose(&[1, 0, 0]) > 0,
         };
-        if choice.loads.contains(&Load::Features) || loads.contains(&Load::Times) {
+        if loads.contains(&Load::Features) || loads.contains(&Load::Times) {
             plan.loss = None;
         }
         if let Some(accident) = accident {
@@ -294,16 +309,16 @@ impl Plan {
                 AccidentKind::LeaderDiskHangs => hang(Disks::OfLeader),
                 AccidentKind::AllDisksHang => hang(Disks::All),
                 AccidentKind::Clocks => Accident::Clocks,
-                AccidentKind::WrongClockAtStart => Accident::WrongClockAtStart,
+                AccidentKind::WrongClockAtStart => Accident::WrongClockAtStart(choice.case(&mut names)),
                 AccidentKind::Failovers => Accident::Failovers,
                 AccidentKind::UnfitSurvivor => Accident::UnfitSurvivor,
                 AccidentKind::DamagedLeader => Accident::DamagedLeader,
                 AccidentKind::DamagedRecords => Accident::DamagedRecords,
                 AccidentKind::LaggingFollower => Accident::LaggingFollower,
-                AccidentKind::UnreadableTables => Accident::UnreadableTables,
-                AccidentKind::Outage => Accident::Outage(Outage::of(seed)),
-                AccidentKind::CorrectedClocks => Accident::CorrectedClocks(WrongClocks::of(seed)),
-                AccidentKind::LastingFault => Accident::Lasting(choice.lasting_fault(seed)),
+                AccidentKind::UnreadableTables => Accident::UnreadableTables { nodes: names.random_range(1..=2) },
+                AccidentKind::Outage => Accident::Outage(choice.case(&mut names)),
+                AccidentKind::CorrectedClocks => Accident::CorrectedClocks(WrongClocks::draw(choice, &mut names)),
+                AccidentKind::LastingFault => Accident::Lasting(choice.case(&mut names)),
             });
             plan.loss = None;
             plan.time = TIME_AFTER_ACCIDENT;
@@ -324,13 +339,13 @@ impl Plan {
                 plan.groups = 1;
             }
         }
-        if loads.contains(&Load::Features) && plan.loss.is_none() {
+        if loads.contains(&Load::Features) {
             // Gateways publish the first states after 5 s.
             let calm = Duration::from_secs(choose(&[1, 2, 6]));
             let features = Some(FeatureOptions {
                 calm,
                 steady_clocks: choose(&[0, 1, 1]) > 0,
-                small_windows: seed.is_multiple_of(3),
+                small_windows: plan.sweeps_early && choose(&[0, 1]) > 0,
             });
             plan.gateways = choose(&[1, 2, 2, 2]) as usize;
             plan.groups = choose(&[1, 2, 2, 3]) as u32;
@@ -398,61 +413,6 @@ impl Plan {
     /// How many gateways the load uses. With a lasting fault, the last one has only live readers.
     pub(crate) fn loaded_gateways(&self) -> usize {
         self.gateways - usize::from(matches!(self.accident, Some(Accident::Lasting(_))))
-    }
-
-    /// Prepares [`Accident::LaggingFollower`]: one group on three nodes, and a second gateway for the faults.
-    fn with_lagging_follower(mut self) -> Plan {
-        self.nodes = 3;
-        self.groups = 1;
-        self.gateways = 2;
-        self.time = TIME_AFTER_ACCIDENT;
-        // Writers soon leave a gateway that reaches no leader.
-        self.op_timeout_ms = 2000;
-        // Offloaded records soon leave the log, if the load fills its segments.
-        self.checkpoint_log_bytes = 32 << 10;
-        self.entries_kept = 1;
-        self.load.lifetimes = 0;
-        self.load.offloaded = false;
-        if let Some(features) = &mut self.load.features {
-            // The accident does not wait for a longer calm time.
-            features.calm = Duration::from_secs(1);
-        }
-        if let Some(packs) = &mut self.packs {
-            // Replaced objects are deleted after 20 intervals, and the cache must not hide that.
-            packs.interval = Duration::from_millis(100);
-            packs.cache_bytes = 64 << 10;
-        }
-        self
-    }
-
-    /// Adds [`Load::Times`]. Records stay only in the log for seconds, and leave it soon after their offload, within one slow call.
-    fn with_times(self) -> Plan {
-        let (interval, away) = (Duration::from_secs(2), Duration::ZERO);
-        let packs = Packs {
-            bytes: 4 << 20,
-            interval,
-            log_segments: 0,
-            cache_bytes: 1 << 20,
-            faults_percent: 0,
-            away,
-            object_bytes: 1 << 20,
-            upgrades: false,
-        };
-        // The other load makes room, and must not ask for earlier offloads.
-        let load = LoadOptions { rate: Some(10.0), doublings: 0, probes: 0, lives: 0, offloaded: false, ..self.load };
-        Plan {
-            ring_bytes: 16 << 10,
-            // Otherwise replication would wait for slow calls, too, and few records would be written.
-            recent_bytes: 1 << 20,
-            segment_bytes: 256 << 10,
-            op_timeout_ms: OP_TIMEOUT_MS,
-            // A segment stays until all its groups have released it, which takes longer with more of them.
-            groups: if self.load.features.is_some() { self.groups } else { 1 },
-            time: Duration::from_secs(12),
-            load: LoadOptions { times: true, ..load },
-            packs: Some(packs),
-            ..self
-        }
     }
 
     /// Time between the start of the load and the first fault.

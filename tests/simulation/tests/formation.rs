@@ -11,10 +11,8 @@ use ursula_proto::admin::v1::{GroupStatus, NodeStatus, Role, Voters};
 use ursula_proto::cluster_id_bytes;
 use ursula_simulation::Model;
 
-/// Seeds that a change must pass. Together they reach every situation.
-const SEEDS: [u64; 7] = [33, 79, 84, 86, 89, 91, 97];
-/// A change of timing can move a fault out of its situation. Then these seeds are simulated until each was reached.
-const SPARE_SEEDS: Range<u64> = 1..80;
+/// Seeds are simulated until each situation was reached, but no more than these.
+const SEEDS: Range<u64> = 1..200;
 
 /// What the scenario counts.
 const SITUATIONS: [&str; 18] = [
@@ -51,8 +49,8 @@ fn simulate(seed: u64, flags: &[&str]) -> String {
 #[ignore = "slow"]
 fn seeds_pass_and_reach_every_situation() {
     let mut missed = BTreeSet::from(SITUATIONS);
-    for (number, seed) in SEEDS.into_iter().chain(SPARE_SEEDS).enumerate() {
-        if missed.is_empty() && number >= SEEDS.len() {
+    for seed in SEEDS {
+        if missed.is_empty() {
             break;
         }
         let output = simulate(seed, &[]);
@@ -66,9 +64,9 @@ fn seeds_pass_and_reach_every_situation() {
 #[test]
 #[ignore = "slow"]
 fn a_seed_determines_the_formation() {
-    let first = simulate(70, &["--trace"]);
+    let first = simulate(1, &["--trace"]);
     assert!(first.contains("fingerprint"), "{first}");
-    assert_eq!(first, simulate(70, &["--trace"]));
+    assert_eq!(first, simulate(1, &["--trace"]));
 }
 
 fn address(host: usize) -> String {

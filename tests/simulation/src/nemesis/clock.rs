@@ -7,6 +7,7 @@ use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 
 use super::{Action, CLOCK_JUMPS_MS, HOLD_MS, Nemesis, pairs};
+use crate::choice::Direction;
 use crate::simulation::{LoadControl, World};
 
 const DAY_MS: i64 = 86_400_000;
@@ -38,7 +39,12 @@ impl Nemesis {
 
     /// Restarts two of three nodes. Only one of them has the whole log, and its clock is a day ahead; with odd seeds,
     /// a day behind. Needs one group with streams.
-    pub(super) fn start_with_wrong_clock(&mut self, world: &mut World, desk: &LoadControl) -> Vec<usize> {
+    pub(super) fn start_with_wrong_clock(
+        &mut self,
+        world: &mut World,
+        desk: &LoadControl,
+        direction: Direction,
+    ) -> Vec<usize> {
         let Some(wrong) = self.find_leader(world) else { return self.voters() };
         let lagging = (wrong + 1) % 3;
         let absent = (wrong + 2) % 3;
@@ -51,7 +57,7 @@ impl Nemesis {
         self.run_action(world, Action::Repair(alone, others));
         self.pass(world, DOWN);
 
-        let ms = if self.plan.seed.is_multiple_of(2) { DAY_MS } else { -DAY_MS };
+        let ms = if direction == Direction::Ahead { DAY_MS } else { -DAY_MS };
         self.note(world, format!("node {} starts with a clock that is wrong by {ms} ms", wrong + 1));
         world.machines[wrong].clock.set_error_ms(ms);
         self.wrong_clock = Some(wrong);

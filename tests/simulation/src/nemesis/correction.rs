@@ -10,7 +10,8 @@ use ursula_soak::{DeadlineKind, Deadlines};
 
 use super::accident::SERVED_MAX;
 use super::{Action, Nemesis};
-use crate::plan::{Scope, WrongClocks};
+use crate::choice::Scope;
+use crate::plan::WrongClocks;
 use crate::simulation::{LoadControl, World};
 use crate::{clock, gateway, network};
 

@@ -39,7 +39,7 @@ pub(crate) enum Kind {
     LoseZone,
     /// Unless it is named: only with the load `times`, and there always.
     SlowCalls,
-    /// Unless it is named: only in every eleventh seed, and there beside each other fault.
+    /// Unless it is named: only in a ninth of the seeds, and there beside each other fault.
     UnreadableSectors,
 }
 

@@ -8,7 +8,8 @@ use ursula_soak::{IdleReport, IdleRuns};
 use super::accident::SERVED_MAX;
 use super::lasting::start;
 use super::{Action, Nemesis, pairs};
-use crate::plan::{OUTAGE, Outage};
+use crate::choice::Outage;
+use crate::plan::OUTAGE;
 use crate::simulation::{LoadControl, World};
 use crate::{gateway, network};
 

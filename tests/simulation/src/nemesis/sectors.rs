@@ -46,14 +46,16 @@ impl Nemesis {
         }
     }
 
-    /// Breaks the tables of the leader, and with odd seeds those of another node, too. One repair must heal each node.
+    /// Breaks the tables of the leader, and of others, on so many `nodes` in all. One repair must heal each node.
     /// Needs three nodes and one group with streams. Returns a majority with these nodes.
-    pub(super) fn break_and_repair_tables(&mut self, world: &mut World, desk: &LoadControl) -> Vec<usize> {
+    pub(super) fn break_and_repair_tables(
+        &mut self,
+        world: &mut World,
+        desk: &LoadControl,
+        nodes: usize,
+    ) -> Vec<usize> {
         let leader = self.find_leader(world).unwrap_or_default();
-        let mut victims = vec![leader];
-        if self.plan.seed % 2 == 1 {
-            victims.push((leader + 1) % 3);
-        }
+        let victims: Vec<usize> = (leader..leader + nodes).map(|index| index % 3).collect();
         self.victim = Some(leader);
         self.damaged = true;
         for index in &victims {

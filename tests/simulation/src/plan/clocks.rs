@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use rand::rngs::StdRng;
 use ursula_soak::LoadOptions;
 
 use super::{Accident, Plan};
+use crate::choice::{Choice, ClockChange, Direction, Scope};
 
 /// Which clocks are wrong, and how.
 #[derive(Debug, Clone, Copy)]
@@ -17,23 +19,13 @@ pub struct WrongClocks {
     pub(crate) is_stepped: bool,
 }
 
-/// The machines with a wrong clock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scope {
-    /// The leading one of three nodes.
-    OneNode,
-    /// Three nodes and the gateways.
-    AllNodes,
-    /// The only node, and the gateways.
-    SingleServer,
-}
-
 impl WrongClocks {
-    /// Twelve seeds in a row take all cases, and so do twelve seeds with the same last two digits.
-    pub(super) fn of(seed: u64) -> WrongClocks {
-        let turn = seed % 100 + seed / 100;
-        let scope = [Scope::SingleServer, Scope::AllNodes, Scope::OneNode][turn as usize % 3];
-        WrongClocks { scope, is_ahead: turn % 4 < 2, is_stepped: turn % 2 == 1 }
+    pub(super) fn draw(choice: &Choice, random: &mut StdRng) -> WrongClocks {
+        WrongClocks {
+            scope: choice.case(random),
+            is_ahead: choice.case::<Direction>(random) == Direction::Ahead,
+            is_stepped: choice.case::<ClockChange>(random) == ClockChange::Steps,
+        }
     }
 }
 

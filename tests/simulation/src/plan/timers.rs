@@ -6,35 +6,12 @@ use ursula_soak::{LoadOptions, TimerOptions};
 
 use super::Plan;
 
-/// How long an [`Outage`] lasts.
+/// How long an outage lasts.
 pub(crate) const OUTAGE: Duration = Duration::from_secs(300);
 /// How long the load runs before the faults, so that these meet pending timers.
 pub(super) const TIME_BEFORE_FAULTS: Duration = Duration::from_millis(1200);
 /// Enough for one failed attempt of the leader.
 const LATE_MAX: Duration = Duration::from_millis(500);
-
-/// What is away when clients cannot write at all.
-#[derive(Debug, Clone, Copy)]
-pub enum Outage {
-    /// All nodes are killed.
-    Nodes,
-    /// All processes are killed, and the nodes are back long before the gateways.
-    LateGateways,
-    /// All gateways are killed.
-    Gateways,
-    /// No node or gateway reaches another.
-    Network,
-    /// The nodes reach only the gateways.
-    Quorum,
-}
-
-impl Outage {
-    /// Seeds take the outages in turn.
-    pub(super) fn of(seed: u64) -> Outage {
-        let all = [Outage::Quorum, Outage::Nodes, Outage::LateGateways, Outage::Gateways, Outage::Network];
-        all[seed as usize % all.len()]
-    }
-}
 
 impl Plan {
     /// Adds the load `timers`.
@@ -46,7 +23,7 @@ impl Plan {
         self
     }
 
-    /// Prepares an [`Outage`]. It takes long, so the cluster and the other load are small.
+    /// Prepares an outage. It takes long, so the cluster and the other load are small.
     pub(super) fn with_outage(mut self) -> Plan {
         self.nodes = 3;
         self.converts = false;
