@@ -49,7 +49,7 @@ pub(crate) use feed::{AfterFeed, FeedConsumer, FeedEvents};
 use hedged_read::{GroupRead, ReadCandidate};
 use jitter::Jitter;
 use lanes::{Lanes, SessionClass};
-use link::{NewFeature, NodeLink, RangeRequest, ReadRange, StreamSnapshots};
+use link::{NodeLink, RangeRequest, ReadRange, StreamSnapshots};
 use routes::Routes;
 use topology::TopologyFollower;
 use upgrade::UpgradeWait;
@@ -121,7 +121,7 @@ impl Cluster {
         let follower = TopologyFollower { seeds, views: views.clone(), leaderless: leaderless.clone() };
         let follower = spawn(follower.run());
         let contact = Arc::new(ContactWatch::new());
-        let routes = spawn(Routes { views: views.clone(), contact: contact.clone(), metrics: metrics.clone() }.run());
+        let routes = spawn(Routes::new(views.clone(), contact.clone(), metrics.clone()).run());
         let lanes = Lanes::start(views.clone(), op_bytes_max, leaderless, jitter.clone(), metrics.clone());
         let settings = SettingsCache::new();
         Cluster(Arc::new(Inner { views, lanes, settings, contact, follower, routes, op_timeout, jitter, metrics }))
@@ -176,7 +176,7 @@ impl Cluster {
         let (needed, mut level_wait) = (op.feature_level(), UpgradeWait::since(now));
         loop {
             let view = self.view(deadline).await?;
-            // A node of an earlier version would end the lane when it receives the op.
+            // A node that lacks the level would end the lane when it receives the op.
             if needed > view.feature_level {
                 Box::pin(level_wait.pause()).await?;
                 continue;
@@ -384,7 +384,9 @@ impl Cluster {
 
     /// The current settings of a bucket.
     pub(crate) async fn describe_bucket(&self, bucket: &BucketName) -> Result<BucketSettings, Error> {
-        self.ask_about_bucket(bucket, None).await.map(|(settings, _)| settings)
+        self.view(self.deadline()).await?;
+        let ask = |candidate: ReadCandidate| async move { candidate.link.describe_bucket(bucket).await };
+        self.ask(GroupId::META, ask).await
     }
 
     /// A page of the buckets with these names, or without names of all buckets. Also whether more follow.
@@ -398,17 +400,6 @@ impl Cluster {
         let request =
             &v1::ListBucketsRequest { prefix, after, limit, names: names.iter().map(ToString::to_string).collect() };
         let ask = |candidate: ReadCandidate| async move { candidate.link.list_buckets(request.clone()).await };
-        self.ask(GroupId::META, ask).await
-    }
-
-    /// See [`NodeLink::describe_bucket`].
-    async fn ask_about_bucket(
-        &self,
-        bucket: &BucketName,
-        feature: Option<NewFeature>,
-    ) -> Result<(BucketSettings, bool), Error> {
-        self.view(self.deadline()).await?;
-        let ask = |candidate: ReadCandidate| async move { candidate.link.describe_bucket(bucket, feature).await };
         self.ask(GroupId::META, ask).await
     }
 

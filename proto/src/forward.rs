@@ -1,7 +1,7 @@
 //! Calls that reach their node through another node, because the caller cannot reach it.
 //!
 //! The node in between relays HTTP/2 streams without decoding them, so the call means the same as a direct one. It is
-//! addressed to its final node: a node of an earlier version therefore refuses it, instead of answering it itself.
+//! addressed to its final node: a node that does not forward therefore refuses it, instead of answering it itself.
 
 use std::convert::Infallible;
 use std::sync::Arc;

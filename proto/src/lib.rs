@@ -8,6 +8,7 @@ pub mod compression;
 mod connection;
 mod convert;
 mod dialer;
+mod floor;
 mod forward;
 mod handshake;
 pub mod in_process;
@@ -25,6 +26,7 @@ pub use channel::{
 pub use connection::Connection;
 pub use convert::{TargetRef, read_from, slot_table};
 pub use dialer::Dialer;
+pub use floor::{OLDEST_PEER, below_floor};
 pub use forward::{Forwarding, NextHop, forwarded_by};
 pub use handshake::{Handshake, PeerClient, peer_client, peer_server};
 pub use starts::{ProcessRun, Start, Starts};

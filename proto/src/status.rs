@@ -60,7 +60,7 @@ pub fn from_status(status: &Status) -> Error {
     Failure::decode(status.details()).map_or(Error::Malformed, Error::from)
 }
 
-/// Whether the node runs an earlier version that does not know the call.
+/// Whether the node does not know the call.
 pub fn is_unknown_call(status: &Status) -> bool {
     status.code() == Code::Unimplemented && status.details().is_empty()
 }

@@ -104,10 +104,8 @@ pub(crate) struct Group {
     allotment_queue: RefCell<AllotmentQueue>,
     /// Notified when the first op lacks a quota.
     allotment_wanted: Notify,
-    /// An op or a gateway needs settings of buckets, which are not enabled; see `new_rules.rs`.
+    /// An op needs settings of buckets, which are not enabled; see `new_rules.rs`.
     settings_wanted: Cell<bool>,
-    /// A gateway wants to create a stream with several snapshots, which is not enabled.
-    max_snapshots_wanted: Cell<bool>,
     /// Notified when quotas are used while internal streams still count in them.
     exemption_wanted: Notify,
     /// The cluster as the meta group of this node has it.
@@ -160,7 +158,6 @@ impl Group {
             allotment_wanted: Notify::new(),
             exemption_wanted: Notify::new(),
             settings_wanted: Cell::new(false),
-            max_snapshots_wanted: Cell::new(false),
             cluster: watch::channel(None).1,
             reported_level: watch::channel(FeatureLevel::NONE).1,
             dir,

@@ -411,13 +411,12 @@ impl Node {
             dir.release();
         }
         self.0.traces.clone().stop().await;
-        match *self.0.log_failed.borrow() {
-            true if self.0.peers.ran_on_outdated_copy() => Err(io::Error::other(
-                "the data directory is an outdated copy: start the node again, and it recovers from the other nodes",
-            )),
-            true => Err(io::Error::other("the log cannot be written any more")),
-            false => Ok(()),
+
+        if !*self.0.log_failed.borrow() {
+            return Ok(());
         }
+        let reason = self.0.peers.end_reason().unwrap_or_else(|| "the log cannot be written any more".to_owned());
+        Err(io::Error::other(reason))
     }
 }
 

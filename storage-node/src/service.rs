@@ -242,17 +242,15 @@ impl v1::node_server::Node for NodeService {
         &self,
         request: Request<v1::DescribeBucketRequest>,
     ) -> Result<Response<v1::DescribeBucketReply>, Status> {
-        let v1::DescribeBucketRequest { bucket, will_configure, will_set_max_snapshots } = request.into_inner();
-        let bucket = BucketName::parse(&bucket).map_err(|_| to_status(Error::Malformed))?;
-        let describe = async move |meta: Rc<Group>| {
-            let settings = reads::describe_bucket(&meta, &bucket).await?;
-            let can_configure = will_configure && meta.request_bucket_settings();
-            let can_set_max_snapshots = will_set_max_snapshots && meta.request_max_snapshots();
-            Ok::<_, Error>((settings, can_configure, can_set_max_snapshots))
-        };
-        let (settings, can_configure, can_set_max_snapshots) = self.ask(GroupId::META, describe).await?;
-        let (ack, settings) = (encode_ack(settings.ack), encode_settings(settings).into());
-        Ok(Response::new(v1::DescribeBucketReply { ack, settings, can_configure, can_set_max_snapshots }))
+        let bucket = BucketName::parse(&request.get_ref().bucket).map_err(|_| to_status(Error::Malformed))?;
+        let settings = self.ask(GroupId::META, async move |meta| reads::describe_bucket(&meta, &bucket).await).await?;
+
+        Ok(Response::new(v1::DescribeBucketReply {
+            ack: encode_ack(settings.ack),
+            settings: encode_settings(settings).into(),
+            can_configure: true,
+            can_set_max_snapshots: true,
+        }))
     }
 
     async fn list_buckets(

@@ -13,8 +13,6 @@ pub(crate) use send::{Outgoing, Ranges, Source};
 /// Sent: the kind of a section.
 mod kind {
     pub(super) const STATE: u8 = 2;
-    /// Records without commit times. Earlier versions know only these.
-    pub(super) const RECORDS: u8 = 5;
     pub(super) const TIMED_RECORDS: u8 = 6;
     /// A state whose streams are in tables, the next bytes of a table, and the position of its root.
     pub(super) const HEAD: u8 = 7;

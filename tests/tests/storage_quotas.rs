@@ -140,22 +140,16 @@ fn a_quota_is_exact_while_leaders_are_killed() {
 
 #[test]
 #[ignore = "slow"]
-fn without_a_feature_level_settings_wait_for_a_node_that_is_away_only_once() {
+fn without_a_feature_level_settings_wait_for_no_node() {
     let node_flags = ["--feature-level-max", "0"].map(str::to_owned).to_vec();
     let mut cluster = Cluster::start(Options { gateways: 1, node_flags, ..Options::default() });
     let gateway = cluster.gateways()[0].clone().expect("it runs");
     let mut http = Http::connect(&format!("http://{gateway}"));
     assert_eq!(http.request("PUT", "/plain", &[], "").status, 201);
     cluster.kill(Member::Node(3));
-    let refused = http.request("PATCH", "/plain", &[("Bucket-Max-Streams", "1")], "");
-    assert_eq!(refused.status, 503, "{}", refused.text());
-    assert!(refused.has_code("upgrade_pending"), "{}", refused.text());
-    assert_eq!(http.request("PUT", "/other", &[], "").status, 201, "a bucket without settings needs no other node");
-    cluster.start_member(Member::Node(3));
     eventually("the change", || {
         (http.request("PATCH", "/plain", &[("Bucket-Max-Streams", "1")], "").status == 200).then_some(())
     });
-    cluster.kill(Member::Node(3));
     change(&mut http, "/plain", ("Bucket-Max-Streams", "2"));
 }
 

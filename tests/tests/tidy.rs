@@ -1,6 +1,7 @@
 //! Checks of the source tree: dependencies between crates, size of files, words that only some files may use, and links of
 //! documents. Each check lists all violations.
 
+mod floor;
 mod layers;
 mod links;
 

@@ -44,7 +44,7 @@ pub struct StreamInfo {
     pub former: Vec<Former>,
     /// Its creation; 0 if that is not known.
     pub created: Stamp,
-    /// Its last append with content, or else its creation; 0 if a node of an earlier version answers.
+    /// Its last append with content, or else its creation; 0 if it is not known.
     pub appended: Stamp,
     /// Its attributes, if it ever had any.
     pub attributes: Option<Attributes>,

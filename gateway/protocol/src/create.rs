@@ -56,11 +56,6 @@ impl CreateParts {
         CreateParts { attributes, ..self }
     }
 
-    /// Whether the request names a number of snapshots, which earlier storage nodes do not know.
-    pub fn has_max_snapshots(&self) -> bool {
-        self.retention.max_snapshots.is_some()
-    }
-
     /// The source of a fork.
     pub fn source(&self) -> Option<&StreamKey> {
         self.fork.as_ref().map(|fork| &fork.source)

@@ -4,7 +4,7 @@
 //! again in the background. Names that clients invent cause few look-ups.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -16,7 +16,6 @@ use ursula_common::{BucketName, Error};
 
 use super::Cluster;
 use crate::cluster::lanes::SessionClass;
-use crate::cluster::link::NewFeature;
 use crate::cluster::upgrade::UpgradeWait;
 
 /// How long the creation of a bucket waits for the object store, and the pause between its attempts.
@@ -37,16 +36,12 @@ const FAILED_MAX: usize = 1024;
 /// Concurrent look-ups in the background. Unknown names get half of them.
 const LOOKUPS_MAX: usize = 64;
 
-/// The cached settings of buckets, and the features that all storage nodes are known to support.
+/// The cached settings of buckets.
 pub(super) struct SettingsCache {
     started: Instant,
     /// Until this time, in milliseconds since `started`, the default bucket is known to have default settings. So most
     /// requests need no lock.
     plain_until: AtomicU64,
-    /// Whether all storage nodes know the settings of buckets.
-    knows_settings: AtomicBool,
-    /// Whether all storage nodes know streams with several snapshots.
-    knows_max_snapshots: AtomicBool,
     buckets: Mutex<Buckets>,
 }
 
@@ -85,13 +80,7 @@ enum Cached {
 
 impl SettingsCache {
     pub(super) fn new() -> SettingsCache {
-        SettingsCache {
-            started: Instant::now(),
-            plain_until: AtomicU64::new(0),
-            knows_settings: AtomicBool::new(false),
-            knows_max_snapshots: AtomicBool::new(false),
-            buckets: Mutex::default(),
-        }
+        SettingsCache { started: Instant::now(), plain_until: AtomicU64::new(0), buckets: Mutex::default() }
     }
 
     /// Number of cached buckets.
@@ -262,7 +251,6 @@ impl Cluster {
         let deadline = self.deadline().min(Instant::now() + STORE_WAIT);
         loop {
             let answer = if change == BucketChange::default() {
-                // Storage nodes of earlier versions know this op.
                 self.submit(&Op::CreateBucket(bucket.clone(), ack)).await
             } else {
                 self.configure_bucket(ConfigureBucket { bucket: bucket.clone(), create: Some(ack), change }).await
@@ -277,43 +265,18 @@ impl Cluster {
     /// Creates a bucket with settings, or changes those of a bucket.
     ///
     /// # Errors
-    /// The error of the meta group; [`Error::UpgradePending`] while not all storage nodes are known to support this.
+    /// The error of the meta group.
     pub(crate) async fn configure_bucket(&self, configure: ConfigureBucket) -> OpResult {
-        let (op, mut wait) = (Op::ConfigureBucket(configure), UpgradeWait::since(Instant::now()));
+        let op = Op::ConfigureBucket(configure);
+        let mut wait = UpgradeWait::since(Instant::now());
+
         loop {
-            // A node of an earlier version would end the lane when it receives the op.
-            let answer = match self.is_known(NewFeature::BucketSettings).await? {
-                true => self.submit(&op).await,
-                false => Err(Error::UpgradePending),
-            };
+            // The first such op of a cluster is refused, and makes the meta group start the rule for it.
+            let answer = self.submit(&op).await;
             if answer != Err(Error::UpgradePending) {
                 return answer;
             }
             wait.pause().await?;
         }
-    }
-
-    /// Returns once all storage nodes are known to support streams with several snapshots.
-    ///
-    /// # Errors
-    /// [`Error::UpgradePending`], or the error of the meta group.
-    pub(crate) async fn await_max_snapshots(&self) -> Result<(), Error> {
-        let mut wait = UpgradeWait::since(Instant::now());
-        while !self.is_known(NewFeature::MaxSnapshots).await? {
-            wait.pause().await?;
-        }
-        Ok(())
-    }
-
-    async fn is_known(&self, feature: NewFeature) -> Result<bool, Error> {
-        let known = match feature {
-            NewFeature::BucketSettings => &self.0.settings.knows_settings,
-            NewFeature::MaxSnapshots => &self.0.settings.knows_max_snapshots,
-        };
-        if !known.load(Ordering::Relaxed) {
-            let (_, is_known) = self.ask_about_bucket(&BucketName::default_bucket(), Some(feature)).await?;
-            known.store(is_known, Ordering::Relaxed);
-        }
-        Ok(known.load(Ordering::Relaxed))
     }
 }

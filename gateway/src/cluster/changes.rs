@@ -43,9 +43,6 @@ impl Cluster {
     }
 
     /// Opens a feed with changes of many streams of a group. Every replica can serve it.
-    ///
-    /// # Errors
-    /// [`Error::UpgradePending`] if the node does not know this call.
     pub(crate) async fn follow(
         &self,
         group: GroupId,

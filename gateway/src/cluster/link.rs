@@ -11,14 +11,13 @@ use tonic::{Request, Status, Streaming};
 use ursula_common::traces::TRACEPARENT;
 use ursula_common::verb::{BucketSettings, ReadFrom, SnapshotInfo, StreamInfo, TimerList};
 use ursula_common::{
-    BucketName, ClusterId, ContentType, Error, GroupId, Millis, NodeId, Offset, RecordEnd, StreamId, StreamKey,
-    StreamName, wire,
+    BucketName, ClusterId, Error, GroupId, Millis, NodeId, Offset, RecordEnd, StreamId, StreamKey, StreamName, wire,
 };
 use ursula_proto::admin::v1::{DescribeRequest, FoldReport, NodeStatus};
 use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{
-    NodeChannel, NodeClient, TargetRef, addressed_to, admin_client, forwarded_by, from_status, is_unknown_call,
-    node_client, v1,
+    NodeChannel, NodeClient, TargetRef, addressed_to, admin_client, below_floor, forwarded_by, from_status,
+    is_unknown_call, node_client, v1,
 };
 
 use crate::cluster::traced;
@@ -65,15 +64,6 @@ pub(crate) struct StreamSnapshots {
     pub(crate) snapshots: Vec<(SnapshotInfo, Millis)>,
     /// The snapshot at its beginning, if clients no longer get it.
     pub(crate) retired_base: Option<SnapshotInfo>,
-}
-
-/// What storage nodes of earlier versions do not know.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NewFeature {
-    /// The op [`ConfigureBucket`](ursula_common::verb::Op::ConfigureBucket).
-    BucketSettings,
-    /// Streams with several snapshots.
-    MaxSnapshots,
 }
 
 /// A range to read.
@@ -149,18 +139,22 @@ impl NodeLink {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
+    /// # Errors
+    /// [`Error::ClusterRefused`] if the node is below the floor.
     pub(crate) async fn ping(&self) -> Result<v1::PingReply, Error> {
         match self.client().ping(v1::PingRequest {}).await {
             Ok(reply) => Ok(reply.into_inner()),
-            // The refusal of an earlier version is an answer, too.
-            Err(status) if is_unknown_call(&status) => Ok(v1::PingReply { has_quorum: true, led: Vec::new() }),
+            Err(status) if is_unknown_call(&status) => {
+                let reason = below_floor(&format!("the storage node at {}", self.address()), "a version before 0.4.0");
+                Err(Error::ClusterRefused { reason: reason.into() })
+            }
             Err(status) => Err(from_status(&status)),
         }
     }
 
     pub(crate) async fn describe(&self, target: TargetRef, touch: bool) -> Result<StreamInfo, Error> {
         let request = v1::DescribeRequest { target: Some(target.into()), touch };
-        self.client().describe(traced(request)).await.map_err(|status| from_status(&status))?.into_inner().try_into()
+        self.client().describe(traced(request)).await.map_err(error_of)?.into_inner().try_into()
     }
 
     /// Reads a range, and calls `on_progress` for each sign of progress before it.
@@ -191,9 +185,6 @@ impl NodeLink {
         }
         pieces.retain(|piece| !piece.is_empty());
         let info: StreamInfo = head.info.ok_or(Error::Malformed)?.try_into()?;
-        if range.with_records && !pieces.is_empty() {
-            check_records(&info.content_type, &records)?;
-        }
         Ok(ReadRange {
             info: ReportedInfo::new(info, head.proven),
             start: Offset(head.start),
@@ -231,7 +222,7 @@ impl NodeLink {
     ) -> Result<(v1::ReadChunk, Messages<v1::ReadChunk>), Error> {
         let mut request = traced(request);
         in_process::accept(&mut request);
-        let answer = self.client().read(request).await.map_err(|status| from_status(&status))?;
+        let answer = self.client().read(request).await.map_err(error_of)?;
         let mut chunks = in_process::response_messages(answer);
         loop {
             let chunk = next(&mut chunks).await?.ok_or(Error::Unavailable)?;
@@ -259,7 +250,7 @@ impl NodeLink {
         };
         let mut request = Request::new(request);
         in_process::accept(&mut request);
-        Ok(in_process::response_messages(self.client().tail(request).await.map_err(|status| from_status(&status))?))
+        Ok(in_process::response_messages(self.client().tail(request).await.map_err(error_of)?))
     }
 
     pub(crate) async fn list(
@@ -277,7 +268,7 @@ impl NodeLink {
             after: after.to_owned(),
             limit,
         };
-        let listed = self.client().list(request).await.map_err(|status| from_status(&status))?.into_inner();
+        let listed = self.client().list(request).await.map_err(error_of)?.into_inner();
         listed.items.iter().map(|item| StreamName::parse_stored(&item.name).map_err(|_| Error::Malformed)).collect()
     }
 
@@ -285,12 +276,12 @@ impl NodeLink {
     pub(crate) async fn follow(&self, request: v1::FollowRequest) -> Result<Messages<v1::FollowEvent>, Error> {
         let mut request = Request::new(request);
         in_process::accept(&mut request);
-        Ok(in_process::response_messages(self.client().follow(request).await.map_err(unless_unknown)?))
+        Ok(in_process::response_messages(self.client().follow(request).await.map_err(error_of)?))
     }
 
     /// Selected streams that changed since a time, and the first name of the next search.
     pub(crate) async fn list_changed(&self, request: v1::ListChangedRequest) -> Result<ChangedPage, Error> {
-        let found = self.client().list_changed(request).await.map_err(unless_unknown)?.into_inner();
+        let found = self.client().list_changed(request).await.map_err(error_of)?.into_inner();
         let stream = |v1::ListItem { name, info }| -> Result<_, Error> {
             let name = StreamName::parse_stored(&name).map_err(|_| Error::Malformed)?;
             Ok((name, info.ok_or(Error::Malformed)?.try_into()?))
@@ -301,12 +292,12 @@ impl NodeLink {
     /// Makes the node remember recent changes, and moves the time of the groups that it leads up to `time`.
     pub(crate) async fn keep_changes(&self, time: Millis) -> Result<(), Error> {
         let request = v1::KeepChangesRequest { time_ms: time.0 };
-        self.client().keep_changes(request).await.map(drop).map_err(unless_unknown)
+        self.client().keep_changes(request).await.map(drop).map_err(error_of)
     }
 
     /// Leaves the activity of this gateway's folds at the node.
     pub(crate) async fn report_folds(&self, report: FoldReport) -> Result<(), Error> {
-        admin_client(self.0.channel.clone()).report_folds(report).await.map(drop).map_err(unless_unknown)
+        admin_client(self.0.channel.clone()).report_folds(report).await.map(drop).map_err(error_of)
     }
 
     /// The status of the node. Only reads.
@@ -316,21 +307,21 @@ impl NodeLink {
 
     /// The first forks of a stream.
     pub(crate) async fn list_forks(&self, target: TargetRef) -> Result<Vec<StreamKey>, Error> {
-        let listed = self.client().list_forks(traced(v1::Target::from(target))).await.map_err(unless_unknown)?;
+        let listed = self.client().list_forks(traced(v1::Target::from(target))).await.map_err(error_of)?;
         let key = |path: &String| path.split_once('/').and_then(|(bucket, name)| StreamKey::parse(bucket, name).ok());
         Ok(listed.into_inner().forks.iter().filter_map(key).collect())
     }
 
     /// The timers of a stream.
     pub(crate) async fn list_timers(&self, target: TargetRef) -> Result<TimerList, Error> {
-        let listed = self.client().list_timers(traced(v1::Target::from(target))).await.map_err(unless_unknown)?;
+        let listed = self.client().list_timers(traced(v1::Target::from(target))).await.map_err(error_of)?;
         wire::timer::decode_list(listed.into_inner().list)
     }
 
     /// A stream and its snapshots.
     pub(crate) async fn list_snapshots(&self, target: TargetRef, touch: bool) -> Result<StreamSnapshots, Error> {
         let request = v1::ListSnapshotsRequest { target: Some(target.into()), touch };
-        let listed = self.client().list_snapshots(traced(request)).await.map_err(unless_unknown)?;
+        let listed = self.client().list_snapshots(traced(request)).await.map_err(error_of)?;
         let v1::ListSnapshotsReply { info, snapshots, retired_base } = listed.into_inner();
         let snapshot = |v1::ListedSnapshot { snapshot, time_ms }| {
             Ok((snapshot.ok_or(Error::Malformed)?.try_into()?, Millis(time_ms)))
@@ -340,24 +331,11 @@ impl NodeLink {
         Ok(StreamSnapshots { info: info.ok_or(Error::Malformed)?.try_into()?, snapshots, retired_base })
     }
 
-    /// The settings of a bucket. Also whether all nodes know a new feature.
-    pub(crate) async fn describe_bucket(
-        &self,
-        bucket: &BucketName,
-        feature: Option<NewFeature>,
-    ) -> Result<(BucketSettings, bool), Error> {
-        let request = v1::DescribeBucketRequest {
-            bucket: bucket.to_string(),
-            will_configure: feature == Some(NewFeature::BucketSettings),
-            will_set_max_snapshots: feature == Some(NewFeature::MaxSnapshots),
-        };
-        let described = self.client().describe_bucket(request).await.map_err(|status| from_status(&status))?;
-        let v1::DescribeBucketReply { ack, settings, can_configure, can_set_max_snapshots } = described.into_inner();
-        let settings = match settings.is_empty() {
-            true => BucketSettings::new(wire::decode_ack(ack)?),
-            false => wire::decode_settings(&settings)?,
-        };
-        Ok((settings, can_configure || can_set_max_snapshots))
+    /// The settings of a bucket.
+    pub(crate) async fn describe_bucket(&self, bucket: &BucketName) -> Result<BucketSettings, Error> {
+        let request = v1::DescribeBucketRequest { bucket: bucket.to_string() };
+        let described = self.client().describe_bucket(request).await.map_err(error_of)?;
+        wire::decode_settings(&described.into_inner().settings)
     }
 
     /// A page of buckets, and whether more follow.
@@ -365,7 +343,7 @@ impl NodeLink {
         &self,
         request: v1::ListBucketsRequest,
     ) -> Result<(Vec<(BucketName, BucketSettings)>, bool), Error> {
-        let listed = self.client().list_buckets(traced(request)).await.map_err(unless_unknown)?.into_inner();
+        let listed = self.client().list_buckets(traced(request)).await.map_err(error_of)?.into_inner();
         let bucket = |v1::ListedBucket { name, settings }| {
             Ok((BucketName::parse(&name).map_err(|_| Error::Malformed)?, wire::decode_settings(&settings)?))
         };
@@ -383,21 +361,8 @@ pub(crate) fn record_ends(records: Vec<v1::Record>) -> Vec<RecordEnd> {
     records.into_iter().map(|record| RecordEnd { end: Offset(record.end), time: Millis(record.time_ms) }).collect()
 }
 
-/// Checks that a range which is not empty lists its records. Nodes of earlier versions do not know them. Only JSON shows
-/// its messages without them.
-///
-/// # Errors
-/// [`Error::UpgradePending`].
-pub(crate) fn check_records(content_type: &ContentType, records: &[v1::Record]) -> Result<(), Error> {
-    match records.is_empty() && !content_type.is_json() {
-        true => Err(Error::UpgradePending),
-        false => Ok(()),
-    }
-}
-
-/// The error of a call that nodes of earlier versions do not know.
-fn unless_unknown(status: Status) -> Error {
-    if is_unknown_call(&status) { Error::UpgradePending } else { from_status(&status) }
+fn error_of(status: Status) -> Error {
+    from_status(&status)
 }
 
 /// A request with the trace context of the HTTP request that caused it.
@@ -410,5 +375,5 @@ fn traced<T>(message: T) -> Request<T> {
 }
 
 async fn next<M>(messages: &mut Messages<M>) -> Result<Option<M>, Error> {
-    messages.next().await.transpose().map_err(|status| from_status(&status))
+    messages.next().await.transpose().map_err(error_of)
 }

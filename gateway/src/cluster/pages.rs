@@ -343,7 +343,7 @@ async fn first_range(
 ) -> Result<(GroupId, ReadRange), Error> {
     let own = |from: ReadFrom, touch: bool| own_range(cluster, key, from, touch, extent, Room::new(&extent));
     let ReadFrom::Time(time) = from else { return own(from, touch).await };
-    let (group, found) = own(from, touch).await.map_err(|error| upgrade_pending(&error))?;
+    let (group, found) = own(from, touch).await?;
     // Inherited records may be of this time, too.
     let Some(fork) = found.info.fork().filter(|fork| found.start < fork.at) else { return Ok((group, found)) };
     let start = inherited_start(cluster, fork, time).await?.max(found.info.earliest_at_least());
@@ -443,17 +443,12 @@ async fn inherited_start(cluster: &Cluster, fork: &ForkLink, time: Millis) -> Re
             applied_is_enough: false,
         };
         let read = cluster.read(&link.source, Some(link.source_id), request).await;
-        let (_, range) = read.map_err(|error| upgrade_pending(&error))?;
+        let (_, range) = read?;
         match range.info.fork().filter(|further| range.start < further.at) {
             Some(further) => link = ForkLink { at: further.at.min(link.at), ..further.clone() },
             None => return Ok(range.start.min(link.at)),
         }
     }
-}
-
-/// The error of a search for a time. A node of an earlier version cannot decode the request.
-fn upgrade_pending(error: &Error) -> Error {
-    if *error == Error::Malformed { Error::UpgradePending } else { error.clone() }
 }
 
 /// Reads inherited bytes from the source that owns them, which may be several forks away.

@@ -6,7 +6,7 @@ use ursula_common::limits::SELECTED_MAX;
 use ursula_common::selection::Part;
 use ursula_common::verb::StreamInfo;
 use ursula_common::{CommitPosition, Error, GroupId, Selection, StreamKey, StreamName};
-use ursula_proto::{from_status, is_unknown_call, v1};
+use ursula_proto::{from_status, v1};
 
 use super::{Cluster, ReadCandidate};
 
@@ -18,36 +18,30 @@ pub(crate) struct RecentStreams {
 }
 
 impl Cluster {
-    /// The selected streams of a group that changed after a position. `None` from a node of an earlier version.
+    /// The selected streams of a group that changed after a position.
     pub(crate) async fn recent_streams(
         &self,
         group: GroupId,
         selection: &Selection,
         after: Option<CommitPosition>,
-    ) -> Result<Option<RecentStreams>, Error> {
+    ) -> Result<RecentStreams, Error> {
         let list = |candidate: ReadCandidate| async move {
             let request = v1::ListRecentRequest {
                 group: group.0,
                 selection: Some(selection.into()),
                 after: after.map(Into::into),
             };
-            match candidate.link.client().list_recent(request).await {
-                Ok(reply) => Ok(Some(reply.into_inner())),
-                Err(status) if is_unknown_call(&status) => Ok(None),
-                Err(status) => Err(from_status(&status)),
-            }
+            candidate.link.client().list_recent(request).await.map_err(|status| from_status(&status))
         };
-        let Some(v1::ListRecentReply { position, is_complete, items, removed }) = self.ask(group, list).await? else {
-            return Ok(None);
-        };
+        let v1::ListRecentReply { position, is_complete, items, removed } = self.ask(group, list).await?.into_inner();
+
         let mut changed: Vec<_> = removed.into_iter().map(|name| (name, None)).collect();
         for v1::ListItem { name, info } in items {
             changed.push((name, Some(info.ok_or(Error::Malformed)?.try_into()?)));
         }
-        Ok(Some(RecentStreams {
-            position: position.ok_or(Error::Malformed)?.into(),
-            changed: is_complete.then_some(changed),
-        }))
+
+        let position = position.ok_or(Error::Malformed)?.into();
+        Ok(RecentStreams { position, changed: is_complete.then_some(changed) })
     }
 
     /// The groups that can have selected streams, each with its share of the selection in pieces that fit into a request.

@@ -11,9 +11,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, timeout};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
+use ursula_common::logs::LoggedReasons;
 use ursula_common::task::spawn;
-use ursula_common::{GroupId, NodeId};
+use ursula_common::{Error, GroupId, NodeId};
 
 use super::contact::ContactWatch;
 use super::link::NodeLink;
@@ -33,12 +34,18 @@ const RETURN_AFTER_PINGS: u32 = 10;
 /// The task that watches all routes.
 #[derive(Clone)]
 pub(super) struct Routes {
-    pub(super) views: SharedView,
-    pub(super) contact: Arc<ContactWatch>,
-    pub(super) metrics: Arc<Metrics>,
+    views: SharedView,
+    contact: Arc<ContactWatch>,
+    /// Nodes below the floor, by their id.
+    refused: Arc<LoggedReasons>,
+    metrics: Arc<Metrics>,
 }
 
 impl Routes {
+    pub(super) fn new(views: SharedView, contact: Arc<ContactWatch>, metrics: Arc<Metrics>) -> Routes {
+        Routes { views, contact, refused: Arc::default(), metrics }
+    }
+
     /// Runs until the task is aborted.
     pub(super) async fn run(self) {
         let is_known = self.views.subscribe().wait_for(|view| view.is_known()).await.is_ok();
@@ -139,7 +146,15 @@ impl Routes {
     }
 
     async fn ping(self, node: NodeId, link: NodeLink) -> bool {
-        let Ok(Ok(reply)) = timeout(PING_TIMEOUT, link.ping()).await else { return false };
+        let reply = match timeout(PING_TIMEOUT, link.ping()).await {
+            Ok(Ok(reply)) => reply,
+            Ok(Err(Error::ClusterRefused { reason })) if self.refused.is_due(&node.to_string(), &reason) => {
+                error!(%node, "{reason}");
+                return false;
+            }
+            Ok(Err(_)) | Err(_) => return false,
+        };
+
         self.contact.answered(reply.has_quorum);
         for led in reply.led {
             self.views.observe_claim(GroupId(led.group), node, led.term);

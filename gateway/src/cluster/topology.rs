@@ -86,6 +86,10 @@ impl TopologyFollower {
             Ok(Err(status)) => return FollowResult::Failed(reason(&status)),
             Err(_) => return FollowResult::Failed(format!("no answer within {} s", SILENCE_MAX.as_secs())),
         };
+        if let Ok(Err(Error::ClusterRefused { reason })) = timeout(SILENCE_MAX, link.ping()).await {
+            return FollowResult::Failed(reason.to_string());
+        }
+
         let since = Instant::now();
         let mut result = FollowResult::Failed("it does not know the cluster yet".to_owned());
         loop {

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tonic::Status;
-use ursula_common::{CommitPosition, Error, Millis, Selection};
+use ursula_common::{CommitPosition, Millis, Selection};
 use ursula_proto::in_process::Messages;
-use ursula_proto::{to_status, v1};
+use ursula_proto::v1;
 
 use super::fake::broken;
 use super::stored::Stored;
@@ -32,8 +31,6 @@ struct Log {
     forgotten: u64,
     /// How often feeds were broken.
     breaks: u64,
-    /// Whether the node is too old for feeds.
-    is_old: bool,
 }
 
 fn position(index: u64) -> CommitPosition {
@@ -71,22 +68,14 @@ impl FakeChanges {
         self.log.send_modify(|log| log.forgotten = log.entries.len() as u64);
     }
 
-    /// Whether the node refuses feeds like one of an earlier version.
-    pub(crate) fn be_old(&self, is_old: bool) {
-        self.log.send_modify(|log| log.is_old = is_old);
-    }
-
     /// Requests for feeds that have no end.
     pub(crate) fn feeds(&self) -> Vec<v1::FollowRequest> {
         let requests = self.requests.lock();
         requests.iter().filter(|request| request.until == 0).cloned().collect()
     }
 
-    pub(super) fn follow(self: &Arc<Self>, request: v1::FollowRequest) -> Result<Messages<v1::FollowEvent>, Status> {
+    pub(super) fn follow(self: &Arc<Self>, request: v1::FollowRequest) -> Messages<v1::FollowEvent> {
         let log = self.log.subscribe();
-        if log.borrow().is_old {
-            return Err(Status::unimplemented(""));
-        }
         self.requests.lock().push(request.clone());
         let selections: Vec<Selection> =
             request.selections.into_iter().map(|selection| selection.try_into().expect("a selection")).collect();
@@ -126,19 +115,15 @@ impl FakeChanges {
                 Some((Ok(event), (log, at, None)))
             }
         };
-        Ok(stream::unfold(feed, next).boxed())
+        stream::unfold(feed, next).boxed()
     }
 
-    pub(super) fn keep(&self, request: &v1::KeepChangesRequest) -> Result<(), Status> {
-        if self.log.borrow().is_old {
-            return Err(to_status(Error::Malformed));
-        }
+    pub(super) fn keep(&self, request: &v1::KeepChangesRequest) {
         self.kept.lock().push(request.time_ms);
         let last = position(self.log.borrow().entries.len() as u64);
         if last.time.0 < request.time_ms {
             self.push(v1::StreamChange::default());
         }
-        Ok(())
     }
 }
 

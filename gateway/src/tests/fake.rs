@@ -13,7 +13,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use ursula_common::placement::SLOTS;
 use ursula_common::verb::{Ack, BucketSettings};
-use ursula_common::wire::{encode_ack, encode_settings};
+use ursula_common::wire::encode_settings;
 use ursula_common::{BucketName, Error, NodeId};
 use ursula_proto::in_process::Messages;
 use ursula_proto::{NodeChannel, local, node_server, to_status, v1};
@@ -74,8 +74,7 @@ struct Inner {
     role: watch::Sender<Role>,
     buckets: Mutex<BTreeMap<String, BucketSettings>>,
     bucket_lookups: AtomicUsize,
-    knows_settings: AtomicBool,
-    knows_max_snapshots: AtomicBool,
+    is_below_floor: AtomicBool,
 }
 
 impl FakeNode {
@@ -106,8 +105,7 @@ impl FakeNode {
             role,
             buckets: Mutex::new(BTreeMap::from([(OFFLOADED.to_owned(), BucketSettings::new(Ack::Offloaded))])),
             bucket_lookups: AtomicUsize::new(0),
-            knows_settings: AtomicBool::new(false),
-            knows_max_snapshots: AtomicBool::new(false),
+            is_below_floor: AtomicBool::new(false),
         };
         FakeNode { id, inner: Arc::new(inner), lanes }
     }
@@ -194,14 +192,9 @@ impl FakeNode {
         self.inner.bucket_lookups.load(Ordering::Relaxed)
     }
 
-    /// From now on all storage nodes know the op that changes settings of buckets.
-    pub(crate) fn know_settings(&self) {
-        self.inner.knows_settings.store(true, Ordering::Relaxed);
-    }
-
-    /// From now on all storage nodes know streams with several snapshots.
-    pub(crate) fn know_max_snapshots(&self) {
-        self.inner.knows_max_snapshots.store(true, Ordering::Relaxed);
+    /// Whether the node runs a release that has no pings.
+    pub(crate) fn be_below_floor(&self, is_below: bool) {
+        self.inner.is_below_floor.store(is_below, Ordering::Relaxed);
     }
 
     /// Sends a topology to all gateways that follow this node.
@@ -364,7 +357,7 @@ impl v1::node_server::Node for Service {
             return Ok(Response::new(groups.follow(request.into_inner())));
         }
         let changes = self.0.changes.lock().clone();
-        Ok(Response::new(self.guard(changes.follow(request.into_inner())?)))
+        Ok(Response::new(self.guard(changes.follow(request.into_inner()))))
     }
 
     async fn list_changed(
@@ -379,7 +372,7 @@ impl v1::node_server::Node for Service {
     }
 
     async fn list_recent(&self, _: Request<v1::ListRecentRequest>) -> Result<Response<v1::ListRecentReply>, Status> {
-        Err(Status::unimplemented(""))
+        Err(Status::unimplemented("no test needs this call"))
     }
 
     async fn keep_changes(
@@ -389,7 +382,7 @@ impl v1::node_server::Node for Service {
         self.alive().await?;
         match self.0.groups.get() {
             Some(groups) => groups.move_time(request.into_inner().time_ms),
-            None => self.0.changes.lock().keep(&request.into_inner())?,
+            None => self.0.changes.lock().keep(&request.into_inner()),
         }
         Ok(Response::new(v1::KeepChangesReply {}))
     }
@@ -405,11 +398,11 @@ impl v1::node_server::Node for Service {
     }
 
     async fn list_forks(&self, _: Request<v1::Target>) -> Result<Response<v1::ListForksReply>, Status> {
-        Err(Status::unimplemented("a node of an earlier version"))
+        Err(Status::unimplemented("no test needs this call"))
     }
 
     async fn list_timers(&self, _: Request<v1::Target>) -> Result<Response<v1::ListTimersReply>, Status> {
-        Err(Status::unimplemented("a node of an earlier version"))
+        Err(Status::unimplemented("no test needs this call"))
     }
 
     async fn find(&self, request: Request<v1::FindRequest>) -> Result<Response<v1::FindReply>, Status> {
@@ -417,27 +410,24 @@ impl v1::node_server::Node for Service {
     }
 
     async fn list_stored(&self, _: Request<v1::ListStoredRequest>) -> Result<Response<v1::ListStoredReply>, Status> {
-        Err(Status::unimplemented("a node of an earlier version"))
+        Err(Status::unimplemented("no test needs this call"))
     }
 
     async fn list_buckets(&self, _: Request<v1::ListBucketsRequest>) -> Result<Response<v1::ListBucketsReply>, Status> {
-        Err(Status::unimplemented("a node of an earlier version"))
+        Err(Status::unimplemented("no test needs this call"))
     }
 
     async fn describe_purges(
         &self,
         _: Request<v1::DescribePurgesRequest>,
     ) -> Result<Response<v1::DescribePurgesReply>, Status> {
-        Err(Status::unimplemented("a node of an earlier version"))
+        Err(Status::unimplemented("no test needs this call"))
     }
 
     async fn list_snapshots(
         &self,
         request: Request<v1::ListSnapshotsRequest>,
     ) -> Result<Response<v1::ListSnapshotsReply>, Status> {
-        if !self.0.knows_max_snapshots.load(Ordering::Relaxed) {
-            return Err(Status::unimplemented("an earlier version"));
-        }
         let v1::ListSnapshotsRequest { target, touch } = request.into_inner();
         let stored = self.stored(target.as_ref()).await?;
         self.refusal().map_or(Ok(()), Err)?;
@@ -452,23 +442,17 @@ impl v1::node_server::Node for Service {
     ) -> Result<Response<v1::DescribeBucketReply>, Status> {
         self.0.bucket_lookups.fetch_add(1, Ordering::Relaxed);
         self.alive().await?;
-        let v1::DescribeBucketRequest { bucket, will_configure, will_set_max_snapshots } = request.into_inner();
-        let known = self.0.buckets.lock().get(&bucket).copied();
-        let settings = match known {
-            None if !will_configure && !will_set_max_snapshots => return Err(to_status(Error::BucketNotFound)),
-            known => known.unwrap_or_default(),
-        };
-        Ok(Response::new(v1::DescribeBucketReply {
-            ack: encode_ack(settings.ack),
-            settings: encode_settings(settings).into(),
-            can_configure: will_configure && self.0.knows_settings.load(Ordering::Relaxed),
-            can_set_max_snapshots: will_set_max_snapshots && self.0.knows_max_snapshots.load(Ordering::Relaxed),
-        }))
+        let known = self.0.buckets.lock().get(&request.get_ref().bucket).copied();
+        let settings = known.ok_or_else(|| to_status(Error::BucketNotFound))?;
+        Ok(Response::new(v1::DescribeBucketReply { settings: encode_settings(settings).into(), ..Default::default() }))
     }
 
     async fn ping(&self, _: Request<v1::PingRequest>) -> Result<Response<v1::PingReply>, Status> {
         self.alive().await?;
-        Err(Status::unimplemented("a node of an earlier version"))
+        if self.0.is_below_floor.load(Ordering::Relaxed) {
+            return Err(Status::unimplemented(""));
+        }
+        Ok(Response::new(v1::PingReply { has_quorum: true, led: Vec::new() }))
     }
 
     async fn watch_topology(

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,8 +32,6 @@ pub(crate) struct Stored {
     pub(crate) reads: Mutex<Vec<u64>>,
     /// How often it was described by a request that counts as an access.
     pub(crate) visits: AtomicUsize,
-    /// Whether the node does not know records, like those of earlier versions.
-    forgets_records: AtomicBool,
     /// If set, the response to all reads.
     pub(crate) scripted: Mutex<Option<Vec<v1::ReadChunk>>>,
 }
@@ -72,7 +70,6 @@ impl Stored {
             tails: Mutex::default(),
             reads: Mutex::default(),
             visits: AtomicUsize::default(),
-            forgets_records: AtomicBool::default(),
             scripted: Mutex::default(),
         }
     }
@@ -89,14 +86,9 @@ impl Stored {
         });
     }
 
-    /// Behaves like a node of an earlier version.
-    pub(crate) fn forget_records(&self) {
-        self.forgets_records.store(true, Ordering::Relaxed);
-    }
-
     /// The records that end in a range of own bytes. The first one of the stream was committed after a second, and so on.
     fn records(&self, state: &State, range: Range<usize>, is_wanted: bool) -> Vec<v1::Record> {
-        if !is_wanted || self.forgets_records.load(Ordering::Relaxed) {
+        if !is_wanted {
             return Vec::new();
         }
         let starts = [0].into_iter().chain(state.ends.iter().copied());
@@ -266,8 +258,7 @@ impl Stored {
         }
         let wanted = first.saturating_add(usize::try_from(request.bytes_max).unwrap_or(usize::MAX));
         let mut end = *state.ends.iter().find(|end| **end >= wanted).unwrap_or(&state.bytes.len());
-        if let Some(within) = request.within_bytes.filter(|_| !is_json && !self.forgets_records.load(Ordering::Relaxed))
-        {
+        if let Some(within) = request.within_bytes.filter(|_| !is_json) {
             let most = first.saturating_add(usize::try_from(within).unwrap_or(usize::MAX));
             let after = || state.ends.iter().copied().filter(move |end| *end > first);
             end = end.min(after().filter(|end| *end <= most).max().or(after().min()).unwrap_or(end));

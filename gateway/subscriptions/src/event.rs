@@ -163,7 +163,7 @@ pub enum Note {
     },
     /// Webhooks have a short list of at most so many streams.
     ShortList(usize),
-    /// A gateway of an earlier version has stopped at this limit, or goes on again. It has no effect.
+    /// A gateway before 0.4.0 has stopped at this limit, or goes on again. It has no effect.
     Exceeded(Option<String>),
 }
 

@@ -96,7 +96,7 @@ impl From<&StreamInfo> for Tail {
             tail: info.tail,
             is_closed: info.closed,
             created: info.created.time(),
-            // Nodes of earlier versions do not say.
+            // The time is not known for data of 0.1.0.
             appended: if info.appended == Stamp(0) { Millis(u64::MAX) } else { info.appended.time() },
             found: None,
             former: info.former.as_slice().into(),

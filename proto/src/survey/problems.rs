@@ -154,11 +154,6 @@ fn of_node(node: NodeId, status: &NodeStatus) -> Vec<Problem> {
     let mut reports = Vec::new();
     let mut report = |runbook: Runbook, message| reports.push(runbook.problem(message));
     let is_full = status.disk.is_some_and(|disk| disk.full);
-    // Nodes of earlier versions do not give reasons in `unfit`.
-    if is_full && status.unfit.is_empty() {
-        let reason = "the disk of its `data_dir` has less than `disk_reserve_bytes` free. Free some space";
-        report(Runbook::DiskNearlyFull, format!("node {node} refuses appends: {reason}"));
-    }
     if !status.unfit.is_empty() {
         let runbook = if is_full { Runbook::DiskNearlyFull } else { Runbook::UnfitToLead };
         let reasons = status.unfit.join(", ");

@@ -133,7 +133,7 @@ pub struct Head {
 /// The version of the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Version {
-    /// Records have the time of their pack. Nodes of earlier versions read only this format.
+    /// Records have the time of their pack.
     V1,
     /// Records have their own commit times.
     V2,

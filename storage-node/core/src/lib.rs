@@ -70,7 +70,6 @@ pub use pack_metadata::{PackMetadata, StreamMetadata, encode_stream_metadata};
 pub use purge::{GroupPurge, Purge, Purges, Requests, StorePurge};
 pub use query::{ChangedQuery, ChangedStreams, ListedStreams, Stats, StreamRange};
 pub use quota::share::MissingAllotment;
-pub use snapshot::snapshot_time;
 pub use state::State;
 pub use stored_list::{StoredPage, StoredQuery, StoredStream};
 pub use streams::Evicted;

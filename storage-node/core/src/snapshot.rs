@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use prost::Message;
-use ursula_common::{GroupId, Millis, StreamId, StreamKey};
+use ursula_common::{GroupId, StreamId, StreamKey};
 
 use self::record::{Kind, Record};
 use crate::stream::Stream;
@@ -119,15 +119,6 @@ fn chunks(mut records: impl Iterator<Item = Kind>) -> impl Iterator<Item = Vec<u
         }
         (!chunk.is_empty()).then(|| std::mem::take(&mut chunk))
     })
-}
-
-/// The time of the last command in a snapshot, from its first part. No record of the group was committed later.
-pub fn snapshot_time(first: &[u8]) -> Option<Millis> {
-    let record = Record::decode_length_delimited(first.strip_prefix(&[VERSION])?).ok()?;
-    match record.kind? {
-        Kind::Head(head) => Some(Millis(head.now)),
-        _ => None,
-    }
 }
 
 /// The metadata of a pack: a snapshot with only those streams that are whole in the pack. It describes them as

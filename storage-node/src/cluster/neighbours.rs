@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
-use ursula_common::{Error, GroupId, Millis, NodeId};
-use ursula_proto::{admin, admin_client, from_status, node_client, v1};
+use ursula_common::{GroupId, Millis, NodeId};
+use ursula_proto::{admin, admin_client, node_client, v1};
 
 use super::ClusterController;
 use crate::fitness::{PeerReport, Reading};
@@ -33,7 +33,7 @@ async fn follow_condition(controller: &ClusterController, node: NodeId) {
             let mut client = admin_client(channel);
             let asked = Instant::now();
             let answer = timeout(CONDITION_TIMEOUT, client.condition(admin::v1::ConditionRequest {})).await;
-            match answer.map(|answer| answer.map_err(|status| from_status(&status))) {
+            match answer {
                 // This process was paused, so it is unknown when the other clock was read.
                 Ok(Ok(_)) if asked.elapsed() > CONDITION_TIMEOUT => {}
                 Ok(Ok(condition)) => {
@@ -49,8 +49,6 @@ async fn follow_condition(controller: &ClusterController, node: NodeId) {
                     };
                     fitness.record_report(node, report);
                 }
-                // An earlier version without this call.
-                Ok(Err(Error::Malformed)) => fitness.record_report(node, PeerReport::new(true)),
                 // No reply: its last report expires by itself.
                 Ok(Err(_)) | Err(_) => {}
             }

@@ -287,7 +287,7 @@ impl Core {
         };
         let publishes = spawn_local(publish_leader(group.clone(), self.signals.leads.clone())).abort_handle();
         let packs = object_store.clone().map(|object_store| {
-            let offloader = Offloader::new(group.clone(), object_store, self.peers.clone());
+            let offloader = Offloader::new(group.clone(), object_store);
             spawn_local(offloader.run()).abort_handle()
         });
         let compacts = object_store.clone().map(|object_store| {
@@ -300,7 +300,7 @@ impl Core {
             async move { directory.propose(GroupId::META, Op::AskAllotment(request)).await }
         };
         let allots = spawn_local(group.clone().request_allotments(ask)).abort_handle();
-        let exempts = spawn_local(group.clone().exempt_internal_streams(self.peers.clone())).abort_handle();
+        let exempts = spawn_local(group.clone().exempt_internal_streams()).abort_handle();
         let reaches = {
             let fitness = self.signals.fitness.clone();
             let report = move |why| fitness.set_reason(Reason::HistoryUnreachable, id.0 as usize, why);

@@ -85,7 +85,7 @@ impl Core {
                 group.start_upkeep();
                 group.watch_availability(self.signals.has_gateway());
                 group.start_timers();
-                group.start_wanted_rules(&self.peers);
+                group.start_wanted_rules();
                 outbox.send_again();
                 group.drop_abandoned_held();
                 group.drop_abandoned_ops();

@@ -150,5 +150,5 @@ pub(super) fn check_protocol(name: &str, status: &NodeStatus) -> Result<(), Stri
     if status.protocol < PROTOCOL_MIN || status.protocol_min > PROTOCOL {
         return Err(format!("{name} runs version {}, which is not compatible with that of this node", status.version));
     }
-    Ok(())
+    status.check_release()
 }

@@ -1,24 +1,17 @@
-//! Starts new rules of the state machine when all replicas know them. A replica of an earlier version would decide
-//! commands in another way, or could not read them, and its state would diverge.
-//!
-//! A new op names its feature level, and needs nothing here. The rules from before there were levels each have an op that starts
-//! them, because a cluster without a level may have nodes that know only some.
+//! Keeps ops back until all replicas can apply them, and starts the rules that are older than feature levels. See
+//! `docs/adr/0075-servers-have-a-floor.md`.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::time::sleep;
 use ursula_cold::pack::Version;
-use ursula_common::task::spawn_local;
 use ursula_common::verb::Op;
-use ursula_common::{Error, FeatureLevel, NodeId};
+use ursula_common::{Error, FeatureLevel};
 
 use super::Group;
-use crate::peers::Peers;
 
-/// Pause between two attempts to exempt internal streams, while a replica does not support that or does not answer.
+/// Pause between two attempts to exempt internal streams.
 const EXEMPTION_PAUSE: Duration = Duration::from_millis(500);
 
 impl Group {
@@ -28,18 +21,10 @@ impl Group {
         applied.max(*self.reported_level.borrow())
     }
 
-    /// Whether the meta group accepts settings of buckets. If not, the leader finds out soon whether all nodes know them.
-    pub(crate) fn request_bucket_settings(&self) -> bool {
+    /// Whether the meta group accepts settings of buckets. If not, the leader starts that rule soon.
+    fn request_bucket_settings(&self) -> bool {
         let is_enabled = self.state.borrow().streams().bucket_settings_enabled();
         self.settings_wanted.set(!is_enabled);
-        is_enabled
-    }
-
-    /// Whether the meta group knows that every node supports streams with several snapshots. If not, the leader finds out
-    /// soon.
-    pub(crate) fn request_max_snapshots(&self) -> bool {
-        let is_enabled = self.state.borrow().streams().max_snapshots_enabled();
-        self.max_snapshots_wanted.set(!is_enabled);
         is_enabled
     }
 
@@ -51,11 +36,11 @@ impl Group {
     }
 
     /// Takes internal streams out of the quotas as soon as that is wanted: the next op may be refused because of them.
-    pub(crate) async fn exempt_internal_streams(self: Rc<Self>, peers: Peers) {
+    pub(crate) async fn exempt_internal_streams(self: Rc<Self>) {
         loop {
             self.exemption_wanted.notified().await;
             if self.replica.leads() && !self.state.borrow().streams().exempts_internal_streams() {
-                self.start_rule(&peers, Op::ExemptInternalStreams, self.members()).await;
+                self.propose_own(Op::ExemptInternalStreams).await;
                 sleep(EXEMPTION_PAUSE).await;
             }
         }
@@ -70,38 +55,14 @@ impl Group {
         (is_early || configures && !self.request_bucket_settings()).then_some(Error::UpgradePending)
     }
 
-    /// Proposes the ops that start wanted rules, each after all other replicas have confirmed that they know it.
-    pub(crate) fn start_wanted_rules(self: &Rc<Self>, peers: &Peers) {
+    /// Proposes the ops that start wanted rules.
+    pub(crate) fn start_wanted_rules(&self) {
         if self.state.borrow_mut().take_eviction_request() {
-            self.spawn_rule(peers, Op::EvictProducers, self.members());
+            self.enqueue_own(Op::EvictProducers);
         }
-        // These concern every group, so a node must know them even if it has no replica of this group.
         if self.settings_wanted.take() {
-            self.spawn_rule(peers, Op::EnableBucketSettings, self.all_nodes());
+            self.enqueue_own(Op::EnableBucketSettings);
         }
-        if self.max_snapshots_wanted.take() {
-            self.spawn_rule(peers, Op::EnableMaxSnapshots, self.all_nodes());
-        }
-    }
-
-    fn all_nodes(&self) -> BTreeSet<NodeId> {
-        let state = self.state.borrow();
-        let nodes = state.streams().cluster().into_iter().flat_map(|cluster| cluster.members());
-        nodes.chain(self.members()).collect()
-    }
-
-    fn members(&self) -> BTreeSet<NodeId> {
-        self.replica.status(self.id).members()
-    }
-
-    fn spawn_rule(self: &Rc<Self>, peers: &Peers, start: Op, nodes: BTreeSet<NodeId>) {
-        let (group, peers) = (self.clone(), peers.clone());
-        spawn_local(async move { group.start_rule(&peers, start, nodes).await });
-    }
-
-    /// Lets packs contain commit times, if all replicas can read them.
-    pub(super) async fn enable_pack_times(&self, peers: &Peers) {
-        self.start_rule(peers, Op::EnablePackTimes, self.members()).await;
     }
 
     /// The format of the next packs.
@@ -112,17 +73,6 @@ impl Group {
             Version::V2
         } else {
             Version::V1
-        }
-    }
-
-    /// If a node does not answer, the next request for the rule triggers another attempt.
-    async fn start_rule(&self, peers: &Peers, start: Op, nodes: BTreeSet<NodeId>) {
-        // With a level, every node knows these rules, also one that is down.
-        let has_level = self.feature_level() >= FeatureLevel::FIRST;
-        let others = nodes.into_iter().filter(|node| !has_level && *node != peers.node());
-        let answers = join_all(others.map(|node| peers.knows(self.id, node, &start))).await;
-        if answers.into_iter().all(|knows| knows == Some(true)) {
-            self.propose_own(start).await;
         }
     }
 }

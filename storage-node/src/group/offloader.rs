@@ -21,15 +21,12 @@ use ursula_stream_core::{OffloadLag, PackPlan, PlannedStream, StreamRange};
 
 use super::Group;
 use crate::object_store::ObjectStore;
-use crate::peers::Peers;
 use crate::runtime;
 
 /// Interval between checks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// Pause after a failed pack. The store has its own backoff.
 const FAILED_PAUSE: Duration = Duration::from_secs(1);
-/// Interval between questions whether all replicas can read packs with commit times.
-const VERSION_INTERVAL: Duration = Duration::from_secs(10);
 /// Estimated memory for the metadata of a stream. At most half of a pack's budget goes to metadata.
 const RECORD_BYTES: u64 = 256;
 /// Lower bound of a plan: more may arrive while it waits for memory.
@@ -49,9 +46,6 @@ const STREAMS_AT_ONCE: usize = 1024;
 pub(crate) struct Offloader {
     group: Rc<Group>,
     object_store: ObjectStore,
-    peers: Peers,
-    /// When the other replicas were last asked for their versions.
-    versions_asked: Cell<Option<Instant>>,
     /// Nonce of the newest pack that was seen in this node's store.
     seen: Cell<Option<u64>>,
 }
@@ -64,8 +58,8 @@ struct Part {
 }
 
 impl Offloader {
-    pub(crate) fn new(group: Rc<Group>, object_store: ObjectStore, peers: Peers) -> Offloader {
-        Offloader { group, object_store, peers, versions_asked: Cell::new(None), seen: Cell::new(None) }
+    pub(crate) fn new(group: Rc<Group>, object_store: ObjectStore) -> Offloader {
+        Offloader { group, object_store, seen: Cell::new(None) }
     }
 
     /// Stores packs until the replica stops.
@@ -96,16 +90,14 @@ impl Offloader {
         }
     }
 
-    /// Lets packs contain commit times as soon as all replicas can read them, and before the first pack.
+    /// Lets packs contain commit times, before the first pack.
     async fn enable_times(&self) {
         let is_wanted = {
             let state = self.group.state.borrow();
             state.streams().offload_lag().is_some() && !state.streams().pack_times_enabled()
         };
-        let is_due = self.versions_asked.get().is_none_or(|asked| asked.elapsed() >= VERSION_INTERVAL);
-        if is_wanted && is_due {
-            self.versions_asked.set(Some(Instant::now()));
-            self.group.enable_pack_times(&self.peers).await;
+        if is_wanted {
+            self.group.propose_own(Op::EnablePackTimes).await;
         }
     }
 

@@ -270,7 +270,7 @@ impl GroupState {
         self.hot.borrow().records(self.group, stream, from, until)
     }
 
-    /// Whether to check that all replicas know [`Op::EvictProducers`]; see [`State::take_eviction_request`].
+    /// Whether to propose [`Op::EvictProducers`]; see [`State::take_eviction_request`].
     pub(crate) fn take_eviction_request(&mut self) -> bool {
         self.streams.take_eviction_request()
     }

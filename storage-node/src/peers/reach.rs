@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use ursula_proto::admin::v1::{DescribeRequest, NodeStatus};
-use ursula_proto::{admin_client, explain};
+use ursula_proto::{NodeChannel, admin_client, explain};
 
 use crate::platform::Connect;
 
@@ -27,7 +27,11 @@ pub(crate) async fn reach(connect: &Connect, address: &str, incarnation: u64) ->
 /// # Errors
 /// Why the node cannot be reached.
 pub(crate) async fn describe(connect: &Connect, address: &str) -> Result<NodeStatus, String> {
-    let channel = connect(address).map_err(|error| error.to_string())?;
+    status(connect(address).map_err(|error| error.to_string())?).await
+}
+
+/// The same over a channel.
+pub(super) async fn status(channel: NodeChannel) -> Result<NodeStatus, String> {
     match timeout(ANSWER_TIMEOUT, admin_client(channel).describe(DescribeRequest {})).await {
         Ok(Ok(status)) => Ok(status.into_inner()),
         Ok(Err(status)) => Err(explain(&status)),

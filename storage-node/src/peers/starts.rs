@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -50,8 +50,8 @@ pub(super) struct CopyDetector {
     /// Held from a comparison to the reaction. Otherwise the next comparison could let replicas start in between, and the
     /// process would end for no reason.
     merges: Mutex<()>,
-    /// Whether this detection has ended the process.
-    has_ended: AtomicBool,
+    /// Why the process was ended.
+    end_reason: OnceLock<String>,
     /// Until then replicas wait for another node to accept this one.
     accept_deadline: Instant,
     /// Whether any replica was started.
@@ -90,7 +90,7 @@ impl Peers {
             end,
             acceptance,
             merges: Mutex::default(),
-            has_ended: AtomicBool::new(false),
+            end_reason: OnceLock::new(),
             accept_deadline,
             has_replicas,
             recoveries,
@@ -98,9 +98,9 @@ impl Peers {
         });
     }
 
-    /// Whether the process ends because its replicas ran on an outdated copy of the directory.
-    pub(crate) fn ran_on_outdated_copy(&self) -> bool {
-        self.0.starts.get().is_some_and(|detector| detector.has_ended.load(Ordering::SeqCst))
+    /// Why the process ends, if the other nodes have shown that it must not run.
+    pub(crate) fn end_reason(&self) -> Option<String> {
+        self.0.starts.get()?.end_reason.get().cloned()
     }
 
     /// The start of this process, as counted in its data directory.
@@ -284,11 +284,25 @@ impl CopyDetector {
         );
         if self.has_replicas.load(Ordering::SeqCst) {
             error!("replicas run on the outdated copy already: the process ends. Start it again");
-            self.has_ended.store(true, Ordering::SeqCst);
-            self.end.send_replace(true);
+            self.end_process(
+                "the data directory is an outdated copy: start the node again, and it recovers from the other nodes",
+            );
         }
         // After the check, because replicas may start once no refusal is left.
         self.acceptance.send_replace(Acceptance::default());
+    }
+
+    fn end_process(&self, reason: &str) {
+        self.end_reason.get_or_init(|| reason.to_owned());
+        self.end.send_replace(true);
+    }
+
+    /// Ends the process beside a member below the floor. No replica starts, so that release can have the directory back.
+    fn check_releases(&self, statuses: &Statuses) -> io::Result<()> {
+        let mut members = statuses.iter().filter(|(node, status)| status.node == node.0 && !status.cluster.is_empty());
+        let checked = members.try_for_each(|(_, status)| status.check_release());
+
+        checked.inspect_err(|reason| self.end_process(reason)).map_err(io::Error::other)
     }
 
     fn recoveries(&self) -> MutexGuard<'_, BTreeMap<GroupId, Recovery>> {
@@ -322,6 +336,8 @@ impl CopyDetector {
             return Ok(None);
         }
         let (statuses, me) = (self.statuses(peers, PROGRESS_VALID_FOR).await, peers.node());
+        self.check_releases(&statuses)?;
+
         let matched = |(_, status): &(NodeId, &GroupStatus)| {
             status.progress.iter().find(|progress| progress.node == me.0).map(|progress| progress.matched)
         };

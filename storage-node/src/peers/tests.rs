@@ -459,7 +459,7 @@ async fn a_replica_that_starts_after_the_detection_does_not_end_the_process() {
     if !is_done {
         first.await.expect("accepted");
     }
-    assert!(!one.peers.ran_on_outdated_copy());
+    assert_eq!(one.peers.end_reason(), None);
 }
 
 #[tokio::test]
@@ -468,5 +468,5 @@ async fn a_cancelled_call_still_ends_a_process_whose_replicas_run_on_a_copy() {
     let (one, dir, reported) = outdated_node(folder.path());
     one.peers.check_recovered(GroupId(1), &RecoveredGroup::default()).await.expect("the replica starts");
     merge_halfway(pin!(one.peers.merge_later_starts(&caller(2), reported)), &dir).await;
-    assert!(one.peers.ran_on_outdated_copy());
+    assert!(one.peers.end_reason().is_some_and(|reason| reason.contains("outdated copy")));
 }

@@ -14,9 +14,9 @@ use super::future_times::{self, FutureTimes};
 use super::{Backup, BackupError, Copier, ImportTarget, MissingBytes, Plan, Scan, Store, Tracker, owner};
 use crate::runtime;
 
-/// How often groups are asked whether all their replicas can read packs with commit times.
+/// How often groups are asked whether they have started the rule for packs with commit times.
 const VERSION_TRIES: usize = 20;
-/// How often a step waits for a rule to start before it reports nodes of an earlier version.
+/// How often a step waits for a rule to start before it reports that.
 const QUIET_TRIES: usize = 20;
 
 /// The interface to the program that restores.
@@ -151,8 +151,7 @@ impl<G: Guide> Restore<'_, G> {
         })
     }
 
-    /// Waits until the leaders know that all replicas can read packs with commit times. Replicas of an earlier version
-    /// cannot, and then the records get the time of the restore.
+    /// Waits until the groups accept packs with commit times. Otherwise the records get the time of the restore.
     async fn wait_for_versions(
         &self,
         run: ImportRun,
@@ -163,14 +162,14 @@ impl<G: Guide> Restore<'_, G> {
             if older.is_empty() {
                 return Ok(());
             }
-            self.guide.pause("the nodes do not tell their versions").await?;
+            self.guide.pause("the groups do not accept commit times yet").await?;
             for group in older {
                 begun.extend(self.begin(group, run).await?.map(|one| (group, one)));
             }
         }
         let count = groups_of(Version::V1, begun).len();
         self.guide.progress(&format!(
-            "{count} groups have nodes of an earlier version: their records get the time of the restore as commit time"
+            "{count} groups do not accept commit times: their records get the time of the restore as commit time"
         ));
         Ok(())
     }

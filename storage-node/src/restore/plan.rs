@@ -357,7 +357,7 @@ impl Plan {
         } else if self.level >= FeatureLevel::FIRST {
             image.record_former();
         }
-        // Only keys are left here. Replicas of an earlier version would drop them, and so differ from the others.
+        // Only keys are left here. They need feature level 3, like the timers themselves.
         if self.level < FeatureLevel::UPKEEP {
             assert!(image.timers().is_empty(), "invariant: pending timers are restored only with their feature level");
             image.forget_timers();

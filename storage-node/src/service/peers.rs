@@ -44,6 +44,7 @@ impl v1::peer_server::Peer for PeerService {
 
     async fn exchange(&self, request: Request<Streaming<v1::Frame>>) -> Result<Response<Messages<v1::Frame>>, Status> {
         let caller = self.peers.admit(request.metadata()).map_err(refusal)?;
+        self.peers.check_release(&caller).await.map_err(refusal)?;
         self.peers.merge_caller_starts(&caller, request.metadata()).await?;
         let (peers, directory) = (self.peers.clone(), self.directory.clone());
         let shares_zone = self.peers.shares_zone(request.metadata());
@@ -106,7 +107,7 @@ impl v1::peer_server::Peer for PeerService {
 /// Decodes an op that one group may send to another; all other ops are refused.
 fn decode_group_op(op: Bytes) -> Result<Op, Error> {
     match wire::decode_op(op)? {
-        // A leader asks whether this node knows the op, and proposes it itself.
+        // Fallback for 0.4.0: its leaders ask in this way whether a node knows a rule, also before each snapshot.
         Op::EvictProducers
         | Op::EnableBucketSettings
         | Op::EnablePackTimes

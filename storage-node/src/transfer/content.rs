@@ -18,13 +18,6 @@ pub(crate) enum SnapshotData {
 }
 
 impl SnapshotData {
-    /// Sends the commit times of records too. Must be called before [`SnapshotData::next`].
-    pub(crate) fn add_times(&mut self) {
-        if let SnapshotData::Outgoing(outgoing) = self {
-            outgoing.add_times();
-        }
-    }
-
     /// The next bytes, or `None` at the end.
     ///
     /// # Errors

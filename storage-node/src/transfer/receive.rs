@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use ursula_common::{GroupId, Millis, Offset, Record, StreamId};
-use ursula_stream_core::snapshot_time;
 use ursula_wal::File;
 
 use super::{SnapshotData, kind};
@@ -114,12 +113,7 @@ pub(crate) async fn install(
                     let ((tables, output), root_at) = ended.ok_or_else(|| invalid("a table has no content"))?;
                     *tables = tables.pushed(Some(journal.blocking(move || output.finish(root_at)).await?));
                 }
-                kind::RECORDS => {
-                    // No record is later than the state.
-                    let latest = state.first().and_then(|first| snapshot_time(first));
-                    add(&arrived, group, body, Some(latest.unwrap_or_default()))?;
-                }
-                kind::TIMED_RECORDS => add(&arrived, group, body, None)?,
+                kind::TIMED_RECORDS => add(&arrived, group, body)?,
                 kind::END if table.is_none() => {
                     journal.sync().await?;
                     return Ok(Installed { state: ursula_common::pieces::join(&state), tables, arrived });
@@ -134,19 +128,18 @@ pub(crate) async fn install(
     Err(invalid("it is truncated"))
 }
 
-/// Adds the records of a section. With `latest` they have no commit times, and get this one.
-fn add(arrived: &RecordIndex, group: GroupId, mut body: Bytes, latest: Option<Millis>) -> io::Result<()> {
+/// Adds the records of a section.
+fn add(arrived: &RecordIndex, group: GroupId, mut body: Bytes) -> io::Result<()> {
     if body.len() < 16 {
         return Err(invalid("a section is too short"));
     }
     let (stream, start) = (StreamId(body.get_u64_le()), Offset(body.get_u64_le()));
     let mut records = Vec::new();
-    let head_bytes = if latest.is_some() { 4 } else { 12 };
     while !body.is_empty() {
-        if body.len() < head_bytes {
+        if body.len() < 12 {
             return Err(invalid("a record has no length"));
         }
-        let time = latest.unwrap_or_else(|| Millis(body.get_u64_le()));
+        let time = Millis(body.get_u64_le());
         let len = body.get_u32_le() as usize;
         if len == 0 || body.len() < len {
             return Err(invalid("the length of a record is wrong"));

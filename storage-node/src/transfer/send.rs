@@ -35,8 +35,6 @@ pub(crate) struct Outgoing {
     journal: Journal,
     _hold: Hold,
     section_bytes: usize,
-    /// Whether the receiver knows commit times.
-    has_times: bool,
     /// Reads the checkpoint, and blocks; `None` once it is read.
     open: Option<Box<dyn FnOnce() -> io::Result<Source> + Send>>,
     /// The rest of the state, and the kind of its sections.
@@ -65,7 +63,6 @@ impl Outgoing {
             record_index,
             _hold: hold,
             section_bytes,
-            has_times: false,
             open: Some(Box::new(open)),
             state: Default::default(),
             tables: Default::default(),
@@ -73,10 +70,6 @@ impl Outgoing {
             ranges: None,
             ended: false,
         }
-    }
-
-    pub(super) fn add_times(&mut self) {
-        self.has_times = true;
     }
 
     /// The next sections, or `None` at the end.
@@ -125,12 +118,11 @@ impl Outgoing {
             (self.ranges, self.streams) = ((streams.len() == READ_STREAMS_MAX).then_some(ranges), streams);
         }
         let found = self.record_index.read_many(self.group, &self.streams, self.section_bytes).await?;
-        let kind = if self.has_times { kind::TIMED_RECORDS } else { kind::RECORDS };
         for (range, found) in self.streams.iter_mut().zip(found) {
             range.start = range.end;
             // A stream that was deleted after the checkpoint has no bytes, and no reader.
             if !found.records.is_empty() {
-                sections::put(out, kind, &encode(range.stream, found.start, &found.records, self.has_times));
+                sections::put(out, kind::TIMED_RECORDS, &encode(range.stream, found.start, &found.records));
                 range.start = end_of(found.start, &found.records);
             }
         }
@@ -143,17 +135,14 @@ impl Outgoing {
     }
 }
 
-/// `stream (8), offset of the first record (8), { length (4), record }`, little endian. With times, that of each record (8) is
-/// before its length.
-fn encode(stream: StreamId, start: Offset, records: &[Record], has_times: bool) -> Vec<u8> {
+/// `stream (8), offset of the first record (8), { commit time (8), length (4), record }`, little endian.
+fn encode(stream: StreamId, start: Offset, records: &[Record]) -> Vec<u8> {
     let bytes: usize = records.iter().map(|record| 12 + record.data.len()).sum();
     let mut body = Vec::with_capacity(16 + bytes);
     body.put_u64_le(stream.0);
     body.put_u64_le(start.0);
     for Record { time, data } in records {
-        if has_times {
-            body.put_u64_le(time.0);
-        }
+        body.put_u64_le(time.0);
         body.put_u32_le(data.len() as u32);
         body.put_slice(data);
     }

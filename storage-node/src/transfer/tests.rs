@@ -139,8 +139,7 @@ async fn transfers_every_record() {
         };
         let streams: Vec<Vec<Record>> = (0..3).map(|stream| (1..300).map(|i| record(stream, i)).collect()).collect();
         let state = state(&from, &streams);
-        let mut outgoing = outgoing(&from, &state);
-        outgoing.add_times();
+        let outgoing = outgoing(&from, &state);
         let Installed { state: arrived, arrived: places, .. } =
             install(GROUP, &to.record_index, &Tables::default(), receive(&to, outgoing).await)
                 .await
@@ -151,24 +150,6 @@ async fn transfers_every_record() {
             let number = range.stream.0 as usize - 1;
             assert_eq!(content(&to.record_index, range.stream, range.end.0).await, streams[number]);
         }
-    })
-    .await;
-}
-
-/// A node of an earlier version neither sends nor expects commit times.
-#[tokio::test]
-async fn records_without_times_get_that_of_the_state() {
-    run(async {
-        let (from, to) = (node(), node());
-        let records: Vec<Record> = (1..4).map(|i| Record { time: Millis(i * 10), data: vec![7; 9].into() }).collect();
-        let state = state(&from, std::slice::from_ref(&records));
-        let Installed { arrived: places, .. } =
-            install(GROUP, &to.record_index, &Tables::default(), receive(&to, outgoing(&from, &state)).await)
-                .await
-                .expect("installed");
-        to.record_index.restore(GROUP, Some(places.places(GROUP)));
-        let expected: Vec<Record> = records.into_iter().map(|record| Record { time: Millis(30), ..record }).collect();
-        assert_eq!(content(&to.record_index, StreamId(1), 27).await, expected);
     })
     .await;
 }
@@ -197,7 +178,6 @@ async fn refuses_damaged_and_truncated_snapshots() {
         let (from, to) = (node(), node());
         let state = state(&from, &[vec![record(b"a record"), record(b"another")]]);
         let mut outgoing = outgoing(&from, &state);
-        outgoing.add_times();
         let mut whole = Vec::new();
         while let Some(section) = outgoing.next().await.expect("a section") {
             whole.extend_from_slice(&section);

@@ -88,7 +88,7 @@ async fn creates_a_bucket_in_all_groups_and_deletes_it_when_empty() {
     let mut world = World::start().await;
     let bucket = BucketName::parse("logs").expect("a name");
     let describe = async |world: &World| {
-        let request = v1::DescribeBucketRequest { bucket: "logs".to_owned(), ..Default::default() };
+        let request = v1::DescribeBucketRequest { bucket: "logs".to_owned() };
         within(world.client.clone().describe_bucket(request)).await.map(drop).map_err(|status| from_status(&status))
     };
     let keys: Vec<StreamKey> =

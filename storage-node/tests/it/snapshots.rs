@@ -10,7 +10,6 @@ use ursula_common::verb::{
     Append, Create, Lifetime, Op, OpResult, PublishSnapshot, RemoveSnapshot, Reply, Retention, SnapshotCondition,
 };
 use ursula_common::{ContentType, Error, Offset, StreamKey};
-use ursula_proto::v1;
 use ursula_storage_node::NodeConfig;
 
 use crate::world::{BINARY, GROUPS, JSON, World, append, appended, create, created, eventually, fork, key, within};
@@ -101,22 +100,9 @@ async fn a_snapshot_may_end_in_inherited_bytes() {
     assert_eq!((newest(&world, &child).await, newest(&world, &source).await), (Some((6, content)), None));
 }
 
-/// The leader of the meta group asks all nodes first.
 #[tokio::test]
-async fn a_stream_can_retain_several_snapshots_once_all_nodes_know_that() {
+async fn a_stream_can_retain_several_snapshots() {
     let mut world = World::start().await;
-    let is_known = async |world: &World| {
-        let bucket = "default".to_owned();
-        let request = v1::DescribeBucketRequest { bucket, will_set_max_snapshots: true, ..Default::default() };
-        within(world.client.clone().describe_bucket(request))
-            .await
-            .expect("an answer")
-            .into_inner()
-            .can_set_max_snapshots
-    };
-    assert!(!is_known(&world).await, "no gateway needed it before");
-    eventually("the answers of all nodes", async || is_known(&world).await).await;
-
     let key = key("several");
     let Op::Create(plain) = create(&key, BINARY) else { unreachable!() };
     let retention = Retention { max_snapshots: Some(2), ..Retention::default() };

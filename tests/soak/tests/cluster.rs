@@ -81,11 +81,10 @@ fn nightly_upgrades_from_the_last_release_and_back_without_a_failed_append() {
     let earlier = Some(String::from_utf8_lossy(&built.stdout).trim_end().into());
     let (s3, options) = (S3::start(), options(&[Kind::Upgrade], 1, 5000));
     // The level of the last release keeps the way back open.
-    let flags = ["--feature-level-max", "2", "--offload-interval-ms", "1000", "--checkpoint-bytes", "262144"];
+    let flags = ["--feature-level-max", "3", "--offload-interval-ms", "1000", "--checkpoint-bytes", "262144"];
     let node_flags = [s3.flags("upgrade"), flags.map(str::to_owned).into()].concat();
     let cluster = Options { earlier, node_flags, node_env: S3::env(), ..options.cluster.clone() };
-    // With this seed, workers follow the wake stream: the gateways of that release have no route `wait`.
-    good(RunOptions { cluster, load: LoadOptions { seed: 3, rate: Some(200.0), ..options.load.clone() }, ..options });
+    good(RunOptions { cluster, load: LoadOptions { rate: Some(200.0), ..options.load.clone() }, ..options });
 }
 
 #[test]

@@ -31,7 +31,7 @@ pub(super) fn is_named_node(at: &NodeAt, status: &NodeStatus) -> Result<(), Fail
             status.version, status.protocol_min, status.protocol
         )));
     }
-    Ok(())
+    status.check_release().map_err(Failure::refused)
 }
 
 /// Whether the protocol versions of all nodes overlap.

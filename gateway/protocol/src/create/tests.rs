@@ -112,12 +112,11 @@ fn parses_retention() {
     assert_eq!(both, Ok(Retention { max_age: Some(5), max_bytes: Some(6), ..Retention::default() }));
     let snapshots = |lines: &[(&'static str, &'static str)]| {
         let number = ("stream-retention-max-snapshots", lines[0].1);
-        parse(&[&[number][..], &lines[1..]].concat())
-            .map(|parts| (parts.retention.max_snapshots, parts.has_max_snapshots()))
+        parse(&[&[number][..], &lines[1..]].concat()).map(|parts| parts.retention.max_snapshots)
     };
-    assert_eq!(snapshots(&[("", "100")]), Ok((Some(100), true)));
-    assert_eq!(snapshots(&[("", "1")]), Ok((None, false)), "this is the default");
-    assert_eq!(snapshots(&[("", "1"), ("stream-forked-from", "/logs/b")]), Ok((Some(1), true)), "unlike its source");
+    assert_eq!(snapshots(&[("", "100")]), Ok(Some(100)));
+    assert_eq!(snapshots(&[("", "1")]), Ok(None), "this is the default");
+    assert_eq!(snapshots(&[("", "1"), ("stream-forked-from", "/logs/b")]), Ok(Some(1)), "unlike its source");
     for text in ["", "0", "101", "256", "05", "-1", "all"] {
         assert!(snapshots(&[("", text)]).is_err(), "{text}");
     }

@@ -108,14 +108,6 @@ async fn finds_inherited_records_by_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_of_an_earlier_version_cannot_search_for_a_time() {
-    let world = World::new();
-    let stored = world.node.store("stream", TEXT);
-    stored.damage(Error::Malformed);
-    assert_eq!(world.read("stream", ReadFrom::Time(Millis(1))).await.expect_err("no page"), Error::UpgradePending);
-}
-
-#[tokio::test(start_paused = true)]
 async fn limits_pages_that_span_fork_sources() {
     const LEN: usize = 100_000;
     let world = World::new();

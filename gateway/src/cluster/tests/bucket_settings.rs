@@ -88,42 +88,18 @@ async fn old_settings_count_while_the_storage_nodes_do_not_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sends_settings_only_to_nodes_that_know_them() {
+async fn sends_settings_again_while_the_meta_group_starts_their_rule() {
     let mut world = World::new(FakeNode::new());
     let mut lane = world.node.lane(10).await;
     let configure = ConfigureBucket { bucket: bucket(), create: Some(Ack::Quorum), change: BucketChange::default() };
-    let submit = |cluster: &Cluster| {
-        let (cluster, configure) = (cluster.clone(), configure.clone());
-        tokio::spawn(async move { cluster.configure_bucket(configure).await })
-    };
-    let started = Instant::now();
-    assert_eq!(submit(&world.cluster).await.expect("no panic"), Err(Error::UpgradePending));
-    assert_eq!(started.elapsed().as_secs(), 3);
+    let (cluster, wanted) = (world.cluster.clone(), configure.clone());
+    let answer = tokio::spawn(async move { cluster.configure_bucket(wanted).await });
 
-    let answer = submit(&world.cluster);
-    quiet().await;
-    world.node.know_settings();
+    let refused = op(&mut lane).await;
+    lane.answer_op(&refused, Err(Error::UpgradePending));
+
     let sent = op(&mut lane).await;
     assert_eq!((sent.group, wire::decode_op(sent.op.clone())), (0, Ok(Op::ConfigureBucket(configure.clone()))));
     lane.answer_op(&sent, Ok(Reply::Bucket(true)));
     assert_eq!(answer.await.expect("no panic"), Ok(Reply::Bucket(true)));
-}
-
-#[tokio::test(start_paused = true)]
-async fn waits_until_all_nodes_know_streams_with_several_snapshots() {
-    let world = World::new(FakeNode::new());
-    let started = Instant::now();
-    assert_eq!(world.cluster.await_max_snapshots().await, Err(Error::UpgradePending));
-    assert_eq!(started.elapsed().as_secs(), 3);
-    // They are different rules.
-    world.node.know_settings();
-    let cluster = world.cluster.clone();
-    let waiting = tokio::spawn(async move { cluster.await_max_snapshots().await });
-    quiet().await;
-    assert!(!waiting.is_finished());
-    world.node.know_max_snapshots();
-    assert_eq!(waiting.await.expect("no panic"), Ok(()));
-    let lookups = world.node.bucket_lookups();
-    assert_eq!(world.cluster.await_max_snapshots().await, Ok(()));
-    assert_eq!(world.node.bucket_lookups(), lookups, "it is remembered");
 }

@@ -172,6 +172,23 @@ async fn asks_another_node_when_a_group_is_leaderless() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn takes_no_topology_from_a_node_below_the_floor() {
+    let node = FakeNode::new();
+    node.be_below_floor(true);
+    let Err(Error::ClusterRefused { reason }) = node.link().ping().await else { panic!("the node is accepted") };
+    assert!(reason.contains("upgrade all servers to 0.4.0 first"), "{reason}");
+
+    let connect = Arc::new(ursula_proto::remote);
+    let cluster = Cluster::start(vec![node.seed()], connect, 1, TIMEOUT, usize::MAX, crate::tests::metrics());
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert!(!cluster.0.views.get().is_known());
+
+    node.be_below_floor(false);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(cluster.is_ready());
+}
+
+#[tokio::test(start_paused = true)]
 async fn reads_of_the_tail_wait_for_a_leader() {
     let nodes = Nodes::new().await;
     let stored = nodes.store();

@@ -413,11 +413,3 @@ async fn no_page_of_a_list_is_empty() {
         }
     }
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_node_of_an_earlier_version_lists_no_buckets() {
-    let node = FakeNode::new();
-    let world = World::new(Some(&node));
-    let token = world.token(json!({ "bucket": "*", "permissions": ["read"] }));
-    assert_eq!(world.outcome("GET", "/v1/buckets", Some(&token)).await, (503, "upgrade_pending".to_owned()));
-}

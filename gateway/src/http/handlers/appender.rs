@@ -149,8 +149,5 @@ pub(super) async fn prepare_creation(gateway: &App, parts: &mut CreateParts) -> 
         gateway.folds.check_choice(&parts.key, fold).await?;
         parts.choose_fold()?;
     }
-    if parts.has_max_snapshots() {
-        gateway.cluster.await_max_snapshots().await?;
-    }
     Ok(())
 }

@@ -104,10 +104,6 @@ impl FeedConsumer for GroupFeed {
 
     fn on_error(&mut self, error: Error) -> Option<AfterFeed> {
         debug!(group = %group_id(self.id.group), %error, "changes of a group lost");
-        if error == Error::UpgradePending {
-            self.hub.table().refuse(self.id);
-            self.hub.notify();
-        }
         None
     }
 }

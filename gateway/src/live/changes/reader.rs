@@ -92,14 +92,11 @@ impl Reader {
 
     /// Waits until the feeds of all groups have the selection, so that no change is missed from then on, and until all groups have
     /// reported their read index, so that each catches up in one go. Cancel-safe.
-    ///
-    /// # Errors
-    /// [`Error::UpgradePending`] if a storage node does not know how to follow many streams.
     pub(crate) async fn wait_for_groups(&mut self) -> Result<(), Error> {
         let mut news = self.hub.0.news.subscribe();
         loop {
             news.mark_unchanged();
-            let has_feeds = self.hub.table().has(self.changes.version).ok_or(Error::UpgradePending)?;
+            let has_feeds = self.hub.table().has(self.changes.version);
             if has_feeds && self.read_indexes.is_none() {
                 self.begin_now();
                 return Ok(());

@@ -25,8 +25,8 @@ pub(super) struct SelectionTable {
     index: SelectionIndex<Arc<SelectedChanges>>,
     /// Counts new selections.
     version: u64,
-    /// Beginning with group 1.
-    groups: Vec<GroupState>,
+    /// The version of the selections that the feed of each group has, beginning with group 1.
+    groups: Vec<u64>,
     /// The positions of all groups, shared with frames.
     positions: Positions,
     /// When the newest change that a reader received was committed.
@@ -41,14 +41,6 @@ pub(super) struct FeedId {
     pub(super) run: u64,
     /// The index of the group, from 0.
     pub(super) group: usize,
-}
-
-#[derive(Debug, Clone, Copy, Default)]
-struct GroupState {
-    /// The version of the selections that the feed of the group has.
-    version: u64,
-    /// Whether a node that should serve the group does not know how.
-    is_refused: bool,
 }
 
 /// Where a reader joins the changes of a selection.
@@ -66,7 +58,7 @@ impl SelectionTable {
         if self.groups.len() == groups {
             return None;
         }
-        self.groups = vec![GroupState::default(); groups];
+        self.groups = vec![0; groups];
         self.positions = Arc::new(vec![None; groups]);
         self.newest = now;
         self.run += 1;
@@ -85,8 +77,7 @@ impl SelectionTable {
             changes
         });
         let next = changes.end();
-        let position =
-            |(group, at): (&GroupState, &Option<CommitPosition>)| at.filter(|_| group.version >= changes.version);
+        let position = |(served, at): (&u64, &Option<CommitPosition>)| at.filter(|_| *served >= changes.version);
         let positions = self.groups.iter().zip(&*self.positions).map(position).collect();
         Joined { changes, next, positions }
     }
@@ -134,10 +125,10 @@ impl SelectionTable {
 
     /// Lets an open feed with the selections `open` serve the new ones, if it has all their changes already. Returns their version.
     pub(super) fn extend(&mut self, feed: FeedId, open: &[Selection], view: &View) -> Option<u64> {
-        let (state, at) =
+        let (served, at) =
             (self.groups.get(feed.group).filter(|_| feed.run == self.run)?, (*self.positions.get(feed.group)?)?);
         let is_open = |(bucket, part)| open.iter().any(|open| open.bucket() == bucket && open.covers(part));
-        if !self.parts_after(state.version, feed.group, view).all(is_open) {
+        if !self.parts_after(*served, feed.group, view).all(is_open) {
             return None;
         }
         self.begin(feed, self.version, at);
@@ -159,8 +150,8 @@ impl SelectionTable {
     /// Notes where a new feed of a group begins, and the version of its selections.
     pub(super) fn begin(&mut self, feed: FeedId, version: u64, start: CommitPosition) {
         let FeedId { run, group } = feed;
-        let Some(state) = self.groups.get_mut(group).filter(|_| run == self.run) else { return };
-        let before = std::mem::replace(state, GroupState { version, is_refused: false }).version;
+        let Some(served) = self.groups.get_mut(group).filter(|_| run == self.run) else { return };
+        let before = std::mem::replace(served, version);
         let at = &mut Arc::make_mut(&mut self.positions)[group];
         let has_gap = at.is_none_or(|at| !at.reaches(&start));
         *at = Some(start);
@@ -172,17 +163,9 @@ impl SelectionTable {
         }
     }
 
-    /// Notes that a node does not know how to serve the feed of a group.
-    pub(super) fn refuse(&mut self, feed: FeedId) {
-        if let Some(state) = self.groups.get_mut(feed.group).filter(|_| feed.run == self.run) {
-            state.is_refused = true;
-        }
-    }
-
-    /// Whether the feeds of all groups have the selections of this version. `None` if a node refuses.
-    pub(super) fn has(&self, version: u64) -> Option<bool> {
-        let is_refused = self.groups.iter().any(|group| group.is_refused);
-        (!is_refused).then(|| !self.groups.is_empty() && self.groups.iter().all(|group| group.version >= version))
+    /// Whether the feeds of all groups have the selections of this version.
+    pub(super) fn has(&self, version: u64) -> bool {
+        !self.groups.is_empty() && self.groups.iter().all(|served| *served >= version)
     }
 
     /// The selections that contain a stream. Clients do not see internal ones.
@@ -210,11 +193,11 @@ impl SelectionTable {
         if !events.is_empty() {
             self.newest = self.newest.max(next.time);
         }
-        let complete = self.groups.iter().map(|group| group.version).min().unwrap_or_default();
+        let complete = self.groups.iter().copied().min().unwrap_or_default();
         let mut tokens: HashMap<BucketName, Option<String>> = HashMap::new();
         for (changes, events) in events {
             // An older feed has a part of a new selection at best, and its readers have not compared their positions yet.
-            if changes.version > self.groups[group].version {
+            if changes.version > self.groups[group] {
                 continue;
             }
             let bucket = changes.selection.bucket();
@@ -233,7 +216,7 @@ impl SelectionTable {
 
     /// The positions of all groups, if the reader has received every entry.
     pub(super) fn positions(&self, changes: &SelectedChanges, next: u64) -> Option<Positions> {
-        (changes.end() == next && self.has(changes.version) == Some(true)).then(|| self.positions.clone())
+        (changes.end() == next && self.has(changes.version)).then(|| self.positions.clone())
     }
 
     /// The time that every group should pass, so that clients need not continue at an earlier one.

@@ -405,19 +405,6 @@ async fn a_feed_has_many_names_and_stays_open_for_those_that_it_covers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refuses_while_a_node_runs_an_earlier_version() {
-    let world = World::new();
-    world.changes.be_old(true);
-    let mut reader =
-        within(world.hub.follow(selection(&all()), Default::default(), Start::Now)).await.expect("a cluster");
-    assert_eq!(within(reader.wait_for_groups()).await, Err(Error::UpgradePending));
-    world.changes.be_old(false);
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(within(reader.wait_for_groups()).await, Ok(()));
-    world.nodes[0].play(Role::Follows { leader: Some(2), term: 2 });
-}
-
-#[tokio::test(start_paused = true)]
 async fn damaged_records_are_not_left_out_silently() {
     let world = World::new();
     let stream = world.nodes[0].store("old", "text/plain");

@@ -19,7 +19,7 @@ use ursula_protocol::{Filter, Format, cursor};
 use super::FeedKey;
 use super::frame::{Content, Form, Frame};
 use super::relay::{Relay, Relays};
-use crate::cluster::link::{check_records, record_ends};
+use crate::cluster::link::record_ends;
 use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail};
 use crate::live::outlet::Outlet;
 use crate::metrics::Metrics;
@@ -36,7 +36,6 @@ const LINGER: Duration = Duration::from_secs(1);
 
 /// The state that all readers of one stream share.
 pub(crate) struct Feed {
-    content_type: ContentType,
     form: Form,
     /// With a filter, `form` lists records, and events have this format.
     filter: Option<(Filter, Format)>,
@@ -115,7 +114,6 @@ impl Feed {
             ended: None,
         };
         Feed {
-            content_type: content_type.clone(),
             form: Form::new(content_type, format),
             filter: None,
             buffer: Mutex::new(buffer),
@@ -190,13 +188,7 @@ impl Feed {
     }
 
     /// Frames one event; returns whether it was the last one. `matches` has the events for what passes the filter, if there is one.
-    ///
-    /// # Errors
-    /// [`Error::UpgradePending`] if the node does not list records.
-    fn take(&self, event: v1::TailEvent, matches: Option<Vec<u8>>, cursor: u64) -> Result<bool, Error> {
-        if self.form.format == Format::Records && !event.data.is_empty() {
-            check_records(&self.content_type, &event.records)?;
-        }
+    fn take(&self, event: v1::TailEvent, matches: Option<Vec<u8>>, cursor: u64) -> bool {
         let mut buffer = self.lock();
         let data = if buffer.rest.is_empty() {
             event.data
@@ -216,12 +208,12 @@ impl Feed {
                 buffer.up_to_date = None;
                 drop(buffer);
                 self.notify();
-                return Ok(false);
+                return false;
             }
         }
         let changes_status = event.closed || (event.up_to_date && !was_up_to_date);
         if content.data.is_empty() && !changes_status {
-            return Ok(false);
+            return false;
         }
         let frame = match matches {
             None => Frame::new(self.form, content, cursor, event.up_to_date, event.closed),
@@ -235,14 +227,14 @@ impl Feed {
             buffer.up_to_date = Some(Arc::new(frame));
             drop(buffer);
             self.notify();
-            return Ok(false);
+            return false;
         }
         self.metrics.tail_frames.increment(1);
         buffer.next = frame.next;
         self.keep(&mut buffer, frame);
         drop(buffer);
         self.notify();
-        Ok(event.closed)
+        event.closed
     }
 
     fn keep(&self, buffer: &mut FrameBuffer, frame: Frame) {
@@ -328,7 +320,7 @@ impl FeedConsumer for Upstream<'_> {
             }
             let cursor = cursor::next(self.clock.now(), None, 1);
             let matches = self.matches(&event, cursor).await?;
-            if self.feed.take(event, matches, cursor)? {
+            if self.feed.take(event, matches, cursor) {
                 return Ok(AfterFeed::Stop);
             }
         }

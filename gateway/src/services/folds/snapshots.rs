@@ -75,10 +75,7 @@ impl Snapshots {
     /// # Errors
     /// [`Error::SnapshotNotFound`] if the stream was trimmed or replaced since it was described, and those of the group.
     pub(super) async fn retired_base(&self, key: &StreamKey, stream: &StreamInfo) -> Result<Option<Published>, Error> {
-        let listed = match self.cluster.list_snapshots(key, false).await {
-            Err(Error::UpgradePending) => return Ok(None),
-            listed => listed?,
-        };
+        let listed = self.cluster.list_snapshots(key, false).await?;
         if (listed.info.id, listed.info.earliest) != (stream.id, stream.earliest) {
             return Err(Error::SnapshotNotFound);
         }

@@ -33,28 +33,27 @@ pub(super) struct Lister<'a> {
 }
 
 impl Lister<'_> {
-    /// Lets idle groups catch up with the time of the others. Returns a time that all groups have reached; `None` with nodes of
-    /// earlier versions.
-    pub(super) async fn advance_time(&self) -> Result<Option<Millis>, Error> {
-        let Some(mut times) = self.times().await? else { return Ok(None) };
+    /// Lets idle groups catch up with the time of the others. Returns a time that all groups have reached.
+    pub(super) async fn advance_time(&self) -> Result<Millis, Error> {
+        let mut times = self.times().await?;
         let wanted = Millis(times.last().map_or(0, |latest| latest.0 + 1));
         let mut backoff = ADVANCE_BACKOFF;
         for _ in 0..ADVANCE_LOOKS {
             let _ = timeout(ADVANCE_TIMEOUT, self.cluster.keep_changes(wanted)).await;
             backoff.wait().await;
-            times = self.times().await?.unwrap_or(times);
+            times = self.times().await?;
             if times.first().is_none_or(|earliest| *earliest >= wanted) {
                 break;
             }
         }
-        Ok(times.first().copied())
+        Ok(times.first().copied().unwrap_or_default())
     }
 
-    async fn times(&self) -> Result<Option<BTreeSet<Millis>>, Error> {
+    async fn times(&self) -> Result<BTreeSet<Millis>, Error> {
         let any = Selection::new(self.bucket.clone(), vec![Part::prefix("")]);
         let groups = 1..=self.cluster.data_groups().await? as u32;
         let answers = try_join_all(groups.map(|group| self.cluster.recent_streams(GroupId(group), &any, None))).await?;
-        Ok(answers.into_iter().map(|answer| Some(answer?.position.time)).collect())
+        Ok(answers.into_iter().map(|answer| answer.position.time).collect())
     }
 
     /// Those of these streams that exist and are linked.

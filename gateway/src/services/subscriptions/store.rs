@@ -186,14 +186,14 @@ impl Store {
                 continue;
             }
             // Streams need no cursors if a horizon is after them. That of closed ones keeps the earlier format.
-            match lister.advance_time().await?.filter(|time| *time > Millis(0)) {
-                Some(time) if has_many_closed => state.horizon = time.0,
-                Some(time) => {
+            match lister.advance_time().await? {
+                Millis(0) if is_overfull => return Err(Error::Unavailable.into()),
+                Millis(0) => break,
+                time if has_many_closed => state.horizon = time.0,
+                time => {
                     state.horizon = time.0;
                     state.skip_before(time);
                 }
-                None if is_overfull => return Err(Error::Unavailable.into()),
-                None => break,
             }
             tracker = Tracker::new(self.sizes);
         }

@@ -55,16 +55,11 @@ impl Tracker {
         let mut changed = Vec::new();
         let mut gaps = BTreeMap::new();
         for (group, answer) in groups.keys().zip(answers) {
-            // Nodes of earlier versions do not answer.
-            let Some(answer) = answer else { continue };
             positions.insert(*group, answer.position);
             match answer.changed {
                 Some(streams) => changed.extend(streams),
                 None => gaps.extend(self.positions.get(group).map(|before| (*group, before.time))),
             }
-        }
-        if positions.len() < groups.len() {
-            positions.clear();
         }
         if positions.is_empty() || !positions.keys().eq(self.positions.keys()) {
             self.tails = Tails::new(self.sizes, lister.linked.names().clone());

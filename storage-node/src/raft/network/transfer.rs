@@ -6,7 +6,6 @@ use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::raft::SnapshotResponse;
 use std::io;
 use tokio::time::{Instant, timeout};
-use ursula_common::verb::Op;
 use ursula_proto::peer::v1::SnapshotHead;
 
 use super::super::codec::{snapshot_meta_to_wire, vote_from_wire, vote_to_wire};
@@ -33,12 +32,6 @@ pub(super) async fn send(
         meta: Some(snapshot_meta_to_wire(&snapshot.meta)),
     };
     let mut data = snapshot.snapshot;
-    // A build that can read packs with commit times expects them here too.
-    match client.peers.knows(client.group, client.target, &Op::EnablePackTimes).await {
-        Some(true) => data.add_times(),
-        Some(false) => {}
-        None => return Err(io::Error::other("the node does not tell its version")),
-    }
     let mut sending = client.peers.send_snapshot(client.target, head).map_err(|error| refused(&error))?;
     let (mut wanted, began) = (true, Instant::now());
     while wanted {

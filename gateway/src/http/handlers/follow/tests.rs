@@ -126,18 +126,6 @@ async fn unknown_positions_are_errors_or_events() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_upgrade_must_be_complete() {
-    let world = World::new();
-    world.node.changes().be_old(true);
-    let refused = world.get("", None).await;
-    assert_eq!(refused.status(), 503);
-    assert_eq!(crate::tests::error_code(refused).await, "upgrade_pending");
-    // A browser that was connected comes back until the upgrade is complete.
-    let waits = world.follow("", Some("unknown")).await.take().await;
-    assert!(waits.starts_with("retry:") && !waits.contains("event:"), "{waits}");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_missing_bucket_ends_the_attempts_of_a_browser() {
     let world = World::new();
     let request = |last: &str| {

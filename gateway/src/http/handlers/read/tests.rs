@@ -237,27 +237,6 @@ async fn head_has_the_tag_of_a_read() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_without_records_serves_messages_without_times() {
-    let world = World::new(JSON, &["1,2,"]);
-    world.stored.forget_records();
-    let objects = world.get("format=records").await.objects();
-    let offset = |at| Offset(at).to_string();
-    assert_eq!(
-        objects,
-        [
-            json!({ "offset": offset(0), "next": offset(2), "data": 1 }),
-            json!({ "offset": offset(2), "next": offset(4), "data": 2 }),
-        ]
-    );
-    let world = World::new(TEXT, &["one", "two"]);
-    world.stored.forget_records();
-    let refused = world.get("format=records").await;
-    assert_eq!(refused.status, 503);
-    assert!(refused.text().contains("upgrade_pending"), "{}", refused.text());
-    assert_eq!(world.get("").await.text(), "onetwo");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_long_poll_returns_records_within_the_limit() {
     for (query, expected) in [("", vec![json!("new"), json!("er")]), ("&limit=1", vec![json!("new")])] {
         let world = World::new(TEXT, &["old"]);

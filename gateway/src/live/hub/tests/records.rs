@@ -43,14 +43,3 @@ async fn readers_use_pages_for_thousands_of_tiny_messages() {
     let mut last = world.follow_as(Format::Records, world.stored.content().len() as u64);
     assert!(frame(&mut last).await.closed);
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_node_without_records_ends_only_their_readers() {
-    let world = World::new(TEXT);
-    world.stored.forget_records();
-    let (mut plain, mut reader) = (world.follow(0), world.follow_as(Format::Records, 0));
-    quiet().await;
-    world.stored.append(b"text");
-    assert!(matches!(within(reader.step()).await, Step::Ended(Error::UpgradePending)));
-    assert_eq!(frame(&mut plain).await.data, "text");
-}

@@ -204,7 +204,6 @@ async fn bootstrap_returns_the_snapshot_and_the_stream() {
 /// A stream with snapshots at 4, 8 and 13, from the seconds 1, 2 and 3.
 fn several() -> World {
     let world = World::new();
-    world.node.know_max_snapshots();
     world.stream.retain_snapshots(3);
     for (upload, at) in [(1, 4), (2, 8), (3, 13)] {
         world.publish(upload, at, &[format!("of {at}").as_bytes()]);
@@ -276,15 +275,12 @@ async fn lists_the_snapshots() {
 
 /// They have no older snapshots, but do not tell the time of the newest.
 #[tokio::test(start_paused = true)]
-async fn storage_nodes_of_an_earlier_version_know_the_newest_snapshot() {
+async fn a_stream_with_one_snapshot_has_none_before_it() {
     let world = World::new();
     world.publish(1, 4, &[b"of 4"]);
     let before = |at: u64| format!("/snapshot?before={}", Offset(at));
     assert_eq!(text(world.get(&before(8), &[]).await.into_body()).await, "of 4");
     assert_eq!(refused(world.get(&before(3), &[]).await).await, (404, "snapshot_not_found".into()));
-    for asked in ["/snapshot?at=5000", "/snapshot?list"] {
-        assert_eq!(refused(world.get(asked, &[]).await).await, (503, "upgrade_pending".into()), "{asked}");
-    }
 }
 
 #[tokio::test(start_paused = true)]

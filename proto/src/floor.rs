@@ -1,0 +1,45 @@
+//! The oldest release whose running servers this one works with. Stored data of older releases still opens, and their
+//! clients are still served. See `docs/adr/0075-servers-have-a-floor.md`.
+//!
+//! Code that only serves a running server of an earlier release has a comment that begins with "Fallback for" and that
+//! release. A test finds those that are below the floor.
+
+use crate::admin::v1::NodeStatus;
+
+/// The floor.
+pub const OLDEST_PEER: &str = "0.4.0";
+
+/// Why a server is refused, and what its operator can do. `server` names it, and `release` says what it runs.
+pub fn below_floor(server: &str, release: &str) -> String {
+    format!(
+        "{server} runs {release}, and this program works only with servers of {OLDEST_PEER} or later. Either upgrade all \
+         servers to {OLDEST_PEER} first, one release at a time, or stop all of them and start them with this program: see \
+         docs/upgrades.md"
+    )
+}
+
+impl NodeStatus {
+    /// Checks that the node does not run a release below the floor.
+    ///
+    /// # Errors
+    /// The refusal, with the steps to take.
+    pub fn check_release(&self) -> Result<(), String> {
+        if is_below_floor(&self.version) {
+            return Err(below_floor(&format!("node {}", self.node), &format!("version {}", self.version)));
+        }
+        Ok(())
+    }
+}
+
+/// Only a later release can have a version of another form.
+fn is_below_floor(version: &str) -> bool {
+    let numbers = |version: &str| version.split('.').map(str::parse).collect::<Result<Vec<u64>, _>>();
+
+    match (numbers(version), numbers(OLDEST_PEER)) {
+        (Ok(theirs), Ok(floor)) => theirs < floor,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests;
