@@ -6,7 +6,6 @@ mod disk_hangs;
 mod hosts;
 mod log_retention;
 mod maintenance;
-mod outbox;
 mod reclaim;
 mod scrub;
 
@@ -40,7 +39,6 @@ use crate::record_index::RecordIndex;
 use crate::tables::SharedTables;
 use cut::find_places;
 pub(crate) use hosts::NodeSignals;
-use outbox::OutboxDispatcher;
 
 /// Interval of maintenance: expiry, outbox retries, abandoned tails, gauges.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(100);
@@ -110,7 +108,6 @@ pub(crate) struct Core {
 #[derive(Clone)]
 struct Hosted {
     group: Rc<Group>,
-    outbox: Rc<OutboxDispatcher>,
     tasks: Rc<Vec<AbortHandle>>,
     gauges: Rc<ReplicaGauges>,
     /// When the group was last seen with a leader, or else when the replica started.

@@ -147,7 +147,7 @@ impl Directory {
     /// Proposes an op to a group that this node leads, and waits for the result.
     pub(crate) async fn propose_here(&self, group: GroupId, op: Op) -> OpResult {
         let (reply, answer) = oneshot::channel();
-        let proposal = Proposal { group, origin: None, op, encoded: None, reply: ReplyTo::Task(reply) };
+        let proposal = Proposal::new(group, op, ReplyTo::Task(reply));
         self.send(group, Request::Propose(vec![proposal])).await?;
         answer.await.unwrap_or(Err(Error::OutcomeUnknown))
     }

@@ -213,7 +213,7 @@ impl Hosting for Engine {
             let writes_stopped = group.state.borrow().streams().are_writes_stopped();
             let had_own_streams = group.state.borrow().streams().had_own_streams();
             let is_restored = group.state.borrow().streams().is_restored();
-            let damaged_objects = group.pack_health.report();
+            let damaged_objects = group.leader().map(|leader| leader.pack_health.report()).unwrap_or_default();
             let ahead = group.ahead();
             let replica = group.replica.report(group.id).await;
             ReplicaStatus {

@@ -4,13 +4,15 @@
 //! without a timer.
 
 mod background;
-pub(crate) mod compactor;
+mod compactor;
 mod find_time;
 pub(crate) mod follow;
 mod held_replies;
+mod leader;
 mod lookups;
 mod new_rules;
-pub(crate) mod offloader;
+mod offloader;
+mod outbox;
 mod pack_health;
 pub(crate) mod purge;
 mod queue;
@@ -24,17 +26,16 @@ mod timers;
 mod upkeep;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use ursula_common::budget::Budget;
 use ursula_common::cluster::Cluster;
-use ursula_common::verb::{Lifetime, Op, OpResult, StreamInfo, TimerChange};
-use ursula_common::{Error, FeatureLevel, GroupId, InternalKind, Millis, SagaId, StreamKey};
-use ursula_stream_core::{Answer, Command, Proposed, View};
+use ursula_common::verb::{Lifetime, Op, StreamInfo, TimerChange};
+use ursula_common::{Error, FeatureLevel, GroupId, InternalKind, StreamKey};
+use ursula_stream_core::{Answer, Command, Proposed};
 
 use crate::data_dir::DataDir;
 use crate::fitness::Fitness;
@@ -42,17 +43,15 @@ use crate::metrics::Metrics;
 use crate::object_store::ObjectStore;
 use crate::proposal::{Proposal, ReplyTo};
 use crate::raft::Replica;
-use held_replies::{HeldReply, Subject};
+use held_replies::Subject;
+pub(crate) use leader::{Deliver, Leader};
 use lookups::Turns;
-use pack_health::PackHealth;
 use purge::PurgeProgress;
 pub(crate) use queue::memory_for_bodies;
 use queue::{Batch, Queue};
-use quota::AllotmentQueue;
 use state::GroupState;
 use tables::TableWork;
 use time::{Anchor, Times};
-use timers::TimerWork;
 
 /// Limit of ops in an entry.
 const BATCH_OPS_MAX: usize = 1024;
@@ -61,22 +60,17 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Or this part of a segment of the log, which is less only with the tiny segments of tests.
 const BATCH_SEGMENT_PART: u64 = 6;
 
-/// Receiver of the result of a saga, and what the result is about.
-type SagaWaiter = (ReplyTo, Option<Subject>);
-
 /// A group on its core.
 pub(crate) struct Group {
     pub(crate) id: GroupId,
     pub(crate) state: Rc<RefCell<GroupState>>,
     pub(crate) replica: Replica<GroupState>,
-    pub(crate) pack_health: PackHealth,
+    /// Its tasks own it.
+    leader: RefCell<Weak<Leader>>,
     purge: PurgeProgress,
     tables: TableWork,
-    timers: TimerWork,
     anchor: Cell<Option<Anchor>>,
     turns: Turns,
-    /// While the offload is far behind: how many streams may still be created, and until when that holds.
-    creations_left: Cell<Option<(usize, Instant)>>,
     queue: RefCell<Queue>,
     queued: Notify,
     /// Memory for what reads fetch from the log and from packs, which all groups of the node share.
@@ -88,26 +82,6 @@ pub(crate) struct Group {
     stalled: Cell<bool>,
     /// See [`Group::set_tables_full`].
     are_tables_full: Cell<bool>,
-    /// Whether an op is about to be proposed that moves the time of the group.
-    expiring: Cell<bool>,
-    /// Whether the task of [`Group::start_upkeep`] runs.
-    is_in_upkeep: Cell<bool>,
-    /// Receivers of results that come when their saga finishes.
-    waiting: RefCell<BTreeMap<SagaId, Vec<SagaWaiter>>>,
-    /// Replies that wait for an offload.
-    held: RefCell<Vec<HeldReply>>,
-    /// Notified when a reply starts to wait for an offload.
-    offload_wanted: Notify,
-    /// The term in which the last pack was planned. The pack is committed only in this term: see `offloader.rs`.
-    offload_term: Cell<Option<u64>>,
-    /// Ops that wait for a larger allotment of a quota.
-    allotment_queue: RefCell<AllotmentQueue>,
-    /// Notified when the first op lacks a quota.
-    allotment_wanted: Notify,
-    /// An op needs settings of buckets, which are not enabled; see `new_rules.rs`.
-    settings_wanted: Cell<bool>,
-    /// Notified when quotas are used while internal streams still count in them.
-    exemption_wanted: Notify,
     /// The cluster as the meta group of this node has it.
     cluster: watch::Receiver<Option<Arc<Cluster>>>,
     /// The feature level that other nodes reported.
@@ -134,13 +108,11 @@ impl Group {
             id,
             state,
             replica,
-            pack_health: PackHealth::default(),
+            leader: RefCell::default(),
             purge: PurgeProgress::default(),
             tables: TableWork::default(),
-            timers: TimerWork::default(),
             anchor: Cell::new(None),
             turns: Turns::default(),
-            creations_left: Cell::new(None),
             queue: RefCell::new(Queue::new(id, memory_for_bodies(usize::MAX))),
             read_memory: Budget::new(usize::MAX),
             queued: Notify::new(),
@@ -148,16 +120,6 @@ impl Group {
             closed: Cell::new(false),
             stalled: Cell::new(false),
             are_tables_full: Cell::new(false),
-            expiring: Cell::new(false),
-            is_in_upkeep: Cell::new(false),
-            waiting: RefCell::default(),
-            held: RefCell::default(),
-            offload_wanted: Notify::new(),
-            offload_term: Cell::new(None),
-            allotment_queue: RefCell::default(),
-            allotment_wanted: Notify::new(),
-            exemption_wanted: Notify::new(),
-            settings_wanted: Cell::new(false),
             cluster: watch::channel(None).1,
             reported_level: watch::channel(FeatureLevel::NONE).1,
             dir,
@@ -190,11 +152,6 @@ impl Group {
         }
     }
 
-    /// Queues an op of the group itself, if there is room. Its result is dropped.
-    pub(crate) fn enqueue_own(&self, op: Op) -> bool {
-        self.admit(Proposal { group: self.id, origin: None, op, encoded: None, reply: ReplyTo::Discard }).is_ok()
-    }
-
     fn admit(&self, proposal: Proposal) -> Result<(), (ReplyTo, Error)> {
         if self.closed.get() {
             return Err((proposal.reply, Error::NOT_HERE));
@@ -214,7 +171,8 @@ impl Group {
             return Err((proposal.reply, error));
         }
         if is_limited && let Some(missing) = self.missing_allotment(&proposal) {
-            self.wait_for_allotment(missing, proposal);
+            let Some(leader) = self.leader() else { return Err((proposal.reply, Error::NOT_HERE)) };
+            leader.wait_for_allotment(missing, proposal);
             return Ok(());
         }
         let bytes = proposal.op.body_bytes();
@@ -236,17 +194,6 @@ impl Group {
         queue.push(proposal, room);
         self.queued.notify_one();
         Ok(())
-    }
-
-    /// Proposes an op of the group itself. Returns whether it succeeded.
-    pub(crate) async fn propose_own(&self, op: Op) -> bool {
-        self.result_of_own(op).await.is_ok()
-    }
-
-    async fn result_of_own(&self, op: Op) -> OpResult {
-        let (reply, answer) = oneshot::channel();
-        self.enqueue(Proposal { group: self.id, origin: None, op, encoded: None, reply: ReplyTo::Task(reply) });
-        answer.await.unwrap_or(Err(Error::OutcomeUnknown))
     }
 
     /// Whether an op is refused on a full disk.
@@ -283,34 +230,17 @@ impl Group {
 
     /// Renews the sliding time to live of a stream, unless it was renewed recently.
     pub(crate) fn touch(&self, key: &StreamKey, info: &StreamInfo) {
-        if matches!(info.lifetime, Lifetime::Ttl(_)) {
-            self.touch_if(key, |streams, now| streams.needs_touch(key, now));
+        if matches!(info.lifetime, Lifetime::Ttl(_))
+            && let Some(leader) = self.leader()
+        {
+            leader.touch_if(key, |streams, now| streams.needs_touch(key, now));
         }
     }
 
-    /// Renews the time to live of tailed streams, and of those whose last reader has `left`: a live reader keeps a stream alive.
-    pub(crate) fn touch_tailed(&self, left: &[StreamKey]) {
-        let keys = self.state.borrow().tailed_sliding();
-        keys.iter().for_each(|key| self.touch_if(key, |streams, now| streams.needs_touch_while_tailed(key, now)));
-        left.iter().for_each(|key| self.touch_if(key, |streams, now| streams.needs_touch(key, now)));
-    }
-
-    /// If the stream is not in memory, the op loads it.
-    fn touch_if(&self, key: &StreamKey, is_due: impl FnOnce(&View<'_>, Millis) -> bool) {
-        if self.state.borrow().streams().attempt(|streams| is_due(streams, self.now())).unwrap_or(true) {
-            self.enqueue_own(Op::Touch(key.clone()));
-        }
-    }
-
-    /// Drops the work of a leader on a follower. The leader continues sagas, and callers that waited here retry
-    /// there.
-    pub(crate) fn clear_leader_state(&self) {
+    /// Drops what applied entries have left for a leader. A later one finds its work in the state.
+    pub(crate) fn drop_effects(&self) {
         drop(self.state.borrow_mut().take_outgoing());
         drop(self.state.borrow_mut().take_finished());
-        let waiting = std::mem::take(&mut *self.waiting.borrow_mut());
-        waiting.into_values().flatten().for_each(|(reply, _)| reply.send(Err(Error::OutcomeUnknown)));
-        self.refuse_held(None);
-        self.refuse_waiting_ops();
     }
 
     /// Records regularly whether the replica cannot apply what its group commits. Then no tail or feed may wait here:
@@ -328,7 +258,7 @@ impl Group {
         let queued = self.queue.borrow_mut().take(usize::MAX, usize::MAX).proposals;
         self.state.borrow().release(body_bytes(&queued));
         queued.into_iter().for_each(|proposal| proposal.reply.send(Err(Error::NOT_HERE)));
-        self.clear_leader_state();
+        self.end_term();
     }
 
     /// Number of queued ops.
@@ -336,8 +266,8 @@ impl Group {
         self.queue.borrow().len()
     }
 
-    /// Proposes queued ops in batches while the group runs; calls `applied` after each batch.
-    pub(crate) async fn run(&self, applied: impl Fn()) {
+    /// Proposes queued ops in batches while the group runs.
+    pub(crate) async fn run(&self) {
         loop {
             while self.queue_len() == 0 {
                 self.queued.notified().await;
@@ -349,7 +279,6 @@ impl Group {
             // The group may have been closed in the meantime.
             if !batch.proposals.is_empty() {
                 self.propose(batch, times).await;
-                applied();
             }
             self.proposing_since.set(None);
         }
@@ -366,13 +295,15 @@ impl Group {
         let reserved = body_bytes(&batch);
         let mut replies = Vec::with_capacity(batch.len());
         let mut commands = Vec::with_capacity(batch.len());
-        for Proposal { origin, op, encoded, reply, .. } in batch {
-            if matches!(op, Op::Expire | Op::Upkeep(_)) {
-                self.expiring.set(false);
-            }
-            if matches!(op, Op::CommitPack(_)) && self.offload_term.get() != self.replica.led_term() {
+        for Proposal { origin, op, encoded, term, reply, .. } in batch {
+            if term.is_some_and(|term| !self.is_current_term(term)) {
                 reply.send(Err(Error::NOT_HERE));
                 continue;
+            }
+            if matches!(op, Op::Expire | Op::Upkeep(_))
+                && let Some(leader) = self.leader()
+            {
+                leader.expiring.set(false);
             }
             if let Some(error) = self.deadline_refusal(&op, origin, times) {
                 reply.send(Err(error));
@@ -400,18 +331,19 @@ impl Group {
         }
         self.state.borrow().release(reserved);
         drop(memory);
-        let finished = self.state.borrow_mut().take_finished();
-        for (saga, result) in finished {
-            let waiting = self.waiting.borrow_mut().remove(&saga);
-            let waiting = waiting.into_iter().flatten();
-            waiting.for_each(|(reply, subject)| self.reply_or_hold(reply, result.clone(), subject));
+
+        if let Some(leader) = self.leader() {
+            leader.after_entry();
         }
     }
 
     fn answer(&self, reply: ReplyTo, subject: Option<Subject>, answer: Answer) {
         match answer {
             Answer::Done(result) => self.reply_or_hold(reply, result, subject),
-            Answer::Pending(saga) => self.waiting.borrow_mut().entry(saga).or_default().push((reply, subject)),
+            Answer::Pending(saga) => match self.leader() {
+                Some(leader) => leader.wait_for_saga(saga, reply, subject),
+                None => reply.send(Err(Error::OutcomeUnknown)),
+            },
         }
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 use ursula_cold::pack::PackId;
 use ursula_cold::reader::{Found, ReadError, Reader, ReaderOptions, Wanted};
@@ -54,7 +54,7 @@ struct Inner {
     pack: PackSizes,
     compaction: CompactionOptions,
     /// Held by the group that compacts: one at a time, because objects are large.
-    compacting: Semaphore,
+    compacting: Arc<Semaphore>,
     /// When the scrub may read the next object.
     next_scrub: Mutex<Option<Instant>>,
     log_bytes: u64,
@@ -121,7 +121,7 @@ impl ObjectStore {
                     Duration::from_millis(config.gc_interval_ms),
                 ),
             },
-            compacting: Semaphore::new(1),
+            compacting: Arc::new(Semaphore::new(1)),
             next_scrub: Mutex::new(None),
             log_bytes: config.log_retain_bytes(),
             claimed: OnceCell::new(),
@@ -148,8 +148,8 @@ impl ObjectStore {
     }
 
     /// Waits until no other group of the node compacts.
-    pub(crate) async fn compaction_permit(&self) -> SemaphorePermit<'_> {
-        self.0.compacting.acquire().await.expect("invariant: the semaphore is never closed")
+    pub(crate) async fn compaction_permit(&self) -> OwnedSemaphorePermit {
+        self.0.compacting.clone().acquire_owned().await.expect("invariant: the semaphore is never closed")
     }
 
     /// Whether the scrub may read an object of this size now. If so, it counts for the rate limit of the node.

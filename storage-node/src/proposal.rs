@@ -15,7 +15,16 @@ pub(crate) struct Proposal {
     pub(crate) op: Op,
     /// The encoded op, if it arrived encoded.
     pub(crate) encoded: Option<Bytes>,
+    /// The only term in which the op may be proposed, if a leader has made it.
+    pub(crate) term: Option<u64>,
     pub(crate) reply: ReplyTo,
+}
+
+impl Proposal {
+    /// An op without a session, for any term.
+    pub(crate) fn new(group: GroupId, op: Op, reply: ReplyTo) -> Proposal {
+        Proposal { group, origin: None, op, encoded: None, term: None, reply }
+    }
 }
 
 /// Receiver of the result of an op.

@@ -13,19 +13,17 @@ use tokio::time::Instant;
 use tracing::{error, warn};
 use ursula_common::cluster::Cluster;
 use ursula_common::task::spawn_local;
-use ursula_common::verb::Op;
 use ursula_common::{ClusterId, Error, FeatureLevel, GroupId};
+use ursula_stream_core::Destination;
 use ursula_wal::Damage;
 
-use super::outbox::OutboxDispatcher;
 use super::{Core, Hosted, Log};
 use crate::data_dir::Tombstone;
+use crate::directory::Directory;
 use crate::fitness::{Fitness, Reason};
-use crate::group::Group;
-use crate::group::compactor::Compactor;
-use crate::group::offloader::Offloader;
 use crate::group::state::GroupState;
 use crate::group::store_check::watch_store;
+use crate::group::{Deliver, Group};
 use crate::journal::is_damage;
 use crate::raft::{Replica, Storage, damaged};
 use crate::replicas::{Leads, Refusals};
@@ -273,34 +271,12 @@ impl Core {
         let group = group.with_memory(self.queue_memory.clone(), self.read_memory.clone());
         let group =
             Rc::new(group.with_cluster(self.signals.cluster.subscribe(), self.signals.reported_level.subscribe()));
-        let outbox = OutboxDispatcher::new(group.clone(), self.directory.clone());
+        let follows_terms = spawn_local(group.clone().follow_terms(deliver(self.directory.clone()))).abort_handle();
         let proposes = {
-            let (group, outbox) = (group.clone(), outbox.clone());
-            let run = async move {
-                let applied = || {
-                    outbox.send_new();
-                    group.start_timers();
-                };
-                group.run(applied).await;
-            };
-            spawn_local(run).abort_handle()
+            let group = group.clone();
+            spawn_local(async move { group.run().await }).abort_handle()
         };
         let publishes = spawn_local(publish_leader(group.clone(), self.signals.leads.clone())).abort_handle();
-        let packs = object_store.clone().map(|object_store| {
-            let offloader = Offloader::new(group.clone(), object_store);
-            spawn_local(offloader.run()).abort_handle()
-        });
-        let compacts = object_store.clone().map(|object_store| {
-            let compactor = Compactor::new(group.clone(), object_store);
-            spawn_local(compactor.run()).abort_handle()
-        });
-        let directory = self.directory.clone();
-        let ask = move |request| {
-            let directory = directory.clone();
-            async move { directory.propose(GroupId::META, Op::AskAllotment(request)).await }
-        };
-        let allots = spawn_local(group.clone().request_allotments(ask)).abort_handle();
-        let exempts = spawn_local(group.clone().exempt_internal_streams()).abort_handle();
         let reaches = {
             let fitness = self.signals.fitness.clone();
             let report = move |why| fitness.set_reason(Reason::HistoryUnreachable, id.0 as usize, why);
@@ -315,13 +291,12 @@ impl Core {
             }
         };
         let scrubs = (rate > 0).then(|| spawn_local(scrub).abort_handle());
-        let tasks =
-            [Some(proposes), Some(publishes), Some(allots), Some(exempts), Some(reaches), packs, compacts, scrubs];
+        let tasks = [Some(follows_terms), Some(proposes), Some(publishes), Some(reaches), scrubs];
         let tasks = Rc::new(tasks.into_iter().flatten().collect());
         let gauges = Rc::new(self.metrics.replica(id));
         self.signals.set_caught_up(id, group.replica.has_caught_up());
         let led_at = Rc::new(Cell::new(Instant::now()));
-        self.groups.borrow_mut().insert(id, Hosted { group, outbox, tasks, gauges, led_at });
+        self.groups.borrow_mut().insert(id, Hosted { group, tasks, gauges, led_at });
         self.found.borrow_mut().remove(&id);
         self.signals.add(id);
         Ok(())
@@ -368,6 +343,18 @@ impl Core {
         };
         dir.blocking(remove).await
     }
+}
+
+/// The way from a leader to other groups.
+fn deliver(directory: Directory) -> Deliver {
+    Box::new(move |to, op| {
+        let group = match to {
+            Destination::Stream(key) => directory.group_of(key),
+            Destination::Group(group) => *group,
+        };
+        let directory = directory.clone();
+        Box::pin(async move { directory.propose(group, op).await })
+    })
 }
 
 /// Publishes the leader of the group until the replica stops.

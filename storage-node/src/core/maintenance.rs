@@ -12,7 +12,7 @@ use super::log_retention::LogPurger;
 use super::{Core, Hosted, Log, MAINTENANCE_INTERVAL};
 use crate::changes::RecentChanges;
 use crate::data_dir::LogNeeds;
-use crate::group::Group;
+use crate::group::{Group, Leader};
 use crate::journal::Journal;
 use crate::record_index::RecordIndex;
 
@@ -75,23 +75,16 @@ impl Core {
 
     pub(super) fn run_maintenance(&self, mailbox_requests: usize) {
         let hosted = self.all_hosted();
-        for Hosted { group, outbox, .. } in &hosted {
+        for Hosted { group, .. } in &hosted {
             let left = group.state.borrow_mut().forget_abandoned_tails();
             group.maintain_tables();
             group.watch_time();
             group.state.borrow_mut().drop_unused_changes();
-            // Only leaders propose maintenance ops.
-            if group.replica.leads() {
-                group.start_upkeep();
-                group.watch_availability(self.signals.has_gateway());
-                group.start_timers();
-                group.start_wanted_rules();
-                outbox.send_again();
-                group.drop_abandoned_held();
-                group.drop_abandoned_ops();
-                group.touch_tailed(&left);
+
+            if let Some(leader) = group.leader() {
+                leader.maintain(self.signals.has_gateway(), &left);
             } else {
-                group.clear_leader_state();
+                group.drop_effects();
                 group.replica.watch_leader(group.id, &self.peers);
             }
         }
@@ -120,20 +113,24 @@ impl Core {
         let gauges = &self.metrics.cores[self.index];
         let (used, budget) = self.hot.borrow().usage();
         let sum = |count: fn(&Group) -> usize| hosted.iter().map(|hosted| count(&hosted.group)).sum::<usize>() as f64;
+        let leaders: Vec<Rc<Leader>> = hosted.iter().filter_map(|hosted| hosted.group.leader()).collect();
+        let sum_of_leaders =
+            |count: fn(&Leader) -> usize| leaders.iter().map(|leader| count(leader)).sum::<usize>() as f64;
+
         gauges.ring_used_bytes.set(used as f64);
         gauges.ring_budget_bytes.set(budget as f64);
         gauges.mailbox_requests.set(mailbox_requests as f64);
         gauges.queued_ops.set(sum(Group::queue_len));
         gauges.queued_bytes.set(self.queue_memory.used() as f64);
         self.metrics.read_bytes.set(self.read_memory.used() as f64);
-        gauges.held_answers.set(sum(Group::held_len));
-        gauges.lacking_ops.set(sum(Group::allotment_queue_len));
+        gauges.held_answers.set(sum_of_leaders(Leader::held_len));
+        gauges.lacking_ops.set(sum_of_leaders(Leader::allotment_queue_len));
         gauges.waiting_tails.set(sum(|group| group.state.borrow().waiting_tails()));
         gauges.recent_changes.set(sum(|group| group.state.borrow().changes().map_or(0, RecentChanges::len)));
         gauges.streams.set(sum(|group| group.state.borrow().streams().stats().streams));
         gauges.upkeep_jobs.set(sum(|group| group.state.borrow().streams().stats().upkeep_jobs));
         gauges.pending_timers.set(sum(|group| group.state.borrow().streams().stats().timers));
-        let overdue = hosted.iter().map(|hosted| hosted.group.timers_overdue()).max();
+        let overdue = leaders.iter().map(|leader| leader.timers_overdue()).max();
         gauges.timers_overdue_seconds.set(overdue.unwrap_or_default().as_secs_f64());
         gauges.kept_streams.set(sum(|group| group.state.borrow().streams().stats().kept));
         gauges.changed_streams_bytes.set(sum(|group| group.state.borrow().streams().memory().changed));
@@ -152,11 +149,11 @@ impl Core {
         let catalogues: Vec<_> =
             led.clone().filter_map(|hosted| hosted.group.state.borrow().streams().catalogue().cloned()).collect();
         gauges.store_objects.set(catalogues.iter().map(|packs| packs.count()).sum::<usize>() as f64);
-        let garbage = hosted.iter().map(|hosted| hosted.group.pack_health.garbage());
+        let garbage = leaders.iter().map(|leader| leader.pack_health.garbage());
         gauges.garbage_objects.set(garbage.clone().map(|garbage| garbage.objects).sum::<usize>() as f64);
         gauges.garbage_bytes.set(garbage.clone().map(|garbage| garbage.bytes).sum::<u64>() as f64);
         gauges.garbage_age_seconds.set(garbage.map(|garbage| garbage.age()).max().unwrap_or_default().as_secs_f64());
-        gauges.store_damaged.set(sum(|group| group.pack_health.damaged_len()));
+        gauges.store_damaged.set(sum_of_leaders(|leader| leader.pack_health.damaged_len()));
         gauges.store_bytes.set(catalogues.iter().map(|packs| packs.bytes()).sum::<u64>() as f64);
         gauges
             .store_replaced

@@ -29,7 +29,8 @@ use ursula_common::ClusterId;
 use ursula_common::packs::{Catalogue, PackRef};
 use ursula_common::verb::{MergePacks, Op};
 
-use super::Group;
+use super::leader::upload;
+use super::{Group, Leader};
 use crate::compaction::{Kept, Merge, MergeError, Usage};
 use crate::object_store::ObjectStore;
 use crate::runtime;
@@ -56,15 +57,14 @@ const FULL_DISK_GARBAGE_PART: u64 = 16;
 /// A round of deletions ends when the store retains this many objects. The oldest are tried first.
 const KEPT_MAX: usize = 32;
 
-/// The state of compaction on the leader of one group.
-pub(crate) struct Compactor {
+/// The state of compaction in one term. Its observations are valid only while leadership is uninterrupted.
+pub(super) struct Compactor {
+    leader: Rc<Leader>,
     group: Rc<Group>,
     object_store: ObjectStore,
     /// Nonces of objects that cannot be merged, until the next round.
     refused: BTreeSet<u64>,
     planning: Planning,
-    /// Start of the next round, which checks all objects.
-    next_round: Option<Instant>,
     /// The packs whose objects this round still has to check.
     left: Range<u64>,
     /// Orphans, and when each was first seen.
@@ -88,13 +88,13 @@ enum Removal {
 struct Failed;
 
 impl Compactor {
-    pub(crate) fn new(group: Rc<Group>, object_store: ObjectStore) -> Compactor {
+    pub(super) fn new(leader: Rc<Leader>, object_store: ObjectStore) -> Compactor {
         Compactor {
-            group,
+            group: leader.group.clone(),
+            leader,
             object_store,
             refused: BTreeSet::new(),
             planning: Planning::new(),
-            next_round: None,
             left: 0..0,
             orphans: BTreeMap::new(),
             sighting: Sighting::default(),
@@ -104,27 +104,16 @@ impl Compactor {
         }
     }
 
-    /// Runs until the replica stops.
-    pub(crate) async fn run(mut self) {
+    /// Runs until the term ends.
+    pub(super) async fn run(mut self) {
         let mut pause = LOOK_INTERVAL;
         loop {
             sleep(pause).await;
-            pause = match self.object_store.cluster().filter(|_| self.group.replica.leads()) {
-                Some(cluster) => match self.step(cluster).await {
-                    Ok(pause) => pause,
-                    Err(Failed) => (2 * pause).clamp(FAILED_PAUSE_MIN, FAILED_PAUSE_MAX),
-                },
-                None => {
-                    // Observations are valid only while leadership is uninterrupted.
-                    self.orphans.clear();
-                    self.sighting = Sighting::default();
-                    self.planning = Planning::new();
-                    self.left = 0..0;
-                    self.end_checks();
-                    self.end_purge();
-                    self.group.pack_health.forget_garbage(|_| true);
-                    LOOK_INTERVAL
-                }
+            let Some(cluster) = self.object_store.cluster() else { continue };
+
+            pause = match self.step(cluster).await {
+                Ok(pause) => pause,
+                Err(Failed) => (2 * pause).clamp(FAILED_PAUSE_MIN, FAILED_PAUSE_MAX),
             };
         }
     }
@@ -178,7 +167,7 @@ impl Compactor {
             }
             gone.push(object);
         }
-        if !gone.is_empty() && self.group.propose_own(Op::ConfirmDeleted(gone)).await {
+        if !gone.is_empty() && self.leader.propose(Op::ConfirmDeleted(gone)).await {
             self.group.metrics.object_store.deleted.increment(count);
         }
         Ok(())
@@ -201,7 +190,7 @@ impl Compactor {
             }
             outcome => match self.object_store.record_result(outcome) {
                 true => {
-                    self.group.pack_health.forget_garbage(|nonce| nonce == id.nonce);
+                    self.leader.pack_health.forget_garbage(|nonce| nonce == id.nonce);
                     Removal::Done
                 }
                 false => Removal::Failed,
@@ -259,15 +248,14 @@ impl Compactor {
             }
         };
         let bytes = body.len() as u64;
-        if !self.object_store.record_result(self.object_store.put(id, body).await) {
+        if !self.object_store.record_result(upload(&self.object_store, id, body, one).await) {
             return Err(Failed);
         }
-        drop(one);
         let PackId { first, last, nonce, .. } = id;
         let object = PackRef { first, last, nonce, bytes, hash };
         let count = run.len() as u64;
         let merge = MergePacks { replaced: run.clone(), object };
-        if !self.group.propose_own(op(Box::new(merge))).await {
+        if !self.leader.propose(op(Box::new(merge))).await {
             // No state refers to the new object: it is an orphan.
             return Err(Failed);
         }
@@ -291,17 +279,16 @@ impl Compactor {
     async fn look_around(&mut self, newest: u64) -> Result<(), Failed> {
         let now = Instant::now();
         let compaction = self.object_store.compaction();
-        let due = *self.next_round.get_or_insert(now + compaction.purge.interval.min(compaction.grace));
-        if self.is_on_full_disk() {
-            self.next_round = Some(due.min(now + FULL_DISK_INTERVAL));
-        }
+        let next_round = &self.leader.shared.next_round;
+        let due = next_round.get().unwrap_or(now + compaction.purge.interval.min(compaction.grace));
+        next_round.set(Some(if self.is_on_full_disk() { due.min(now + FULL_DISK_INTERVAL) } else { due }));
         if now < due || !self.left.is_empty() {
             return Ok(());
         }
         let listed = self.list().await?;
         self.compare_listing(&listed.differing).await?;
         // An object that was replaced, and that the listing lacks, is gone: its deletion may have had no answer.
-        self.group.pack_health.forget_garbage(|nonce| !listed.nonces.contains(&nonce));
+        self.leader.pack_health.forget_garbage(|nonce| !listed.nonces.contains(&nonce));
         self.remove_orphans(listed.others, newest).await?;
         self.refused.clear();
         if self.orphans.is_empty() {
@@ -314,7 +301,7 @@ impl Compactor {
         } else {
             compaction.purge.interval.min(compaction.grace)
         };
-        self.next_round = Some(Instant::now() + wait);
+        self.leader.shared.next_round.set(Some(Instant::now() + wait));
         Ok(())
     }
 
@@ -327,7 +314,7 @@ impl Compactor {
 
     async fn remove_orphans(&mut self, listed: Vec<PackId>, newest: u64) -> Result<(), Failed> {
         let group = self.group.id;
-        // A confirmed leader knows all objects that count. No merge is in flight, because this task would run it.
+        // A confirmed leader knows all objects that count. No merge of this term is in flight, because this task would run it.
         if !self.group.state.borrow().leadership_is_confirmed() {
             return Err(Failed);
         }
@@ -380,7 +367,7 @@ impl Compactor {
             match self.object_store.ask(|store| async move { kept.usage(&*store, group, &object).await }).await {
                 // The next round checks an object that replaced this one.
                 Ok(usage) if usage.has_garbage() && self.counts(&object) => {
-                    self.group.pack_health.found_garbage(object.nonce, usage.garbage_bytes);
+                    self.leader.pack_health.found_garbage(object.nonce, usage.garbage_bytes);
                     let is_due = self.is_rewrite_due(&usage);
                     if is_due && !self.refused.contains(&object.nonce) {
                         self.merge(cluster, vec![object], usage.garbage_bytes).await?;

@@ -47,8 +47,9 @@ impl Group {
         state.keep_changes(Instant::now() + KEEP);
         let is_late = state.streams().now() < time || state.changes().is_none_or(|changes| changes.range().is_none());
         drop(state);
-        if is_late && self.replica.leads() && !self.expiring.get() {
-            self.expiring.set(self.enqueue_own(Op::Expire));
+
+        if is_late && let Some(leader) = self.leader().filter(|leader| !leader.expiring.get()) {
+            leader.expiring.set(leader.enqueue(Op::Expire));
         }
     }
 

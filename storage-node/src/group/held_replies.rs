@@ -11,14 +11,12 @@ use ursula_common::verb::{Ack, ConfigureBucket, ForkRef, Op, OpResult, TimerChan
 use ursula_common::{BucketName, Error, StreamKey};
 use ursula_stream_core::{OffloadProgress, OffloadTarget};
 
-use super::Group;
+use super::{Group, Leader};
 use crate::proposal::{Proposal, ReplyTo};
 
 /// A reply that waits. Bounded like all waiting replies: see [`ReplyTo`].
 pub(super) struct HeldReply {
     wanted: OffloadTarget,
-    /// The term in which the reply was held.
-    term: u64,
     since: Instant,
     reply: ReplyTo,
     result: OpResult,
@@ -112,9 +110,10 @@ impl Group {
         let Some(wanted) = subject.filter(|_| is_final).and_then(|subject| self.wanted(&subject)) else {
             return reply.send(result);
         };
-        let Some(term) = self.replica.led_term() else { return reply.send(Err(Error::OutcomeUnknown)) };
-        self.held.borrow_mut().push(HeldReply { wanted, term, since: Instant::now(), reply, result });
-        self.offload_wanted.notify_one();
+        let Some(leader) = self.leader() else { return reply.send(Err(Error::OutcomeUnknown)) };
+
+        leader.held.borrow_mut().push(HeldReply { wanted, since: Instant::now(), reply, result });
+        leader.offload_wanted.notify_one();
     }
 
     fn wanted(&self, subject: &Subject) -> Option<OffloadTarget> {
@@ -134,15 +133,12 @@ impl Group {
             Subject::All => streams.complete_offload_target(),
         }
     }
+}
 
+impl Leader {
     /// Number of held replies.
     pub(crate) fn held_len(&self) -> usize {
         self.held.borrow().len()
-    }
-
-    /// Waits until a reply starts to wait for an offload.
-    pub(super) async fn offload_wanted(&self) {
-        self.offload_wanted.notified().await;
     }
 
     /// Releases the replies whose streams are offloaded.
@@ -157,20 +153,20 @@ impl Group {
 
     fn release_if(&self, is_ready: impl Fn(&HeldReply) -> bool) {
         for held in self.held.borrow_mut().extract_if(.., |held| is_ready(held)) {
-            self.metrics.held_seconds.record(held.since.elapsed().as_secs_f64());
+            self.group.metrics.held_seconds.record(held.since.elapsed().as_secs_f64());
             held.reply.send(held.result);
         }
     }
 
-    /// Refuses held replies of other terms; their callers retry.
-    pub(super) fn refuse_held(&self, term: Option<u64>) {
-        for held in self.held.borrow_mut().extract_if(.., |held| Some(held.term) != term) {
+    /// Refuses all held replies; their callers retry.
+    pub(super) fn refuse_held(&self) {
+        for held in self.held.take() {
             held.reply.send(Err(Error::OutcomeUnknown));
         }
     }
 
     /// Drops held replies whose receiver is gone.
-    pub(crate) fn drop_abandoned_held(&self) {
+    pub(super) fn drop_abandoned_held(&self) {
         self.held.borrow_mut().retain(|held| !held.reply.is_abandoned());
     }
 }

@@ -9,10 +9,10 @@ use ursula_cold::pack::Version;
 use ursula_common::verb::Op;
 use ursula_common::{Error, FeatureLevel};
 
-use super::Group;
+use super::{Group, Leader};
 
-/// Pause between two attempts to exempt internal streams.
-const EXEMPTION_PAUSE: Duration = Duration::from_millis(500);
+/// Pause between two attempts to start a rule.
+const RULE_PAUSE: Duration = Duration::from_millis(500);
 
 impl Group {
     /// The level of the cluster, as far as this node knows. It may be higher already.
@@ -21,47 +21,30 @@ impl Group {
         applied.max(*self.reported_level.borrow())
     }
 
-    /// Whether the meta group accepts settings of buckets. If not, the leader starts that rule soon.
-    fn request_bucket_settings(&self) -> bool {
-        let is_enabled = self.state.borrow().streams().bucket_settings_enabled();
-        self.settings_wanted.set(!is_enabled);
-        is_enabled
-    }
-
-    /// Notes that quotas are used, so internal streams should no longer count in them.
+    /// Takes internal streams out of the quotas as soon as these are used: the next op may be refused because of them.
     pub(super) fn request_exemption(&self) {
         if !self.state.borrow().streams().exempts_internal_streams() {
-            self.exemption_wanted.notify_one();
+            self.request_rule(Op::ExemptInternalStreams);
         }
     }
 
-    /// Takes internal streams out of the quotas as soon as that is wanted: the next op may be refused because of them.
-    pub(crate) async fn exempt_internal_streams(self: Rc<Self>) {
-        loop {
-            self.exemption_wanted.notified().await;
-            if self.replica.leads() && !self.state.borrow().streams().exempts_internal_streams() {
-                self.propose_own(Op::ExemptInternalStreams).await;
-                sleep(EXEMPTION_PAUSE).await;
-            }
-        }
-    }
-
-    /// Refuses an op that some replica may be unable to read. Only the leader can find out; another replica cannot propose
+    /// Refuses an op that comes before its level or its rule. Only the leader knows that; another replica cannot propose
     /// the op anyway, and says so.
     pub(super) fn rule_refusal(&self, op: &Op) -> Option<Error> {
         let needed = op.feature_level();
-        let is_early = needed > FeatureLevel::NONE && needed > self.feature_level() && self.replica.leads();
-        let configures = matches!(op, Op::ConfigureBucket(_)) && self.replica.leads();
-        (is_early || configures && !self.request_bucket_settings()).then_some(Error::UpgradePending)
+        let lacks_level = needed > FeatureLevel::NONE && needed > self.feature_level();
+        let lacks_rule =
+            matches!(op, Op::ConfigureBucket(_)) && !self.state.borrow().streams().bucket_settings_enabled();
+
+        if lacks_rule {
+            self.request_rule(Op::EnableBucketSettings);
+        }
+        ((lacks_level || lacks_rule) && self.replica.leads()).then_some(Error::UpgradePending)
     }
 
-    /// Proposes the ops that start wanted rules.
-    pub(crate) fn start_wanted_rules(&self) {
-        if self.state.borrow_mut().take_eviction_request() {
-            self.enqueue_own(Op::EvictProducers);
-        }
-        if self.settings_wanted.take() {
-            self.enqueue_own(Op::EnableBucketSettings);
+    fn request_rule(&self, start: Op) {
+        if let Some(leader) = self.leader() {
+            leader.start_rule(start);
         }
     }
 
@@ -74,5 +57,29 @@ impl Group {
         } else {
             Version::V1
         }
+    }
+}
+
+impl Leader {
+    /// Lets streams forget producers, once one of them has too many.
+    pub(super) fn start_eviction_if_wanted(self: &Rc<Self>) {
+        if self.group.state.borrow_mut().take_eviction_request() {
+            self.start_rule(Op::EvictProducers);
+        }
+    }
+
+    /// Proposes the op that starts a rule. If that fails, a later op that needs the rule causes the next attempt.
+    fn start_rule(self: &Rc<Self>, start: Op) {
+        if self.starting_rules.borrow().contains(&start) {
+            return;
+        }
+        self.starting_rules.borrow_mut().push(start.clone());
+
+        let leader = self.clone();
+        self.spawn(async move {
+            leader.propose(start.clone()).await;
+            sleep(RULE_PAUSE).await;
+            leader.starting_rules.borrow_mut().retain(|other| *other != start);
+        });
     }
 }

@@ -19,7 +19,8 @@ use ursula_common::verb::Op;
 use ursula_common::{ClusterId, Offset, Record};
 use ursula_stream_core::{OffloadLag, PackPlan, PlannedStream, StreamRange};
 
-use super::Group;
+use super::leader::upload;
+use super::{Group, Leader};
 use crate::object_store::ObjectStore;
 use crate::runtime;
 
@@ -42,8 +43,9 @@ const LIMIT_TIME: Duration = Duration::from_secs(5);
 /// Streams whose records are taken from memory before the core does other work.
 const STREAMS_AT_ONCE: usize = 1024;
 
-/// The state of the offload on the leader of one group.
-pub(crate) struct Offloader {
+/// The state of the offload in one term.
+pub(super) struct Offloader {
+    leader: Rc<Leader>,
     group: Rc<Group>,
     object_store: ObjectStore,
     /// Nonce of the newest pack that was seen in this node's store.
@@ -58,32 +60,32 @@ struct Part {
 }
 
 impl Offloader {
-    pub(crate) fn new(group: Rc<Group>, object_store: ObjectStore) -> Offloader {
-        Offloader { group, object_store, seen: Cell::new(None) }
+    pub(super) fn new(leader: Rc<Leader>, object_store: ObjectStore) -> Offloader {
+        Offloader { group: leader.group.clone(), leader, object_store, seen: Cell::new(None) }
     }
 
-    /// Stores packs until the replica stops.
-    pub(crate) async fn run(self) {
-        let mut last = Instant::now();
+    /// Stores packs until the term ends.
+    pub(super) async fn run(self) {
+        let last_pack = &self.leader.shared.last_pack;
         let mut goes_on = false;
         loop {
             if !std::mem::take(&mut goes_on) {
                 tokio::select! {
                     biased;
                     () = sleep(LOOK_INTERVAL) => {}
-                    () = self.group.offload_wanted() => {}
+                    () = self.leader.offload_wanted.notified() => {}
                 }
             }
+            let has_applied_earlier_terms = self.group.replica.led_term() == Some(self.leader.term);
             // A node without a replica of the meta group may still lead and offload other groups.
-            let leads = self.group.replica.led_term().is_some();
-            let Some(cluster) = self.object_store.cluster().filter(|_| leads) else { continue };
+            let Some(cluster) = self.object_store.cluster().filter(|_| has_applied_earlier_terms) else { continue };
             self.enable_times().await;
-            if !self.is_due(last) {
+            if !self.is_due(last_pack.get()) {
                 continue;
             }
             let stored = self.pack(cluster).await;
-            last = Instant::now();
-            goes_on = stored && (self.group.held_len() > 0 || self.has_many_streams());
+            last_pack.set(Instant::now());
+            goes_on = stored && (self.leader.held_len() > 0 || self.has_many_streams());
             if !stored {
                 sleep(FAILED_PAUSE).await;
             }
@@ -97,7 +99,7 @@ impl Offloader {
             state.streams().offload_lag().is_some() && !state.streams().pack_times_enabled()
         };
         if is_wanted {
-            self.group.propose_own(Op::EnablePackTimes).await;
+            self.leader.propose(Op::EnablePackTimes).await;
         }
     }
 
@@ -106,7 +108,7 @@ impl Offloader {
         let sizes = self.object_store.pack_sizes();
         match self.group.state.borrow().streams().offload_lag() {
             None => true,
-            Some(_) if self.group.held_len() > 0 || self.group.pack_health.wants_pack.get() => true,
+            Some(_) if self.leader.held_len() > 0 || self.leader.pack_health.wants_pack.get() => true,
             Some(packing) => {
                 packing.bytes >= sizes.bytes
                     || self.has_many_streams()
@@ -135,7 +137,7 @@ impl Offloader {
         }
         let packing = self.group.state.borrow().streams().offload_lag();
         let Some(OffloadLag { bytes, streams, .. }) = packing else {
-            return self.group.propose_own(Op::EnableOffload).await;
+            return self.leader.propose(Op::EnableOffload).await;
         };
         let streams_max = streams_max(&self.object_store);
         let bytes_max = self.object_store.pack_sizes().bytes;
@@ -143,10 +145,7 @@ impl Offloader {
         let streams = (streams as u64).max(STREAMS_MIN).min(streams_max);
         // Memory for the records and for the object that is built from them.
         let memory = self.object_store.memory(2 * (bytes + streams * RECORD_BYTES) as usize).await;
-        let Some(term) = self.group.replica.led_term() else { return false };
-        self.group.offload_term.set(Some(term));
-        self.group.refuse_held(Some(term));
-        let is_wanted = self.group.pack_health.wants_pack.take();
+        let is_wanted = self.leader.pack_health.wants_pack.take();
         let plan = if self.group.state.borrow().streams().can_plan_pack() {
             match self.group.inspect(move |state| state.plan_pack(bytes, streams as usize)).await {
                 Ok(plan) => plan,
@@ -159,7 +158,7 @@ impl Offloader {
             is_wanted.then(|| self.group.state.borrow().streams().plan_empty_pack()).flatten()
         };
         let Some(plan) = plan else {
-            self.group.release_all_held();
+            self.leader.release_all_held();
             return true;
         };
         let Some(parts) = self.read(&plan).await else { return false };
@@ -176,20 +175,19 @@ impl Offloader {
             }
         };
         let bytes = packed.body.len() as u64;
-        if !self.object_store.record_result(self.object_store.put(id, packed.body).await) {
+        if !self.object_store.record_result(upload(&self.object_store, id, packed.body, memory).await) {
             return false;
         }
-        drop(memory);
         let pack = PackRef { first: id.first, last: id.last, nonce: id.nonce, bytes, hash: packed.hash };
-        let committed = self.group.propose_own(Op::CommitPack(Box::new(plan.commit(pack, &ends)))).await;
+        let committed = self.leader.propose(Op::CommitPack(Box::new(plan.commit(pack, &ends)))).await;
         if committed {
             self.seen.set(Some(id.nonce));
             self.group.metrics.object_store.packs.increment(1);
             self.group.metrics.object_store.pack_bytes.record(bytes as f64);
             let offloaded = self.group.state.borrow().streams().offload_progress(&plan, &ends);
-            self.group.release_held(&offloaded);
+            self.leader.release_held(&offloaded);
             let is_behind = self.group.waiting_streams() > LAG_PACKS_MAX * streams_max.max(STREAMS_AT_ONCE as u64);
-            self.group.creations_left.set(is_behind.then(|| (plan.streams.len() / 2, Instant::now() + LIMIT_TIME)));
+            self.leader.creations_left.set(is_behind.then(|| (plan.streams.len() / 2, Instant::now() + LIMIT_TIME)));
         }
         committed
     }
@@ -263,17 +261,21 @@ impl Group {
 
     /// Whether an op would create a stream beyond the limit that a lagging offload has set. Counts it otherwise.
     pub(super) fn outruns_offload(&self, op: &Op) -> bool {
-        let limit =
-            self.creations_left.get().filter(|(_, until)| matches!(op, Op::Create(_)) && Instant::now() < *until);
+        let Op::Create(_) = op else { return false };
+        let Some(leader) = self.leader() else { return false };
+        let limit = leader.creations_left.get().filter(|(_, until)| Instant::now() < *until);
         let Some((left, until)) = limit else { return false };
-        self.creations_left.set(Some((left.saturating_sub(1), until)));
+
+        leader.creations_left.set(Some((left.saturating_sub(1), until)));
         left == 0
     }
 
     /// Makes the next pack due at once. Returns true if none is needed, because packs have everything.
     pub(crate) fn hurry_offload(&self) -> bool {
         let is_complete = self.state.borrow().streams().offload_lag().is_some_and(|lag| !lag.due);
-        self.pack_health.wants_pack.set(!is_complete);
+        if let Some(leader) = self.leader() {
+            leader.pack_health.wants_pack.set(!is_complete);
+        }
         is_complete
     }
 }

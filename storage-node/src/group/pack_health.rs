@@ -1,5 +1,5 @@
 //! What readers, the offloader, the compactor and the status of a group tell each other about its objects. Local to
-//! this replica; does no I/O.
+//! one term of a leader; does no I/O.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

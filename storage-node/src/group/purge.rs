@@ -1,7 +1,7 @@
 //! The part of a replica in a purge: its leader marks the log, and each replica gives up its old segments. The object store
 //! is the work of `compactor/purge.rs`.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -31,8 +31,6 @@ pub(super) struct PurgeProgress {
     /// The purge for which the log was released, and how often the state was restored until then. A later snapshot can bring tables
     /// that its sender has not rewritten yet.
     released: Cell<(Millis, u64)>,
-    /// What keeps the leader from purging the object store.
-    pub(super) store_obstacle: RefCell<Option<String>>,
 }
 
 impl Group {
@@ -60,13 +58,9 @@ impl Group {
 
     /// Proposes the mark of a purge, if this replica leads.
     pub(crate) fn mark(&self, purge: Millis, with_store: bool) {
-        if !self.is_marked(purge) && self.replica.leads() {
-            self.enqueue_own(Op::Purge(if with_store {
-                PurgeStep::MarkWithStore(purge)
-            } else {
-                PurgeStep::Mark(purge)
-            }));
-        }
+        let Some(leader) = self.leader().filter(|_| !self.is_marked(purge)) else { return };
+        let step = if with_store { PurgeStep::MarkWithStore(purge) } else { PurgeStep::Mark(purge) };
+        leader.enqueue(Op::Purge(step));
     }
 
     /// What the group still has to do in the object store after the mark, and what its leader waits for.
@@ -75,7 +69,7 @@ impl Group {
         if matches!(store, StorePurge::Delete(_)) && self.ahead() > FAR_AHEAD {
             debug!(situation = "purges_ahead_of_the_clock", group = %self.id, "objects were replaced at a future time");
         }
-        (store, self.purge.store_obstacle.borrow().clone())
+        (store, self.leader().and_then(|leader| leader.purge_obstacle.borrow().clone()))
     }
 
     /// Notes that the segments will be sealed for a purge. Returns `false` if that is too early.

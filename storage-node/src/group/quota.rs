@@ -11,12 +11,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use ursula_common::limits::QUOTA_WAIT;
-use ursula_common::task::spawn_local;
-use ursula_common::verb::{AskAllotment, ClusterQuota, Op, OpResult, Reply, SetAllotment};
-use ursula_common::{BucketName, Error};
-use ursula_stream_core::{MissingAllotment, Origin};
+use ursula_common::verb::{ClusterQuota, Op, Reply, SetAllotment};
+use ursula_common::{BucketName, Error, GroupId};
+use ursula_stream_core::{Destination, MissingAllotment, Origin};
 
-use super::Group;
+use super::{Group, Leader};
 use crate::proposal::{Proposal, ReplyTo};
 
 /// Pause after a request that the meta group could not answer.
@@ -29,9 +28,8 @@ type Key = (BucketName, ClusterQuota);
 /// Ops that wait for an allotment. Bounded like all waiting replies: see [`ReplyTo`].
 #[derive(Default)]
 pub(super) struct AllotmentQueue {
-    /// Each entry has a task, unless it is new.
+    /// Each entry has a task.
     ops: BTreeMap<Key, Vec<WaitingOp>>,
-    new: Vec<Key>,
 }
 
 /// An op without its content.
@@ -52,18 +50,22 @@ impl Group {
         // Another node may lead and have a larger allotment. Then this one cannot propose the op.
         (!is_known && state.leadership_is_confirmed()).then_some(missing)
     }
+}
 
+impl Leader {
     /// Lets an op wait for a larger allotment.
-    pub(super) fn wait_for_allotment(&self, missing: MissingAllotment, Proposal { origin, reply, .. }: Proposal) {
-        let mut allotment_queue = self.allotment_queue.borrow_mut();
-        let AllotmentQueue { ops, new } = &mut *allotment_queue;
+    pub(super) fn wait_for_allotment(
+        self: &Rc<Self>,
+        missing: MissingAllotment,
+        Proposal { origin, reply, .. }: Proposal,
+    ) {
         let key = (missing.bucket.clone(), missing.quota);
-        let waiting = ops.entry(key.clone()).or_insert_with(|| {
-            new.push(key);
-            self.allotment_wanted.notify_one();
-            Vec::new()
-        });
-        waiting.push(WaitingOp { missing, origin, since: Instant::now(), reply });
+        let ops = &mut self.allotment_queue.borrow_mut().ops;
+        if !ops.contains_key(&key) {
+            self.spawn(self.clone().request_allotment(key.clone()));
+        }
+
+        ops.entry(key).or_default().push(WaitingOp { missing, origin, since: Instant::now(), reply });
     }
 
     /// Number of ops that wait for a larger allotment.
@@ -71,37 +73,25 @@ impl Group {
         self.allotment_queue.borrow().ops.values().map(Vec::len).sum()
     }
 
-    /// Requests larger allotments while ops wait for them. `ask` sends a request to the meta group.
-    pub(crate) async fn request_allotments<F: Future<Output = OpResult> + 'static>(
-        self: Rc<Self>,
-        ask: impl Fn(AskAllotment) -> F + Clone + 'static,
-    ) {
-        loop {
-            self.allotment_wanted.notified().await;
-            let new = std::mem::take(&mut self.allotment_queue.borrow_mut().new);
-            for key in new {
-                spawn_local(self.clone().request_allotment(key, ask.clone()));
-            }
-        }
-    }
-
-    async fn request_allotment<F: Future<Output = OpResult>>(
-        self: Rc<Self>,
-        key: Key,
-        ask: impl Fn(AskAllotment) -> F,
-    ) {
+    /// Requests larger allotments from the meta group while ops wait for them.
+    async fn request_allotment(self: Rc<Self>, key: Key) {
         while let Some(missing) = self.next_missing(&key) {
-            let request = self.state.borrow().streams().ask_allotment(&missing);
+            let request = self.group.state.borrow().streams().ask_allotment(&missing);
             let Some(request) = request else {
                 // The bucket has no such quota any more.
                 self.retry_fitting(&key);
                 continue;
             };
             let asked = Instant::now();
-            match timeout(QUOTA_WAIT, ask(request)).await {
+            match timeout(
+                QUOTA_WAIT,
+                (self.shared.deliver)(&Destination::Group(GroupId::META), Op::AskAllotment(request)),
+            )
+            .await
+            {
                 Ok(Ok(Reply::Allotment(allotment))) => {
                     let (bucket, quota) = key.clone();
-                    match self.propose_own(Op::SetAllotment(SetAllotment { bucket, quota, allotment })).await {
+                    match self.propose(Op::SetAllotment(SetAllotment { bucket, quota, allotment })).await {
                         true => self.retry_fitting(&key),
                         false => sleep(RETRY_PAUSE).await,
                     }
@@ -129,7 +119,7 @@ impl Group {
 
     /// Makes the gateway send as many ops again as fit into the allotment now.
     fn retry_fitting(&self, key: &Key) {
-        let mut unused = self.state.borrow().streams().unused_allotment(&key.0, key.1).unwrap_or(u64::MAX);
+        let mut unused = self.group.state.borrow().streams().unused_allotment(&key.0, key.1).unwrap_or(u64::MAX);
         let fitting = self.take_waiting(key, |op| {
             let rest = unused.checked_sub(op.missing.amount);
             unused = rest.unwrap_or(unused);
@@ -140,14 +130,14 @@ impl Group {
 
     /// Refuses the ops that did not fit when this much of the quota was left outside of the group.
     fn refuse_exceeding(&self, key: &Key, left: u64, asked: Instant) {
-        let unused = self.state.borrow().streams().unused_allotment(&key.0, key.1).unwrap_or(u64::MAX);
+        let unused = self.group.state.borrow().streams().unused_allotment(&key.0, key.1).unwrap_or(u64::MAX);
         let room = unused.saturating_add(left);
         // Room may have become free before later ops arrived.
         let exceeding = self.take_waiting(key, |op| op.since <= asked && op.missing.amount > room);
         for WaitingOp { missing, origin, reply, .. } in exceeding {
-            self.metrics.refused_quota.increment(1);
+            self.group.metrics.refused_quota.increment(1);
             let op = Op::RefuseForQuota(missing.quota);
-            self.enqueue(Proposal { group: self.id, origin, op, encoded: None, reply });
+            self.group.enqueue(Proposal { origin, ..self.proposal(op, reply) });
         }
     }
 
@@ -157,14 +147,14 @@ impl Group {
         ops.get_mut(key).map_or(Vec::new(), |waiting| waiting.extract_if(.., |op| is_chosen(op)).collect())
     }
 
-    /// Refuses all waiting ops on a replica that does not lead: another one can propose them.
+    /// Refuses all waiting ops at the end of the term: the next leader can propose them.
     pub(super) fn refuse_waiting_ops(&self) {
         let all: Vec<_> = self.allotment_queue.borrow_mut().ops.values_mut().map(std::mem::take).collect();
         all.into_iter().flatten().for_each(|op| op.reply.send(Err(Error::NOT_HERE)));
     }
 
     /// Drops waiting ops whose gateway is gone.
-    pub(crate) fn drop_abandoned_ops(&self) {
+    pub(super) fn drop_abandoned_ops(&self) {
         let waiting = &mut self.allotment_queue.borrow_mut().ops;
         waiting.values_mut().for_each(|ops| ops.retain(|op| !op.reply.is_abandoned()));
     }

@@ -292,7 +292,9 @@ impl Group {
                 store.log_read(Some(&absence));
                 return Err(Error::StoreUnavailable);
             }
-            self.pack_health.suspect(&error);
+            if let Some(leader) = self.leader() {
+                leader.pack_health.suspect(&error);
+            }
             // Readers must not skip the bytes of an object that is only archived or refused.
             if !is_lost {
                 store.log_read(Some(&error));

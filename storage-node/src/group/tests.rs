@@ -1,24 +1,28 @@
-//! A group in memory: batches, refusals because of load, expiry, held replies, and reads without a leader.
+//! A group in memory: batches, refusals because of load, expiry, and reads without a leader.
+
+mod outbox;
+mod terms;
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::task::{LocalSet, spawn_local};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::{JoinHandle, LocalSet, spawn_local, yield_now};
+use ursula_cold::store::{MemoryStore, Store};
 use ursula_common::clock::ManualClock;
-use ursula_common::packs::PackRef;
-use ursula_common::verb::{
-    Ack, Append, BucketStep, CommitPack, Create, Lifetime, OpResult, ReadFrom, Reply, Retention,
-};
+use ursula_common::verb::{Ack, Append, BucketStep, Create, Lifetime, OpResult, ReadFrom, Reply, Retention};
 use ursula_common::workers::Workers;
-use ursula_common::{BucketName, ContentType, Millis, NodeId, Offset};
+use ursula_common::{BucketName, ClusterId, ContentType, Millis, NodeId, Offset};
 
 use super::queue::{QUEUE_BYTES_MAX, QUEUE_OPS_MAX};
 use super::*;
+use crate::config::NodeConfig;
 use crate::hot::{Ends, HotBuffer};
 use crate::peers::Peers;
 use crate::raft::Storage;
 use crate::reads::{self, Read};
+use crate::runtime::Runtime;
 
 const GROUP: GroupId = GroupId(1);
 
@@ -27,10 +31,28 @@ struct World {
     clock: Arc<ManualClock>,
     /// The memory for the bodies of queued ops.
     bodies: Budget,
+    level: watch::Sender<FeatureLevel>,
+    /// What the leader sends to other groups.
+    messages: mpsc::UnboundedReceiver<Message>,
 }
+
+type Message = (Op, oneshot::Sender<OpResult>);
 
 /// Runs `test` with a group whose queue is served only on request.
 async fn with_group(hot_bytes: usize, test: impl AsyncFnOnce(World)) {
+    with_world(hot_bytes, None, test).await;
+}
+
+/// The same with an object store.
+async fn with_store(store: Arc<dyn Store>, test: impl AsyncFnOnce(World)) {
+    with_world(usize::MAX, Some(object_store(store)), test).await;
+}
+
+fn object_store(store: Arc<dyn Store>) -> ObjectStore {
+    ObjectStore::new(store, &NodeConfig::default(), watch::channel(Some(ClusterId(1))).1, Runtime::default().network())
+}
+
+async fn with_world(hot_bytes: usize, object_store: Option<ObjectStore>, test: impl AsyncFnOnce(World)) {
     let run = async {
         let metrics = Metrics::new(1).expect("metrics");
         let hot = Rc::new(RefCell::new(HotBuffer::new(hot_bytes)));
@@ -42,22 +64,55 @@ async fn with_group(hot_bytes: usize, test: impl AsyncFnOnce(World)) {
         let clock = Arc::new(ManualClock::at(Millis(1000)));
         let fitness = Fitness::new(clock.clone(), &metrics.registry);
         let bodies = memory_for_bodies(usize::MAX);
-        let group = Group::new(GROUP, state, replica, None, None, fitness, metrics);
+        let level = watch::Sender::new(FeatureLevel::NONE);
+        state.borrow_mut().set_leadership_check(replica.prover());
+
+        let group = Group::new(GROUP, state, replica, None, object_store, fitness, metrics);
+        let group = group.with_cluster(watch::channel(None).1, level.subscribe());
         let group = Rc::new(group.with_memory(bodies.clone(), Budget::new(usize::MAX)));
-        test(World { group, clock, bodies }).await;
+
+        let (sent, messages) = mpsc::unbounded_channel();
+        let deliver: Deliver = Box::new(move |_, op| {
+            let (reply, answer) = oneshot::channel();
+            drop(sent.send((op, reply)));
+            Box::pin(async { answer.await.unwrap_or(Err(Error::OutcomeUnknown)) })
+        });
+        spawn_local(group.clone().follow_terms(deliver));
+        while group.leader().is_none() {
+            yield_now().await;
+        }
+
+        test(World { group, clock, bodies, level, messages }).await;
     };
     LocalSet::new().run_until(Box::pin(run)).await;
 }
 
 impl World {
-    fn serve(&self) {
+    fn serve(&self) -> JoinHandle<()> {
         let group = self.group.clone();
-        spawn_local(async move { group.run(|| ()).await });
+        spawn_local(async move { group.run().await })
+    }
+
+    fn leader(&self) -> Rc<Leader> {
+        self.group.leader().expect("it leads")
+    }
+
+    /// The next message to another group.
+    async fn message(&mut self) -> Message {
+        let next = tokio::time::timeout(Duration::from_secs(10), self.messages.recv());
+        next.await.expect("a message in time").expect("the group runs")
+    }
+
+    /// Answers the next message, and returns its op.
+    async fn answer_message(&mut self, result: OpResult) -> Op {
+        let (op, reply) = self.message().await;
+        reply.send(result).expect("the leader waits");
+        op
     }
 
     fn enqueue(&self, op: Op) -> oneshot::Receiver<OpResult> {
         let (reply, answer) = oneshot::channel();
-        self.group.enqueue(Proposal { group: GROUP, origin: None, op, encoded: None, reply: ReplyTo::Task(reply) });
+        self.group.enqueue(Proposal::new(GROUP, op, ReplyTo::Task(reply)));
         answer
     }
 
@@ -97,47 +152,6 @@ fn append(body: Bytes) -> Op {
         stream_seq: None,
         expected_offset: None,
     })
-}
-
-/// Otherwise a restore could not tell which of several packs with one number counts.
-#[tokio::test]
-async fn commits_a_pack_only_in_the_term_of_its_plan() {
-    with_group(usize::MAX, async |world| {
-        world.serve();
-        let pack = PackRef { first: 1, last: 1, nonce: 1, bytes: 1, hash: [0; 32] };
-        let commit = Op::CommitPack(Box::new(CommitPack { pack, as_of: 1, streams: Vec::new() }));
-        assert_eq!(world.enqueue(Op::EnableOffload).await, Ok(Ok(Reply::Done)));
-        let term = world.group.replica.led_term().expect("it leads");
-        for other in [None, Some(term - 1)] {
-            world.group.offload_term.set(other);
-            assert_eq!(world.enqueue(commit.clone()).await, Ok(Err(Error::NOT_HERE)));
-        }
-        world.group.offload_term.set(Some(term));
-        assert_eq!(world.enqueue(commit).await, Ok(Ok(Reply::Done)));
-    })
-    .await;
-}
-
-/// The caller retries at the next leader, which knows what is offloaded.
-#[tokio::test]
-async fn a_deposed_leader_refuses_held_replies() {
-    with_group(usize::MAX, async |world| {
-        world.serve();
-        let bucket = BucketName::parse("safe").expect("a name");
-        let step =
-            BucketStep { bucket: bucket.clone(), order: 9, ack: Ack::Offloaded, keep_deleted: None, default_ttl: None };
-        for op in [Op::EnableOffload, Op::InstallBucket(step), create(Lifetime::Forever)] {
-            assert!(matches!(world.enqueue(op).await, Ok(Ok(_))));
-        }
-        let gone = Op::Delete(StreamKey { bucket, name: key().name });
-        let (reply, answer) = oneshot::channel();
-        world.group.reply_or_hold(ReplyTo::Task(reply), Err(Error::StreamNotFound), world.group.subject(&gone));
-        world.group.refuse_held(world.group.replica.led_term());
-        assert_eq!(world.group.held_len(), 1, "it leads, and no pack has what was before");
-        world.group.clear_leader_state();
-        assert_eq!((answer.await, world.group.held_len()), (Ok(Err(Error::OutcomeUnknown)), 0));
-    })
-    .await;
 }
 
 /// The name may belong to a later stream, which only the leader knows.
@@ -264,15 +278,15 @@ async fn retries_a_refused_expiry() {
         world.group.propose(world.group.take_batch(), world.group.time_of_next_entry().await).await;
         created.await.expect("an answer").expect("created");
         let start = async || {
-            world.group.start_upkeep();
-            while world.group.is_in_upkeep.get() && !world.group.expiring.get() {
-                tokio::task::yield_now().await;
+            world.leader().wake_upkeep();
+            for _ in 0..10 {
+                yield_now().await;
             }
         };
         start().await;
         assert_eq!(world.group.queue_len(), 0, "nothing is due");
         world.clock.advance(Duration::from_secs(10));
-        while world.group.enqueue_own(Op::EnableOffload) {}
+        while world.leader().enqueue(Op::EnableOffload) {}
         start().await;
         while !world.group.take_batch().proposals.is_empty() {}
         start().await;

@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ursula_common::task::spawn_local;
 use ursula_common::verb::{EraseUnchanged, Op};
-use ursula_common::{Error, FeatureLevel, GroupId, StreamKey};
+use ursula_common::{Error, FeatureLevel, GroupId, Millis, StreamKey};
 use ursula_stream_core::View;
 
-use super::Group;
+use super::{Group, Leader};
 use crate::proposal::Proposal;
 
 /// After a piece, clients have the group for this many times as long as the piece took.
@@ -20,27 +20,65 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Pause after a table has failed.
 const FAILED_PAUSE: Duration = Duration::from_secs(2);
 
-impl Group {
+impl Leader {
     /// Starts to propose the upkeep that is due, unless that is in progress.
-    pub(crate) fn start_upkeep(self: &Rc<Self>) {
-        if self.due_upkeep().is_empty() || self.is_in_upkeep.replace(true) {
-            return;
+    pub(super) fn wake_upkeep(&self) {
+        if !self.group.due_upkeep().is_empty() {
+            self.upkeep_due.notify_waiters();
         }
-        let group = self.clone();
-        spawn_local(async move {
-            let result = group.run_upkeep().await;
-            group.expiring.set(false);
+    }
+
+    pub(super) async fn run_upkeep(self: Rc<Self>) {
+        loop {
+            self.upkeep_due.notified().await;
+            let result = self.propose_pieces().await;
+            self.expiring.set(false);
+
             if result.is_err() {
                 sleep(FAILED_PAUSE).await;
             }
-            group.is_in_upkeep.set(false);
-        });
+        }
     }
 
+    /// Proposes pieces until none is left, or one is refused.
+    async fn propose_pieces(&self) -> Result<(), Error> {
+        loop {
+            let began = Instant::now();
+            for op in self.group.due_upkeep() {
+                self.expiring.set(true);
+                self.group.load_for(&op).await?;
+                if !self.propose(op).await {
+                    return Ok(());
+                }
+            }
+            if !self.group.has_upkeep_left() {
+                return Ok(());
+            }
+            self.expiring.set(true);
+            sleep(self.group.pause_after_piece(began)).await;
+        }
+    }
+
+    /// Renews the time to live of tailed streams, and of those whose last reader has `left`: a live reader keeps a stream alive.
+    pub(super) fn touch_tailed(&self, left: &[StreamKey]) {
+        let keys = self.group.state.borrow().tailed_sliding();
+        keys.iter().for_each(|key| self.touch_if(key, |streams, now| streams.needs_touch_while_tailed(key, now)));
+        left.iter().for_each(|key| self.touch_if(key, |streams, now| streams.needs_touch(key, now)));
+    }
+
+    /// If the stream is not in memory, the op loads it.
+    pub(super) fn touch_if(&self, key: &StreamKey, is_due: impl FnOnce(&View<'_>, Millis) -> bool) {
+        if self.group.state.borrow().streams().attempt(|streams| is_due(streams, self.group.now())).unwrap_or(true) {
+            self.enqueue(Op::Touch(key.clone()));
+        }
+    }
+}
+
+impl Group {
     /// Queues an op once memory has the streams that it removes. Such ops come by the million, and for old streams.
     pub(crate) fn load_and_enqueue(self: Rc<Self>, proposal: Proposal) {
         let is_retry = proposal.origin.is_some_and(|origin| self.state.borrow().streams().has_result(&origin));
-        if is_retry || !self.replica.leads() || !self.state.borrow().streams().needs_tables() {
+        if is_retry || self.leader().is_none() || !self.state.borrow().streams().needs_tables() {
             return self.enqueue(proposal);
         }
         spawn_local(async move {
@@ -50,25 +88,6 @@ impl Group {
                 Err(error) => proposal.reply.send(Err(error)),
             }
         });
-    }
-
-    /// Proposes pieces until none is left, or one is refused.
-    async fn run_upkeep(&self) -> Result<(), Error> {
-        loop {
-            let began = Instant::now();
-            for op in self.due_upkeep() {
-                self.expiring.set(true);
-                self.load_for(&op).await?;
-                if !self.propose_own(op).await {
-                    return Ok(());
-                }
-            }
-            if !self.has_upkeep_left() {
-                return Ok(());
-            }
-            self.expiring.set(true);
-            sleep(self.pause_after_piece(began)).await;
-        }
     }
 
     /// How long clients have the group before the next piece.

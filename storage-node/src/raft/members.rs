@@ -70,6 +70,25 @@ impl<M: StateMachine> Replica<M> {
         self.raft.server_metrics().borrow_watched().state == ServerState::Leader
     }
 
+    /// The term in which this replica believes that it leads.
+    pub(crate) fn leading_term(&self) -> Option<u64> {
+        let server = self.raft.server_metrics();
+        let server = server.borrow_watched();
+        (server.state == ServerState::Leader).then_some(server.vote.leader_id.term)
+    }
+
+    /// Waits until [`Replica::leading_term`] differs from `known`, and returns it.
+    pub(crate) async fn leading_term_other_than(&self, known: Option<u64>) -> Option<u64> {
+        let mut server = self.raft.server_metrics();
+        while self.leading_term() == known {
+            // A replica that has stopped never leads again.
+            if server.changed().await.is_err() {
+                return if known.is_some() { None } else { std::future::pending().await };
+            }
+        }
+        self.leading_term()
+    }
+
     /// The term of this leader, once it has applied an entry of that term and so everything committed before. `None`
     /// if it does not lead.
     pub(crate) fn led_term(&self) -> Option<u64> {

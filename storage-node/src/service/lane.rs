@@ -136,7 +136,7 @@ fn sort_by_core(
             }
             let origin = Some(Origin { session, seq, acked });
             let of_core = sorted.entry(core_of(group, directory.cores())).or_insert_with(|| (group, Vec::new()));
-            of_core.1.push(Proposal { group, origin, op, encoded, reply });
+            of_core.1.push(Proposal { group, origin, op, encoded, term: None, reply });
         }
     }
     Ok(sorted.into_values().collect())

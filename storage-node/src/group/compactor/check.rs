@@ -67,13 +67,6 @@ impl Compactor {
         self.repair_next(cluster).await
     }
 
-    /// Forgets what this replica found as the leader.
-    pub(super) fn end_checks(&mut self) {
-        self.checks = Checks::default();
-        self.group.pack_health.suspects.borrow_mut().clear();
-        self.publish_damage();
-    }
-
     /// Suspects the objects that a listing lacks, or has with another size. The listing may be stale.
     pub(super) async fn compare_listing(&self, differing: &[PackRef]) -> Result<(), Failed> {
         for object in differing {
@@ -88,7 +81,7 @@ impl Compactor {
     }
 
     pub(super) fn suspect(&self, object: &PackRef) {
-        self.group.pack_health.suspects.borrow_mut().insert(object.last);
+        self.leader.pack_health.suspects.borrow_mut().insert(object.last);
     }
 
     /// Suspects the objects that earlier leaders found damaged.
@@ -115,7 +108,7 @@ impl Compactor {
     async fn verify_suspects(&mut self) -> Result<(), Failed> {
         self.checks.intact.retain(|_, since| since.elapsed() < INTACT_TIME);
         let suspects: Vec<u64> = {
-            let suspects = self.group.pack_health.suspects.borrow();
+            let suspects = self.leader.pack_health.suspects.borrow();
             suspects
                 .iter()
                 .filter(|pack| !self.checks.intact.contains_key(*pack))
@@ -130,7 +123,7 @@ impl Compactor {
             {
                 self.checks.intact.insert(pack, Instant::now());
             }
-            self.group.pack_health.suspects.borrow_mut().remove(&pack);
+            self.leader.pack_health.suspects.borrow_mut().remove(&pack);
         }
         Ok(())
     }
@@ -247,7 +240,7 @@ impl Compactor {
             Some(obstacle) => format!("{}, and cannot be stored again: {obstacle}", defect.reason),
             None => format!("{}; the leader tries to store it again", defect.reason),
         };
-        self.group.pack_health.damaged.replace(self.checks.damaged.values().map(sentence).collect());
+        self.leader.pack_health.damaged.replace(self.checks.damaged.values().map(sentence).collect());
     }
 }
 

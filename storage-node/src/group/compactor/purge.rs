@@ -42,17 +42,12 @@ impl Compactor {
         }
     }
 
-    pub(super) fn end_purge(&mut self) {
-        self.purge = PurgeWork::default();
-        self.group.purge.store_obstacle.replace(None);
-    }
-
     /// Takes the next step of a purge, if there is one.
     pub(super) async fn purge(&mut self, cluster: ClusterId) -> Result<(), Failed> {
         let part = self.group.state.borrow().streams().purge();
         if part != self.purge.part {
-            self.end_purge();
-            self.purge.part = part;
+            self.purge = PurgeWork { part, ..PurgeWork::default() };
+            self.leader.purge_obstacle.replace(None);
         }
         match part.store {
             _ if self.purge.paused_until.is_some_and(|until| Instant::now() < until) => Ok(()),
@@ -77,12 +72,7 @@ impl Compactor {
         if left.is_empty() {
             left = std::mem::take(&mut self.purge.stuck);
             let Some(first) = left.first() else {
-                return self
-                    .group
-                    .propose_own(Op::Purge(PurgeStep::Rewritten(purge)))
-                    .await
-                    .then_some(())
-                    .ok_or(Failed);
+                return self.leader.propose(Op::Purge(PurgeStep::Rewritten(purge))).await.then_some(()).ok_or(Failed);
             };
             let id = PackId::of(self.group.id, first);
             self.pause_purge(format!(
@@ -135,7 +125,7 @@ impl Compactor {
             return Ok(());
         }
         let Some(orphan) = self.orphans.keys().next() else {
-            return self.group.propose_own(Op::Purge(PurgeStep::Deleted(purge))).await.then_some(()).ok_or(Failed);
+            return self.leader.propose(Op::Purge(PurgeStep::Deleted(purge))).await.then_some(()).ok_or(Failed);
         };
         match self.is_kept_told.get() {
             true => self.pause_purge(format!("the store refuses to delete objects, such as {orphan}")),
@@ -146,6 +136,6 @@ impl Compactor {
 
     fn pause_purge(&mut self, obstacle: String) {
         self.purge.paused_until = Some(Instant::now() + (self.grace() / 4).clamp(PAUSE_MIN, PAUSE_MAX));
-        self.group.purge.store_obstacle.replace(Some(obstacle));
+        self.leader.purge_obstacle.replace(Some(obstacle));
     }
 }

@@ -12,6 +12,7 @@ use ursula_common::verb::MergePacks;
 
 use super::Compactor;
 use crate::compaction::rebuild::{Assembly, Need, Rebuild, RebuildError, Salvage};
+use crate::group::leader::upload;
 use crate::runtime;
 
 /// One repair replaces at most this many times `store_object_bytes`, and reads as much of replaced objects.
@@ -58,10 +59,9 @@ impl Compactor {
         let built = self.object_store.build(move || assembly.finish()).await;
         let Packed { body, hash, .. } = built.map_err(|error| StoreError::Unavailable(error.to_string()))?;
         let object = PackRef { first, last, nonce: id.nonce, bytes: body.len() as u64, hash };
-        self.object_store.put(id, body).await?;
-        drop(one);
+        upload(&self.object_store, id, body, one).await?;
         let merge = MergePacks { replaced: run.clone(), object };
-        self.group.propose_own(op(Box::new(merge))).await.then_some(run).ok_or(RebuildError::NotCommitted)
+        self.leader.propose(op(Box::new(merge))).await.then_some(run).ok_or(RebuildError::NotCommitted)
     }
 
     fn span_bytes_max(&self) -> u64 {
@@ -72,10 +72,10 @@ impl Compactor {
     pub(super) async fn await_offload(&self, turn: u64, last: u64) -> Result<(), RebuildError> {
         let deadline = Instant::now() + OFFLOAD_TIMEOUT;
         while self.newest() <= Some(last) || !self.group.state.borrow().streams().has_offloaded_turns(turn) {
-            if Instant::now() >= deadline || !self.group.replica.leads() {
+            if Instant::now() >= deadline {
                 return Err(RebuildError::NotYet);
             }
-            self.group.pack_health.wants_pack.set(true);
+            self.leader.pack_health.wants_pack.set(true);
             sleep(OFFLOAD_POLL).await;
         }
         Ok(())
