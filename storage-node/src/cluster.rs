@@ -13,6 +13,7 @@ mod leave;
 mod members;
 mod neighbours;
 mod reconciler;
+pub(crate) mod remote_groups;
 mod retire;
 mod step;
 mod successor;

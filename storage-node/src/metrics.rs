@@ -10,7 +10,7 @@ use metrics::{Counter, Gauge, Histogram};
 use ursula_common::GroupId;
 use ursula_common::metrics::{OldName, Registry};
 
-use crate::object_store::ObjectStoreMetrics;
+use crate::history::object_store::ObjectStoreMetrics;
 pub(crate) use connections::{Connections, Refusal};
 use placement::PlacementGauges;
 pub(crate) use replicas::{ReplicaGauges, Standing};

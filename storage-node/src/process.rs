@@ -12,7 +12,7 @@ use ursula_common::resources::Resources;
 use ursula_common::{config, logs};
 
 use crate::config::StoreLocation;
-use crate::journal::SYNC_MAX;
+use crate::disk::journal::SYNC_MAX;
 use crate::{Formation, Node, NodeConfig, NodeFlags, serve};
 
 /// Command-line arguments.

@@ -167,7 +167,7 @@ const PLACES: [Place; 7] = [
             ("gateway/protocol/src/status.rs", "owns HTTP statuses"),
             ("gateway/protocol/src/otlp/json.rs", "spans have a status code"),
             ("gateway/webhooks/src/send.rs", "owns responses of receivers"),
-            ("storage-node/src/operations.rs", "the operations listener does not use the dialect of streams"),
+            ("storage-node/src/server/operations.rs", "the operations listener does not use the dialect of streams"),
             ("storage-node/cold/src/store/s3.rs", "owns responses of S3"),
         ],
     },
@@ -181,8 +181,8 @@ const PLACES: [Place; 7] = [
     Place {
         words: &["openraft"],
         allowed: &[
-            ("storage-node/src/raft.rs", "owns consensus"),
-            ("storage-node/src/raft/", "owns consensus"),
+            ("storage-node/src/replication/raft.rs", "owns consensus"),
+            ("storage-node/src/replication/raft/", "owns consensus"),
             ("storage-node/raft-stats/", "replaces a dependency of openraft"),
             ("storage-node/src/process.rs", "sets its log level"),
             ("ursula/src/dev.rs", "sets its log level"),

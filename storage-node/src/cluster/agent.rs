@@ -12,7 +12,7 @@ use ursula_common::cluster::{Cluster, GroupRecord, NodeState};
 use ursula_common::{ClusterId, FeatureLevel, GroupId, NodeId};
 
 use super::{ClusterController, feature_level, neighbours, reconciler, retire, zone};
-use crate::data_dir::{Peer, Standing};
+use crate::disk::data_dir::{Peer, Standing};
 use crate::replicas::ReplicaCommand;
 
 /// Interval of retries, and of checks for decisions of other nodes.

@@ -11,9 +11,9 @@ use ursula_common::verb::{Op, OpResult};
 use ursula_common::{ClusterId, Error, FeatureLevel, GroupId, NodeId, Zone};
 use ursula_proto::NodeChannel;
 
-use crate::data_dir::{Peer, Standing, Tombstone};
-use crate::fitness::Fitness;
+use crate::disk::data_dir::{Peer, Standing, Tombstone};
 use crate::replicas::{Leads, Refusals, ReplicaCommand, ReplicaStatus};
+use crate::replication::fitness::Fitness;
 
 /// The identity of this node.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use ursula_common::{ClusterId, Error, GroupId, NodeId};
 
 use super::ClusterController;
-use crate::data_dir::Peer;
+use crate::disk::data_dir::Peer;
 use crate::replicas::ReplicaCommand;
 
 impl ClusterController {

@@ -7,8 +7,8 @@ use ursula_common::{GroupId, Millis, NodeId};
 use ursula_proto::{admin, admin_client, node_client, v1};
 
 use super::ClusterController;
-use crate::fitness::{PeerReport, Reading};
 use crate::replicas::Lead;
+use crate::replication::fitness::{PeerReport, Reading};
 
 /// Pause between attempts to reach a node.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -9,8 +9,8 @@ use ursula_common::{Error, GroupId, NodeId};
 use ursula_proto::{admin::v1 as admin, admin_client};
 
 use super::ClusterController;
-use crate::data_dir::Tombstone;
-use crate::peers::is_followed;
+use crate::disk::data_dir::Tombstone;
+use crate::replication::peers::is_followed;
 
 /// Longest wait for a node. It is asked again later.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -24,7 +24,7 @@ pub(super) struct ReplicaHealth {
     pub(super) needs_snapshot: bool,
     /// It has lost data.
     pub(super) damaged: bool,
-    /// Its node has a [reason](crate::fitness::Reason) not to lead.
+    /// Its node has a [reason](crate::replication::fitness::Reason) not to lead.
     pub(super) unfit: bool,
     /// Its node is drained or removed.
     pub(super) draining: bool,
@@ -68,7 +68,7 @@ pub(super) enum Obstacle {
     Behind,
     /// It would give the leadership away again.
     Damaged,
-    /// It is unfit, and [mutes](crate::fitness::muting) its replica.
+    /// It is unfit, and [mutes](crate::replication::fitness::muting) its replica.
     Refuses,
     TransfersFail,
 }

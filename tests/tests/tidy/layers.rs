@@ -11,15 +11,18 @@ const LAYERS: [(&str, &[&str]); 3] = [
     (
         "storage-node/src",
         &[
-            "runtime platform config sections versioned fitness/syncs",
-            "tables journal record_index checkpoint data_dir",
-            "hot changes tails replicas fitness",
-            "compaction/purge object_store restore compaction",
-            "metrics peers transfer raft",
-            "cluster remote_groups proposal",
-            "group reads directory core engine",
-            "formation purge admin service stopped_server store_owner",
-            "node operations server process",
+            // The entries of a folder stand together, so the folders have no cycle.
+            "runtime platform config",
+            "disk disk/sections disk/versioned disk/syncs disk/tables disk/journal disk/record_index disk/checkpoint disk/data_dir",
+            "history history/garbage history/object_store history/restore history/compaction",
+            "history/stopped_server history/store_owner",
+            "replicas metrics",
+            "replication replication/fitness replication/peers replication/transfer replication/raft",
+            "cluster",
+            "groups groups/hot groups/changes groups/tails groups/proposal groups/group groups/reads groups/directory groups/core",
+            "server server/engine server/formation server/purge server/admin server/service",
+            "server/node server/operations server/listener",
+            "process",
         ],
     ),
     (
@@ -200,7 +203,7 @@ impl Modules {
     }
 }
 
-/// A path in a source, such as `crate::group::Group`.
+/// A path in a source, such as `crate::groups::group::Group`.
 struct Path {
     parts: Vec<String>,
     /// The last part, or the name after `as`.

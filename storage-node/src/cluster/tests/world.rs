@@ -17,11 +17,11 @@ use ursula_proto::{AdminClient, NodeChannel, admin_client, admin_server, node_se
 use ursula_stream_core::{Answer, Command, State};
 
 use super::topology_only::TopologyOnly;
-use crate::admin::AdminService;
 use crate::cluster::{ClusterController, Hosting, Identity};
-use crate::data_dir::{Peer, Standing, Tombstone};
-use crate::fitness::{Fitness, Reason};
+use crate::disk::data_dir::{Peer, Standing, Tombstone};
 use crate::replicas::{Lead, Leads, Progress, Refusals, ReplicaCommand, ReplicaStatus, Role};
+use crate::replication::fitness::{Fitness, Reason};
+use crate::server::admin::AdminService;
 
 pub(super) const GROUPS: u32 = 4;
 const ENTRIES: u64 = 1000;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::fitness::muting::should_mute;
+use crate::replication::fitness::muting::should_mute;
 
 /// How a member takes part in replication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,0 +1,10 @@
+//! The groups of a node on their cores: ops on their way in, the work of leaders, and reads.
+
+pub(crate) mod changes;
+pub(crate) mod core;
+pub(crate) mod directory;
+pub(crate) mod group;
+pub(crate) mod hot;
+pub(crate) mod proposal;
+pub(crate) mod reads;
+pub(crate) mod tails;

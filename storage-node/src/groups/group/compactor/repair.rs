@@ -1,0 +1,117 @@
+//! Stores the content of a missing or damaged object again, under a new name. The new object replaces the old one as
+//! a merged object does, and only if it has every byte that streams still need.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use ursula_cold::pack::{Builder, PackId, Packed};
+use ursula_cold::store::StoreError;
+use ursula_common::ClusterId;
+use ursula_common::packs::PackRef;
+use ursula_common::verb::MergePacks;
+
+use super::Compactor;
+use crate::groups::group::leader::upload;
+use crate::history::compaction::rebuild::{Assembly, Need, Rebuild, RebuildError, Salvage};
+use crate::runtime;
+
+/// One repair replaces at most this many times `store_object_bytes`, and reads as much of replaced objects.
+const SPAN_OBJECTS: u64 = 4;
+/// How long a repair waits for the offload, and how often it looks.
+const OFFLOAD_TIMEOUT: Duration = Duration::from_secs(60);
+const OFFLOAD_POLL: Duration = Duration::from_millis(50);
+
+impl Compactor {
+    /// Returns the objects that were replaced.
+    pub(super) async fn repair(&self, cluster: ClusterId, object: PackRef) -> Result<Vec<PackRef>, RebuildError> {
+        // The content of an object follows from the tables of all others, so those without tables are rebuilt together.
+        let unreadable =
+            self.checks.damaged.values().filter(|damaged| !damaged.defect.has_tables && self.counts(&damaged.object));
+        let (first, last) = unreadable.fold((object.first, object.last), |(first, last), damaged| {
+            (first.min(damaged.object.first), last.max(damaged.object.last))
+        });
+        let run: Vec<PackRef> =
+            self.catalogue().iter().filter(|object| (first..=last).contains(&object.last)).copied().collect();
+        let bytes: u64 = run.iter().map(|object| object.bytes).sum();
+        if run.len() > 1 && bytes > self.span_bytes_max() {
+            return Err(RebuildError::TooLarge(bytes));
+        }
+        let state = self.group.state.borrow().streams().clone();
+        // At the limit of replaced objects the new one would be an orphan.
+        let op = state.merge_op(run.len(), self.group.feature_level()).ok_or(RebuildError::NotCommitted)?;
+        self.await_offload(state.last_turn(), last).await?;
+
+        let (group, version, now) = (self.group.id, self.group.pack_version(), self.group.now());
+        let id = PackId { group, first, last, nonce: runtime::random() };
+        let rebuild = Rebuild { cluster, version, id, now, packs: self.catalogue() };
+        let (survey, rebuild) = self
+            .object_store
+            .ask(|store| async move { rebuild.survey(&*store).await.map(|survey| (survey, rebuild)) })
+            .await?;
+        let lay_out = move || state.read(|state| rebuild.layout(state, &survey));
+        let background = self.group.state.borrow().background();
+        let layout = background.read(lay_out).await.map_err(RebuildError::Table)??;
+        let one = self.object_store.compaction_permit().await;
+        let sources = self.sources(&run, id);
+        let salvage =
+            self.object_store.ask(|store| async move { Salvage::read(&*store, group, &sources).await }).await?;
+        let assembly = self.fill(Box::new(Assembly::new(layout, salvage)), bytes + self.span_bytes_max()).await?;
+        let built = self.object_store.build(move || assembly.finish()).await;
+        let Packed { body, hash, .. } = built.map_err(|error| StoreError::Unavailable(error.to_string()))?;
+        let object = PackRef { first, last, nonce: id.nonce, bytes: body.len() as u64, hash };
+        upload(&self.object_store, id, body, one).await?;
+        let merge = MergePacks { replaced: run.clone(), object };
+        self.leader.propose(op(Box::new(merge))).await.then_some(run).ok_or(RebuildError::NotCommitted)
+    }
+
+    fn span_bytes_max(&self) -> u64 {
+        (SPAN_OBJECTS * self.object_store.compaction().object_bytes).min(Builder::BYTES_MAX as u64)
+    }
+
+    /// Waits until packs have the changes up to a turn, and a pack follows `last`: the newest object cannot be replaced.
+    pub(super) async fn await_offload(&self, turn: u64, last: u64) -> Result<(), RebuildError> {
+        let deadline = Instant::now() + OFFLOAD_TIMEOUT;
+        while self.newest() <= Some(last) || !self.group.state.borrow().streams().has_offloaded_turns(turn) {
+            if Instant::now() >= deadline {
+                return Err(RebuildError::NotYet);
+            }
+            self.leader.pack_health.wants_pack.set(true);
+            sleep(OFFLOAD_POLL).await;
+        }
+        Ok(())
+    }
+
+    /// Objects that may have the bytes: the damaged ones, and those that they replaced and that are not deleted yet.
+    fn sources(&self, run: &[PackRef], id: PackId) -> Vec<PackRef> {
+        let state = self.group.state.borrow();
+        let replaced = state.streams().replaced_objects().map(|replaced| replaced.object);
+        let replaced: Vec<PackRef> = replaced.filter(|object| (id.first..=id.last).contains(&object.last)).collect();
+        let mut bytes = 0;
+        let newest = replaced.into_iter().rev().take_while(|object| {
+            bytes += object.bytes;
+            bytes <= self.span_bytes_max()
+        });
+        run.iter().copied().chain(newest).collect()
+    }
+
+    /// Adds the records of all gaps, from objects or else from memory and the log. Compresses outside of the core.
+    async fn fill(&self, mut assembly: Box<Assembly>, bytes_max: u64) -> Result<Box<Assembly>, RebuildError> {
+        let mut logged = None;
+        loop {
+            let step = async move { assembly.step(logged).await.map(|need| (need, assembly)) };
+            let need;
+            (need, assembly) = self.object_store.ask(|_| step).await?;
+            // The size of the replaced objects is no bound if the new one has an earlier format.
+            if assembly.bytes() > bytes_max {
+                return Err(RebuildError::TooLarge(assembly.bytes()));
+            }
+            logged = match need {
+                Need::Step => None,
+                Need::Log(stream, range) => {
+                    Some(self.group.own_records(stream, range.start, range.end).await.unwrap_or_default())
+                }
+                Need::Nothing => return Ok(assembly),
+            };
+        }
+    }
+}

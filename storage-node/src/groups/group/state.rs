@@ -1,0 +1,389 @@
+//! State of a group on its core: the pure state machine, the stored bytes, waiting tails, and recent changes.
+//!
+//! Invariant: within an entry, bytes are stored first, then tails wake, then replies are sent. So a client that knows
+//! of an append can read it. `group/stored.rs` reads bytes that have left memory.
+
+mod flush;
+mod machine;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
+use ursula_common::cluster::Cluster;
+use ursula_common::verb::{Lifetime, OpResult, StreamInfo};
+use ursula_common::{CommitPosition, Error, GroupId, Millis, Offset, Record, SagaId, StreamId, StreamKey};
+use ursula_stream_core::{Evicted, Loaded, Message, State, TimerScan};
+
+use super::background::Background;
+use crate::disk::journal::Journal;
+use crate::disk::record_index::{GroupIndex, LoggedEntry, RecordIndex, TimeHit};
+use crate::disk::tables::Tables;
+use crate::groups::changes::RecentChanges;
+use crate::groups::hot::{Ends, HotBuffer, Range};
+use crate::groups::tails::{TailPage, TailWaiter, Tails};
+
+/// State of a group.
+pub(crate) struct GroupState {
+    group: GroupId,
+    /// It must not read tables: see `group/lookups.rs`.
+    streams: State,
+    /// See [`Sizes::has_twin`](crate::Sizes::has_twin).
+    twin: Option<State>,
+    /// Held while an entry is decided on a copy of `streams`, which then replaces them. A change of their tables would be lost.
+    deciding: Rc<Mutex<()>>,
+    phase: Phase,
+    hot: Rc<RefCell<HotBuffer>>,
+    /// Index of records in the log, if there is a log on disk.
+    record_index: Option<RecordIndex>,
+    /// Takes the reports of damage of this replica.
+    journal: Option<Journal>,
+    /// Why the next entry cannot be applied, after several attempts.
+    apply_failure: Option<std::io::Error>,
+    tails: Tails,
+    /// Index of the last applied entry; 0 if it is not known. In memory, entries are counted here.
+    applied: u64,
+    /// Present while gateways follow many streams.
+    changes: Option<Box<RecentChanges>>,
+    outgoing: Vec<Message>,
+    finished: Vec<(SagaId, OpResult)>,
+    /// Receiver of cluster changes, if this is the meta group.
+    cluster: Option<watch::Sender<Option<Arc<Cluster>>>>,
+    /// See [`GroupState::set_leadership_check`].
+    proof: Box<dyn Fn() -> Result<(), Error>>,
+}
+
+/// Where a replica is in its life.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Starting,
+    Running,
+    Removed,
+}
+
+impl GroupState {
+    /// State of a new group in memory.
+    pub(crate) fn in_memory(
+        group: GroupId,
+        data_groups: u32,
+        hot: Rc<RefCell<HotBuffer>>,
+        tables: Tables,
+        now: Millis,
+    ) -> GroupState {
+        // Reserves a million streams for each millisecond of an earlier process.
+        let first = StreamId(now.0 << 20);
+        GroupState::new(group, State::new(group, data_groups).with_first_stream(first), hot, tables, None)
+    }
+
+    /// State of a group with a log on disk, before any entry is applied.
+    pub(crate) fn on_disk(
+        group: GroupId,
+        data_groups: u32,
+        hot: Rc<RefCell<HotBuffer>>,
+        tables: Tables,
+        record_index: RecordIndex,
+    ) -> GroupState {
+        record_index.restore(group, Some(GroupIndex::new(tables.clone())));
+        GroupState::new(group, State::new(group, data_groups), hot, tables, Some(record_index))
+    }
+
+    fn new(
+        group: GroupId,
+        streams: State,
+        hot: Rc<RefCell<HotBuffer>>,
+        tables: Tables,
+        record_index: Option<RecordIndex>,
+    ) -> GroupState {
+        let shared = tables.store().shared.clone();
+        let twin = shared.sizes.has_twin.then(|| streams.clone());
+        let mut streams = streams.with_tables(Arc::new(tables), shared.group_budget_bytes);
+        streams.forbid_reads();
+        let (tails, outgoing, finished) = (Tails::default(), Vec::new(), Vec::new());
+        let proof = Box::new(|| Err(Error::NOT_HERE));
+        let (applied, changes) = (0, None);
+        GroupState {
+            group,
+            streams,
+            hot,
+            journal: record_index.as_ref().map(|index| index.journal().pinned()),
+            apply_failure: None,
+            record_index,
+            tails,
+            applied,
+            changes,
+            twin,
+            deciding: Rc::default(),
+            phase: Phase::Starting,
+            outgoing,
+            finished,
+            cluster: None,
+            proof,
+        }
+    }
+
+    /// Sets the check that the replica leads. While it succeeds, tails may learn that they are up to date. Initially
+    /// it fails. The replica has started then.
+    pub(crate) fn set_leadership_check(&mut self, proof: impl Fn() -> Result<(), Error> + 'static) {
+        (self.proof, self.phase) = (Box::new(proof), Phase::Running);
+    }
+
+    /// See [`State::finish_timer_scan`].
+    pub(crate) fn finish_timer_scan(&mut self, scan: &TimerScan) {
+        self.streams.finish_timer_scan(scan);
+    }
+
+    /// Whether applied state certainly includes all acknowledged ops.
+    pub(crate) fn leadership_is_confirmed(&self) -> bool {
+        (self.proof)().is_ok()
+    }
+
+    /// Why the next entry cannot be applied, after several attempts.
+    pub(crate) fn apply_failure(&self) -> Option<&std::io::Error> {
+        self.apply_failure.as_ref()
+    }
+
+    /// Lets an entry that waits for a table fail. The stop of the replica may wait for it.
+    pub(crate) fn begin_removal(&mut self) {
+        self.phase = Phase::Removed;
+    }
+
+    /// Publishes cluster changes to `listener`.
+    pub(crate) fn publish_cluster_to(&mut self, listener: watch::Sender<Option<Arc<Cluster>>>) {
+        self.cluster = Some(listener);
+    }
+
+    /// Frees everything when the replica is removed.
+    pub(crate) fn clear(&mut self) {
+        self.phase = Phase::Removed;
+        self.replace_bytes(None);
+        self.tails.end_all(&Error::NOT_HERE);
+        self.changes = None;
+    }
+
+    /// Remembers recent changes from now on, until this time at least.
+    pub(crate) fn keep_changes(&mut self, until: Instant) {
+        let is_known = self.record_index.is_none() || self.applied > 0;
+        let applied = is_known.then(|| CommitPosition { index: self.applied, time: self.streams.now() });
+        self.changes.get_or_insert_with(|| Box::new(RecentChanges::new(applied, until))).keep(until);
+    }
+
+    /// Recent changes, if they are kept.
+    pub(crate) fn changes(&self) -> Option<&RecentChanges> {
+        self.changes.as_deref()
+    }
+
+    /// Forgets recent changes that no gateway asks for.
+    pub(crate) fn drop_unused_changes(&mut self) {
+        self.changes.take_if(|changes| changes.is_unused());
+    }
+
+    /// Forgets recent changes that name erased streams.
+    pub(crate) fn forget_erased_changes(&mut self) {
+        self.changes.iter_mut().for_each(|changes| changes.forget_erased());
+    }
+
+    /// Replaces the index of records by `places`, and frees the hot buffer.
+    fn replace_bytes(&mut self, places: Option<GroupIndex>) {
+        self.hot.borrow_mut().remove_group(self.group);
+        if let Some(record_index) = &self.record_index {
+            record_index.restore(self.group, places);
+        }
+    }
+
+    fn publish_cluster(&self) {
+        let Some(listener) = &self.cluster else { return };
+        let now = self.streams.cluster();
+        let version = |cluster: Option<&Arc<Cluster>>| cluster.map(|cluster| cluster.version);
+        listener.send_if_modified(|known| {
+            let news = version(known.as_ref()) != version(now);
+            if news {
+                *known = now.cloned();
+            }
+            news
+        });
+    }
+
+    /// The pure state machine. Its streams are only for [`Group::ask`](super::Group::ask) and the like.
+    pub(crate) fn streams(&self) -> &State {
+        &self.streams
+    }
+
+    /// The tables of its streams.
+    pub(crate) fn tables(&self) -> &Tables {
+        Tables::of(&self.streams)
+    }
+
+    /// Runs calls for its tables that block.
+    pub(crate) fn background(&self) -> Background {
+        let journal = self.journal.clone();
+        Background { group: self.group, shared: self.tables().store().shared.clone(), journal }
+    }
+
+    /// Caches streams that were read from tables.
+    pub(crate) fn remember(&mut self, loaded: Loaded) {
+        let evicted = self.streams.remember(loaded);
+        self.discard(evicted);
+    }
+
+    fn discard(&self, evicted: Evicted) {
+        if !evicted.is_empty() {
+            self.tables().store().shared.runtime.discard(evicted);
+        }
+    }
+
+    pub(crate) fn waiting_tails(&self) -> usize {
+        self.tails.len()
+    }
+
+    /// Reserves memory for an op; see [`HotBuffer::reserve`].
+    pub(crate) fn reserve(&self, bytes: usize) -> bool {
+        self.hot.borrow_mut().reserve(bytes)
+    }
+
+    /// Frees memory from [`GroupState::reserve`].
+    pub(crate) fn release(&self, bytes: usize) {
+        self.hot.borrow_mut().release(bytes);
+    }
+
+    /// Bytes of one incarnation in the hot buffer; see [`HotBuffer::read`].
+    pub(crate) fn read_hot(
+        &self,
+        stream: StreamId,
+        from: Offset,
+        until: Option<Offset>,
+        bytes_max: usize,
+        ends: Ends,
+    ) -> Range {
+        self.hot.borrow().read(self.group, stream, from, until, bytes_max, ends)
+    }
+
+    /// The first record in the hot buffer at or after a commit time; see [`HotBuffer::find_time`].
+    pub(crate) fn find_hot(&self, stream: StreamId, time: Millis) -> Option<TimeHit> {
+        self.hot.borrow().find_time(self.group, stream, time)
+    }
+
+    /// Whole records in the hot buffer, up to the first that ends at or after `until`; see [`HotBuffer::records`].
+    pub(crate) fn hot_records(&self, stream: StreamId, from: Offset, until: Offset) -> Vec<Record> {
+        self.hot.borrow().records(self.group, stream, from, until)
+    }
+
+    /// Whether to propose [`Op::EvictProducers`]; see [`State::take_eviction_request`].
+    pub(crate) fn take_eviction_request(&mut self) -> bool {
+        self.streams.take_eviction_request()
+    }
+
+    /// The record in the hot buffer that contains `at`; see [`HotBuffer::record_at`].
+    pub(crate) fn hot_record(&self, stream: StreamId, at: Offset) -> Option<(Offset, Offset)> {
+        self.hot.borrow().record_at(self.group, stream, at)
+    }
+
+    /// Index of records in the log.
+    pub(crate) fn record_index(&self) -> Option<&RecordIndex> {
+        self.record_index.as_ref()
+    }
+
+    /// Answers `waiter` when the stream has bytes after its offset, has ended, or is gone. Returns the waiter if its
+    /// bytes are not in memory. `info` describes the stream as it is now.
+    pub(crate) fn wait(
+        &mut self,
+        key: &StreamKey,
+        info: Result<StreamInfo, Error>,
+        waiter: TailWaiter,
+    ) -> Option<(TailWaiter, StreamInfo)> {
+        let info = match info {
+            Ok(info) if info.id != waiter.stream => Err(Error::StreamNotFound),
+            Ok(info) if waiter.from < info.earliest => Err(info.offset_gone()),
+            Ok(info) if waiter.from > info.tail => Err(Error::OffsetInvalid),
+            Ok(info) if info.fork.as_ref().is_some_and(|fork| waiter.from < fork.at) => Err(Error::OffsetInvalid),
+            info => info,
+        };
+        let info = match info {
+            Ok(info) => info,
+            Err(error) => {
+                // A lagging replica may not know the stream or its newest bytes yet.
+                waiter.answer(Err((self.proof)().err().unwrap_or(error)));
+                return None;
+            }
+        };
+        if waiter.from < info.tail || info.closed || (waiter.tell_up_to_date && self.leadership_is_confirmed()) {
+            return self.answer(waiter, info);
+        }
+        self.tails.add(info.id, key, matches!(info.lifetime, Lifetime::Ttl(_)), waiter);
+        None
+    }
+
+    /// Answers a waiter if its bytes are in memory; otherwise returns it.
+    fn answer(&self, waiter: TailWaiter, info: StreamInfo) -> Option<(TailWaiter, StreamInfo)> {
+        let range = self.read_hot(info.id, waiter.from, None, waiter.bytes_max, waiter.ends);
+        if range.pieces.is_empty() && waiter.from < info.tail {
+            return Some((waiter, info));
+        }
+        let page = TailPage::new(waiter.from, range, &info, || self.leadership_is_confirmed());
+        waiter.answer(Ok(page));
+        None
+    }
+
+    /// Takes the messages to other groups since the last call.
+    pub(crate) fn take_outgoing(&mut self) -> Vec<Message> {
+        std::mem::take(&mut self.outgoing)
+    }
+
+    /// Takes the sagas that finished since the last call.
+    pub(crate) fn take_finished(&mut self) -> Vec<(SagaId, OpResult)> {
+        std::mem::take(&mut self.finished)
+    }
+
+    /// Tailed streams with a sliding time to live.
+    pub(crate) fn tailed_sliding(&self) -> Vec<StreamKey> {
+        self.tails.sliding().cloned().collect()
+    }
+
+    /// Makes the gateways open their tails again, at another replica if there is one.
+    pub(crate) fn end_waiting_tails(&mut self) {
+        self.tails.end_all(&Error::Unavailable);
+    }
+
+    /// See [`Tails::forget_abandoned`].
+    pub(crate) fn forget_abandoned_tails(&mut self) -> Vec<StreamKey> {
+        self.tails.forget_abandoned()
+    }
+
+    fn wake(&mut self, stream: StreamId, now: Millis) {
+        let Some((key, waiters)) = self.tails.take(stream) else { return };
+        // A later command of the entry may have flushed the stream. Gateways then open their tails again.
+        let Ok(info) = self.streams.attempt(|streams| streams.info(&key, now)) else {
+            return waiters.into_iter().for_each(|waiter| waiter.answer(Err(Error::Unavailable)));
+        };
+        let info = info.ok().filter(|info| info.id == stream);
+        for waiter in waiters {
+            match &info {
+                Some(info) if waiter.from < info.earliest => {
+                    waiter.answer(Err(info.offset_gone()));
+                }
+                // These readers waited at the tail, so the new bytes are in memory.
+                Some(info) => drop(self.answer(waiter, info.clone())),
+                None => waiter.answer(Err(Error::StreamNotFound)),
+            }
+        }
+    }
+
+    fn appended(&mut self, stream: StreamId, at: Offset, time: Millis, data: Bytes, entry: Option<&LoggedEntry>) {
+        self.hot.borrow_mut().append(self.group, stream, at, time, &data);
+        if let (Some(record_index), Some(entry)) = (&self.record_index, entry) {
+            record_index.add(self.group, stream, at, &Record { time, data }, entry);
+        }
+    }
+
+    fn removed(&mut self, stream: StreamId) {
+        self.hot.borrow_mut().remove(self.group, stream);
+        if let Some(record_index) = &self.record_index {
+            record_index.remove(self.group, stream);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

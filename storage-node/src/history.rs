@@ -1,0 +1,8 @@
+//! What a node does with the object store: requests, merges and restores. Knows neither Raft nor a running group.
+
+pub(crate) mod compaction;
+pub(crate) mod garbage;
+pub(crate) mod object_store;
+pub mod restore;
+pub(crate) mod stopped_server;
+pub(crate) mod store_owner;

@@ -1,0 +1,328 @@
+//! Reads the packs of a cluster from an object store, for `ursula backup verify` and `ursula restore`. Must not
+//! change the store. What it knows about each stream is in temporary files, so its memory does not grow with their number.
+
+mod blocks;
+mod buffered;
+mod copy;
+mod drive;
+mod extract;
+mod future_times;
+mod place_map;
+mod plan;
+mod point;
+mod scan;
+mod scratch;
+mod spool;
+mod streams;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use ursula_cold::history::{self, Object};
+use ursula_cold::pack::{Pack, PackId, Version};
+use ursula_cold::retry::{RetryOptions, RetryingStore};
+use ursula_cold::store::{DirectoryStore, StoreError};
+use ursula_common::cluster::Cluster;
+use ursula_common::verb::{Ack, BucketSettings};
+use ursula_common::{BucketName, ClusterId, FeatureLevel, GroupId, Millis, StreamId};
+use ursula_stream_core::PackMetadata;
+
+use crate::config::{NodeConfig, StoreLocation};
+use crate::history::object_store;
+use crate::runtime;
+pub(crate) use blocks::Blocks;
+pub use blocks::Piece;
+pub(crate) use buffered::BufferedObject;
+pub use copy::{Copier, ImportTarget};
+pub use drive::{Guide, Progress, Restore, is_owner, mebibytes};
+pub use extract::{ExtractError, Extraction};
+pub use plan::{Plan, SkippedStream};
+pub use scan::{MissingBytes, Objects, Scan, Tracker};
+use streams::Catalogue;
+pub use ursula_cold::history::History;
+pub use ursula_cold::store::Store;
+
+/// The most objects whose records are read concurrently.
+const READS_MAX: usize = 8;
+
+/// The settings of a store.
+#[derive(Debug, Clone, Default)]
+pub struct LocationOptions {
+    /// See [`NodeConfig::store_endpoint`].
+    pub endpoint: Option<String>,
+    /// See [`NodeConfig::store_region`].
+    pub region: Option<String>,
+    /// See [`NodeConfig::store_path_style`].
+    pub path_style: bool,
+    /// See [`NodeConfig::store_encryption`].
+    pub encryption: Option<String>,
+}
+
+impl LocationOptions {
+    /// The default settings of a node, with the store at `url`.
+    pub(crate) fn config(&self, url: &str) -> NodeConfig {
+        let LocationOptions { endpoint, region, path_style, encryption } = self.clone();
+        NodeConfig {
+            store: Some(url.to_owned()),
+            store_endpoint: endpoint,
+            store_region: region,
+            store_path_style: path_style,
+            store_encryption: encryption,
+            ..NodeConfig::default()
+        }
+    }
+}
+
+/// Opens a store by its URL, as in the setting `store` of a node.
+///
+/// # Errors
+/// A sentence about what is wrong.
+pub async fn open(url: &str, options: &LocationOptions) -> Result<Arc<dyn Store>, String> {
+    let store: Arc<dyn Store> = match StoreLocation::of(&options.config(url))? {
+        Some(StoreLocation::S3(options)) => options.open().await?,
+        Some(StoreLocation::Directory(path)) => {
+            let failed = |error| format!("cannot read {}: {error}", path.display());
+            Arc::new(DirectoryStore::beside(&path).map_err(failed)?)
+        }
+        None => return Err("a store is s3://BUCKET, s3://BUCKET/PREFIX or file:///DIRECTORY".to_owned()),
+    };
+    Ok(Arc::new(RetryingStore::new(store, RetryOptions::default(), runtime::random())))
+}
+
+/// The id of the cluster that owns the store; `None` if it is unused.
+///
+/// # Errors
+/// If the store fails, or the content is unknown.
+pub async fn owner(store: &dyn Store) -> Result<Option<ClusterId>, StoreError> {
+    object_store::owner_of(store).await
+}
+
+/// Why a backup cannot be read or copied.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// The store fails.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The disk of this machine fails.
+    #[error("cannot use a temporary file: {0}; name another TMPDIR")]
+    Temporary(#[from] io::Error),
+}
+
+/// Damage in a store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Damage {
+    /// The group.
+    pub group: GroupId,
+    /// The first and the last affected pack.
+    pub packs: (u64, u64),
+    /// The damage and the object.
+    pub what: String,
+}
+
+/// The packs of one group.
+#[derive(Debug, Clone, Default)]
+pub struct GroupCut {
+    /// The chain of its packs.
+    pub history: History,
+    /// The number of its streams.
+    pub streams: usize,
+    /// Whether its writes were stopped when its newest pack was made.
+    pub writes_stopped: bool,
+}
+
+/// The packs of a cluster.
+#[derive(Debug, Clone)]
+pub struct Backup {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// Its groups, including the meta group if it has packs.
+    pub groups: BTreeMap<GroupId, GroupCut>,
+    /// Its buckets, according to the newest pack of the meta group.
+    pub buckets: BTreeMap<BucketName, BucketSettings>,
+    /// Buckets with `Bucket-Ack: offloaded`, according to the newest pack of any group.
+    pub offloaded: BTreeSet<BucketName>,
+    /// All stream ids in packs are lower.
+    pub next_stream: StreamId,
+    /// The number of pending timers in the newest records of its streams.
+    pub pending_timers: usize,
+    /// Missing packs and unreadable records. What only they contained is lost.
+    pub damages: Vec<Damage>,
+    /// If compaction has removed the state of the wanted time: the next time that may have it.
+    next_point: Option<Millis>,
+    /// Its nodes, groups and feature level, according to the newest pack of the meta group.
+    layout: Option<Arc<Cluster>>,
+    /// Whether a pack has version 3.
+    is_compressed: bool,
+    /// Its streams: see `restore/streams.rs`.
+    catalogue: Arc<Catalogue>,
+}
+
+/// How far [`Backup::read_counting`] has come.
+#[derive(Debug, Default)]
+pub struct ReadCounts {
+    opened: AtomicU64,
+    metadata: AtomicU64,
+}
+
+impl ReadCounts {
+    /// A line for the operator.
+    pub fn line(&self) -> String {
+        let opened = self.opened.load(Ordering::Relaxed);
+        let metadata = self.metadata.load(Ordering::Relaxed);
+        format!("opened {opened} objects, and read the metadata of {metadata}")
+    }
+}
+
+impl Backup {
+    /// Reads everything except the bytes of streams, optionally as of a time.
+    ///
+    /// # Errors
+    /// If the store fails. Damage is part of the result.
+    pub async fn read(store: &Arc<dyn Store>, cluster: ClusterId, at: Option<Millis>) -> Result<Backup, BackupError> {
+        Backup::read_counting(store, cluster, at, &ReadCounts::default()).await
+    }
+
+    /// The same, with counts for a display of progress.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn read_counting(
+        store: &Arc<dyn Store>,
+        cluster: ClusterId,
+        at: Option<Millis>,
+        counts: &ReadCounts,
+    ) -> Result<Backup, BackupError> {
+        let mut backup = Backup {
+            cluster,
+            groups: BTreeMap::new(),
+            buckets: BTreeMap::new(),
+            offloaded: BTreeSet::new(),
+            next_stream: StreamId(1),
+            pending_timers: 0,
+            damages: Vec::new(),
+            next_point: None,
+            catalogue: Arc::default(),
+            layout: None,
+            is_compressed: false,
+        };
+        for (group, history) in history::read(store, cluster, at, &counts.opened).await? {
+            let missing = history.missing.iter();
+            backup.damages.extend(missing.map(|missing| Damage {
+                group,
+                packs: (missing.first, missing.last),
+                what: missing.why.clone(),
+            }));
+            // The streams with lower ids existed when the newest pack was made, or before.
+            let mut next_stream = None;
+            let read = |object: Object| async move { (object.head.id, metadata(&**store, &object).await) };
+            let newest_first: Vec<Object> = history.objects.iter().rev().copied().collect();
+            let mut all = stream::iter(newest_first).map(read).buffered(READS_MAX);
+            while let Some((id, images)) = all.next().await {
+                counts.metadata.fetch_add(1, Ordering::Relaxed);
+                match images.and_then(|(version, records)| Ok((version, decode(id, records)?))) {
+                    Ok((version, images)) => {
+                        backup.is_compressed |= version >= Version::V3;
+                        backup.next_stream = backup.next_stream.max(images.next_stream);
+                        if next_stream.is_none() {
+                            backup.take_newest(&images);
+                        }
+                        next_stream = next_stream.max(Some(images.next_stream));
+                        backup.add_streams(images)?;
+                    }
+                    Err(
+                        error @ (StoreError::Unavailable(_)
+                        | StoreError::Denied(_)
+                        | StoreError::NoPlace(_)
+                        | StoreError::Foreign(_)),
+                    ) => return Err(error.into()),
+                    Err(error) => backup.damages.push(damage(id, error.to_string())),
+                }
+            }
+            if let Some(at) = at {
+                let next =
+                    backup.next_point(&**store, (group, next_stream.unwrap_or(StreamId(0))), &history, at).await?;
+                backup.next_point = backup.next_point.max(next);
+            }
+            if at.is_none() || !history.objects.is_empty() || !history.missing.is_empty() {
+                backup.groups.entry(group).or_default().history = history;
+            }
+        }
+        Ok(backup)
+    }
+
+    /// Takes what only the newest pack of a group says.
+    fn take_newest(&mut self, images: &PackMetadata) {
+        let offloaded = images.buckets.iter().filter(|(_, settings)| settings.ack == Ack::Offloaded);
+        self.offloaded.extend(offloaded.map(|(bucket, _)| bucket.clone()));
+        if images.group == GroupId::META {
+            self.buckets.clone_from(&images.buckets);
+            self.layout.clone_from(&images.cluster);
+        }
+        self.groups.entry(images.group).or_default().writes_stopped = images.writes_stopped;
+    }
+
+    /// The settings of a single server with the store at `url` that takes these streams. What a data directory
+    /// remembers is as in the old server, so that its settings fit the new directory.
+    pub fn server_config(&self, url: &str, options: &LocationOptions) -> NodeConfig {
+        let mut config = options.config(url);
+        let Some(layout) = &self.layout else {
+            config.groups = self.groups.keys().next_back().map(|last| last.0.max(1));
+            return config;
+        };
+        config.groups = Some(layout.data_groups());
+        // The level may have risen after the newest pack of the meta group.
+        let level_min = if self.is_compressed { FeatureLevel::UPKEEP } else { self.feature_level() };
+        config.feature_level_max = Some(layout.feature_level.max(level_min).0);
+        if let Some(node) = layout.nodes.keys().next().filter(|_| layout.nodes.len() == 1) {
+            config.node_id = node.0;
+        }
+        config
+    }
+
+    /// The feature level that the new cluster needs.
+    pub fn feature_level(&self) -> FeatureLevel {
+        if self.pending_timers > 0 { FeatureLevel::UPKEEP } else { self.level_of_buckets() }
+    }
+
+    /// The feature level that the settings of the buckets need.
+    pub fn level_of_buckets(&self) -> FeatureLevel {
+        let has_default_ttl = self.buckets.values().any(|settings| settings.default_ttl.is_some());
+        if has_default_ttl { FeatureLevel::UPKEEP } else { FeatureLevel::FIRST }
+    }
+
+    /// The stored size of all objects.
+    pub fn bytes(&self) -> u64 {
+        self.groups.values().flat_map(|group| &group.history.objects).map(|object| object.bytes).sum()
+    }
+
+    /// The number of streams, including deleted ones with forks.
+    pub fn streams(&self) -> usize {
+        self.groups.values().map(|group| group.streams).sum()
+    }
+}
+
+fn damage(id: PackId, what: String) -> Damage {
+    Damage { group: id.group, packs: (id.first, id.last), what }
+}
+
+/// The format of an object, and the encoded metadata of its streams.
+async fn metadata(store: &dyn Store, object: &Object) -> Result<(Version, Bytes), StoreError> {
+    let pack = Pack::open_sized(store, object.head.id, object.bytes).await?;
+    Ok((pack.version(), pack.records(store).await?))
+}
+
+fn decode(id: PackId, records: Bytes) -> Result<PackMetadata, StoreError> {
+    let reason = "its records are inconsistent, or of a later version";
+    let damaged = |_| StoreError::Damaged { name: id.name(), reason: reason.to_owned() };
+    PackMetadata::decode(records).map_err(damaged).and_then(|images| match images.group == id.group {
+        true => Ok(images),
+        false => Err(StoreError::Damaged { name: id.name(), reason: format!("it speaks of group {}", images.group) }),
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,131 @@
+//! What the data directory of a stopped `ursula dev` has, compared with its object store. Changes neither. See
+//! `docs/adr/0052-single-servers-move-by-restore.md`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use ursula_common::{ClusterId, GroupId};
+use ursula_stream_core::State;
+
+use crate::config::NodeConfig;
+use crate::disk::data_dir::{ReadOnlyDir, stored_cluster};
+use crate::history::restore::{Backup, LocationOptions};
+
+/// Ten years: longer than any restore point that the server may have been set up for.
+const GC_GRACE_MS: u64 = 3650 * 86_400_000;
+
+/// A single server that does not run, and cannot start until this value is dropped.
+pub struct StoppedServer {
+    /// The cluster that it is.
+    pub cluster: ClusterId,
+    /// The number of erasures whose data may still be in its files and objects.
+    pub pending_erasures: u64,
+    /// The number of pending timers, also of those that its object store lacks.
+    pub pending_timers: usize,
+    groups: BTreeMap<GroupId, GroupProgress>,
+    path: PathBuf,
+    dir: ReadOnlyDir,
+}
+
+/// How far a group is offloaded, according to its log.
+struct GroupProgress {
+    /// The number of its newest pack; 0 without one.
+    newest_pack: u64,
+    /// Whether its packs have everything that a restore takes.
+    is_offloaded: bool,
+    writes_stopped: bool,
+}
+
+impl GroupProgress {
+    fn of(group: GroupId, state: &State) -> GroupProgress {
+        let lag = state.offload_lag();
+        GroupProgress {
+            newest_pack: lag.map_or(0, |lag| lag.next - 1),
+            // A restore takes buckets from the meta group, and streams from the others.
+            is_offloaded: lag.is_some_and(|lag| if group == GroupId::META { !lag.due } else { lag.streams == 0 }),
+            writes_stopped: state.are_writes_stopped(),
+        }
+    }
+}
+
+impl StoppedServer {
+    /// Replays the log of a data directory; blocks.
+    ///
+    /// # Errors
+    /// A sentence, if the server runs, or the directory is damaged or not that of a single server.
+    pub fn read(path: &Path) -> Result<StoppedServer, String> {
+        let dir = ReadOnlyDir::open(path)?;
+        let cluster = stored_cluster(path).map_err(|error| error.to_string())?;
+        let cluster = cluster.ok_or_else(|| format!("no server has run in {}", path.display()))?;
+        let (mut groups, mut pending_erasures) = (BTreeMap::new(), 0);
+        let mut pending_timers = 0;
+        for group in (0..=dir.identity.groups).map(GroupId) {
+            let state = dir
+                .state(group)
+                .map_err(|error| format!("cannot read group {group} in {}: {error}", path.display()))?;
+            pending_erasures += state.purges().pending().count;
+            pending_timers += state.stats().timers;
+            groups.insert(group, GroupProgress::of(group, &state));
+        }
+        Ok(StoppedServer { cluster, pending_erasures, pending_timers, groups, path: path.to_owned(), dir })
+    }
+
+    /// The cluster that a data directory belongs to, if that can be read.
+    pub fn cluster_in(path: &Path) -> Option<ClusterId> {
+        stored_cluster(path).ok().flatten()
+    }
+
+    /// The data directory of `cluster` that contains a folder, if there is one and it has a log.
+    pub fn around(folder: &Path, cluster: ClusterId) -> Option<PathBuf> {
+        let resolved = folder.canonicalize().ok();
+        // A directory with a damaged identity may be that of the cluster.
+        let is_own = |dir: &&Path| stored_cluster(dir).map_or(true, |found| found == Some(cluster));
+        let dirs = folder.ancestors().chain(resolved.iter().flat_map(|resolved| resolved.ancestors()));
+        dirs.filter(|dir| dir.join("log").is_dir()).find(is_own).map(Path::to_owned)
+    }
+
+    /// Whether the history of a group is in an object store.
+    pub fn has_packs(&self) -> bool {
+        self.groups.values().any(|group| group.newest_pack > 0)
+    }
+
+    /// Whether a backup lacks packs that the server has stored.
+    pub fn has_packs_beyond(&self, backup: &Backup) -> bool {
+        self.groups.iter().any(|(id, group)| newest_pack(backup, *id) < group.newest_pack)
+    }
+
+    /// Whether the server has changes that a backup lacks.
+    pub fn is_ahead_of(&self, backup: &Backup) -> bool {
+        self.has_packs_beyond(backup) || self.groups.values().any(|group| !group.is_offloaded)
+    }
+
+    /// Whether the directory is an outdated copy. A crash leaves at most one pack that the log does not know.
+    pub fn is_behind(&self, backup: &Backup) -> bool {
+        self.groups.iter().any(|(id, group)| newest_pack(backup, *id) > group.newest_pack + 1)
+    }
+
+    /// Whether the writes of all groups are stopped, and a backup has that and everything before it.
+    pub fn is_final_in(&self, backup: &Backup) -> bool {
+        let is_recorded = |id| backup.groups.get(id).is_some_and(|cut| cut.writes_stopped);
+        !self.is_ahead_of(backup) && self.groups.iter().all(|(id, group)| group.writes_stopped && is_recorded(id))
+    }
+
+    /// Unlocks the directory, and returns the settings of a node that offloads it to `store`. The settings of the server
+    /// are unknown, so this node keeps as much as it can.
+    pub fn into_config(self, store: &str, options: &LocationOptions) -> NodeConfig {
+        NodeConfig {
+            node_id: self.dir.identity.node_id,
+            data_dir: Some(self.path),
+            disk_reserve_bytes: 0,
+            log_retain_bytes: Some(u64::MAX),
+            gc_grace_ms: Some(GC_GRACE_MS),
+            scrub_interval_ms: 0,
+            ..options.config(store)
+        }
+    }
+}
+
+fn newest_pack(backup: &Backup, group: GroupId) -> u64 {
+    let newest = backup.groups.get(&group).and_then(|cut| cut.history.objects.last());
+    newest.map_or(0, |object| object.head.id.last)
+}

@@ -1,0 +1,175 @@
+//! Purges: they remove erased and deleted streams from every file of every node and from the object store. This is the part of
+//! one node. The leader of the meta group takes all nodes through the stages (`purge/rounds.rs`). A purge knows no names: it
+//! removes everything that was not needed when it began. See `docs/adr/0045-purges-rewrite-everything.md`.
+
+mod disk;
+mod rounds;
+mod schedule;
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::task::AbortHandle;
+use tokio::time::Instant;
+use ursula_common::task::spawn;
+use ursula_common::{GroupId, Millis};
+use ursula_proto::admin::v1::{PendingErasures, PurgeReply, PurgeRequest, PurgeStage};
+use ursula_stream_core::{Purges, StorePurge};
+
+use crate::cluster::ClusterController;
+use crate::disk::data_dir::DataDir;
+use crate::groups::core::NodeSignals;
+use crate::groups::directory::Directory;
+use crate::groups::group::Group;
+use crate::history::object_store::ObjectStore;
+use crate::metrics::Metrics;
+pub(crate) use schedule::Deadlines;
+
+/// The purges of one node. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Purger(Arc<Inner>);
+
+struct Inner {
+    parts: PurgerParts,
+    progress: Mutex<Progress>,
+}
+
+/// What a [`Purger`] uses.
+pub(crate) struct PurgerParts {
+    pub(crate) controller: ClusterController,
+    pub(crate) directory: Directory,
+    pub(crate) dir: Option<DataDir>,
+    pub(crate) object_store: Option<ObjectStore>,
+    pub(crate) signals: NodeSignals,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) deadlines: Deadlines,
+}
+
+/// Lost with the process: the node then does its part again.
+#[derive(Default)]
+struct Progress {
+    /// The task that leads purges, and the one that cleans the disk.
+    rounds: Option<AbortHandle>,
+    disk: Option<AbortHandle>,
+    is_stopped: bool,
+    /// The last purge for which the disk was cleaned, and the cache of packs dropped.
+    cleaned: Millis,
+    uncached: Millis,
+    /// What the cleaning of the disk does, or why it has failed.
+    disk_status: String,
+    /// The purges as the local replica of the meta group last had them.
+    purges: Purges,
+    /// The time of that group then. The times of purges are in it.
+    now: Millis,
+    /// At the leader of the meta group: what the running purge waits for.
+    waiting_for: Vec<String>,
+    /// The last request of the leader, and when it first arrived.
+    stage: Option<(PurgeRequest, Instant)>,
+}
+
+/// How far a replica is.
+struct ReplicaReport {
+    group: GroupId,
+    is_finished: bool,
+    has_released_log: bool,
+    pending: Option<String>,
+}
+
+impl Purger {
+    /// Leads purges whenever this node leads the meta group. Needs a runtime.
+    pub(crate) fn start(parts: PurgerParts) -> Purger {
+        let purger = Purger(Arc::new(Inner { parts, progress: Mutex::default() }));
+        let rounds = spawn(rounds::run(purger.clone())).abort_handle();
+        purger.progress().rounds = Some(rounds);
+        purger
+    }
+
+    pub(crate) fn stop(&self) {
+        let mut progress = self.progress();
+        progress.is_stopped = true;
+        [progress.rounds.take(), progress.disk.take()].into_iter().flatten().for_each(|task| task.abort());
+    }
+
+    pub(crate) fn deadlines(&self) -> Deadlines {
+        self.0.parts.deadlines
+    }
+
+    /// When this node began the latest stage of a purge.
+    pub(crate) fn stage_began_at(&self) -> Option<Instant> {
+        self.progress().stage.map(|(_, since)| since)
+    }
+
+    /// The erasures that are not done, as far as this node knows.
+    pub(crate) fn pending_erasures(&self) -> Option<PendingErasures> {
+        let progress = self.progress();
+        let pending = Some(progress.purges.pending()).filter(|pending| pending.count > 0)?;
+        let left_ms = pending.oldest.after(self.deadlines().erase).0.wrapping_sub(progress.now.0) as i64;
+        Some(PendingErasures { count: pending.count, left_ms, waiting_for: progress.waiting_for.clone() })
+    }
+
+    /// Starts the work of this node for a stage, and says how far it is.
+    pub(crate) async fn work(&self, request: PurgeRequest) -> PurgeReply {
+        if self.progress().stage.is_none_or(|(last, _)| last != request) {
+            self.progress().stage = Some((request, Instant::now()));
+        }
+        let (PurgerParts { controller, directory, object_store, .. }, purge) = (&self.0.parts, Millis(request.purge));
+        let report = |group| directory.on(group, async move |group| report(&group, request));
+        let reports = join_all(controller.hosting().hosted().into_iter().map(report)).await;
+        let reports: Vec<ReplicaReport> = reports.into_iter().filter_map(|report| report.ok().flatten()).collect();
+        let finished = reports.iter().filter(|report| report.is_finished).map(|report| report.group.0).collect();
+        let mut pending: Vec<String> = reports.iter().filter_map(|report| report.pending.clone()).collect();
+        if request.stage() != PurgeStage::Settle {
+            let refused = controller.hosting().refused().into_keys();
+            pending.extend(refused.map(|group| format!("its replica of group {group} is damaged: repair it")));
+        }
+        if matches!(request.stage(), PurgeStage::Clean | PurgeStage::Delete) {
+            pending.extend(self.clean_disk(purge, reports.iter().all(|report| report.has_released_log)));
+        }
+        let is_last = request.stage() == PurgeStage::Delete && request.with_store && pending.is_empty();
+        if is_last && std::mem::replace(&mut self.progress().uncached, purge) != purge {
+            object_store.iter().for_each(ObjectStore::clear_cache);
+        }
+        PurgeReply { finished, pending }
+    }
+
+    /// Starts to clean the disk unless that is done or running. Returns what remains.
+    fn clean_disk(&self, purge: Millis, has_all_replicas: bool) -> Option<String> {
+        let (dir, mut progress) = (self.0.parts.dir.clone()?, self.progress());
+        let is_running = progress.disk.as_ref().is_some_and(|task| !task.is_finished());
+        if !is_running && progress.cleaned >= purge && has_all_replicas {
+            return None;
+        }
+        if !is_running && !progress.is_stopped {
+            "it begins to clean its disk".clone_into(&mut progress.disk_status);
+            progress.disk = Some(spawn(disk::clean(self.clone(), dir, purge)).abort_handle());
+        }
+        Some(progress.disk_status.clone())
+    }
+
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.0.progress.lock()
+    }
+}
+
+fn report(replica: &Rc<Group>, request: PurgeRequest) -> ReplicaReport {
+    let (group, purge) = (replica.id, Millis(request.purge));
+    let (store, obstacle) = replica.store_purge();
+    let pending = match (request.stage(), store) {
+        (PurgeStage::Settle, _) => None,
+        _ if !replica.is_marked(purge) => {
+            replica.mark(purge, request.with_store);
+            Some(format!("its replica of group {group} has not caught up"))
+        }
+        (PurgeStage::Mark, _) | (PurgeStage::Clean, StorePurge::Delete(_)) | (_, StorePurge::Done) => None,
+        (_, StorePurge::Rewrite | StorePurge::Delete(_)) if obstacle.is_some() => obstacle,
+        (_, StorePurge::Rewrite) => Some(format!("group {group} rewrites objects in the store")),
+        (_, StorePurge::Delete(_)) => Some(format!("group {group} deletes replaced objects after their grace period")),
+    };
+    if request.stage() == PurgeStage::Clean {
+        replica.state.borrow_mut().forget_erased_changes();
+    }
+    let is_finished = pending.is_none() && replica.is_settled(purge);
+    ReplicaReport { group, is_finished, has_released_log: replica.has_released_log(purge), pending }
+}
