@@ -1,6 +1,8 @@
 //! Links between nodes; the tests stand in for the cores. Which callers are refused and why, and what happens to
 //! requests when a link is lost.
 
+mod floor;
+
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
