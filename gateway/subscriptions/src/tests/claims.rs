@@ -214,3 +214,19 @@ fn accepts_an_ack_of_trimmed_messages_that_a_horizon_has_passed() {
     world.state.skip_before(Millis(5));
     assert_eq!(world.ack(&claimed, &[("events/a", 10)], true), Ok(false));
 }
+
+#[test]
+fn refuses_an_ack_of_a_replaced_fork_while_the_position_in_the_new_one_is_unknown() {
+    let mut world = World::new(pull(r#""pattern":"events/*""#), &[]);
+    world.tails.insert("events/a".into(), fork(1, 10, 20));
+    let claimed = world.claim("w").expect("a lease");
+
+    let replacement = Tail { created: Millis(3), appended: Millis(7), ..fork(2, 10, 30) };
+    world.tails.insert("events/a".into(), replacement.clone());
+    world.state.skip_before(Millis(5));
+    assert!(!world.state.is_located("events/a", &replacement));
+
+    let problem = "it belongs to an earlier stream of this name";
+    let refused = SubscriptionError::InvalidOffset { stream: "events/a".to_owned(), problem };
+    assert_eq!(world.ack(&claimed, &[("events/a", 20)], true), Err(refused));
+}

@@ -13,6 +13,8 @@ use crate::error::{SubscriptionError, invalid};
 use crate::event::Event;
 use crate::wake::Wake;
 
+const OF_EARLIER_STREAM: &str = "it belongs to an earlier stream of this name";
+
 impl Transition<'_> {
     /// Notes how far streams were processed, and renews or ends the lease. Returns whether another wake began.
     ///
@@ -112,14 +114,21 @@ impl Transition<'_> {
             let is_linked = self.state.linked().contains(name);
             return if is_linked { Ok(None) } else { refuse("the subscription does not have this stream") };
         };
-        // A stream with an unknown position was not handed out.
-        let Some(position) = self.state.position(name, tail).known() else { return Ok(None) };
-        let is_replaced = wake.has_earlier(name, tail);
+
+        let resolve = |at: Offset| if at == Offset::ZERO { at } else { at.resolve(tail.tail, &tail.former) };
+        let offset = ack.offset.parse().map(resolve);
+        let is_of_earlier = |at: Offset| wake.has_earlier(name, tail) || at.number() != tail.tail.number();
+
+        // A stream with an unknown position was not handed out. An earlier stream of its name may have been.
+        let Some(position) = self.state.position(name, tail).known() else {
+            let is_stale = offset.is_ok_and(|at| at != Offset::ZERO && is_of_earlier(at));
+            return if is_stale { refuse(OF_EARLIER_STREAM) } else { Ok(None) };
+        };
+
         // The worker may have read an earlier fork or an erased stream of this name. The next wake hands this one out.
         let is_handed_out = wake.snapshot.is_empty() || wake.snapshot.contains_key(name);
         let is_uncertain = (tail.is_fork || wake.has_erased) && !is_handed_out && position == tail.start;
-        let resolve = |at: Offset| if at == Offset::ZERO { at } else { at.resolve(tail.tail, &tail.former) };
-        match ack.offset.parse().map(resolve) {
+        match offset {
             Err(_) => refuse("use the Stream-Next-Offset after the last message that was processed"),
             Ok(Offset::ZERO) if position == tail.start => Ok(None),
             Ok(at)
@@ -127,9 +136,7 @@ impl Transition<'_> {
             {
                 refuse("it belongs to messages that a restore lost")
             }
-            Ok(at) if is_replaced || at.number() != tail.tail.number() => {
-                refuse("it belongs to an earlier stream of this name")
-            }
+            Ok(at) if is_of_earlier(at) => refuse(OF_EARLIER_STREAM),
             // A horizon passes a stream whose work was trimmed, also while a worker processes it.
             Ok(at) if at < position && at <= tail.earliest && !self.state.has_cursor(name) => Ok(None),
             Ok(at) if at < position => refuse("a later offset was acknowledged before"),
