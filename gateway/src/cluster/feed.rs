@@ -59,9 +59,10 @@ impl<E> FeedEvents<E> {
 impl Cluster {
     /// Opens a feed again and again, until its consumer stops.
     pub(crate) async fn keep_open(&self, consumer: &mut impl FeedConsumer) {
-        let (mut avoid, mut backoff) = (None, Backoff::NODES);
+        let (mut failed, mut backoff) = (None, Backoff::NODES);
         loop {
-            let ended = match consumer.open(self, avoid.take()).await {
+            let avoid = failed.take().and_then(|source| self.node_to_avoid(&source));
+            let ended = match consumer.open(self, avoid).await {
                 Ok(Tail { events, source }) => {
                     let opened_at = Instant::now();
                     let ended = tokio::select! {
@@ -79,17 +80,26 @@ impl Cluster {
                     if let Err(Error::NotLeader { leader, term }) = ended {
                         self.observe_leader(&source, leader, term);
                     }
-                    avoid = Some(source.node);
+                    failed = Some(source);
                     ended
                 }
                 Err(error) => Err(error),
             };
             match ended.map_or_else(|error| consumer.on_error(error), Some) {
                 None => backoff.wait().await,
-                Some(AfterFeed::Reopen) => avoid = None,
+                Some(AfterFeed::Reopen) => failed = None,
                 Some(AfterFeed::Stop) => return,
             }
         }
+    }
+
+    /// The node of a feed that failed, unless it was elected since. It may have refused only because it lagged, and the
+    /// next candidate may be its dead predecessor.
+    fn node_to_avoid(&self, failed: &TailSource) -> Option<NodeId> {
+        let leader = self.leader(failed.group);
+        let was_elected = leader != failed.leader && leader.0 == Some(failed.node);
+
+        (!was_elected).then_some(failed.node)
     }
 
     /// Returns when another node has become leader, when the route has changed, or when a replica has served the feed
