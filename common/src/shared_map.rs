@@ -43,7 +43,10 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// The value of a key.
-    pub fn get(&self, key: &K) -> Option<&V> {
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
         let (chunk, place) = self.locate(key);
         place.ok().map(|place| &self.chunks[chunk].entries[place].1)
     }
@@ -100,7 +103,10 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Removes a key, and returns its value.
-    pub fn remove(&mut self, key: &K) -> Option<V> {
+    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    where
+        K: Borrow<Q>,
+    {
         let (number, Ok(place)) = self.locate(key) else { return None };
         let chunks = Arc::make_mut(&mut self.chunks);
         let chunk = &mut chunks[number];
@@ -160,6 +166,40 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             .flat_map(|chunk| chunk.entries.iter())
             .skip(skipped)
             .map(|(key, value)| (key, value))
+    }
+
+    /// The keys whose values differ between two maps, perhaps twice. Looks only at the entries that they do not share.
+    pub fn differences(&self, other: &SharedMap<K, V>) -> Vec<K>
+    where
+        V: PartialEq,
+    {
+        let mut keys = Vec::new();
+        if Arc::ptr_eq(&self.chunks, &other.chunks) {
+            return keys;
+        }
+
+        let mut compare = |chunk: &Chunk<K, V>, map: &SharedMap<K, V>| {
+            let differing = chunk.entries.iter().filter(|(key, value)| map.get(key) != Some(value));
+            keys.extend(differing.map(|(key, _)| key.clone()));
+        };
+
+        // A shared chunk has the same first key in both maps, so a walk in the order of those keys meets it in both at once.
+        let (mut own, mut others) = (&self.chunks[..], &other.chunks[..]);
+        while let ([one, ..], [another, ..]) = (own, others) {
+            if Arc::ptr_eq(&one.entries, &another.entries) {
+                (own, others) = (&own[1..], &others[1..]);
+            } else if one.first <= another.first {
+                compare(one, other);
+                own = &own[1..];
+            } else {
+                compare(another, self);
+                others = &others[1..];
+            }
+        }
+        own.iter().for_each(|chunk| compare(chunk, other));
+        others.iter().for_each(|chunk| compare(chunk, self));
+
+        keys
     }
 
     fn value_mut(&mut self, chunk: usize, place: usize) -> &mut V {

@@ -1,6 +1,6 @@
 //! Compares the map and its copies with the map of the standard library.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -26,5 +26,10 @@ proptest! {
             }
         }
         assert!(copies.iter().all(|(map, model)| map.iter().eq(model)));
+
+        for (copy, copied) in &copies {
+            let differing = (0..40).filter(|key| model.get(key) != copied.get(key));
+            assert!(BTreeSet::from_iter(map.differences(copy)).into_iter().eq(differing));
+        }
     }
 }

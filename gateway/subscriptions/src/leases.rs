@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use ursula_common::SharedMap;
+
 use crate::config::Kind;
 use crate::error::SubscriptionError;
 use crate::limits::{STREAM_LEASES_MAX, STREAM_WEBHOOKS_MAX, WORKER_LEASES_MAX};
-use crate::sharded::ShardedMap;
 use crate::state::State;
 use crate::stream_leases::StreamLeases;
 use crate::token::ClaimAccess;
@@ -18,7 +19,7 @@ use crate::wake::{FailedDeliveries, Wake};
 #[derive(Debug, Clone, Default)]
 pub struct LeaseAges {
     /// By generation.
-    seen: ShardedMap<u64, Seen>,
+    seen: SharedMap<u64, Seen>,
     /// The leases of single streams, and the generation, of the state at the last look.
     leases: StreamLeases,
     generation: u64,

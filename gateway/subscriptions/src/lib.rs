@@ -15,7 +15,7 @@
 //! | files | own |
 //! |---|---|
 //! | `limits`, `error`, `input`, `pauses`, `pattern`, `authorization`, `config`, `patch`, `linked`, `body` | settings and requests |
-//! | `tail`, `cursors`, `sharded`, `sweep`, `stalls`, `replay`, `wake`, `stream_leases`, `token` | the parts of a state |
+//! | `tail`, `cursors`, `by_name`, `sweep`, `stalls`, `replay`, `wake`, `stream_leases`, `token` | the parts of a state |
 //! | `state`, `position`, `leases`, `event`, `apply` | the state and its log |
 //! | `tails`, `work`, `links`, `view`, `delivery` | the streams, and what follows from them and a state |
 //! | `transition` | decisions |
@@ -23,6 +23,7 @@
 mod apply;
 mod authorization;
 mod body;
+mod by_name;
 mod config;
 mod cursors;
 mod delivery;
@@ -38,7 +39,6 @@ mod pattern;
 mod pauses;
 mod position;
 mod replay;
-mod sharded;
 mod stalls;
 mod state;
 mod stream_leases;

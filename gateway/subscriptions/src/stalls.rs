@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::by_name::ByName;
 use crate::cursors::Cursor;
 use crate::pauses::{self, ATTEMPTS_STUCK, ATTEMPTS_TOLERATED};
-use crate::sharded::ByName;
 
 /// The wakes without progress of one subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use ursula_common::Millis;
 
+use crate::by_name::ByName;
 use crate::config::{Config, Leases};
 use crate::cursors::Cursor;
 use crate::error::SubscriptionError;
@@ -13,7 +14,6 @@ use crate::limits::{LINKS_MAX, NAME_BYTES_MAX, SHORT_LIST_MAX};
 use crate::linked::Linked;
 use crate::pattern::Pattern;
 use crate::replay::Replay;
-use crate::sharded::ByName;
 use crate::stalls::Stalls;
 use crate::stream_leases::StreamLeases;
 use crate::sweep::{Sweep, Window};

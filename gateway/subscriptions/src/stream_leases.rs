@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
+use ursula_common::SharedMap;
 
+use crate::by_name::ByName;
 use crate::limits::Tally;
-use crate::sharded::{ByName, ShardedMap};
 use crate::wake::{StreamLease, Wake};
 
 /// The leases of single streams. A stream has at most one. A clone shares them, and the indexes are not stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "BTreeMap<u64, StreamLease>")]
 pub struct StreamLeases {
-    by_generation: ShardedMap<u64, Arc<StreamLease>>,
+    by_generation: SharedMap<u64, Arc<StreamLease>>,
     generations: ByName<u64>,
     /// The generations of the wakes that no worker has, or whose last delivery has failed.
     unsettled: Arc<BTreeSet<u64>>,
@@ -28,7 +29,7 @@ impl StreamLeases {
 
     /// Whether a generation names the wake of a single stream.
     pub(crate) fn has_generation(&self, generation: u64) -> bool {
-        self.by_generation.contains(&generation)
+        self.by_generation.contains_key(&generation)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -135,6 +136,6 @@ impl From<BTreeMap<u64, StreamLease>> for StreamLeases {
 
 impl Serialize for StreamLeases {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.by_generation.serialize(serializer)
+        serializer.collect_map(self.by_generation.iter())
     }
 }
