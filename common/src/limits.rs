@@ -39,7 +39,7 @@ pub const PAGE_BYTES_MAX: usize = 4 << 20;
 pub const LIST_ITEMS_MAX: u32 = 1000;
 /// Names and prefixes that a reader follows on one connection.
 pub const SELECTED_MAX: usize = 4096;
-/// Streams that a group looks at in one search for changed ones.
+/// Streams that a group looks at for one page of a list.
 pub const SEARCHED_STREAMS_MAX: usize = 10_000;
 /// The largest attributes of a stream, as stored.
 pub const ATTRIBUTES_BYTES_MAX: usize = 4 << 10;

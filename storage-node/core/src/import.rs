@@ -46,9 +46,11 @@ impl State {
         self.import.as_ref().is_some_and(|import| !import.ended)
     }
 
+    /// Checks that the group serves clients.
+    ///
     /// # Errors
     /// [`Error::Restoring`] during an import.
-    pub(crate) fn check_open(&self) -> Result<(), Error> {
+    pub fn check_open(&self) -> Result<(), Error> {
         if self.is_importing() { Err(Error::Restoring) } else { Ok(()) }
     }
 

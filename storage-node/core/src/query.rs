@@ -9,6 +9,7 @@ use ursula_common::{BucketName, Error, Millis, Offset, Selection, StreamId, Stre
 
 use crate::entries::{LARGE_BYTES, Term};
 use crate::retained::Retained;
+use crate::scan::{Among, Page, Scan};
 use crate::skew::Skew;
 use crate::state::Bucket;
 use crate::stream::{Presence, Stream};
@@ -43,24 +44,6 @@ pub struct ChangedQuery {
     pub from: String,
     /// The streams that are needed.
     pub sieve: Sieve,
-}
-
-/// A part of the streams that changed, in the order of their names.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ChangedStreams {
-    /// The streams.
-    pub streams: Vec<(StreamName, StreamInfo)>,
-    /// Where the search continues: at the first name that is not before this one. `None` at the end.
-    pub next: Option<StreamName>,
-}
-
-/// A part of a list by names.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ListedStreams {
-    /// The streams.
-    pub streams: Vec<(StreamName, StreamInfo)>,
-    /// The name after which the list continues, if it has stopped before its limit and its end.
-    pub next: Option<StreamName>,
 }
 
 /// What a group holds, in numbers.
@@ -176,57 +159,48 @@ impl View<'_> {
         after: &str,
         limit: usize,
         now: Millis,
-    ) -> Result<ListedStreams, Error> {
-        self.check_open()?;
-        let streams = self.streams_of(bucket)?;
-        let now = self.now.max(now);
-        let part = Part::prefix(prefix);
-        let mut page = ListedStreams::default();
-        for (searched, (name, stream)) in (1..).zip(streams.walk(bucket, &part, Bound::Excluded(after))) {
-            if page.streams.len() == limit {
-                break;
-            }
-            if let Some(stream) = stream.filter(|stream| is_listed(&name, stream, now, self.skew)) {
-                page.streams.push((name.clone(), stream.info(stream.earliest(now))));
-            }
-            if searched == self.page_streams {
-                page.next = Some(name);
-                break;
-            }
-        }
-        Ok(page)
+    ) -> Result<Page<(StreamName, StreamInfo)>, Error> {
+        let selection = Selection::new(bucket.clone(), vec![Part::prefix(prefix)]);
+        let scan = Scan::new(&selection, Bound::Excluded(after), limit);
+
+        self.scan(&scan, |name, stream| self.listed(name, stream, now))
     }
 
     /// The selected streams that changed. Looks at a limited number of streams.
     ///
     /// # Errors
     /// [`Error::BucketNotFound`]; [`Error::Restoring`].
-    pub fn changed(&self, query: &ChangedQuery, now: Millis) -> Result<ChangedStreams, Error> {
-        self.check_open()?;
+    pub fn changed(&self, query: &ChangedQuery, now: Millis) -> Result<Page<(StreamName, StreamInfo)>, Error> {
         let ChangedQuery { ref selection, since, ref from, sieve } = *query;
-        let (bucket, now) = (selection.bucket(), self.now.max(now));
-        let (streams, mut found) = (self.streams_of(bucket)?, ChangedStreams::default());
-        let walk = |part| match (since, sieve) {
-            (Millis(0), Sieve::Large(LARGE_BYTES..)) => streams.walk_term(bucket, Term::Large, part, from),
-            (Millis(0), Sieve::Open) => streams.walk_term(bucket, Term::Open, part, from),
-            _ => streams.walk_since(bucket, part, Bound::Included(from), since),
+        let among = match (since, sieve) {
+            (Millis(0), Sieve::Large(LARGE_BYTES..)) => Among::WithTerm(Term::Large),
+            (Millis(0), Sieve::Open) => Among::WithTerm(Term::Open),
+            _ => Among::Current,
         };
-        for (searched, (name, stream)) in selection.parts().iter().flat_map(walk).enumerate() {
-            if searched == self.page_streams || found.streams.len() == LIST_ITEMS_MAX as usize {
-                found.next = Some(name);
-                break;
-            }
-            let Some(stream) = stream else { continue };
-            let is_wanted = match sieve {
+        let scan = Scan { among, since, ..Scan::new(selection, Bound::Included(from), LIST_ITEMS_MAX as usize) };
+
+        self.scan(&scan, |name, stream| {
+            let passes_sieve = match sieve {
                 Sieve::All => true,
                 Sieve::Large(bytes_min) => name.kind().is_visible() && stream.is_large(bytes_min),
                 Sieve::Open => name.kind().is_visible() && !stream.closed,
             };
-            if is_wanted && is_listed(&name, &stream, now, self.skew) && stream.touched >= since {
-                found.streams.push((name, stream.info(stream.earliest(now))));
+            if !passes_sieve || stream.touched < since {
+                return None;
             }
+
+            self.listed(name, stream, now)
+        })
+    }
+
+    /// The entry of a stream in a list for gateways, if it is live.
+    fn listed(&self, name: &StreamName, stream: &Stream, now: Millis) -> Option<(StreamName, StreamInfo)> {
+        let now = self.now.max(now);
+        if !name.kind().is_announced() || !stream.is_live(now, self.skew) {
+            return None;
         }
-        Ok(found)
+
+        Some((name.clone(), stream.info(stream.earliest(now))))
     }
 }
 
@@ -290,6 +264,9 @@ impl State {
     }
 }
 
-fn is_listed(name: &StreamName, stream: &Stream, now: Millis, skew: Skew) -> bool {
-    name.kind().is_announced() && stream.presence == Presence::Live && !stream.due(now, skew)
+impl Stream {
+    /// Whether it is neither deleted nor past its lifetime.
+    pub(crate) fn is_live(&self, now: Millis, skew: Skew) -> bool {
+        self.presence == Presence::Live && !self.due(now, skew)
+    }
 }

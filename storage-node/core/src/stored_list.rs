@@ -1,5 +1,6 @@
 //! Lists streams as they are stored, including kept ones and those that only forks need, for undeletes and erasures.
 
+use std::borrow::Cow;
 use std::ops::Bound::Excluded;
 
 use ursula_common::limits::LIST_ITEMS_MAX;
@@ -7,7 +8,7 @@ use ursula_common::selection::Part;
 use ursula_common::verb::{Incarnation, StreamInfo};
 use ursula_common::{BucketName, Condition, Error, Millis, Selection, StreamId, StreamKey, StreamKind, StreamName};
 
-use crate::recency::{Latest, Shortcut};
+use crate::scan::{Among, Page, Scan};
 use crate::skew::Skew;
 use crate::stream::{Presence, Stream};
 use crate::{Deletion, View};
@@ -48,57 +49,36 @@ pub struct StoredStream {
     pub forks: Vec<Incarnation>,
 }
 
-/// A part of the answer to a [`StoredQuery`].
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct StoredPage {
-    /// In the order of their stored names.
-    pub streams: Vec<StoredStream>,
-    /// Where the next part begins; `None` at the end.
-    pub next: Option<StreamName>,
-}
-
 impl View<'_> {
     /// Lists streams of clients, including those that only forks need. Looks at a limited number of them.
     ///
     /// # Errors
     /// [`Error::BucketNotFound`]; [`Error::Restoring`].
-    pub fn list_stored(&self, query: &StoredQuery, now: Millis) -> Result<StoredPage, Error> {
-        self.check_open()?;
+    pub fn list_stored(&self, query: &StoredQuery, now: Millis) -> Result<Page<StoredStream>, Error> {
         let StoredQuery { bucket, part, kept, after, id, limit, since, before, conditions } = query;
-        let streams = self.streams_of(bucket)?;
-        let (now, mut page, mut room) = (self.now.max(now), StoredPage::default(), LIST_ITEMS_MAX as usize);
-        if let Some(id) = id {
-            let key = StreamKey::parse(bucket.as_str(), &part.text).map_err(|_| Error::Malformed)?;
-            if let Some((key, stream)) = self.incarnation(&key, *id) {
-                page.streams.push(stored(&key.name, &self.as_rescheduled(bucket, stream), now, self.skew, &mut room));
-            }
-            return Ok(page);
-        }
-        let selection = &Selection::new(bucket.clone(), vec![part.clone()]);
-        let postings = &streams.postings_of(bucket);
-        let mut shortcut = Shortcut::new(Latest { streams, postings, selection, after: None }, conditions);
-        let (kind, mut walk) = match kept {
-            true => (StreamKind::Kept, streams.walk_kept(bucket, part, Excluded(after), *since)),
-            false => (StreamKind::Client, streams.walk(bucket, part, Excluded(after))),
+        let now = self.now.max(now);
+        let mut room = LIST_ITEMS_MAX as usize;
+        let mut describe = |name: &StreamName, stream: &Stream| {
+            stored(name, &self.as_rescheduled(bucket, Cow::Borrowed(stream)), now, self.skew, &mut room)
         };
-        let times = *since..before.unwrap_or(Millis(u64::MAX));
-        let mut budget = self.page_budget();
-        while let Some((name, stream)) = walk.next() {
-            let stream = stream.filter(|stream| budget.matches(stream, conditions));
-            match stream.filter(|stream| name.kind() == kind && times.contains(&stream.appended.time())) {
-                Some(stream) => {
-                    page.streams.push(stored(&name, &self.as_rescheduled(bucket, stream), now, self.skew, &mut room))
-                }
-                // Kept streams have no terms.
-                None if !kept && shortcut.missed() => walk = shortcut.walk(part, Excluded(name.as_str()), Millis(0)),
-                None => {}
-            }
-            if page.streams.len() >= *limit || budget.is_spent() {
-                page.next = Some(name);
-                break;
-            }
+
+        if let Some(id) = id {
+            self.check_open()?;
+            self.streams_of(bucket)?;
+            let key = StreamKey::parse(bucket.as_str(), &part.text).map_err(|_| Error::Malformed)?;
+            let found = self.incarnation(&key, *id).map(|(key, stream)| describe(&key.name, &stream));
+            return Ok(Page { streams: Vec::from_iter(found), next: None });
         }
-        Ok(page)
+
+        let (among, kind) = if *kept { (Among::Kept, StreamKind::Kept) } else { (Among::Current, StreamKind::Client) };
+        let selection = Selection::new(bucket.clone(), vec![part.clone()]);
+        let scan = Scan { among, since: *since, conditions, ..Scan::new(&selection, Excluded(after), *limit) };
+        let times = *since..before.unwrap_or(Millis(u64::MAX));
+
+        self.scan(&scan, |name, stream| {
+            let is_wanted = name.kind() == kind && times.contains(&stream.appended.time());
+            is_wanted.then(|| describe(name, stream))
+        })
     }
 }
 

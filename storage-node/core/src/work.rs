@@ -62,13 +62,16 @@ impl Budget<'_> {
         let attributes = stream.attributes().map_or(Attributes::NONE, Attributes::as_str).as_bytes();
         let mut meter = Meter::default();
         let matches = conditions.iter().all(|condition| work::finish(condition.matches(attributes, &mut meter)));
-        self.left = self.left.saturating_sub(MATCH_WORK + attributes.len().max(meter.used()));
+
+        // The entry of the stream is counted apart.
+        let base = if conditions.is_empty() { PAGE_WORK_PER_STREAM - ENTRY_WORK } else { MATCH_WORK };
+        self.left = self.left.saturating_sub(base + attributes.len().max(meter.used()));
         matches
     }
 }
 
 impl State {
-    /// Sets how many streams a page of a list looks at, at least 1. It looks at fewer if it compares their attributes.
+    /// Sets how many streams a page of a list looks at, at least 1. It looks at fewer if they have attributes.
     #[must_use]
     pub fn with_page_streams(self, page_streams: usize) -> State {
         State { page_streams, ..self }

@@ -6,7 +6,7 @@ use ursula_common::budget::Reservation;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::{BucketSettings, ListPart, ReadFrom, SnapshotInfo, StreamInfo, TimerList};
 use ursula_common::{BucketName, CommitPosition, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
-use ursula_stream_core::{ChangedQuery, ChangedStreams, FindQuery, Purges, StoredPage, StoredQuery, View};
+use ursula_stream_core::{ChangedQuery, FindQuery, Page, Purges, StoredQuery, StoredStream, View};
 
 use crate::groups::group::Group;
 use crate::groups::group::state::GroupState;
@@ -125,7 +125,7 @@ pub(crate) async fn list(
         let wanted = limit - listed.len();
         let page = group.list(move |streams| streams.list(&bucket, &prefix, &after, wanted, now)).await?;
         listed.extend(page.streams);
-        next = page.next.map(|name| name.to_string());
+        next = page.next.filter(|_| listed.len() < limit);
     }
     Ok(listed)
 }
@@ -139,7 +139,7 @@ pub(crate) async fn find(group: &Group, query: &FindQuery) -> Result<ListPart, E
 }
 
 /// Lists selected streams that changed.
-pub(crate) async fn changed(group: &Group, query: &ChangedQuery) -> Result<ChangedStreams, Error> {
+pub(crate) async fn changed(group: &Group, query: &ChangedQuery) -> Result<Page<(StreamName, StreamInfo)>, Error> {
     let (now, own) = (group.now(), query.clone());
     group.replica.confirm_leadership().await?;
     group.list(move |streams| streams.changed(&own, now)).await
@@ -157,6 +157,9 @@ pub(crate) async fn recent(
 ) -> Result<(CommitPosition, Option<RecentStreams>), Error> {
     let now = group.now();
     group.replica.confirm_leadership().await?;
+    // An import changes streams without events.
+    group.state.borrow().streams().check_open()?;
+
     group.follow_until(Millis::default());
     let (end, keys) = match changed_keys(&group.state.borrow(), selection, after) {
         (end, Some(keys)) if keys.len() <= LIST_ITEMS_MAX as usize => (end, keys),
@@ -190,7 +193,7 @@ fn changed_keys(
 }
 
 /// Lists the streams that have or had some names.
-pub(crate) async fn stored(group: &Group, query: &StoredQuery) -> Result<StoredPage, Error> {
+pub(crate) async fn stored(group: &Group, query: &StoredQuery) -> Result<Page<StoredStream>, Error> {
     let now = group.now();
     group.replica.confirm_leadership().await?;
     let own = query.clone();

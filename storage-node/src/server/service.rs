@@ -154,7 +154,10 @@ impl v1::node_server::Node for NodeService {
         let query = ChangedQuery { selection, since: Millis(since_ms), from, sieve };
         let search = async move |group: Rc<Group>| reads::changed(&group, &query).await;
         let found = self.ask(GroupId(group), search).await?;
-        let (items, next) = (found.streams.into_iter().map(item).collect(), found.next.map(|name| name.to_string()));
+
+        // This call begins at a name, not after one.
+        let next = found.next.map(|last| format!("{last}\0"));
+        let items = found.streams.into_iter().map(item).collect();
         Ok(Response::new(v1::ListChangedReply { items, next }))
     }
 

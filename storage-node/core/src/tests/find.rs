@@ -168,7 +168,7 @@ pub(super) fn all_stored(state: &State, part: &Part, find: &FindQuery) -> Vec<St
         let page = state.view().page_checked(|view| view.list_stored(&query, Millis(0))).expect("a list");
         names.extend(page.streams.into_iter().map(|stream| stream.name.to_string()));
         let Some(next) = page.next else { return names };
-        query.after = next.to_string();
+        query.after = next;
     }
 }
 

@@ -46,14 +46,14 @@ fn counts_hidden_streams_but_does_not_list_them() {
     assert_eq!((stats.streams, stats.buckets, stats.sagas, stats.sessions), (1, 1, 0, 0));
 }
 
-/// The changed streams from a name on, and where the search continues.
+/// The changed streams from a name on, and the name after which the search continues.
 fn changed(state: &State, parts: &[Part], since: Millis, from: &str) -> (Vec<String>, Option<String>) {
     let selection = Selection::new(bucket("default"), parts.to_vec());
     let found = state
         .view()
         .changed(&ChangedQuery { selection, since, from: from.to_owned(), sieve: Default::default() }, state.now())
         .expect("a bucket");
-    (found.streams.iter().map(|(name, _)| name.to_string()).collect(), found.next.map(|name| name.to_string()))
+    (found.streams.iter().map(|(name, _)| name.to_string()).collect(), found.next)
 }
 
 #[test]
@@ -100,8 +100,8 @@ fn a_search_looks_at_a_limited_number_of_streams() {
     let since = Millis(START.0 + 1);
     apply(since, append("a/10005", "new").op());
     let all = [Part::prefix("a/")];
-    assert_eq!(changed(&state, &all, since, ""), (vec![], Some("a/10000".to_owned())));
+    assert_eq!(changed(&state, &all, since, ""), (vec![], Some("a/09999".to_owned())));
     assert_eq!(changed(&state, &all, since, "a/10000"), (vec!["a/10005".to_owned()], None));
     let (found, next) = changed(&state, &all, Millis(0), "");
-    assert_eq!((found.len(), next.as_deref()), (1000, Some("a/01000")), "a page of names");
+    assert_eq!((found.len(), next.as_deref()), (1000, Some("a/00999")), "a page of names");
 }

@@ -5,7 +5,7 @@ use ursula_common::selection::Part;
 use ursula_common::verb::Incarnation;
 use ursula_common::{BucketName, Condition, Error, GroupId, Millis, StreamId};
 use ursula_proto::v1;
-use ursula_stream_core::{StoredPage, StoredQuery, StoredStream};
+use ursula_stream_core::{Page, StoredQuery, StoredStream};
 
 pub(super) fn query(request: v1::ListStoredRequest) -> Result<(GroupId, StoredQuery), Error> {
     let v1::ListStoredRequest { group, bucket, part, kept, after, id, limit, since_ms, conditions, before_ms } =
@@ -30,7 +30,7 @@ pub(super) fn query(request: v1::ListStoredRequest) -> Result<(GroupId, StoredQu
     ))
 }
 
-pub(super) fn reply(page: StoredPage) -> v1::ListStoredReply {
+pub(super) fn reply(page: Page<StoredStream>) -> v1::ListStoredReply {
     let fork = |Incarnation { key, id }| v1::Incarnation {
         bucket: key.bucket.to_string(),
         name: key.name.to_string(),
@@ -43,8 +43,5 @@ pub(super) fn reply(page: StoredPage) -> v1::ListStoredReply {
         kept_until_ms: deletion.map_or(0, |deletion| deletion.kept_until.0),
         forks: forks.into_iter().map(fork).collect(),
     };
-    v1::ListStoredReply {
-        streams: page.streams.into_iter().map(stream).collect(),
-        next: page.next.map(|name| name.to_string()),
-    }
+    v1::ListStoredReply { streams: page.streams.into_iter().map(stream).collect(), next: page.next }
 }
