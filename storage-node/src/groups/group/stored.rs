@@ -201,7 +201,7 @@ impl Group {
     /// its description of the stream cannot tell where they are.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if only the log should have the bytes.
+    /// [`Error::Unavailable`] if only the log should have the bytes; [`Error::NOT_HERE`] if the replica has stopped.
     pub(super) async fn instead_of_log(
         &self,
         key: &StreamKey,
@@ -209,6 +209,11 @@ impl Group {
         from: Offset,
         error: Option<io::Error>,
     ) -> Result<Option<OffloadWatermark>, Error> {
+        // The replica was removed while the reader waited, and its files are gone. That is no damage.
+        if self.closed.get() {
+            return Err(Error::NOT_HERE);
+        }
+
         let place = match self.still_needed(key, stream, from).await? {
             Some(info) => info.offloaded.filter(|offloaded| from < offloaded.end).map(Some).ok_or(Error::Unavailable),
             None => Ok(None),

@@ -295,3 +295,16 @@ async fn retries_a_refused_expiry() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_read_that_outlasts_its_replica_is_sent_elsewhere() {
+    with_group(usize::MAX, async |world| {
+        world.group.close();
+
+        let deleted_table = std::io::Error::from(std::io::ErrorKind::InvalidData);
+        let place =
+            world.group.instead_of_log(&key(), ursula_common::StreamId(1), Offset::ZERO, Some(deleted_table)).await;
+        assert_eq!(place, Err(Error::NOT_HERE));
+    })
+    .await;
+}
