@@ -12,7 +12,7 @@ from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 from time import monotonic
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 from urllib.parse import unquote
 
 from . import retries
@@ -32,9 +32,6 @@ from .single_flight import SingleFlight
 from .tokens import Token as Token
 from .tokens import Tokens
 
-if TYPE_CHECKING:
-    from .keepalive.writers import WriterKeepalive
-
 RETRY_SECONDS = 120.0
 # The default for a writer whose run is marked as failed if it gives up.
 RUN_RETRY_SECONDS = 600.0
@@ -52,6 +49,14 @@ SILENT_RETRIES = 4
 WARN_SECONDS = 10.0
 # Failed writers that a client keeps for `close`. The log has all of them.
 UNNOTICED_MAX = 100
+
+
+class Renewal(Protocol):
+    """Keeps the timer of a writer from firing, until the writer or its client ends."""
+
+    async def cancel(self) -> None: ...
+
+    def stop(self) -> None: ...
 
 
 class Attempts:
@@ -179,7 +184,7 @@ class Session:
         """The outboxes of writers whose error no call has raised yet, oldest first."""
         self.stranded: set[asyncio.Task[None]] = set()
         """Senders whose event loop has stopped for good."""
-        self.keepalives: set[WriterKeepalive] = set()
+        self.keepalives: set[Renewal] = set()
         self._background: Session | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._resolving: SingleFlight[Failure | None] = SingleFlight()
