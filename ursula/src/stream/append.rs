@@ -85,7 +85,7 @@ pub(super) async fn append(
         check_text(&record, "the input");
     }
     let next = if flags.producer.is_some() {
-        produce(stream, &options, record.freeze(), is_json).await?
+        produce(stream, &options, record.freeze(), &content_type).await?
     } else {
         let mut request = Request::new(Method::POST, stream.path(), Repeat::Never);
         (request.headers, request.body) = (vec![("content-type", content_type)], record.freeze());
@@ -100,11 +100,14 @@ async fn produce(
     stream: &Stream,
     options: &WriterOptions,
     record: Bytes,
-    is_json: bool,
+    content_type: &str,
 ) -> Result<Option<Offset>, Error> {
+    let is_json = ContentKind::of(content_type) == ContentKind::Json;
     // The elements of an array are messages, as they are without a producer.
     let messages = serde_json::from_slice::<Vec<&RawValue>>(&record).ok().filter(|_| is_json);
     let first = messages.iter().flatten().next().map_or(&record[..], |message| message.get().as_bytes());
+    let is_utf8 = is_text(content_type) && str::from_utf8(first).is_ok();
+
     let mut retries = 0;
     loop {
         let tail = match stream.properties().await {
@@ -124,21 +127,23 @@ async fn produce(
         };
         let is_fenced = error.code() == Some("producer_epoch_stale");
         match tail {
-            Some(tail) if is_fenced && retries < RETRIES_MAX && is_absent(stream, &tail, first).await => retries += 1,
+            Some(tail) if is_fenced && retries < RETRIES_MAX && is_absent(stream, &tail, first, is_utf8).await => {
+                retries += 1
+            }
             _ => return Err(error),
         }
     }
 }
 
 /// Whether a message or record is certainly not stored after an offset.
-async fn is_absent(stream: &Stream, from: &Offset, wanted: &[u8]) -> bool {
+async fn is_absent(stream: &Stream, from: &Offset, wanted: &[u8], is_utf8: bool) -> bool {
     let wanted_json = serde_json::from_slice::<Value>(wanted).ok();
     let mut events = stream.read(from);
     while let Some(event) = events.next().await {
         let Ok(event) = event else { return false };
         let is_content = matches!(event.data, EventData::Json(_) | EventData::Binary(_));
-        // Text that is not UTF-8 is read back changed.
-        let is_comparable = matches!(event.data, EventData::Binary(_)) || str::from_utf8(wanted).is_ok();
+        // Text that is not UTF-8 may be read back changed, even if its bytes would be valid as UTF-8.
+        let is_comparable = matches!(event.data, EventData::Binary(_)) || is_utf8;
         let is_same_json = matches!(event.data, EventData::Json(_)) && event.json::<Value>().ok() == wanted_json;
         if !is_content || !is_comparable || is_same_json || event.bytes().is_ok_and(|bytes| bytes == wanted) {
             return false;
