@@ -29,7 +29,7 @@ use rand::{Rng as _, SeedableRng as _};
 use crate::clock::SimulatedClock;
 use crate::gateway;
 use crate::machine::kept_by_power_loss;
-use crate::operator::{GLANCE, OperatorHandle, Order};
+use crate::operator::{OperatorHandle, Order, glance};
 use crate::plan::Plan;
 use crate::simulation::World;
 use disk::DiskFault;
@@ -329,7 +329,7 @@ impl Nemesis {
                 self.later(world, HOLD_MS, Action::Repair(one, other));
             }
             Kind::Island | Kind::OldLeader | Kind::CrashAfterCheckpoint | Kind::Damage if self.desk.is_idle() => {
-                self.desk.order(Order::Look(GLANCE));
+                self.desk.order(Order::Look(glance(self.plan.latency_max)));
                 let harm = match kind {
                     Kind::Island => Action::Island,
                     Kind::OldLeader => Action::IsolateLeader,

@@ -94,10 +94,15 @@ const PAUSE: Duration = Duration::from_millis(200);
 const TEND_PAUSE: Duration = Duration::from_millis(500);
 /// Timeout of a call.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
-/// Timeout while the leader is searched: slower nodes do not count.
-pub(crate) const GLANCE: Duration = Duration::from_millis(50);
+/// What a node may take to answer while the leader is searched.
+const GLANCE: Duration = Duration::from_millis(50);
 /// How long a node stays drained.
 const DRAINED: Duration = Duration::from_secs(1);
+
+/// Timeout while the leader is searched: slower nodes do not count. A new connection and its call take three round trips.
+pub(crate) fn glance(latency_max: Duration) -> Duration {
+    GLANCE + 6 * latency_max
+}
 
 /// Executes orders.
 pub(crate) struct Operator {

@@ -10,7 +10,7 @@ use ursula_storage_node::Work;
 
 use super::{Action, CLOCK_JUMPS_MS, Nemesis};
 use crate::machine::Files;
-use crate::operator::{GLANCE, Order};
+use crate::operator::{Order, glance};
 use crate::plan::{Accident, Disks};
 use crate::simulation::{LoadControl, World};
 
@@ -157,7 +157,7 @@ impl Nemesis {
 
     /// The machine that leads most groups with streams.
     pub(super) fn find_leader(&self, world: &mut World) -> Option<usize> {
-        self.find_leader_within(world, GLANCE)
+        self.find_leader_within(world, glance(self.plan.latency_max))
     }
 
     /// The same among the nodes that answer within `patience`.
