@@ -192,6 +192,19 @@ impl Choice {
         named.unwrap_or(drawn)
     }
 
+    /// A named case that the named accident does not have.
+    pub fn foreign_case(&self) -> Option<&str> {
+        let own = match self.accident? {
+            AccidentKind::LastingFault => names::<LastingFault>(),
+            AccidentKind::Outage => names::<Outage>(),
+            AccidentKind::WrongClockAtStart => names::<Direction>(),
+            AccidentKind::CorrectedClocks => [names::<Scope>(), names::<Direction>(), names::<ClockChange>()].concat(),
+            _ => Vec::new(),
+        };
+
+        self.cases.iter().map(String::as_str).find(|case| !own.iter().any(|known| known.matches(case, false)))
+    }
+
     /// The flags that name the same.
     pub fn flags(&self) -> Vec<String> {
         let mut flags = Vec::new();
@@ -208,11 +221,11 @@ fn flag(name: &str, value: &impl ValueEnum) -> String {
     format!("--{name}={}", value.to_possible_value().expect("no value is hidden").get_name())
 }
 
-fn case_names() -> PossibleValuesParser {
-    fn names<T: ValueEnum>() -> Vec<PossibleValue> {
-        T::value_variants().iter().filter_map(T::to_possible_value).collect()
-    }
+fn names<T: ValueEnum>() -> Vec<PossibleValue> {
+    T::value_variants().iter().filter_map(T::to_possible_value).collect()
+}
 
+fn case_names() -> PossibleValuesParser {
     let all =
         [names::<LastingFault>(), names::<Outage>(), names::<Scope>(), names::<Direction>(), names::<ClockChange>()];
     PossibleValuesParser::new(all.concat())

@@ -41,6 +41,10 @@ fn main() -> ExitCode {
         let why = "--profile, --load, --accident, --case and --faults belong to --scenario faults";
         Arguments::command().error(ErrorKind::ArgumentConflict, why).exit();
     }
+    if let Some(case) = choice.foreign_case() {
+        Arguments::command().error(ErrorKind::ArgumentConflict, format!("this accident has no case {case}")).exit();
+    }
+
     let mut out = std::io::stdout();
     let mut tell = |line: &str| drop(writeln!(out, "{line}").and_then(|()| out.flush()));
     let good = match count {
