@@ -62,7 +62,7 @@ ursula_common::metrics! {
         pub(crate) otlp_large: Gauge = "ursula_gateway_otlp_large_requests",
             "Requests of OTLP above 2 MiB that are being stored or wait for memory";
         pub(crate) otlp_outline_bytes: Gauge = "ursula_gateway_otlp_outline_bytes",
-            "Memory of the cache from which the attributes of traces are computed; limit 64 MiB";
+            "Memory of the outlines from which the attributes of traces are computed; limit 128 MiB";
         pub(crate) appended_bytes: Counter = "ursula_gateway_appended_bytes_total", "Bytes appended to streams";
         pub(crate) delivered_bytes: Counter = "ursula_gateway_delivered_bytes_total",
             "Bytes of streams delivered in pages, and in events to each live reader";

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use ursula_common::budget::Budget;
 use ursula_common::resources::Resources;
 use ursula_common::verb::{ReadFrom, StreamInfo};
 use ursula_common::{Error, Offset, StreamId, StreamKey, pieces};
@@ -16,6 +17,8 @@ use crate::platform::compute;
 
 /// The most memory for outlines; a sixteenth of that of the gateway if that is less.
 const CACHE_BYTES_MAX: usize = 64 << 20;
+/// The memory of the largest outline.
+const OUTLINE_BYTES_MAX: u64 = 25 << 20;
 /// What a request reads of one trace. The next request goes on from there.
 const READ_BYTES_MAX: u64 = 512 << 20;
 /// After so many rounds, other requests are still changing the trace, and the last of them completes the attributes.
@@ -26,6 +29,8 @@ pub(crate) struct Outlines {
     cluster: Cluster,
     pages: PageReader,
     cache: Cache<(StreamKey, StreamId), Arc<Progress>, ByMemory>,
+    /// The memory for the copies that requests work on.
+    copies: Budget,
 }
 
 /// The outline of a stream up to an offset.
@@ -48,12 +53,14 @@ impl Outlines {
     pub(crate) fn new(cluster: Cluster, pages: PageReader) -> Outlines {
         // So few expected items give one shard, into which the largest outline fits.
         let cache_bytes = Resources::of_process().memory_part(16).min(CACHE_BYTES_MAX);
-        Outlines { cluster, pages, cache: Cache::with_weighter(32, cache_bytes as u64, ByMemory) }
+        let cache = Cache::with_weighter(32, cache_bytes as u64, ByMemory);
+
+        Outlines { cluster, pages, cache, copies: Budget::new(cache_bytes) }
     }
 
-    /// The memory of the cache.
+    /// The memory of the cache, and of the copies.
     pub(crate) fn bytes(&self) -> u64 {
-        self.cache.weight()
+        self.cache.weight() + self.copies.used() as u64
     }
 
     /// Makes the attributes of a stream agree with its events, after a request has appended some.
@@ -65,16 +72,33 @@ impl Outlines {
         let mut bytes_left = if labels.is_trace { READ_BYTES_MAX } else { 0 };
         for _ in 0..ROUNDS_MAX {
             let info = self.cluster.describe(&labels.key).await?;
+            let copies = self.copies.share(&labels.key.bucket).reserve(self.copy_bytes(&labels, &info)).await;
             let whole = self.outline(&labels, &info, &mut bytes_left).await?;
+
             let present = info.attributes.unwrap_or_default();
             let labels = labels.clone();
             let Some(patch) = compute(whole.bytes(), move || labels.patch(&whole, &present)).await else { break };
+            drop(copies);
+
             match self.cluster.submit(&patch).await {
                 Ok(_) | Err(Error::AttributesMismatch) => {}
                 Err(error) => return Err(error),
             }
         }
         Ok(())
+    }
+
+    /// Estimates the memory of a round, which extends one copy of the outline and patches with another. Events take more memory
+    /// in the stream than in an outline.
+    fn copy_bytes(&self, labels: &Labels, info: &StreamInfo) -> usize {
+        let (known, next) = match self.cache.peek(&(labels.key.clone(), info.id)) {
+            Some(known) => (known.outline.bytes(), known.next),
+            None => (0, info.tail.first()),
+        };
+        let unread = if labels.is_trace { info.tail.0.saturating_sub(next.0) } else { 0 };
+        let outline = unread.saturating_add((known + labels.sent.bytes()) as u64);
+
+        2 * outline.min(OUTLINE_BYTES_MAX) as usize
     }
 
     async fn outline(&self, labels: &Labels, info: &StreamInfo, bytes_left: &mut u64) -> Result<Outline, Error> {
