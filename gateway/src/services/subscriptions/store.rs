@@ -99,6 +99,13 @@ impl Store {
     pub(super) fn lease_ages(&self, key: &SubscriptionKey, state: &State) -> Arc<LeaseAges> {
         let before = self.leases.get(key).map(|(ages, _)| ages).unwrap_or_default();
         let ages = Arc::new(before.after(state, self.started.elapsed()));
+
+        // An outdated state has earlier renewals. Its ages would make the leases look renewed at the next look.
+        let is_outdated = self.cached(key).is_some_and(|known| !std::ptr::eq(&known.state, state));
+        if is_outdated {
+            return ages;
+        }
+
         match ages.count() as u64 {
             0 => drop(self.leases.remove(key)),
             count => self.leases.insert(key.clone(), (ages.clone(), count * LEASE_BYTES)),
