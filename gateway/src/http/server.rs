@@ -37,6 +37,7 @@ use ursula_common::metrics::OpenGauge;
 use ursula_common::resources::Resources;
 use ursula_common::task::spawn;
 use ursula_common::workers::Workers;
+use ursula_webhooks::Socket;
 
 use crate::app::{App, Gateway};
 use crate::http::handlers;
@@ -223,9 +224,16 @@ pub async fn serve_socket<S>(gateway: Gateway, socket: S)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let gateway = gateway.app().clone();
+    serve_boxed_socket(gateway.app().clone(), Box::new(socket)).await;
+}
+
+/// Boxed, so that the crate of the caller does not compile the server again.
+#[inline(never)]
+fn serve_boxed_socket(gateway: Arc<App>, socket: Socket) -> BoxFuture<'static, ()> {
     let access = Access::Clients(Public::new(&gateway));
-    Connection { gateway, server: Arc::new(server()), place: None, access, drain: None }.serve(socket).await;
+    let connection = Connection { gateway, server: Arc::new(server()), place: None, access, drain: None };
+
+    Box::pin(connection.serve(socket))
 }
 
 /// What serves the requests of a connection.
@@ -246,7 +254,7 @@ impl Connection {
     {
         let watchdog = self.watchdog();
         let socket = self.watch(socket, &watchdog);
-        self.serve_http(socket, watchdog).await;
+        self.serve_http(Box::new(socket), watchdog).await;
     }
 
     /// Serves a connection after a TLS handshake.
@@ -268,7 +276,7 @@ impl Connection {
             Some(Opened::Tls(socket)) => self.serve_http(socket, watchdog).await,
             Some(Opened::Plain(socket)) => {
                 self.access = Access::Nothing;
-                self.serve_http(socket, watchdog).await;
+                self.serve_http(Box::new(socket), watchdog).await;
             }
             None => {}
         }
@@ -290,10 +298,8 @@ impl Connection {
         WatchedWrites::new(LingeringSocket::new(socket, self.gateway.linger_pool.clone()), watchdog)
     }
 
-    async fn serve_http<S>(self, socket: S, watchdog: Watchdog)
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
+    /// All kinds of sockets have one type here, so the HTTP server is compiled once.
+    async fn serve_http(self, socket: Socket, watchdog: Watchdog) {
         let Connection { gateway, server, place, access, mut drain } = self;
         let (socket, outlet) = SharedSocket::new(socket);
         let socket = ExplainedRefusals::new(WatchedRequests::new(socket, &watchdog), gateway.clone());
