@@ -53,7 +53,7 @@ pub(crate) struct Splitter {
     bytes_max: usize,
     pending: Vec<u8>,
     /// The search for the end of `pending`.
-    search: Search,
+    search: OpenEvent,
 }
 
 /// A page as events.
@@ -62,12 +62,12 @@ pub(crate) struct Split<'a> {
     page: &'a [u8],
     /// Where the incomplete event at its end begins, and the search for the end of that.
     at: usize,
-    search: Search,
+    search: OpenEvent,
 }
 
 impl Splitter {
     pub(crate) fn new(framing: Framing, bytes_max: usize) -> Splitter {
-        Splitter { framing, bytes_max, pending: Vec::new(), search: Search::Begin }
+        Splitter { framing, bytes_max, pending: Vec::new(), search: OpenEvent::Begin }
     }
 
     /// The size of the incomplete event.
@@ -94,7 +94,7 @@ impl Splitter {
             if self.framing != Framing::Lengths {
                 at = page.len() - page[at..].trim_ascii_start().len();
             }
-            search = Search::Begin;
+            search = OpenEvent::Begin;
             let Some(len) = search.end(self.framing, &page[at..]) else { break };
             events.push(Event { start: at as u64, content: self.content(&page[at..at + len]) });
             at += len;
@@ -122,7 +122,7 @@ impl Splitter {
     }
 
     /// Adds to the incomplete event.
-    fn keep(&mut self, bytes: &[u8], search: Search) -> Result<(), FoldError> {
+    fn keep(&mut self, bytes: &[u8], search: OpenEvent) -> Result<(), FoldError> {
         if self.pending.len() + bytes.len() > self.bytes_max {
             return Err(self.too_large());
         }
@@ -155,7 +155,7 @@ impl Splitter {
 
 /// What is known about an event whose end has not been found.
 #[derive(Debug, Clone, Copy)]
-enum Search {
+enum OpenEvent {
     Begin,
     /// It ends with its line.
     Line,
@@ -176,28 +176,28 @@ enum Search {
     Rest(u64),
 }
 
-impl Search {
+impl OpenEvent {
     /// Reads more bytes of the event, and returns how many of them belong to it if it is complete.
     fn end(&mut self, framing: Framing, bytes: &[u8]) -> Option<usize> {
         let mut at = 0;
         loop {
             let rest = &bytes[at..];
             match self {
-                Search::Begin => {
+                OpenEvent::Begin => {
                     *self = match (framing, rest.first()?) {
-                        (Framing::Lengths, _) => Search::Length { len: 0, shift: 0 },
+                        (Framing::Lengths, _) => OpenEvent::Length { len: 0, shift: 0 },
                         (Framing::Lines, b'{') | (Framing::Values, b'{' | b'[' | b'"') => {
-                            Search::Nested { depth: 0, is_in_string: false, is_escaped: false }
+                            OpenEvent::Nested { depth: 0, is_in_string: false, is_escaped: false }
                         }
-                        (Framing::Lines, _) => Search::Line,
-                        (Framing::Values, _) => Search::Word,
+                        (Framing::Lines, _) => OpenEvent::Line,
+                        (Framing::Values, _) => OpenEvent::Word,
                     }
                 }
-                Search::Line => return rest.iter().position(|byte| *byte == b'\n').map(|last| last + 1),
-                Search::Word => {
+                OpenEvent::Line => return rest.iter().position(|byte| *byte == b'\n').map(|last| last + 1),
+                OpenEvent::Word => {
                     return rest.iter().position(|byte| byte.is_ascii_whitespace() || b"{[\"".contains(byte));
                 }
-                Search::Nested { depth, is_in_string, is_escaped } => {
+                OpenEvent::Nested { depth, is_in_string, is_escaped } => {
                     let is_last = |byte: &u8| {
                         match byte {
                             b'\n' if framing == Framing::Lines => return true,
@@ -212,18 +212,18 @@ impl Search {
                     };
                     return rest.iter().position(is_last).map(|last| last + 1);
                 }
-                Search::Length { len, shift } => {
+                OpenEvent::Length { len, shift } => {
                     let byte = *rest.first()?;
                     at += 1;
                     *len |= u64::from(byte & 0x7f) << *shift;
                     *shift += 7;
                     if byte < 0x80 {
-                        *self = Search::Rest(*len);
+                        *self = OpenEvent::Rest(*len);
                     } else if *shift == 56 {
                         return Some(at);
                     }
                 }
-                Search::Rest(missing) => {
+                OpenEvent::Rest(missing) => {
                     if *missing <= rest.len() as u64 {
                         return Some(at + *missing as usize);
                     }

@@ -45,7 +45,7 @@ use crate::replication::fitness::Fitness;
 use crate::replication::raft::Replica;
 use held_replies::Subject;
 pub(crate) use leader::{Deliver, Leader};
-use lookups::Turns;
+use lookups::TableReadPermits;
 use purge::PurgeProgress;
 pub(crate) use queue::memory_for_bodies;
 use queue::{Batch, Queue};
@@ -70,7 +70,7 @@ pub(crate) struct Group {
     purge: PurgeProgress,
     tables: TableWork,
     anchor: Cell<Option<Anchor>>,
-    turns: Turns,
+    turns: TableReadPermits,
     queue: RefCell<Queue>,
     queued: Notify,
     /// Memory for what reads fetch from the log and from packs, which all groups of the node share.
@@ -112,7 +112,7 @@ impl Group {
             purge: PurgeProgress::default(),
             tables: TableWork::default(),
             anchor: Cell::new(None),
-            turns: Turns::default(),
+            turns: TableReadPermits::default(),
             queue: RefCell::new(Queue::new(id, memory_for_bodies(usize::MAX))),
             read_memory: Budget::new(usize::MAX),
             queued: Notify::new(),

@@ -24,11 +24,11 @@ pub(crate) struct Appends {
     id: u128,
     epochs: AtomicU64,
     /// The streams that calls append to or wait for. A lock is granted in the order of the calls.
-    turns: Mutex<BTreeMap<String, Turns>>,
+    turns: Mutex<BTreeMap<String, CallQueue>>,
 }
 
 #[derive(Debug, Default)]
-struct Turns {
+struct CallQueue {
     lock: Arc<tokio::sync::Mutex<()>>,
     calls: usize,
 }
@@ -52,7 +52,7 @@ impl Appends {
         Turn { appends: self, path, lock: turns.lock.clone() }
     }
 
-    fn turns(&self) -> MutexGuard<'_, BTreeMap<String, Turns>> {
+    fn turns(&self) -> MutexGuard<'_, BTreeMap<String, CallQueue>> {
         self.turns.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -13,7 +13,7 @@ use super::lease::{Lease, RENEWALS};
 use crate::transport::{Retries, quick_retries};
 use crate::{Error, ErrorKind};
 
-/// The most leases in a request, and also in a subscription.
+/// The most leases in a request.
 const LEASES_MAX: usize = 1024;
 /// The timeout of a request is the interval of renewals, but at most this.
 const TIMEOUT_MAX: Duration = Duration::from_secs(10);

@@ -35,12 +35,12 @@ pub(super) struct Sections {
     skippable: Vec<u32>,
     /// For each open block, the index of the charge that pays for its next instruction.
     charges: Vec<usize>,
-    search: Search,
+    search: NextSection,
 }
 
 /// The search for the start of the next section.
 #[derive(Clone, Copy)]
-enum Search {
+enum NextSection {
     /// No branch has occurred since the last charge.
     Idle,
     Wanted,
@@ -53,15 +53,15 @@ enum Search {
 
 impl Sections {
     pub(super) fn new() -> Sections {
-        Sections { starts: Vec::new(), skippable: vec![0], charges: vec![0], search: Search::Idle }
+        Sections { starts: Vec::new(), skippable: vec![0], charges: vec![0], search: NextSection::Idle }
     }
 
     /// Offers the place before the next instruction.
     pub(super) fn offer(&mut self, start: impl FnOnce() -> Option<Start>) {
-        if matches!(self.search, Search::Wanted)
+        if matches!(self.search, NextSection::Wanted)
             && let Some(start) = start()
         {
-            self.search = Search::Found { start, block: self.charges.len() - 1 };
+            self.search = NextSection::Found { start, block: self.charges.len() - 1 };
         }
     }
 
@@ -78,11 +78,11 @@ impl Sections {
             Operator::Else => self.charge_from(block),
             Operator::End => {
                 self.charges.pop();
-                self.search = Search::Wanted;
+                self.search = NextSection::Wanted;
             }
             Operator::BrIf { .. } => {
                 self.count();
-                self.search = Search::Wanted;
+                self.search = NextSection::Wanted;
             }
             _ => self.count(),
         }
@@ -90,8 +90,8 @@ impl Sections {
 
     fn count(&mut self) {
         let skippable = &mut self.skippable[self.charges[self.charges.len() - 1]];
-        *skippable += u32::from(!matches!(self.search, Search::Idle));
-        if let Search::Found { start, block } = self.search
+        *skippable += u32::from(!matches!(self.search, NextSection::Idle));
+        if let NextSection::Found { start, block } = self.search
             && *skippable > SKIPPABLE_MAX
         {
             self.starts.push(start);
@@ -103,7 +103,7 @@ impl Sections {
     fn charge_from(&mut self, block: usize) {
         self.charges[block..].fill(self.skippable.len());
         self.skippable.push(0);
-        self.search = Search::Idle;
+        self.search = NextSection::Idle;
     }
 
     /// Appends the instructions of the function, which `code` reads from `module`, with the sections.

@@ -19,11 +19,11 @@ use crate::metrics::Metrics;
 const SEARCHES_MAX: usize = SHORT_LIST_MAX;
 
 /// Ends with the stream and what was [found](Tail::found) in it.
-pub(super) type Search = Shared<BoxFuture<'static, Result<Tail, Error>>>;
+pub(super) type PositionSearch = Shared<BoxFuture<'static, Result<Tail, Error>>>;
 
 /// The searches of one subscription whose results were not entered yet.
 #[derive(Default)]
-pub(super) struct Locator(BTreeMap<Arc<str>, Search>);
+pub(super) struct Locator(BTreeMap<Arc<str>, PositionSearch>);
 
 impl Locator {
     /// Enters the results that have arrived. A failed search begins again when a decision needs it.
@@ -45,7 +45,7 @@ impl Locator {
         bucket: &BucketName,
         state: &State,
         tails: &Tails,
-    ) -> Vec<Search> {
+    ) -> Vec<PositionSearch> {
         for (name, tail, time) in tails.unlocated(state) {
             if self.0.len() >= SEARCHES_MAX {
                 break;

@@ -36,7 +36,7 @@ pub(super) struct Step {
 }
 
 /// A search for a range. Leaves what it has found in the cache, also if it is cancelled.
-struct Search<'a> {
+struct RangeSearch<'a> {
     cache: &'a Cache,
     wanted: &'a Wanted,
     range: Range<Offset>,
@@ -57,7 +57,7 @@ impl Inner {
         range: Range<Offset>,
         at_once: usize,
     ) -> Result<Vec<Step>, ReadError> {
-        let mut search = Search::new(&self.cache, wanted, range);
+        let mut search = RangeSearch::new(&self.cache, wanted, range);
         let explored = self.explore(&mut search, at_once).await;
         let steps: Vec<Step> = search.found().cloned().collect();
         if !steps.is_empty() {
@@ -68,7 +68,7 @@ impl Inner {
         Err(search.explain())
     }
 
-    async fn explore(&self, search: &mut Search<'_>, at_once: usize) -> Result<(), StoreError> {
+    async fn explore(&self, search: &mut RangeSearch<'_>, at_once: usize) -> Result<(), StoreError> {
         let wanted = search.wanted;
         for round in 0.. {
             let objects = search.next_objects(round);
@@ -86,7 +86,7 @@ impl Inner {
 
     /// Remembers an object for a read that follows.
     pub(super) fn remember(&self, wanted: &Wanted, step: Step) {
-        Search::new(&self.cache, wanted, step.row.start..step.row.end).insert(step);
+        RangeSearch::new(&self.cache, wanted, step.row.start..step.row.end).insert(step);
     }
 
     /// The newest object of the stream, which must have bytes after `at`.
@@ -104,12 +104,12 @@ impl Inner {
     }
 }
 
-impl<'a> Search<'a> {
-    fn new(cache: &'a Cache, wanted: &'a Wanted, range: Range<Offset>) -> Search<'a> {
+impl<'a> RangeSearch<'a> {
+    fn new(cache: &'a Cache, wanted: &'a Wanted, range: Range<Offset>) -> RangeSearch<'a> {
         let known = cache.trail(wanted.group, wanted.stream).unwrap_or_default();
         let counts = |step: &&Step| wanted.packs.find(step.object.last) == Some(&step.object);
         let steps = known.iter().filter(counts).cloned().collect();
-        Search { cache, wanted, range, steps, has_news: false, missed: BTreeSet::new(), defects: BTreeMap::new() }
+        RangeSearch { cache, wanted, range, steps, has_news: false, missed: BTreeSet::new(), defects: BTreeMap::new() }
     }
 
     /// The index of the first step that does not end before the range.
@@ -208,7 +208,7 @@ impl<'a> Search<'a> {
     }
 }
 
-impl Drop for Search<'_> {
+impl Drop for RangeSearch<'_> {
     fn drop(&mut self) {
         // The state of the group names the newest object.
         let is_trivial = self.steps.front().is_none_or(|oldest| oldest.object.last >= self.wanted.newest);

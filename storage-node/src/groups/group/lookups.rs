@@ -17,14 +17,14 @@ const LISTS_MAX: usize = 2;
 const ON_CORE_BYTES_MAX: usize = 1 << 20;
 
 /// The turns of the requests of clients that read tables.
-pub(super) struct Turns {
+pub(super) struct TableReadPermits {
     loads: Semaphore,
     lists: Semaphore,
 }
 
-impl Default for Turns {
-    fn default() -> Turns {
-        Turns { loads: Semaphore::new(LOADS_MAX), lists: Semaphore::new(LISTS_MAX) }
+impl Default for TableReadPermits {
+    fn default() -> TableReadPermits {
+        TableReadPermits { loads: Semaphore::new(LOADS_MAX), lists: Semaphore::new(LISTS_MAX) }
     }
 }
 

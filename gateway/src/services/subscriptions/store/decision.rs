@@ -15,7 +15,7 @@ use super::{ENTRY_BYTES, Known, Store, SubscriptionKey};
 use crate::services::register::{compare_and_swap, unless_conflict};
 use crate::services::subscriptions::RequestError;
 use crate::services::subscriptions::lister::Lister;
-use crate::services::subscriptions::locator::{Locator, Search};
+use crate::services::subscriptions::locator::{Locator, PositionSearch};
 use crate::services::subscriptions::tracker::Tracker;
 
 /// How long a decision waits for the earlier ones of its subscription in this gateway.
@@ -271,7 +271,13 @@ impl Store {
     }
 
     /// Starts the searches for positions. Returns those that the decision should wait for.
-    fn searches(&self, key: &SubscriptionKey, needs: Needs<'_>, state: &State, tracked: &mut Tracked) -> Vec<Search> {
+    fn searches(
+        &self,
+        key: &SubscriptionKey,
+        needs: Needs<'_>,
+        state: &State,
+        tracked: &mut Tracked,
+    ) -> Vec<PositionSearch> {
         let count = match needs {
             Needs::Positions(count) if state.has_stream_leases() => count,
             Needs::Positions(_) => SHORT_LIST_MAX,
@@ -324,7 +330,7 @@ impl Store {
 }
 
 /// Fails only if the decision cannot do without the searches that failed.
-async fn await_searches(searches: Vec<Search>, needs: Needs<'_>, can_proceed: bool) -> Result<(), Error> {
+async fn await_searches(searches: Vec<PositionSearch>, needs: Needs<'_>, can_proceed: bool) -> Result<(), Error> {
     if let Needs::AllPositions = needs {
         return try_join_all(searches).await.map(drop);
     }
