@@ -103,7 +103,7 @@ impl Reader {
             }
             tokio::select! {
                 changed = news.changed() => changed.map_err(|_| Error::Unavailable)?,
-                index = next_index(&mut self.read_indexes) => index.map(|(group, index)| self.require(group, index))?,
+                index = next_index(&mut self.read_indexes) => index.map(|(group, index)| self.meet_index(group, index))?,
             }
         }
     }
@@ -121,6 +121,13 @@ impl Reader {
                 self.set(group, at);
             }
         }
+
+        // The clock of this gateway may be ahead of those groups.
+        let late: Vec<usize> = (0..self.at.len()).filter(|group| self.own(*group).is_none()).collect();
+        if !late.is_empty() {
+            self.read_indexes = Some(IndexRequests::new(&self.hub, late));
+        }
+
         let started_at = Millis(self.started_at.0.saturating_sub(CLOCKS_DIFFER.as_millis() as u64));
         for at in Arc::make_mut(&mut self.at) {
             at.get_or_insert(CommitPosition::at(started_at));
@@ -163,7 +170,7 @@ impl Reader {
                 }
                 Ok(None) => tokio::select! {
                     _ = self.news.changed() => {}
-                    index = next_index(&mut self.read_indexes) => index.map(|(group, index)| self.require(group, index))?,
+                    index = next_index(&mut self.read_indexes) => index.map(|(group, index)| self.meet_index(group, index))?,
                 },
                 Err(Dropped) => self.join_again(),
             }
@@ -300,6 +307,17 @@ impl Reader {
         }
         self.ahead.insert(group);
         self.require(group, feed);
+    }
+
+    /// Takes the read index of a group.
+    fn meet_index(&mut self, group: usize, index: CommitPosition) {
+        // The client began at a time that this group has not reached. The group can stay behind it for long, if a wrong clock has
+        // moved another group ahead, and the client must not miss the changes from now on.
+        if self.own(group).is_some_and(|own| own.index == 0 && own.time > index.time) {
+            self.set(group, index);
+        }
+
+        self.require(group, index);
     }
 
     /// The client needs the changes of a group up to a position before the next entry.

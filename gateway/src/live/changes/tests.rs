@@ -229,6 +229,18 @@ async fn a_client_may_be_ahead_of_a_gateway() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_group_whose_time_is_before_that_of_a_client_reports_new_changes() {
+    let world = World::new();
+    world.changes.append(BUCKET, "a", 0, "old");
+    let later = Start::After(FollowPosition::at(ursula_common::Millis(9000), 1));
+    let mut client = world.follow(&all(), later).await;
+    assert_eq!(client.take().await, [""; 0]);
+
+    world.changes.append(BUCKET, "a", 3, "new");
+    assert_eq!(client.take().await, ["a:new"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lagging_reader_catches_up_without_gaps() {
     let world = World::with_budget(10_000);
     let (mut slow, mut fast) = (world.follow(&all(), Start::Now).await, world.follow(&all(), Start::Now).await);
