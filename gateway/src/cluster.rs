@@ -4,6 +4,7 @@ pub(crate) mod bucket_settings;
 mod changes;
 pub(crate) mod companions;
 mod contact;
+mod cursor;
 mod cuts;
 mod feed;
 mod hedged_read;
@@ -14,7 +15,6 @@ pub(crate) mod listing;
 mod outage;
 pub(crate) mod pages;
 mod progress;
-mod recent;
 mod routes;
 pub(crate) mod stored;
 mod topology;
@@ -45,6 +45,7 @@ use bucket_settings::SettingsCache;
 pub(crate) use changes::WantedChanges;
 pub(crate) use contact::Contact;
 use contact::ContactWatch;
+pub(crate) use cursor::{ChangeCursor, ChangeSearch, Changes};
 pub(crate) use feed::{AfterFeed, FeedConsumer, FeedEvents};
 use hedged_read::{GroupRead, ReadCandidate};
 use jitter::Jitter;
@@ -254,7 +255,7 @@ impl Cluster {
         Ok((group, range.await?))
     }
 
-    /// Opens a tail of one stream incarnation at the leader. If the leader is unreachable or is `avoid`, another
+    /// Opens a tail of one stream incarnation at the leader. If the leader is unreachable or served `avoid`, another
     /// replica serves the tail: what it has applied is committed. With `tell_up_to_date` a leader sends an event at
     /// once, even an empty one. `with_records` makes events list their records.
     pub(crate) async fn tail(
@@ -264,7 +265,7 @@ impl Cluster {
         from: Offset,
         tell_up_to_date: bool,
         with_records: bool,
-        avoid: Option<NodeId>,
+        avoid: Option<TailSource>,
     ) -> Result<Tail, Error> {
         let target = self.locate(key, None).await?;
         let open = |link: NodeLink| {
@@ -274,11 +275,11 @@ impl Cluster {
         self.open(target.group, avoid, open).await
     }
 
-    /// Opens a feed at the leader of a group, or at another replica if the leader is unreachable or is `avoid`.
+    /// Opens a feed at the leader of a group, or at another replica if the leader is unreachable or served `avoid`.
     async fn open<'a, E: 'static, F>(
         &'a self,
         group: GroupId,
-        avoid: Option<NodeId>,
+        avoid: Option<TailSource>,
         open: impl Fn(NodeLink) -> F + Sync + 'a,
     ) -> Result<Tail<E>, Error>
     where
@@ -288,7 +289,8 @@ impl Cluster {
         let skipped = AtomicBool::new(false);
         let open = |candidate: ReadCandidate| {
             // The avoided node is used if every other node fails.
-            let skip = avoid == Some(candidate.node) && !skipped.swap(true, Ordering::Relaxed);
+            let is_avoided = avoid.is_some_and(|failed| failed.node == candidate.node && !self.was_elected(&failed));
+            let skip = is_avoided && !skipped.swap(true, Ordering::Relaxed);
             let via = candidate.link.via();
             let opening = (!skip).then(|| open(candidate.link));
             async move {
@@ -301,6 +303,13 @@ impl Cluster {
         };
         let (node, via, events) = self.ask(group, open).await?;
         Ok(Tail { events, source: TailSource { group, node, via, leader } })
+    }
+
+    /// Whether the node of a feed has become leader since the feed was opened. It may have refused only because it lagged,
+    /// and the next candidate may be its dead predecessor.
+    fn was_elected(&self, source: &TailSource) -> bool {
+        let leader = self.leader(source.group);
+        leader != source.leader && leader.0 == Some(source.node)
     }
 
     /// Returns when the tail must move: another node has become leader, or the route to its node has changed.

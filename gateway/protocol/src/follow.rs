@@ -13,7 +13,7 @@ use crate::query::invalid;
 use crate::read::{self, Reconnect};
 use crate::{Filter, ProtocolError, at, query, sse};
 use events::EventChoice;
-pub use position::{FollowPosition, Origin, Search};
+pub use position::{FollowPosition, Origin, SearchProgress};
 
 /// The head of a request that follows many streams.
 #[derive(Debug, Clone, PartialEq)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use tokio::time::{Instant, sleep};
+use ursula_common::Error;
 use ursula_common::backoff::Backoff;
-use ursula_common::{Error, NodeId};
 use ursula_proto::from_status;
 use ursula_proto::in_process::Messages;
 
@@ -21,8 +21,8 @@ const STABLE_AFTER: Duration = Duration::from_millis(200);
 pub(crate) trait FeedConsumer {
     type Event;
 
-    /// Opens the feed at the current position, if possible at another node than `avoid`.
-    async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail<Self::Event>, Error>;
+    /// Opens the feed at the current position, if possible at another node than that of `avoid`.
+    async fn open(&mut self, cluster: &Cluster, avoid: Option<TailSource>) -> Result<Tail<Self::Event>, Error>;
 
     /// Takes the events of one feed. The future is dropped when the feed moves to another node.
     async fn consume(&mut self, events: FeedEvents<Self::Event>) -> Result<AfterFeed, Error>;
@@ -61,8 +61,7 @@ impl Cluster {
     pub(crate) async fn keep_open(&self, consumer: &mut impl FeedConsumer) {
         let (mut failed, mut backoff) = (None, Backoff::NODES);
         loop {
-            let avoid = failed.take().and_then(|source| self.node_to_avoid(&source));
-            let ended = match consumer.open(self, avoid).await {
+            let ended = match consumer.open(self, failed.take()).await {
                 Ok(Tail { events, source }) => {
                     let opened_at = Instant::now();
                     let ended = tokio::select! {
@@ -91,15 +90,6 @@ impl Cluster {
                 Some(AfterFeed::Stop) => return,
             }
         }
-    }
-
-    /// The node of a feed that failed, unless it was elected since. It may have refused only because it lagged, and the
-    /// next candidate may be its dead predecessor.
-    fn node_to_avoid(&self, failed: &TailSource) -> Option<NodeId> {
-        let leader = self.leader(failed.group);
-        let was_elected = leader != failed.leader && leader.0 == Some(failed.node);
-
-        (!was_elected).then_some(failed.node)
     }
 
     /// Returns when another node has become leader, when the route has changed, or when a replica has served the feed

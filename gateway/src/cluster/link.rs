@@ -9,9 +9,10 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use tonic::{Request, Status, Streaming};
 use ursula_common::traces::TRACEPARENT;
-use ursula_common::verb::{BucketSettings, ReadFrom, SnapshotInfo, StreamInfo, TimerList};
+use ursula_common::verb::{BucketSettings, ReadFrom, Sieve, SnapshotInfo, StreamInfo, TimerList};
 use ursula_common::{
-    BucketName, ClusterId, Error, GroupId, Millis, NodeId, Offset, RecordEnd, StreamId, StreamKey, StreamName, wire,
+    BucketName, ClusterId, CommitPosition, Error, GroupId, Millis, NodeId, Offset, RecordEnd, Selection, StreamId,
+    StreamKey, StreamName, wire,
 };
 use ursula_proto::admin::v1::{DescribeRequest, FoldReport, NodeStatus};
 use ursula_proto::in_process::{self, Messages};
@@ -50,10 +51,19 @@ pub(crate) struct ReadRange {
 
 /// A part of the streams that changed.
 #[derive(Debug)]
-pub(crate) struct ChangedPage {
-    pub(crate) streams: Vec<(StreamName, StreamInfo)>,
+pub(super) struct ChangedPage {
+    pub(super) streams: Vec<(StreamName, StreamInfo)>,
     /// Where the search continues.
-    pub(crate) next: Option<String>,
+    pub(super) next: Option<String>,
+}
+
+/// The streams that changed after a position.
+#[derive(Debug)]
+pub(super) struct RecentStreams {
+    /// The position of the group.
+    pub(super) position: CommitPosition,
+    /// Without details if they no longer exist. `None` if the group cannot tell them.
+    pub(super) changed: Option<Vec<(StreamName, Option<StreamInfo>)>>,
 }
 
 /// The snapshots of a stream, with the stream at that moment.
@@ -279,14 +289,52 @@ impl NodeLink {
         Ok(in_process::response_messages(self.client().follow(request).await.map_err(error_of)?))
     }
 
-    /// Selected streams that changed since a time, and the first name of the next search.
-    pub(crate) async fn list_changed(&self, request: v1::ListChangedRequest) -> Result<ChangedPage, Error> {
-        let found = self.client().list_changed(request).await.map_err(error_of)?.into_inner();
-        let stream = |v1::ListItem { name, info }| -> Result<_, Error> {
-            let name = StreamName::parse_stored(&name).map_err(|_| Error::Malformed)?;
-            Ok((name, info.ok_or(Error::Malformed)?.try_into()?))
+    /// Selected streams that changed since a time, from a name on.
+    pub(super) async fn list_changed(
+        &self,
+        group: GroupId,
+        selection: &Selection,
+        since: Millis,
+        sieve: Sieve,
+        from: &str,
+    ) -> Result<ChangedPage, Error> {
+        let mut request = v1::ListChangedRequest {
+            group: group.0,
+            selection: Some(selection.into()),
+            since_ms: since.0,
+            from: from.to_owned(),
+            sieve: None,
         };
-        Ok(ChangedPage { streams: found.items.into_iter().map(stream).collect::<Result<_, _>>()?, next: found.next })
+        request.set_sieve(sieve);
+
+        let found = self.client().list_changed(request).await.map_err(error_of)?.into_inner();
+        let streams = found.items.into_iter().map(listed_stream).collect::<Result<_, _>>()?;
+
+        Ok(ChangedPage { streams, next: found.next })
+    }
+
+    /// Selected streams that changed after a position, from the memory of the leader.
+    pub(super) async fn list_recent(
+        &self,
+        group: GroupId,
+        selection: &Selection,
+        after: Option<CommitPosition>,
+    ) -> Result<RecentStreams, Error> {
+        let request =
+            v1::ListRecentRequest { group: group.0, selection: Some(selection.into()), after: after.map(Into::into) };
+        let reply = self.client().list_recent(request).await.map_err(error_of)?.into_inner();
+
+        let mut changed = Vec::new();
+        for name in reply.removed {
+            changed.push((StreamName::parse_stored(&name).map_err(|_| Error::Malformed)?, None));
+        }
+        for item in reply.items {
+            let (name, info) = listed_stream(item)?;
+            changed.push((name, Some(info)));
+        }
+
+        let position = reply.position.ok_or(Error::Malformed)?.into();
+        Ok(RecentStreams { position, changed: reply.is_complete.then_some(changed) })
     }
 
     /// Makes the node remember recent changes, and moves the time of the groups that it leads up to `time`.
@@ -359,6 +407,11 @@ impl NodeLink {
 /// Decodes the records of a range.
 pub(crate) fn record_ends(records: Vec<v1::Record>) -> Vec<RecordEnd> {
     records.into_iter().map(|record| RecordEnd { end: Offset(record.end), time: Millis(record.time_ms) }).collect()
+}
+
+fn listed_stream(item: v1::ListItem) -> Result<(StreamName, StreamInfo), Error> {
+    let name = StreamName::parse_stored(&item.name).map_err(|_| Error::Malformed)?;
+    Ok((name, item.info.ok_or(Error::Malformed)?.try_into()?))
 }
 
 fn error_of(status: Status) -> Error {

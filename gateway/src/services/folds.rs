@@ -59,7 +59,6 @@ pub(crate) struct Folds(Arc<Inner>);
 struct Inner {
     cluster: Cluster,
     pages: PageReader,
-    clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     activity: Arc<Activity>,
     tables: Tables,
@@ -90,7 +89,7 @@ impl Folds {
     ) -> Folds {
         let activity = Arc::new(Activity::new(metrics.clone()));
         let states = Arc::new(States::new(config.fold_cache_bytes));
-        let modules = Modules::new(cluster.clone(), pages.clone(), clock.clone());
+        let modules = Modules::new(cluster.clone(), pages.clone(), clock);
         let snapshots = Snapshots::new(cluster.clone(), pages.clone(), metrics.fold_snapshots.clone());
         let bases = Bases::new(cluster.clone(), snapshots.clone(), states.clone());
         let programs = Arc::new(Programs::new(config, modules.clone(), threads.clone()));
@@ -110,7 +109,6 @@ impl Folds {
             computer,
             cluster,
             pages,
-            clock,
             metrics,
             activity,
             modules,

@@ -118,10 +118,14 @@ impl FakeChanges {
         stream::unfold(feed, next).boxed()
     }
 
+    /// The last entry.
+    pub(super) fn end(&self) -> CommitPosition {
+        position(self.log.borrow().entries.len() as u64)
+    }
+
     pub(super) fn keep(&self, request: &v1::KeepChangesRequest) {
         self.kept.lock().push(request.time_ms);
-        let last = position(self.log.borrow().entries.len() as u64);
-        if last.time.0 < request.time_ms {
+        if self.end().time.0 < request.time_ms {
             self.push(v1::StreamChange::default());
         }
     }

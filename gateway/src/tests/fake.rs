@@ -371,8 +371,20 @@ impl v1::node_server::Node for Service {
         Ok(Response::new(changes::list(&self.0.streams.lock(), request.into_inner())))
     }
 
-    async fn list_recent(&self, _: Request<v1::ListRecentRequest>) -> Result<Response<v1::ListRecentReply>, Status> {
-        Err(Status::unimplemented("no test needs this call"))
+    /// Tells only the position. Unless nothing is selected, the caller must search.
+    async fn list_recent(
+        &self,
+        asked: Request<v1::ListRecentRequest>,
+    ) -> Result<Response<v1::ListRecentReply>, Status> {
+        self.alive().await?;
+        let v1::ListRecentRequest { group, selection, .. } = asked.into_inner();
+        let position = match self.0.groups.get() {
+            Some(groups) => groups.position(group).await,
+            None => self.0.changes.lock().end(),
+        };
+
+        let is_complete = selection.is_some_and(|selection| selection.parts.is_empty());
+        Ok(Response::new(v1::ListRecentReply { position: Some(position.into()), is_complete, ..Default::default() }))
     }
 
     async fn keep_changes(

@@ -154,6 +154,15 @@ impl FakeGroups {
         stream::iter([Ok(first)]).chain(pages).boxed()
     }
 
+    /// The last entry of a group.
+    pub(super) async fn position(&self, group: u32) -> CommitPosition {
+        self.delay().await;
+        let end = self.state.borrow().logs[group as usize - 1].end();
+
+        self.delay().await;
+        end
+    }
+
     /// Lists up to two streams at a time.
     pub(super) async fn list(&self, request: v1::ListChangedRequest) -> v1::ListChangedReply {
         let selection = selection(request.selection.expect("a selection"));

@@ -36,12 +36,12 @@ pub struct FollowPosition {
     /// The positions of groups 1, 2, ...
     pub groups: Vec<CommitPosition>,
     /// The group whose streams are being searched, if there is one.
-    pub search: Option<Search>,
+    pub search: Option<SearchProgress>,
 }
 
 /// A search for older changes, stream by stream in the order of their names.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Search {
+pub struct SearchProgress {
     /// The index of the group in [`FollowPosition::groups`], which has the position after the search.
     pub group: usize,
     /// The search finds changes since this time.
@@ -68,7 +68,7 @@ impl FollowPosition {
                 put_number(0, &mut bytes);
                 put_number(time(&self.groups), &mut bytes);
             }
-            Some(Search { group, since, name, offset }) => {
+            Some(SearchProgress { group, since, name, offset }) => {
                 // Groups are searched in order, so the others have two times.
                 let (before, rest) = self.groups.split_at((*group).min(self.groups.len()));
                 put_number(*group as u64 + 1, &mut bytes);
@@ -117,7 +117,7 @@ impl FollowPosition {
             let name = bytes[*at..].get(..length)?;
             *at += length;
             let name = std::str::from_utf8(name).ok()?.to_owned();
-            position.search = Some(Search { group, since, name, offset });
+            position.search = Some(SearchProgress { group, since, name, offset });
         }
         for group in &mut position.groups {
             if *at == bytes.len() {

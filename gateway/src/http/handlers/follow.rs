@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use futures_util::future::try_join_all;
 use http::Response;
 use tokio::time::timeout;
 use ursula_common::error::Retry;
-use ursula_common::{Error, GroupId, Millis, Selection};
+use ursula_common::{Error, Millis, Selection};
 use ursula_protocol::follow::events::{Events, Skipped};
 use ursula_protocol::follow::{FollowFrom, FollowParts, FollowPosition, Origin};
 use ursula_protocol::sse::{self, DataKind};
@@ -85,9 +84,7 @@ async fn start(gateway: &App, selection: &Selection, from: FollowFrom) -> Result
     Ok(match from {
         FollowFrom::Now => Some(Start::Now),
         FollowFrom::Start => Some(Start::After(FollowPosition::at(Millis(0), groups))),
-        FollowFrom::Time(time) => {
-            Some(Start::After(FollowPosition::at(not_in_future(gateway, time, groups).await?, groups)))
-        }
+        FollowFrom::Time(time) => Some(Start::After(FollowPosition::at(not_in_future(gateway, time).await?, groups))),
         FollowFrom::Event(id) => {
             let origin = Origin { cluster: gateway.cluster.id(), bucket: selection.bucket() };
             FollowPosition::parse(&id, &origin, groups).map(Start::After)
@@ -96,13 +93,16 @@ async fn start(gateway: &App, selection: &Selection, from: FollowFrom) -> Result
 }
 
 /// A time in the future means now. The clock of this gateway may be behind those that stamp records, so the groups are asked, too.
-async fn not_in_future(gateway: &App, time: Millis, groups: usize) -> Result<Millis, Error> {
+async fn not_in_future(gateway: &App, time: Millis) -> Result<Millis, Error> {
     let now = gateway.clock.now();
     if time <= now {
         return Ok(time);
     }
-    let positions = try_join_all((1..=groups as u32).map(|group| gateway.cluster.read_index(GroupId(group)))).await?;
-    Ok(positions.iter().map(|position| Millis(position.time.0 + 1)).fold(now, Millis::max).min(time))
+
+    let groups = gateway.cluster.data_group_ids().await?;
+    let times = gateway.cluster.times(&groups).await?;
+
+    Ok(times.iter().map(|time| Millis(time.0 + 1)).fold(now, Millis::max).min(time))
 }
 
 /// Sends `opening`, and then the changes that the reader finds.

@@ -9,14 +9,14 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use ursula_common::metrics::OpenGauge;
-use ursula_common::{ClusterId, CommitPosition, Error, GroupId, NodeId, Selection, work};
+use ursula_common::{ClusterId, CommitPosition, Error, GroupId, Selection, work};
 use ursula_proto::v1;
 
 use super::framing::{Change, PageEvents};
 use super::selected::SelectedChanges;
 use super::table::FeedId;
 use super::{ChangeHub, KEEP_INTERVAL};
-use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, WantedChanges};
+use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, TailSource, WantedChanges};
 
 /// A feed takes a new selection after this time, with all that came meanwhile. It is opened again if it lacks their streams.
 const SELECT_PAUSE: Duration = Duration::from_millis(20);
@@ -62,7 +62,7 @@ struct GroupFeed {
 impl FeedConsumer for GroupFeed {
     type Event = v1::FollowEvent;
 
-    async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail<v1::FollowEvent>, Error> {
+    async fn open(&mut self, cluster: &Cluster, avoid: Option<TailSource>) -> Result<Tail<v1::FollowEvent>, Error> {
         let (version, selections, after) = self.hub.table().wanted(self.id.group, &cluster.known());
         (self.version, self.selections) = (version, selections.clone());
         let wanted = WantedChanges { selections, after, until: 0, without_data: false };

@@ -7,27 +7,25 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use ursula_common::backoff::{Backoff, Temporary as _};
 use ursula_common::name::is_internal;
-use ursula_common::{CommitPosition, Error, Millis, NodeId, Selection};
+use ursula_common::{CommitPosition, Error, Millis, Selection};
 use ursula_proto::{from_status, v1};
-use ursula_protocol::follow::Search;
+use ursula_protocol::follow::SearchProgress;
 use ursula_protocol::follow::events::{EventChoice, Events, Skipped};
 
 use super::ChangeHub;
 use super::feeds::group_id;
 use super::framing::Change;
 use super::search::StreamSearch;
-use crate::cluster::{Tail, WantedChanges};
+use crate::cluster::{Tail, TailSource, WantedChanges};
 
 /// How long a node may be silent at first before another one is asked: a replica may lag, or be cut off from its group. The time
 /// doubles with each silence, since the bytes may also be slow to read.
 const SILENCE: Range<Duration> = Duration::from_secs(2)..Duration::from_secs(32);
 /// How long a search waits for the time of its group to move on. That takes longer only if the leader's clock is behind.
 const NEW_TIME_WAIT: Duration = Duration::from_secs(2);
-/// How long the request to move the time may take. A node that does not answer must not delay the search.
-const NEW_TIME_REQUEST: Duration = Duration::from_millis(50);
 
 /// Changes of a group between the position of a reader and the feed.
 #[derive(Debug, Clone)]
@@ -37,7 +35,7 @@ pub(super) struct Missing {
     pub(super) from: CommitPosition,
     pub(super) until: CommitPosition,
     /// A search that ends at `from`, and must be finished first.
-    pub(super) search: Option<Search>,
+    pub(super) search: Option<SearchProgress>,
 }
 
 /// A part of the missing changes, and what the client has received of the group after it.
@@ -45,7 +43,7 @@ pub(super) struct Missing {
 pub(super) struct MissingPart {
     pub(super) events: Events,
     pub(super) at: CommitPosition,
-    pub(super) search: Option<Search>,
+    pub(super) search: Option<SearchProgress>,
 }
 
 /// The missing changes, part by part.
@@ -67,7 +65,7 @@ struct Source {
     /// Recent changes from a storage node.
     recent: Option<Tail<v1::FollowEvent>>,
     /// A storage node that did not remember enough, failed or was silent.
-    avoid: Option<NodeId>,
+    avoid: Option<TailSource>,
     /// Whether a node has said that it does not remember enough.
     was_forgotten: bool,
     silence_max: Duration,
@@ -144,16 +142,16 @@ impl Source {
             }
             let Some(Tail { events: recent, source }) = &mut self.recent else { continue };
             let Ok(event) = timeout(self.silence_max, recent.next()).await else {
-                (self.avoid, self.silence_max) = (Some(source.node), (2 * self.silence_max).min(SILENCE.end));
+                (self.avoid, self.silence_max) = (Some(*source), (2 * self.silence_max).min(SILENCE.end));
                 return Err(Error::Unavailable);
             };
             let event = event.map_or(Err(Error::Unavailable), |event| event.map_err(|status| from_status(&status)));
             // A node without a replica accepts the call and then fails it, so the next attempt must go elsewhere.
-            let v1::FollowEvent { start, changes, next } = event.inspect_err(|_| self.avoid = Some(source.node))?;
+            let v1::FollowEvent { start, changes, next } = event.inspect_err(|_| self.avoid = Some(*source))?;
             if let Some(start) = start.map(CommitPosition::from).filter(|start| !self.at.reaches(start)) {
                 if !std::mem::replace(&mut self.was_forgotten, true) && cluster.is_replicated(group) {
                     // This node may have been restarted, so another one can remember more.
-                    (self.avoid, self.recent) = (Some(source.node), None);
+                    (self.avoid, self.recent) = (Some(*source), None);
                     continue;
                 }
                 return self.begin_search(start).await;
@@ -183,7 +181,11 @@ impl Source {
         if self.at != CommitPosition::at(Millis(0)) {
             events.skip(Skipped::Removals);
         }
-        self.search = Some(StreamSearch::new(Search { group: self.group, since: self.at.time, ..Search::default() }));
+        self.search = Some(StreamSearch::new(SearchProgress {
+            group: self.group,
+            since: self.at.time,
+            ..SearchProgress::default()
+        }));
         (self.at, self.recent) = (end, None);
         Ok(events)
     }
@@ -193,14 +195,8 @@ impl Source {
 /// same time. So it ends before the next millisecond, once the group has reached that. Failing that it ends at `passed`, and later
 /// records of that millisecond are repeated.
 async fn end_of_search(hub: &ChangeHub, group: usize, passed: CommitPosition) -> Result<CommitPosition, Error> {
-    let (end, deadline) = (Millis(passed.time.0 + 1), Instant::now() + NEW_TIME_WAIT);
-    let mut backoff = Backoff::from_millis(2, 200);
-    while hub.read_index(group).await?.time < end {
-        if Instant::now() >= deadline {
-            return Ok(passed);
-        }
-        let _ = timeout(NEW_TIME_REQUEST, hub.0.cluster.keep_changes(end)).await;
-        backoff.wait().await;
-    }
-    Ok(CommitPosition::at(end))
+    let end = Millis(passed.time.0 + 1);
+    let reached = hub.0.cluster.advance_time(&[group_id(group)], end, NEW_TIME_WAIT).await?;
+
+    Ok(if reached >= end { CommitPosition::at(end) } else { passed })
 }

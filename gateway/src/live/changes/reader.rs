@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use tokio::sync::watch;
 use ursula_common::{CommitPosition, Error, Millis};
 use ursula_protocol::follow::events::Events;
-use ursula_protocol::follow::{FollowPosition, Origin, Search};
+use ursula_protocol::follow::{FollowPosition, Origin, SearchProgress};
 
 use super::ChangeHub;
 use super::framing::Framed;
@@ -51,7 +51,7 @@ pub(crate) struct Reader {
     /// The group that is being read from storage nodes.
     catch_up: Option<(usize, MissingChanges)>,
     /// The rest of a search in that group.
-    search: Option<Search>,
+    search: Option<SearchProgress>,
     /// `None` once every group has said how far the client must come to be up to date.
     read_indexes: Option<IndexRequests>,
     sent_up_to_date: bool,

@@ -10,31 +10,33 @@ use tracing::debug;
 use ursula_common::verb::{ReadFrom, Sieve, StreamInfo};
 use ursula_common::{CommitPosition, Error, Millis, Offset, Selection, StreamKey, StreamName, pieces};
 use ursula_protocol::Format;
-use ursula_protocol::follow::Search;
+use ursula_protocol::follow::SearchProgress;
 use ursula_protocol::follow::events::{EventChoice, Events, StreamChange};
 
 use super::ChangeHub;
 use super::feeds::group_id;
 use super::framing::Change;
+use crate::cluster::ChangeSearch;
 use crate::cluster::pages::{Extent, Page};
 
 /// A search through the selected streams of one group.
 pub(super) struct StreamSearch {
     /// The stream that is being sent, or the first name that was not searched.
-    progress: Search,
+    progress: SearchProgress,
     /// Streams that were found, the first of them perhaps partly sent.
     found: VecDeque<(StreamName, StreamInfo)>,
-    /// Whether `found` has the last streams.
-    is_complete: bool,
+    /// The streams after those.
+    rest: ChangeSearch,
 }
 
 impl StreamSearch {
-    pub(super) fn new(progress: Search) -> StreamSearch {
-        StreamSearch { progress, found: VecDeque::new(), is_complete: false }
+    pub(super) fn new(progress: SearchProgress) -> StreamSearch {
+        let rest = ChangeSearch::new(group_id(progress.group), progress.since, Sieve::All).starting_at(&progress.name);
+        StreamSearch { progress, found: VecDeque::new(), rest }
     }
 
     /// Where another search continues.
-    pub(super) fn progress(&self) -> Search {
+    pub(super) fn progress(&self) -> SearchProgress {
         self.progress.clone()
     }
 
@@ -48,17 +50,12 @@ impl StreamSearch {
     ) -> Result<Option<Events>, Error> {
         loop {
             let Some((name, info)) = self.found.front() else {
-                if self.is_complete {
-                    return Ok(None);
-                }
-                let Search { group, since, name, .. } = &self.progress;
-                let page = hub.0.cluster.list_changed(group_id(*group), selection, (*since, Sieve::All), name).await?;
-                self.is_complete = page.next.is_none();
-                self.found = page.streams.into_iter().filter(|(name, _)| name.kind().is_visible()).collect();
+                let Some(page) = self.rest.next_page(&hub.0.cluster, selection).await? else { return Ok(None) };
+                self.found = page.into_iter().filter(|(name, _)| name.kind().is_visible()).collect();
                 if self.found.is_empty()
-                    && let Some(next) = page.next
+                    && let Some(next) = self.rest.next_name()
                 {
-                    self.pass(next);
+                    self.pass(next.to_owned());
                 }
                 continue;
             };
@@ -96,7 +93,7 @@ impl StreamSearch {
         choice: &EventChoice,
         until: CommitPosition,
     ) -> Result<(Events, Option<Offset>), Error> {
-        let Search { since, offset, .. } = self.progress;
+        let SearchProgress { since, offset, .. } = self.progress;
         // Readers of a fork do not get what it inherited.
         let own = info.fork.as_ref().map_or(info.tail.first(), |fork| fork.at).max(info.earliest);
         let is_first = offset == Offset::ZERO;

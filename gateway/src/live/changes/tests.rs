@@ -306,7 +306,7 @@ async fn a_resumed_search_ends_before_an_earlier_group_catches_up() {
         world.changes.append("other", "x", 0, "");
     }
     let at = ursula_common::CommitPosition { index: 250, time: ursula_common::Millis(2500) };
-    let search = Some(ursula_protocol::follow::Search { group: 1, ..Default::default() });
+    let search = Some(ursula_protocol::follow::SearchProgress { group: 1, ..Default::default() });
     world.changes.append(BUCKET, "b", 0, "new");
     let mut first = world.follow(&all(), Start::After(FollowPosition { groups: vec![at; 2], search })).await;
     let events = first.take().await;
@@ -429,7 +429,7 @@ async fn damaged_records_are_not_left_out_silently() {
     assert_eq!(live.take().await, ["new:skipped"]);
 
     let (hub, until) = (&world.hub, ursula_common::CommitPosition::at(ursula_common::Millis(9000)));
-    let mut search = search::StreamSearch::new(ursula_protocol::follow::Search::default());
+    let mut search = search::StreamSearch::new(ursula_protocol::follow::SearchProgress::default());
     let events =
         search.next(hub, &selection(&all()), &Default::default(), until).await.expect("a search").expect("events");
     assert_eq!(live.read(&events.finish(None)), ["old:skipped"]);
@@ -449,7 +449,7 @@ async fn a_search_reports_a_trim_that_the_replica_of_its_page_has_not_applied() 
     let mut client = world.follow(&all(), Start::Now).await;
 
     let (hub, until) = (&world.hub, ursula_common::CommitPosition::at(ursula_common::Millis(9000)));
-    let mut search = search::StreamSearch::new(ursula_protocol::follow::Search::default());
+    let mut search = search::StreamSearch::new(ursula_protocol::follow::SearchProgress::default());
     let events =
         search.next(hub, &selection(&all()), &Default::default(), until).await.expect("a search").expect("events");
     assert_eq!(client.read(&events.finish(None)), ["old:trimmed", "old:kept"]);

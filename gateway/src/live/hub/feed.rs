@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tracing::debug;
 use ursula_common::budget::{Budget, Reservation};
 use ursula_common::metrics::OpenGauge;
-use ursula_common::{Clock, ContentType, Error, NodeId, Offset};
+use ursula_common::{Clock, ContentType, Error, Offset};
 use ursula_proto::v1;
 use ursula_protocol::{Filter, Format, cursor};
 
@@ -20,7 +20,7 @@ use super::FeedKey;
 use super::frame::{Content, Form, Frame};
 use super::relay::{Relay, Relays};
 use crate::cluster::link::record_ends;
-use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail};
+use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, TailSource};
 use crate::live::outlet::Outlet;
 use crate::metrics::Metrics;
 use crate::platform::Turns;
@@ -302,7 +302,7 @@ impl Upstream<'_> {
 impl FeedConsumer for Upstream<'_> {
     type Event = v1::TailEvent;
 
-    async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail, Error> {
+    async fn open(&mut self, cluster: &Cluster, avoid: Option<TailSource>) -> Result<Tail, Error> {
         let ((key, stream, ..), with_records) = (self.key, self.feed.form.format == Format::Records);
         let needs_status = !self.feed.lock().sent_up_to_date;
         let tail = cluster.tail(key, *stream, self.feed.next(), needs_status, with_records, avoid).await?;

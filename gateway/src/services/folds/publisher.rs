@@ -1,8 +1,8 @@
 //! Publishes states as snapshots of their streams, so that later reads begin there, and retention removes nothing that a state needs.
 //!
-//! Each gateway searches the buckets that it knows for streams that changed since its last search. The groups look at the metadata
-//! of streams for that, but no program runs and nothing is written until a snapshot is due. Then one gateway at a
-//! time publishes, with the lease of the bucket. A second holder would only cost time: of two snapshots the newest wins.
+//! Each gateway follows the changes of the buckets that it knows. No program runs and nothing is written until a snapshot is due.
+//! Then one gateway at a time publishes, with the lease of the bucket. A second holder would only cost time: of two snapshots the
+//! newest wins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -22,6 +22,7 @@ use super::due::{Due, due};
 use super::read::{bytes_after_snapshot, fold_of};
 use super::tables::CachedTable;
 use super::{FoldRequestError, Folds, Inner, mark};
+use crate::cluster::{ChangeCursor, ChangeSearch, Changes};
 use crate::services::internal_log::InternalLog;
 use crate::services::lease::{Held, Lease};
 
@@ -32,8 +33,6 @@ const IDLE_AFTER: Duration = Duration::from_secs(60);
 const IDLE_INTERVAL: Duration = Duration::from_secs(15);
 /// The table of a bucket without folds is read again after this time.
 const EMPTY_TABLE_AGE_MAX: Duration = Duration::from_secs(30);
-/// A search finds changes from this time before the last one: clocks differ, and changes take a while.
-const OVERLAP: Duration = Duration::from_secs(15);
 /// Buckets that are served at the same time, and snapshots that are made at the same time in each.
 const BUCKETS_MAX: usize = 8;
 const SNAPSHOTS_MAX: usize = 4;
@@ -51,13 +50,22 @@ struct PublisherState {
     lease: Lease,
     /// The folds of the last search. After a change all streams are searched.
     table: CachedTable,
-    /// Streams that did not change since then have no due snapshot, except the deferred ones. Zero before the first search.
-    searched: Millis,
+    /// Streams that did not change after these have no due snapshot, except the deferred ones.
+    cursors: BTreeMap<GroupId, ChangeCursor>,
     /// Streams whose snapshot is due at a time.
     deferred: BTreeMap<StreamName, Instant>,
     /// When a search last ran, and when one last found a change.
     searched_at: Instant,
     changed_at: Instant,
+}
+
+/// The result of a search.
+#[derive(Default)]
+struct Found {
+    /// The streams whose snapshots are due.
+    due: BTreeSet<StreamName>,
+    /// Where the next search begins once these are published.
+    cursors: BTreeMap<GroupId, ChangeCursor>,
 }
 
 /// Publishes until the gateway is gone.
@@ -92,6 +100,28 @@ pub(super) async fn run(folds: Weak<Inner>) {
     }
 }
 
+impl PublisherState {
+    /// Notes a stream that has changed. Returns its name if its snapshot is due now.
+    fn schedule(&mut self, name: StreamName, due: Due, may_defer: bool) -> Option<StreamName> {
+        self.changed_at = self.searched_at;
+
+        match due {
+            Due::After(delay) if may_defer && self.deferred.len() < DEFERRED_MAX => {
+                self.deferred.entry(name).or_insert(self.searched_at + delay);
+                None
+            }
+            Due::No => {
+                self.deferred.remove(&name);
+                None
+            }
+            Due::Now | Due::IfComplete | Due::After(_) => {
+                self.deferred.remove(&name);
+                Some(name)
+            }
+        }
+    }
+}
+
 impl Folds {
     /// Publishes all due snapshots of a bucket, if no other gateway does.
     async fn publish_bucket(&self, bucket: &BucketName, known: &mut Option<PublisherState>) -> Result<(), Error> {
@@ -109,10 +139,10 @@ impl Folds {
         if state.changed_at.elapsed() >= IDLE_AFTER && state.searched_at.elapsed() < IDLE_INTERVAL {
             return Ok(());
         }
-        let now = self.0.clock.now();
-        let due = self.search(bucket, state).await?;
+
+        let Found { due, cursors } = self.search(bucket, state).await?;
         if due.is_empty() || self.publish_with_lease(bucket, state, due).await? {
-            state.searched = Millis(now.0.saturating_sub(OVERLAP.as_millis() as u64).max(1));
+            state.cursors = cursors;
             state.deferred.retain(|_, at| *at > state.searched_at);
         }
         Ok(())
@@ -123,7 +153,7 @@ impl Folds {
         Ok(PublisherState {
             lease,
             table,
-            searched: Millis(0),
+            cursors: BTreeMap::new(),
             deferred: BTreeMap::new(),
             searched_at: now,
             changed_at: now,
@@ -134,38 +164,45 @@ impl Folds {
         Ok(self.0.tables.log(bucket)?.companion(LEASE_COMPANION, LEASE_TTL_SECONDS))
     }
 
-    /// The streams whose snapshots are due. Notes those whose snapshots will be due.
-    async fn search(&self, bucket: &BucketName, state: &mut PublisherState) -> Result<BTreeSet<StreamName>, Error> {
-        let (cluster, table, now) = (&self.0.cluster, state.table.clone(), Instant::now());
-        let folds = &table.possibly_outdated().folds;
+    /// Finds the streams whose snapshots are due. Notes those whose snapshots will be due.
+    async fn search(&self, bucket: &BucketName, state: &mut PublisherState) -> Result<Found, Error> {
+        let cluster = &self.0.cluster;
         // Any stream may have chosen an opt-in fold.
+        let folds = &state.table.possibly_outdated().folds;
         let parts = folds.iter().map(|fold| Part::prefix(fold.prefix.clone().unwrap_or_default()));
         let selection = Selection::new(bucket.clone(), parts.collect());
-        // The first search meets all streams, and most of them are too small for a snapshot. Later ones also tell whether the bucket is idle.
-        let sieve = if state.searched == Millis(0) { Sieve::Large(self.0.snapshot_after_bytes) } else { Sieve::All };
-        let mut found = BTreeSet::new();
-        state.searched_at = now;
-        for group in 1..=cluster.data_groups().await? {
-            let mut from = Some(String::new());
-            while let Some(first) = from {
-                let page =
-                    cluster.list_changed(GroupId(group as u32), &selection, (state.searched, sieve), &first).await?;
-                for (name, info) in page.streams {
-                    state.changed_at = now;
-                    let key = StreamKey { bucket: bucket.clone(), name };
-                    match self.due(&table, &key, &info) {
-                        Due::No => _ = state.deferred.remove(&key.name),
-                        // The first search does not know how long records have waited.
-                        Due::After(delay) if state.searched > Millis(0) && state.deferred.len() < DEFERRED_MAX => {
-                            state.deferred.entry(key.name).or_insert(now + delay);
-                        }
-                        Due::Now | Due::IfComplete | Due::After(_) => _ = found.insert(key.name),
-                    }
+
+        let mut found = Found::default();
+        state.searched_at = Instant::now();
+        for group in cluster.data_group_ids().await? {
+            let cursor = state.cursors.get(&group).copied().unwrap_or(ChangeCursor::new(group));
+            let (changes, cursor) = cursor.step(cluster, &selection).await?;
+            found.cursors.insert(group, cursor);
+
+            // The first search does not know how long records have waited.
+            let may_defer = !matches!(changes, Changes::Began);
+            let mut note = |name, info: Option<StreamInfo>| {
+                let key = StreamKey { bucket: bucket.clone(), name };
+                let due = info.map_or(Due::No, |info| self.due(&state.table, &key, &info));
+                found.due.extend(state.schedule(key.name, due, may_defer));
+            };
+
+            let mut search = match changes {
+                // Most streams are too small for a snapshot.
+                Changes::Began => ChangeSearch::new(group, Millis(0), Sieve::Large(self.0.snapshot_after_bytes)),
+                Changes::DeletionsUnknown(search) => search,
+                Changes::Known(streams) => {
+                    streams.into_iter().for_each(|(name, info)| note(name, info));
+                    continue;
                 }
-                from = page.next;
+            };
+            while let Some(page) = search.next_page(cluster, &selection).await? {
+                page.into_iter().for_each(|(name, info)| note(name, Some(info)));
             }
         }
-        found.extend(state.deferred.iter().filter(|(_, at)| **at <= now).map(|(name, _)| name.clone()));
+
+        let waited = state.deferred.iter().filter(|(_, at)| **at <= state.searched_at);
+        found.due.extend(waited.map(|(name, _)| name.clone()));
         Ok(found)
     }
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tracing::debug;
 use ursula_common::name::is_internal;
-use ursula_common::{CommitPosition, Error, GroupId, NodeId, Selection};
+use ursula_common::{CommitPosition, Error, GroupId, Selection};
 use ursula_proto::v1;
 
-use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, WantedChanges};
+use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, TailSource, WantedChanges};
 
 /// The streams to follow.
 #[derive(Debug, Clone, Default)]
@@ -56,7 +56,7 @@ struct GroupFeed {
 impl FeedConsumer for GroupFeed {
     type Event = v1::FollowEvent;
 
-    async fn open(&mut self, cluster: &Cluster, avoid: Option<NodeId>) -> Result<Tail<v1::FollowEvent>, Error> {
+    async fn open(&mut self, cluster: &Cluster, avoid: Option<TailSource>) -> Result<Tail<v1::FollowEvent>, Error> {
         let Followed { version, selections } = self.followed.borrow_and_update().clone();
         self.version = version;
         let wanted = WantedChanges { selections, after: self.at, until: 0, without_data: true };

@@ -1,26 +1,21 @@
 //! Asks the cluster about the streams of one subscription.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use tokio::time::timeout;
 use tracing::warn;
-use ursula_common::backoff::Backoff;
 use ursula_common::selection::Part;
 use ursula_common::verb::{ReadFrom, Sieve};
 use ursula_common::{BucketName, Error, GroupId, Millis, Offset, Selection, StreamId, StreamName};
 use ursula_subscriptions::{Linked, State, Tail, Tails, Window};
 
-use crate::cluster::Cluster;
 use crate::cluster::link::RangeRequest;
 use crate::cluster::stored::{StoredQuery, StoredStream};
+use crate::cluster::{ChangeSearch, Cluster};
 
-/// How long a node may take to accept that its groups should move their time.
-const ADVANCE_TIMEOUT: Duration = Duration::from_millis(100);
-const ADVANCE_BACKOFF: Backoff = Backoff::from_millis(2, 64);
-const ADVANCE_LOOKS: usize = 7;
+/// How long a decision waits for idle groups to move their time.
+const ADVANCE_PATIENCE: Duration = Duration::from_millis(300);
 /// Names whose kept streams are looked up at once.
 const KEPT_AT_ONCE: usize = 32;
 
@@ -35,25 +30,10 @@ pub(super) struct Lister<'a> {
 impl Lister<'_> {
     /// Lets idle groups catch up with the time of the others. Returns a time that all groups have reached.
     pub(super) async fn advance_time(&self) -> Result<Millis, Error> {
-        let mut times = self.times().await?;
-        let wanted = Millis(times.last().map_or(0, |latest| latest.0 + 1));
-        let mut backoff = ADVANCE_BACKOFF;
-        for _ in 0..ADVANCE_LOOKS {
-            let _ = timeout(ADVANCE_TIMEOUT, self.cluster.keep_changes(wanted)).await;
-            backoff.wait().await;
-            times = self.times().await?;
-            if times.first().is_none_or(|earliest| *earliest >= wanted) {
-                break;
-            }
-        }
-        Ok(times.first().copied().unwrap_or_default())
-    }
+        let groups = self.cluster.data_group_ids().await?;
+        let latest = self.cluster.times(&groups).await?.into_iter().max().unwrap_or_default();
 
-    async fn times(&self) -> Result<BTreeSet<Millis>, Error> {
-        let any = Selection::new(self.bucket.clone(), vec![Part::prefix("")]);
-        let groups = 1..=self.cluster.data_groups().await? as u32;
-        let answers = try_join_all(groups.map(|group| self.cluster.recent_streams(GroupId(group), &any, None))).await?;
-        Ok(answers.into_iter().map(|answer| answer.position.time).collect())
+        self.cluster.advance_time(&groups, Millis(latest.0 + 1), ADVANCE_PATIENCE).await
     }
 
     /// Those of these streams that exist and are linked.
@@ -67,13 +47,12 @@ impl Lister<'_> {
     }
 
     async fn list(&self, group: GroupId, selection: Selection) -> Result<Vec<(Arc<str>, Tail)>, Error> {
+        let mut search = ChangeSearch::new(group, Millis(0), Sieve::All);
         let mut streams = Vec::new();
-        let mut from = Some(String::new());
-        while let Some(first) = from {
-            let page = self.cluster.list_changed(group, &selection, (Millis(0), Sieve::All), &first).await?;
-            streams.extend(page.streams.iter().map(|(name, info)| (name.as_str().into(), Tail::from(info))));
-            from = page.next;
+        while let Some(page) = search.next_page(self.cluster, &selection).await? {
+            streams.extend(page.iter().map(|(name, info)| (name.as_str().into(), Tail::from(info))));
         }
+
         Ok(streams)
     }
 

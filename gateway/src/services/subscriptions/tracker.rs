@@ -7,10 +7,11 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use ursula_common::selection::Part;
 use ursula_common::verb::Sieve;
-use ursula_common::{CommitPosition, Error, GroupId, Millis, Selection};
+use ursula_common::{Error, GroupId, Selection};
 use ursula_subscriptions::{Linked, Sizes, Tail, Tails};
 
 use super::lister::Lister;
+use crate::cluster::{ChangeCursor, ChangeSearch, Changes};
 
 /// Names that are looked up at once.
 const LOOKUPS_AT_ONCE: usize = 4096;
@@ -21,58 +22,54 @@ pub(super) struct Tracker {
     pub(super) tails: Tails,
     sizes: Sizes,
     linked: Option<Linked>,
-    positions: BTreeMap<GroupId, CommitPosition>,
+    cursors: BTreeMap<GroupId, ChangeCursor>,
     /// The searches that must end before the tails are complete.
-    searches: Vec<Search>,
-}
-
-/// A search in one group for the streams of the pattern that changed since a time.
-struct Search {
-    group: GroupId,
-    since: Millis,
-    sieve: Sieve,
-    /// Where the next page begins; `None` at the end.
-    from: Option<String>,
+    searches: Vec<ChangeSearch>,
 }
 
 impl Tracker {
     pub(super) fn new(sizes: Sizes) -> Tracker {
-        Tracker { tails: Tails::default(), sizes, linked: None, positions: BTreeMap::new(), searches: Vec::new() }
+        Tracker { tails: Tails::default(), sizes, linked: None, cursors: BTreeMap::new(), searches: Vec::new() }
     }
 
     /// Brings the tails up to date. They stay incomplete if they become [overfull](Tails::is_overfull).
     pub(super) async fn refresh(&mut self, lister: &Lister<'_>) -> Result<(), Error> {
         if self.linked.replace(lister.linked.clone()).as_ref() != Some(lister.linked) {
-            self.positions.clear();
+            self.cursors.clear();
         }
+
         let groups = lister.cluster.split(&lister.linked.short_selection(lister.bucket)).await?;
-        let mut questions = Vec::new();
+        let mut steps = Vec::new();
         for (group, selections) in &groups {
-            questions.push(lister.cluster.recent_streams(*group, &selections[0], self.positions.get(group).copied()));
+            let cursor = self.cursors.get(group).copied().unwrap_or(ChangeCursor::new(*group));
+            steps.push(cursor.step(lister.cluster, &selections[0]));
         }
-        let answers = try_join_all(questions).await?;
-        let mut positions = BTreeMap::new();
+        let (changes, cursors): (Vec<_>, Vec<_>) = try_join_all(steps).await?.into_iter().unzip();
+
+        let mut begins_anew = groups.is_empty() || groups.len() != self.cursors.len();
         let mut changed = Vec::new();
-        let mut gaps = BTreeMap::new();
-        for (group, answer) in groups.keys().zip(answers) {
-            positions.insert(*group, answer.position);
-            match answer.changed {
-                Some(streams) => changed.extend(streams),
-                None => gaps.extend(self.positions.get(group).map(|before| (*group, before.time))),
+        let mut gaps = Vec::new();
+        for changes in changes {
+            match changes {
+                Changes::Began => begins_anew = true,
+                Changes::Known(streams) => changed.extend(streams),
+                Changes::DeletionsUnknown(search) => gaps.push(search),
             }
         }
-        if positions.is_empty() || !positions.keys().eq(self.positions.keys()) {
+
+        if begins_anew {
             self.tails = Tails::new(self.sizes, lister.linked.names().clone());
         } else {
             self.note_gaps(lister, gaps).await?;
-            for (name, info) in changed.into_iter().filter(|(name, _)| lister.linked.contains(name)) {
+            for (name, info) in changed.into_iter().filter(|(name, _)| lister.linked.contains(name.as_str())) {
                 match info {
-                    Some(info) => self.tails.insert(name.into(), Tail::from(&info)),
-                    None => self.tails.remove(&name),
+                    Some(info) => self.tails.insert(name.as_str().into(), Tail::from(&info)),
+                    None => self.tails.remove(name.as_str()),
                 }
             }
         }
-        self.positions = positions;
+
+        self.cursors = groups.into_keys().zip(cursors).collect();
         self.settle(lister).await
     }
 
@@ -87,7 +84,7 @@ impl Tracker {
             }
             let window = self.tails.window();
             self.searches.retain(|search| {
-                groups.contains(&search.group) && search.from.as_ref().is_some_and(|from| window.contains(from))
+                groups.contains(&search.group()) && search.next_name().is_some_and(|from| window.contains(from))
             });
             if self.tails.unknown().next().is_some() {
                 self.look_up(lister).await?;
@@ -98,25 +95,25 @@ impl Tracker {
             }
         }
         let is_everywhere = lister.linked.has_wildcard() && self.searches.is_empty();
-        self.tails.complete(self.positions.values().map(|position| position.time).min().filter(|_| is_everywhere));
+        self.tails.complete(self.cursors.values().map(ChangeCursor::time).min().filter(|_| is_everywhere));
         Ok(())
     }
 
     /// Plans the search in the groups that have forgotten their changes since a time. A search finds no deletions and
     /// stays within the window, so the known streams are looked up too.
-    async fn note_gaps(&mut self, lister: &Lister<'_>, gaps: BTreeMap<GroupId, Millis>) -> Result<(), Error> {
+    async fn note_gaps(&mut self, lister: &Lister<'_>, gaps: Vec<ChangeSearch>) -> Result<(), Error> {
         if gaps.is_empty() {
             return Ok(());
         }
         let names = self.tails.names().filter(|name| lister.linked.contains(name));
         let known = Selection::new(lister.bucket.clone(), names.map(|name| Part::name(&**name)).collect());
         let known = lister.cluster.split(&known).await?;
-        for (group, since) in gaps {
-            for part in known.get(&group).into_iter().flatten().flat_map(Selection::parts) {
+
+        for search in gaps {
+            for part in known.get(&search.group()).into_iter().flatten().flat_map(Selection::parts) {
                 self.tails.distrust(&part.text);
             }
-            let from = Some(self.tails.window().from.to_string());
-            self.searches.push(Search { group, since, sieve: Sieve::All, from });
+            self.searches.push(search.starting_at(&self.tails.window().from));
         }
         Ok(())
     }
@@ -126,7 +123,7 @@ impl Tracker {
         let (of_open, of_closed) = lister.state.horizons_from(first);
         self.searches.clear();
         for group in groups {
-            let search = |since, sieve| Search { group: *group, since, sieve, from: Some(first.to_string()) };
+            let search = |since, sieve| ChangeSearch::new(*group, since, sieve).starting_at(first);
             self.searches.push(search(of_closed, Sieve::All));
             if of_open < of_closed {
                 self.searches.push(search(of_open, Sieve::Open));
@@ -148,18 +145,16 @@ impl Tracker {
 
     /// Reads the next page of each search.
     async fn read_pages(&mut self, lister: &Lister<'_>, pattern: &Selection) -> Result<(), Error> {
-        let mut reads = Vec::new();
-        for Search { group, since, sieve, from } in &self.searches {
-            let from = from.as_deref().unwrap_or_default();
-            reads.push(lister.cluster.list_changed(*group, pattern, (*since, *sieve), from));
+        // A search must not move on while its page can still be dropped.
+        let mut searches = self.searches.clone();
+        let pages = try_join_all(searches.iter_mut().map(|search| search.next_page(lister.cluster, pattern))).await?;
+        self.searches = searches;
+
+        let found = pages.into_iter().flatten().flatten();
+        for (name, info) in found.filter(|(name, _)| lister.linked.contains(name.as_str())) {
+            self.tails.insert(name.as_str().into(), Tail::from(&info));
         }
-        let pages = try_join_all(reads).await?;
-        for (search, page) in self.searches.iter_mut().zip(pages) {
-            for (name, info) in page.streams.iter().filter(|(name, _)| lister.linked.contains(name.as_str())) {
-                self.tails.insert(name.as_str().into(), Tail::from(info));
-            }
-            search.from = page.next;
-        }
+
         Ok(())
     }
 }

@@ -35,7 +35,7 @@ fn a_token_is_short_for_any_number_of_groups() {
     for count in (1..=256).chain([65_536]) {
         for index in [1, u64::from(u32::MAX), u64::MAX - 70_000] {
             for group in [None, Some(0), Some(count - 1)] {
-                let search = group.map(|group| Search {
+                let search = group.map(|group| SearchProgress {
                     group,
                     since: Millis(u64::MAX),
                     name: name.clone(),
@@ -62,12 +62,12 @@ fn a_search_continues_within_its_group() {
     let mut groups = vec![CommitPosition::at(Millis(5)); 3];
     groups[0] = CommitPosition { index: 9, time: Millis(900) };
     groups[1] = CommitPosition { index: 0, time: Millis(800) };
-    let search = Search { group: 1, since: Millis(5), name: "agent/run-7".to_owned(), offset: Offset(77) };
+    let search = SearchProgress { group: 1, since: Millis(5), name: "agent/run-7".to_owned(), offset: Offset(77) };
     let position = FollowPosition { groups, search: Some(search) };
     assert_eq!(FollowPosition::parse(&position.text(&origin), &origin, 3), Some(position.clone()));
     // Of a long name only the beginning is kept, so the stream is sent again.
     let name = format!("{}é/tail", "x".repeat(NAME_BYTES_MAX - 1));
-    let long = Search { name, ..position.search.clone().expect("a search") };
+    let long = SearchProgress { name, ..position.search.clone().expect("a search") };
     let long = FollowPosition { search: Some(long), ..position };
     let found =
         FollowPosition::parse(&long.text(&origin), &origin, 3).and_then(|found| found.search).expect("a search");

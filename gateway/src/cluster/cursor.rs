@@ -1,0 +1,108 @@
+//! Answers which streams of a group have changed since a position. See `docs/adr/0077-one-cursor-of-changes.md`.
+//!
+//! The leader remembers its last changes, so the cost of an answer follows the changes and not the streams. For older ones the
+//! caller gets a search through the streams, which cannot find those that were deleted.
+
+use ursula_common::verb::{Sieve, StreamInfo};
+use ursula_common::{ClusterId, CommitPosition, Error, GroupId, Millis, Selection, StreamName};
+
+use super::link::RecentStreams;
+use super::{Cluster, ReadCandidate};
+
+/// A position in the changes of one group.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ChangeCursor {
+    group: GroupId,
+    /// `None` before the first step.
+    position: Option<CommitPosition>,
+    /// A position means nothing in another cluster.
+    cluster: Option<ClusterId>,
+}
+
+/// What has changed during one step of a cursor.
+pub(crate) enum Changes {
+    /// The cursor had no position in this cluster. The caller must list the streams that it needs.
+    Began,
+    /// The selected streams that changed, as they are now. Those that no longer exist have no details.
+    Known(Vec<(StreamName, Option<StreamInfo>)>),
+    /// The leader has forgotten the changes, or they are too many. The search finds the changed streams that still exist.
+    DeletionsUnknown(ChangeSearch),
+}
+
+/// A search through the streams of one group for those that changed since a time, in the order of their names.
+#[derive(Debug, Clone)]
+pub(crate) struct ChangeSearch {
+    group: GroupId,
+    since: Millis,
+    sieve: Sieve,
+    /// Where the next page begins; `None` at the end.
+    from: Option<String>,
+}
+
+impl ChangeCursor {
+    pub(crate) fn new(group: GroupId) -> ChangeCursor {
+        ChangeCursor { group, position: None, cluster: None }
+    }
+
+    /// The time of the group at the last step. No later change has an earlier time.
+    pub(crate) fn time(&self) -> Millis {
+        self.position.unwrap_or_default().time
+    }
+
+    /// Returns the changes after this cursor, and the cursor after them. They include every change that was acknowledged before
+    /// the call. A caller that fails to handle them keeps the old cursor, and gets them again.
+    pub(crate) async fn step(self, cluster: &Cluster, selection: &Selection) -> Result<(Changes, ChangeCursor), Error> {
+        let ChangeCursor { group, .. } = self;
+        let id = cluster.id();
+        let after = self.position.filter(|_| self.cluster == id);
+
+        let ask = |ReadCandidate { link, .. }| async move { link.list_recent(group, selection, after).await };
+        let RecentStreams { position, changed } = cluster.ask(group, ask).await?;
+
+        let changes = match (after, changed) {
+            (None, _) => Changes::Began,
+            (Some(_), Some(changed)) => Changes::Known(changed),
+            (Some(after), None) => Changes::DeletionsUnknown(ChangeSearch::new(group, after.time, Sieve::All)),
+        };
+
+        Ok((changes, ChangeCursor { group, position: Some(position), cluster: id }))
+    }
+}
+
+impl ChangeSearch {
+    /// With `Millis(0)` it finds all streams.
+    pub(crate) fn new(group: GroupId, since: Millis, sieve: Sieve) -> ChangeSearch {
+        ChangeSearch { group, since, sieve, from: Some(String::new()) }
+    }
+
+    /// The same search without the names before this one.
+    pub(crate) fn starting_at(self, name: &str) -> ChangeSearch {
+        ChangeSearch { from: Some(name.to_owned()), ..self }
+    }
+
+    pub(crate) fn group(&self) -> GroupId {
+        self.group
+    }
+
+    /// No later page has an earlier name; `None` at the end.
+    pub(crate) fn next_name(&self) -> Option<&str> {
+        self.from.as_deref()
+    }
+
+    /// The next selected streams, perhaps none; `None` at the end. Cancel-safe.
+    pub(crate) async fn next_page(
+        &mut self,
+        cluster: &Cluster,
+        selection: &Selection,
+    ) -> Result<Option<Vec<(StreamName, StreamInfo)>>, Error> {
+        let ChangeSearch { group, since, sieve, .. } = *self;
+        let Some(from) = self.next_name() else { return Ok(None) };
+
+        let ask =
+            |ReadCandidate { link, .. }| async move { link.list_changed(group, selection, since, sieve, from).await };
+        let page = cluster.ask(group, ask).await?;
+
+        self.from = page.next;
+        Ok(Some(page.streams))
+    }
+}
