@@ -384,3 +384,28 @@ async fn a_route_with_late_pings_stays_while_it_delivers_responses() {
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(views.get().via(busy).is_some());
 }
+
+/// The node that serves a feed after node 2 has failed to, while the leader is frozen.
+async fn next_node_of_a_feed(is_elected_meanwhile: bool) -> NodeId {
+    let nodes = Nodes::new().await;
+    let (group, cluster) = (GroupId(1), &nodes.cluster);
+    let failed = TailSource { group, node: NodeId(2), via: None, leader: cluster.leader(group) };
+    nodes.node(1).turn(Mode::Frozen);
+
+    let wanted = WantedChanges { selections: Arc::default(), after: None, until: 0, without_data: true };
+    let elect = async {
+        quiet().await;
+        if is_elected_meanwhile {
+            cluster.0.views.observe_claim(group, NodeId(2), 2);
+        }
+    };
+    let (feed, ()) = tokio::join!(cluster.follow(group, &wanted, Some(failed)), elect);
+
+    feed.expect("a feed").source.node
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_avoids_the_node_that_failed_unless_it_is_elected() {
+    assert_eq!(next_node_of_a_feed(false).await, NodeId(3));
+    assert_eq!(next_node_of_a_feed(true).await, NodeId(2));
+}
