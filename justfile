@@ -25,6 +25,10 @@ fix:
 build:
     cargo build --workspace --bins
 
+# An optimised target/release/ursula for work on speed: after a change of a tier, only its changed parts are compiled again
+optimised:
+    cargo build --release --config .config/optimised.toml --bin ursula
+
 # Rust tests, also the slow ones, of a crate or of all, and with a word in their names: `just test gateway cursor`
 [positional-arguments]
 test *arguments:
@@ -149,7 +153,7 @@ deny:
 
 # Simulate clusters with faults, and check every response: `just simulate --seed 1000 --count 5000`, or `--seed 7 --verbose`
 simulate *flags="--count 300":
-    cargo run --config .config/simulate.toml --bin ursula-simulate -- {{ flags }}
+    cargo run --config .config/simulate.toml --package ursula-simulation --bin ursula-simulate -- {{ flags }}
 
 # Plant bugs in the program and check that the simulation finds each; or only those that are named
 mutants *names:

@@ -30,7 +30,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: cargo test --locked
+      - run: cargo test --workspace --locked
 
   all:
     runs-on: ubuntu-24.04

@@ -34,5 +34,5 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - name: Simulate
         run: >-
-          cargo run --locked --config .config/simulate.toml --bin ursula-simulate --
+          cargo run --locked --config .config/simulate.toml --package ursula-simulation --bin ursula-simulate --
           --jobs "$(nproc)" --seed "$(date +%s)" ${{ matrix.flags }}

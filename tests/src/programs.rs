@@ -38,7 +38,7 @@ pub fn program(name: &str) -> PathBuf {
 fn build(folder: &Path) -> Result<String, String> {
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
-    cargo.args(["build", "--workspace", "--bins", "--examples"]);
+    cargo.args(["build", "--bins", "--examples"]);
     cargo.arg("--target-dir").arg(folder.parent().expect("the folder of all profiles"));
     if !folder.ends_with("debug") {
         cargo.arg("--profile").arg(folder.file_name().expect("the name of a profile"));

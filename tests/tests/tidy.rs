@@ -1,134 +1,13 @@
 //! Checks of the source tree: dependencies between crates, size of files, words that only some files may use, and links of
 //! documents. Each check lists all violations.
 
+mod dependencies;
 mod floor;
 mod layers;
 mod links;
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-
-use serde_json::Value;
-
-/// The allowed dependencies of a crate. Each crate needs a rule.
-struct Rule {
-    package: &'static str,
-    /// Allowed packages of this workspace.
-    ours: &'static [&'static str],
-    /// Forbidden external packages; `*` at the end matches anything.
-    never: &'static [&'static str],
-}
-
-const RULES: [Rule; 23] = [
-    Rule {
-        package: "ursula-fuzz",
-        ours: &["ursula-common", "ursula-folds", "ursula-protocol", "ursula-subscriptions", "ursula-tokens"],
-        never: &["tokio*"],
-    },
-    Rule { package: "ursula-common", ours: &[], never: &["http", "tonic*", "axum*", "openraft*", "aws*"] },
-    Rule {
-        package: "ursula-stream-core",
-        ours: &["ursula-common"],
-        never: &[
-            "tokio*",
-            "rand*",
-            "fastrand",
-            "getrandom",
-            "time",
-            "chrono",
-            "jiff",
-            "hashbrown",
-            "indexmap",
-            "rustix",
-        ],
-    },
-    Rule { package: "ursula-wal", ours: &["ursula-common"], never: &["openraft*", "tonic*", "tokio*"] },
-    Rule { package: "ursula-cold", ours: &["ursula-common", "ursula-tls"], never: &["openraft*", "tonic*", "axum*"] },
-    // Replaces a dependency of openraft.
-    Rule { package: "base2histogram", ours: &[], never: &["*"] },
-    Rule {
-        package: "ursula-protocol",
-        ours: &["ursula-common", "ursula-subscriptions"],
-        never: &["tokio*", "axum*", "tonic*"],
-    },
-    Rule { package: "ursula-tls", ours: &["ursula-common"], never: &["http*", "hyper*", "axum*", "tonic*"] },
-    Rule { package: "ursula-tokens", ours: &["ursula-common"], never: &["http*", "hyper*", "axum*", "tokio*"] },
-    Rule {
-        package: "ursula-subscriptions",
-        ours: &["ursula-common"],
-        never: &["http*", "hyper*", "axum*", "tokio*", "rand*"],
-    },
-    Rule {
-        package: "ursula-webhooks",
-        ours: &["ursula-common", "ursula-tls"],
-        never: &["axum*", "tonic*", "openraft*"],
-    },
-    Rule {
-        package: "ursula-folds",
-        ours: &["ursula-common"],
-        never: &["http*", "hyper*", "axum*", "tokio*", "tonic*"],
-    },
-    Rule { package: "ursula-proto", ours: &["ursula-common", "ursula-tls"], never: &["axum*", "openraft*"] },
-    Rule {
-        package: "ursula-storage-node",
-        ours: &["ursula-cold", "ursula-common", "ursula-proto", "ursula-stream-core", "ursula-tls", "ursula-wal"],
-        never: &["axum*"],
-    },
-    Rule {
-        package: "ursula-gateway",
-        ours: &[
-            "ursula-common",
-            "ursula-folds",
-            "ursula-proto",
-            "ursula-protocol",
-            "ursula-subscriptions",
-            "ursula-tls",
-            "ursula-tokens",
-            "ursula-webhooks",
-        ],
-        never: &["openraft*", "aws*"],
-    },
-    Rule {
-        package: "ursula",
-        ours: &[
-            "ursula-bench",
-            "ursula-client",
-            "ursula-common",
-            "ursula-folds",
-            "ursula-gateway",
-            "ursula-proto",
-            "ursula-storage-node",
-            "ursula-tls",
-            "ursula-tokens",
-            "ursula-wal",
-        ],
-        never: &[],
-    },
-    // These use the server like its clients. The client library also builds outside of this workspace.
-    Rule { package: "ursula-client", ours: &[], never: &["axum*", "tonic*", "openraft*", "aws*", "clap*"] },
-    Rule { package: "ursula-bench", ours: &[], never: &[] },
-    Rule { package: "ursula-tests", ours: &[], never: &[] },
-    Rule { package: "ursula-history", ours: &["ursula-test-s3", "ursula-tests"], never: &[] },
-    Rule { package: "ursula-test-s3", ours: &[], never: &[] },
-    Rule { package: "ursula-soak", ours: &["ursula-test-s3", "ursula-tests"], never: &[] },
-    // Runs parts of the server in simulated time.
-    Rule {
-        package: "ursula-simulation",
-        ours: &[
-            "ursula-cold",
-            "ursula-common",
-            "ursula-gateway",
-            "ursula-proto",
-            "ursula-soak",
-            "ursula-storage-node",
-            "ursula-tests",
-            "ursula-wal",
-        ],
-        never: &[],
-    },
-];
 
 /// Maximum number of lines of a source file.
 const LINES_MAX: usize = 500;
@@ -158,7 +37,7 @@ const PLACES: [Place; 7] = [
             ("gateway/src/services/", "owns internal streams; no handler or parser of requests may name one"),
             ("gateway/protocol/src/control/tests.rs", "checks that no path names one"),
             ("gateway/protocol/src/fold/tests.rs", "checks that none has a state"),
-            ("ursula/src/cluster/find.rs", "operators may look for any stream"),
+            ("ursula/cli/src/cluster/find.rs", "operators may look for any stream"),
         ],
     },
     Place {
@@ -242,66 +121,6 @@ fn read(file: &Path) -> String {
 #[track_caller]
 fn assert_none(what: &str, found: &[String]) {
     assert!(found.is_empty(), "{what}:\n  {}", found.join("\n  "));
-}
-
-fn matches(pattern: &str, name: &str) -> bool {
-    pattern.strip_suffix('*').map_or(pattern == name, |start| name.starts_with(start))
-}
-
-#[test]
-fn crates_have_only_allowed_dependencies() {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let args = ["metadata", "--no-deps", "--format-version", "1", "--offline"];
-    let output = Command::new(cargo).args(args).current_dir(root()).output().expect("cargo runs");
-    let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo prints JSON");
-    let text = |value: &Value| value.as_str().expect("a string").to_owned();
-    let mut wrong = Vec::new();
-    let mut seen = BTreeSet::new();
-    for package in metadata["packages"].as_array().expect("packages") {
-        let name = text(&package["name"]);
-        seen.insert(name.clone());
-        let Some(rule) = RULES.iter().find(|rule| rule.package == name) else {
-            wrong.push(format!("{name} has no rule here"));
-            continue;
-        };
-        for dependency in package["dependencies"].as_array().expect("dependencies") {
-            if !dependency["kind"].is_null() {
-                continue;
-            }
-            let uses = text(&dependency["name"]);
-            let ours = dependency["path"].is_string();
-            if ours && !rule.ours.contains(&uses.as_str()) {
-                wrong.push(format!("{name} may not depend on {uses}"));
-            }
-            if rule.never.iter().any(|never| matches(never, &uses)) {
-                wrong.push(format!("{name} must not depend on {uses}"));
-            }
-        }
-    }
-    assert_none("forbidden dependencies", &wrong);
-    let gone: Vec<String> =
-        RULES.iter().map(|rule| rule.package.to_owned()).filter(|package| !seen.contains(package)).collect();
-    assert_none("rules for missing crates", &gone);
-}
-
-/// Otherwise Cargo compiles shared dependencies, and everything that uses them, once for programs and once for tests. The
-/// remedy is a normal dependency of `ursula-tests` instead of a development dependency.
-#[test]
-fn programs_and_tests_share_compiled_dependencies() {
-    let packages = |edges: &str| -> BTreeSet<String> {
-        let args = ["tree", "--workspace", "--offline", "--prefix", "none", "--format", "{p} {f}", "--edges", edges];
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let output = Command::new(cargo).args(args).current_dir(root()).output().expect("cargo runs");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
-    };
-    let (programs, tests) = (packages("no-dev"), packages("normal,build,dev"));
-    let package = |line: &str| line.split(' ').take(2).map(str::to_owned).collect::<Vec<_>>();
-    let shared: BTreeSet<_> = programs.iter().map(|line| package(line)).collect();
-    let differing: Vec<String> =
-        tests.difference(&programs).filter(|line| shared.contains(&package(line))).cloned().collect();
-    assert_none("dependencies that have other features in tests", &differing);
 }
 
 #[test]

@@ -11,15 +11,14 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use tokio::time::timeout;
+use ursula_cli::failure::Failure;
+use ursula_cli::format::Format;
+use ursula_cli::output::{Output, on_runtime};
 use ursula_common::clock::{Clock as _, SystemClock};
 use ursula_common::{ClusterId, GroupId, Millis, StreamId};
 use ursula_storage_node::restore::{
     self, Backup, Damage, LocationOptions, MissingBytes, Progress, ReadCounts, Scan, Tracker, mebibytes,
 };
-
-use crate::failure::Failure;
-use crate::format::Format;
-use crate::output::Output;
 
 /// The time between two lines about objects that are being opened.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
@@ -53,7 +52,7 @@ pub(crate) struct Source {
     #[arg(long, value_name = "URL")]
     pub(crate) from: String,
     /// Use only packs that were written until this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC) or 10m (ago).
-    #[arg(long, value_name = "TIME", value_parser = crate::time_flag::past)]
+    #[arg(long, value_name = "TIME", value_parser = ursula_cli::time_flag::past)]
     pub(crate) at: Option<Millis>,
     #[command(flatten)]
     pub(crate) options: StoreFlags,
@@ -174,19 +173,6 @@ impl Found {
 pub(crate) fn run(arguments: &BackupArguments) -> ExitCode {
     let BackupCommand::Verify { from, output } = &arguments.command;
     on_runtime(*output, async |output| verify(from, output).await)
-}
-
-/// Runs a command on a multi-threaded runtime.
-pub(crate) fn on_runtime(format: Format, work: impl AsyncFnOnce(&Output) -> Result<ExitCode, Failure>) -> ExitCode {
-    let output = Output::new(format == Format::Json);
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return output.failed(&Failure::refused(error.to_string())),
-    };
-    match runtime.block_on(work(&output)) {
-        Ok(code) => code,
-        Err(failure) => output.failed(&failure),
-    }
 }
 
 async fn verify(from: &Source, output: &Output) -> Result<ExitCode, Failure> {

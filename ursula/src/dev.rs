@@ -1,7 +1,5 @@
 //! `ursula dev`: a gateway and a storage node in one process, in memory or with a data directory.
 
-mod certificate;
-
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
+use ursula_cli::certificate::LocalCertificate;
 use ursula_common::cli::{self, ConfigFlags, Failure};
 use ursula_common::clock::SystemClock;
 use ursula_common::config::{self, ConfigError, Setting, Settings};
@@ -18,7 +17,6 @@ use ursula_gateway::{Gateway, GatewayConfig, Seed};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoreOwner};
 
 use crate::unfinished_dir;
-use certificate::LocalCertificate;
 
 /// Settings of both tiers.
 #[derive(Debug, Serialize, Deserialize)]

@@ -1,21 +1,10 @@
-//! `ursula`: the program for users and operators. Parses the command line, runs a command, and has no logic of its own.
+//! `ursula`: the program for users and operators. Parses the command line, and has the commands that need a tier in this process.
+//! All others are in `ursula-cli`.
 
 mod backup;
-mod certificate;
-mod cluster;
-mod debug;
-mod demo;
 mod dev;
-mod failure;
-mod fold;
-mod format;
-mod log;
-mod output;
 mod restore;
 mod stream;
-mod subscription;
-mod time_flag;
-mod token;
 mod unfinished_dir;
 
 use std::io::Write;
@@ -23,10 +12,10 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use rustix::process::{Signal, getppid, set_parent_process_death_signal};
+use ursula_cli::failure::Failure;
+use ursula_cli::output::Output;
+use ursula_cli::{certificate, cluster, debug, demo, fold, log, subscription, token};
 use ursula_common::cli;
-
-use failure::Failure;
-use output::Output;
 
 /// Each append passes several threads, which would wait for each other in the system's allocator.
 #[global_allocator]

@@ -13,21 +13,19 @@ use clap::Args;
 use clap::builder::ArgPredicate;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
+use ursula_cli::cluster::change::Worker;
+use ursula_cli::cluster::nodes_tls::NodesTls;
+use ursula_cli::cluster::view::{View, client};
+use ursula_cli::failure::Failure;
+use ursula_cli::format::Format;
+use ursula_cli::output::{Output, on_runtime};
 use ursula_common::clock::SystemClock;
 use ursula_common::{ClusterId, FeatureLevel, GroupId, Millis, StreamId};
 use ursula_proto::admin::v1::ConditionRequest;
 use ursula_storage_node::NodeConfig;
 use ursula_storage_node::restore::{Backup, Damage, Guide, Plan, Restore, SkippedStream, is_owner, mebibytes};
 
-use crate::backup::{
-    Found, Source, Store, damage_json, damages_text, failed, groups_json, groups_text, lost_places, on_runtime,
-};
-use crate::cluster::change::Worker;
-use crate::cluster::nodes_tls::NodesTls;
-use crate::cluster::view::{View, client};
-use crate::failure::Failure;
-use crate::format::Format;
-use crate::output::Output;
+use crate::backup::{Found, Source, Store, damage_json, damages_text, failed, groups_json, groups_text, lost_places};
 
 /// How long a restore waits for a clock that is behind the backup.
 const CLOCK_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -127,7 +125,8 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
     let mut text = groups_text(&found.backup) + &damages_text(&damages, &[]) + &skipped_text(&plan);
     let (streams, groups) = (plan.streams(), plan.groups.len());
     let node = client(&worker.dialer, &flags.address).map_err(Failure::refused)?;
-    let restore = Restore { guide: &worker, node, from: &found.store, backup: &found.backup, plan: &plan };
+    let restore =
+        Restore { guide: &WorkerGuide(&worker), node, from: &found.store, backup: &found.backup, plan: &plan };
     if flags.dry_run {
         text += &format!("would restore {streams} streams into {groups} groups of cluster {}", view.cluster.id);
         output.result(&text, &report(found, &plan, &damages, begun));
@@ -289,19 +288,22 @@ async fn wait_for_store(worker: &Worker<'_>, cluster: ClusterId, store: &Store, 
     Ok(())
 }
 
-impl Guide for Worker<'_> {
+/// Shows the progress of a restore, and limits its waits.
+struct WorkerGuide<'a>(&'a Worker<'a>);
+
+impl Guide for WorkerGuide<'_> {
     type Failure = Failure;
 
     fn progress(&self, line: &str) {
-        self.output.progress(line);
+        self.0.output.progress(line);
     }
 
     fn warning(&self, line: &str) {
-        self.output.warning(line);
+        self.0.output.warning(line);
     }
 
     fn pause(&self, waits_for: &str) -> impl Future<Output = Result<(), Failure>> {
-        Worker::pause(self, waits_for)
+        self.0.pause(waits_for)
     }
 
     fn refused(&self, why: String) -> Failure {

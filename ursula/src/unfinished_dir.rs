@@ -9,7 +9,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use crate::failure::Failure;
+use ursula_cli::failure::Failure;
 
 /// Exists from the first step to the last. Lists the names that are being moved up, one on each line.
 const MARKER: &str = "restore-unfinished";

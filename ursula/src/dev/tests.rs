@@ -4,11 +4,11 @@
 use std::fs;
 
 use clap::{Args, Command};
+use ursula_cli::cluster::paint::size;
 use ursula_gateway::GatewayFlags;
 use ursula_storage_node::NodeFlags;
 
 use super::*;
-use crate::cluster::paint::size;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration.md");
 

@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::{Instant, timeout};
+use ursula_cli::cluster::change::Worker;
+use ursula_cli::failure::Failure;
+use ursula_cli::output::Output;
 use ursula_common::clock::SystemClock;
 use ursula_common::logs::{self, LogFormat};
 use ursula_common::{Error, FeatureLevel, resources};
@@ -17,10 +20,7 @@ use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
 
 use super::{Needs, RestoreFlags, new_cluster, restore};
 use crate::backup::{Found, Source, failed};
-use crate::cluster::change::Worker;
 use crate::dev::LOG_FILTER;
-use crate::failure::Failure;
-use crate::output::Output;
 
 /// A wait for the offload begins again after this time, so that the command can give up.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);

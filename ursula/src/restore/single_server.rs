@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
+use ursula_cli::failure::Failure;
+use ursula_cli::output::Output;
 use ursula_common::clock::{Clock as _, SystemClock};
 use ursula_common::logs::{self, LogFormat};
 use ursula_common::{FeatureLevel, GroupId, StreamId, resources};
@@ -19,8 +21,6 @@ use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
 use super::{CLOCK_WAIT_MAX, RestoreFlags, accepted_damage, data_dir, newest_pack_time, report, skipped_text};
 use crate::backup::{Found, Source, damages_text, failed, groups_text, text_of};
 use crate::dev::{DISK_RESERVE_BYTES, LOG_FILTER};
-use crate::failure::Failure;
-use crate::output::Output;
 use crate::unfinished_dir::UnfinishedDir;
 
 /// The time between two attempts.

@@ -4,20 +4,21 @@
 mod erasures;
 mod target;
 
+use bytes::Bytes;
 use clap::Args;
 use serde_json::{Value, json};
+use ursula_cli::failure::Failure;
+use ursula_cli::output::Output;
+use ursula_cli::stream::ServerFlags;
+use ursula_cli::stream::copy::unlimited_ttl;
+use ursula_cli::stream::spool::Spool;
 use ursula_client::Client;
 use ursula_common::{BucketName, StreamKey, StreamName};
 use ursula_storage_node::restore::{ExtractError, Extraction};
 
 use self::erasures::Candidate;
 use self::target::Target;
-use super::ServerFlags;
-use super::copy::unlimited_ttl;
-use super::spool::Spool;
 use crate::backup::{Found, Source, damages_text};
-use crate::failure::Failure;
-use crate::output::Output;
 
 /// Flags of `ursula stream restore`.
 #[derive(Debug, Args)]
@@ -60,7 +61,7 @@ pub(super) async fn restore(
         let rest = key.name.as_str().strip_prefix(&flags.name);
         key.bucket.as_str() == bucket && rest.is_some_and(|rest| flags.prefix || rest.is_empty())
     };
-    let extraction = Extraction::new(&found.backup, is_wanted)?;
+    let extraction = Extraction::new(&found.backup, is_wanted).map_err(unreadable)?;
     let names = extraction.streams().iter().map(|it| it.key().name.as_str().replacen(&flags.name, &flags.new_name, 1));
     let mut targets: Vec<_> =
         names.enumerate().map(|(index, name)| Target::new(client, &extraction, index, &name)).collect();
@@ -111,13 +112,21 @@ fn taken(name: &str) -> Failure {
 /// Creates, fills and closes the copies. They get the order by activity that their sources had.
 async fn copy(found: &Found, extraction: Extraction<'_>, targets: &mut [Target<'_>]) -> Result<(), Failure> {
     // A snapshot is published as soon as the records reach it, before a fold can publish a later one.
-    let ((snapshots, uploads), spool) = (extraction.snapshots()?, &mut Spool::new());
+    let (snapshots, uploads) = extraction.snapshots().map_err(unreadable)?;
+    let spool = &mut Spool::default();
     let mut places = vec![Vec::new(); snapshots.len()];
-    uploads.read(&found.store, async |index, bytes| spool.put(&bytes).map(|place| places[index].push(place))).await?;
+    let keep = async |index: usize, bytes: Bytes| {
+        places[index].push(spool.put(&bytes).map_err(Stopped)?);
+        Ok(())
+    };
+    uploads.read(&found.store, keep).await.map_err(|Stopped(failure)| failure)?;
     for ((index, info), places) in snapshots.into_iter().zip(places) {
         targets[index].expect_snapshot(info, places);
     }
-    extraction.read(&found.store, async |index, record| targets[index].add(record, spool).await).await?;
+
+    let add = async |index: usize, record| targets[index].add(record, spool).await.map_err(Stopped);
+    extraction.read(&found.store, add).await.map_err(|Stopped(failure)| failure)?;
+
     let mut targets: Vec<_> = targets.iter_mut().collect();
     targets.sort_by_key(|target| target.appended);
     for target in targets {
@@ -126,8 +135,15 @@ async fn copy(found: &Found, extraction: Extraction<'_>, targets: &mut [Target<'
     Ok(())
 }
 
-impl From<ExtractError> for Failure {
-    fn from(error: ExtractError) -> Failure {
-        Failure::refused(error.to_string())
+fn unreadable(error: ExtractError) -> Failure {
+    Failure::refused(error.to_string())
+}
+
+/// Why a read of the store has stopped: because of the store, or of the copy.
+struct Stopped(Failure);
+
+impl From<ExtractError> for Stopped {
+    fn from(error: ExtractError) -> Stopped {
+        Stopped(unreadable(error))
     }
 }

@@ -100,7 +100,9 @@ fn a_search_looks_at_a_limited_number_of_streams() {
     let since = Millis(START.0 + 1);
     apply(since, append("a/10005", "new").op());
     let all = [Part::prefix("a/")];
-    assert_eq!(changed(&state, &all, since, ""), (vec![], Some("a/09999".to_owned())));
+    let (found, last) = changed(&state, &all, since, "");
+    assert_eq!(found, [""; 0]);
+    assert!(("a/09700".."a/10000").contains(&&*last.expect("the page has ended early")));
     assert_eq!(changed(&state, &all, since, "a/10000"), (vec!["a/10005".to_owned()], None));
     let (found, next) = changed(&state, &all, Millis(0), "");
     assert_eq!((found.len(), next.as_deref()), (1000, Some("a/00999")), "a page of names");

@@ -1,11 +1,10 @@
 //! Keeps a restore from bringing back an erased stream, which the object store has until its erasure is done. An erasure stores no
 //! names, so any stream that the cluster has lost counts as erased while one is pending.
 
+use ursula_cli::failure::Failure;
+use ursula_cli::time_flag::date_of;
 use ursula_client::{Client, Error};
 use ursula_common::{ClusterId, Millis};
-
-use crate::failure::Failure;
-use crate::time_flag::date_of;
 
 /// Later than the number of any erasure.
 const NUMBERS_END: u64 = 1 << 44;

@@ -7,17 +7,17 @@ use std::ops::Range;
 use bytes::Bytes;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use ursula_cli::failure::Failure;
+use ursula_cli::stream::copy::{self, Copier, Snapshot};
+use ursula_cli::stream::counted;
+use ursula_cli::stream::say;
+use ursula_cli::stream::spool::Spool;
 use ursula_client::{Client, CreateOptions, Settings};
 use ursula_common::verb::SnapshotInfo;
 use ursula_common::{Attributes, ContentType, Stamp};
 use ursula_storage_node::restore::Extraction;
 
 use super::taken;
-use crate::failure::Failure;
-use crate::stream::copy::{self, Copier, Snapshot};
-use crate::stream::say;
-use crate::stream::spool::Spool;
-use crate::stream::terminal::counted;
 
 /// Precedes the name of the fold in the stored type of a stream that has chosen one: see docs/formats/folds.md.
 const CHOICE: &str = ";ursula-fold=";

@@ -1,0 +1,64 @@
+//! Failures of commands, and their exit codes.
+
+use ursula_common::Error;
+
+/// Why a command did not succeed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Failure {
+    /// One sentence that says what to do.
+    pub text: String,
+    /// Decides the exit code.
+    pub end: End,
+    /// The error code of the server.
+    pub code: Option<String>,
+}
+
+/// The kind of a failure; it decides the exit code (docs/cli.md).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum End {
+    /// Refused or failed.
+    Refused,
+    /// Not done in time, or no server answered. A change that has begun continues.
+    Late,
+    /// The outcome is unknown.
+    Unknown,
+    /// Stopped by a signal.
+    Interrupted,
+    /// The reader closed the pipe, which counts as success.
+    Unread,
+}
+
+impl Failure {
+    /// Refused or failed.
+    pub fn refused(text: impl Into<String>) -> Failure {
+        Failure::of(End::Refused, text)
+    }
+
+    /// Not done in time.
+    pub fn late(text: impl Into<String>) -> Failure {
+        Failure::of(End::Late, text)
+    }
+
+    /// A failure without a code of the server.
+    pub fn of(end: End, text: impl Into<String>) -> Failure {
+        Failure { text: text.into(), end, code: None }
+    }
+
+    /// The exit code.
+    pub fn exit_code(&self) -> u8 {
+        match self.end {
+            End::Unread => 0,
+            End::Refused => 1,
+            End::Late => 3,
+            End::Unknown => 4,
+            // The code that shells use for a program stopped by Ctrl-C.
+            End::Interrupted => 130,
+        }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure::refused(error.to_string())
+    }
+}

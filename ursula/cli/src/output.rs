@@ -1,0 +1,101 @@
+//! The output of a command: progress line by line, and a result as text or as one JSON object.
+
+use std::cell::RefCell;
+use std::io::{IsTerminal, Write};
+use std::process::ExitCode;
+
+use serde_json::{Value, json};
+
+use crate::failure::{End, Failure};
+use crate::format::Format;
+
+/// Prints progress, results and failures in the requested format.
+pub struct Output {
+    json: bool,
+    /// The last line of progress, which is not repeated.
+    last: RefCell<String>,
+}
+
+impl Output {
+    /// With `json`, results are printed as JSON.
+    pub fn new(json: bool) -> Output {
+        Output { json, last: RefCell::default() }
+    }
+
+    /// Prints a line of progress.
+    pub fn progress(&self, line: &str) {
+        if *self.last.borrow() == line {
+            return;
+        }
+        line.clone_into(&mut self.last.borrow_mut());
+        // A closed pipe must not stop the command.
+        let _ = if self.json { writeln!(std::io::stderr(), "{line}") } else { writeln!(std::io::stdout(), "{line}") };
+    }
+
+    /// Prints the result.
+    pub fn result(&self, text: &str, value: &Value) {
+        let _ = if self.json {
+            writeln!(std::io::stdout(), "{value}")
+        } else {
+            writeln!(std::io::stdout(), "{}", text.trim_end())
+        };
+    }
+
+    /// Prints one of several results. False if the reader has closed the pipe.
+    pub fn line(&self, text: &str, value: &Value) -> bool {
+        let mut out = std::io::stdout();
+        let written = if self.json { writeln!(out, "{value}") } else { writeln!(out, "{text}") };
+        written.is_ok()
+    }
+
+    /// Prints a warning about a command that has succeeded.
+    pub fn warning(&self, text: &str) {
+        let _ = writeln!(std::io::stderr(), "warning: {text}");
+    }
+
+    /// Prints problems for people. The result in JSON has them already.
+    pub fn problems(&self, problems: &[String]) {
+        if !self.json && !problems.is_empty() {
+            let _ = writeln!(std::io::stderr(), "error: {}", problems.join("; "));
+        }
+    }
+
+    /// Prints a new status; on a terminal it replaces the previous one. False if the reader has closed the pipe.
+    pub fn refresh(&self, text: &str, value: &Value) -> bool {
+        let mut out = std::io::stdout();
+        let written = match (self.json, out.is_terminal()) {
+            (true, _) => writeln!(out, "{value}"),
+            (false, true) => write!(out, "\x1b[H\x1b[2J{text}"),
+            (false, false) => writeln!(out, "{text}"),
+        };
+        written.and_then(|()| out.flush()).is_ok()
+    }
+
+    /// Prints why the command failed, and returns its exit code.
+    pub fn failed(&self, failure: &Failure) -> ExitCode {
+        if self.json {
+            let late = failure.end == End::Late;
+            let error = json!({ "error": { "message": failure.text, "code": failure.code, "in_progress": late } });
+            let _ = writeln!(std::io::stdout(), "{error}");
+        }
+        match failure.end {
+            End::Unread => {}
+            End::Interrupted => drop(writeln!(std::io::stderr(), "{}", failure.text)),
+            End::Refused | End::Late | End::Unknown => drop(writeln!(std::io::stderr(), "error: {}", failure.text)),
+        }
+        ExitCode::from(failure.exit_code())
+    }
+}
+
+/// Runs a command on a multi-threaded runtime.
+pub fn on_runtime(format: Format, work: impl AsyncFnOnce(&Output) -> Result<ExitCode, Failure>) -> ExitCode {
+    let output = Output::new(format == Format::Json);
+    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return output.failed(&Failure::refused(error.to_string())),
+    };
+    match runtime.block_on(work(&output)) {
+        Ok(code) => code,
+        Err(failure) => output.failed(&failure),
+    }
+}

@@ -1,0 +1,280 @@
+//! Writes the copy of a stream, for `import` and `restore`: its trimmed beginning, its records and its snapshots. Each append has the
+//! tail as its condition, so neither a retry nor a second run stores a record twice. See docs/adr/0053-copies-are-trimmed.md.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Method;
+use ursula_client::request::{Repeat, Request, Response};
+use ursula_client::{Client, CreateOptions, Error, Settings, SnapshotInfo, Stream};
+use ursula_common::{ContentType, Offset};
+
+use super::http::reworded;
+use super::mark;
+use super::messages::MESSAGE_BYTES_MAX;
+use super::terminal::counted;
+use crate::failure::Failure;
+
+/// The length of a placeholder is the trimmed length modulo this number.
+const PLACEHOLDER_BYTES: u64 = 4096;
+/// How often a snapshot is published while a fold publishes its own.
+const PUBLISH_ATTEMPTS: u32 = 5;
+const CHANGED: &str = "another client has changed the copy";
+
+/// A snapshot of the source.
+pub struct Snapshot {
+    /// Its type.
+    pub content_type: String,
+    /// Its bytes.
+    pub data: Bytes,
+}
+
+/// Writes one copy.
+pub struct Copier<'a> {
+    client: &'a Client,
+    stream: Stream,
+    content_type: ContentType,
+    /// The positions at which the source begins, and at which the copy has the same record.
+    source_start: u64,
+    start: u64,
+    tail: Offset,
+    /// The producer of the appends, and the number of the next one.
+    producer: String,
+    sequence: u64,
+}
+
+/// What a snapshot of the source needs in the copy.
+enum Step<'a> {
+    Nothing,
+    Publish,
+    /// Takes the place of the snapshot with this etag.
+    Replace(&'a str),
+}
+
+/// The `ttl` with which a copy never expires. `None` unless the bucket has a default, because older servers refuse it.
+pub async fn unlimited_ttl(client: &Client) -> Result<Option<Duration>, Failure> {
+    Ok(client.bucket_settings().await?.default_ttl.map(|_| Settings::NO_TTL))
+}
+
+impl<'a> Copier<'a> {
+    /// The copy of a stream that begins at the position `source_start`.
+    pub fn new(client: &'a Client, name: &str, content_type: ContentType, source_start: u64) -> Copier<'a> {
+        // Copies of different trims of one stream differ in their start, so an import can tell them apart.
+        let start = match source_start {
+            0 => 0,
+            1..=PLACEHOLDER_BYTES => source_start.max(if content_type.is_json() { 2 } else { 1 }),
+            _ => PLACEHOLDER_BYTES + source_start % PLACEHOLDER_BYTES,
+        };
+        let producer = format!("ursula-stream-copy-{:032x}", rand::random::<u128>());
+        let (stream, tail) = (client.stream(name), Offset::ZERO);
+        Copier { client, stream, content_type, source_start, start, tail, producer, sequence: 0 }
+    }
+
+    /// The copy.
+    pub fn stream(&self) -> &Stream {
+        &self.stream
+    }
+
+    /// The position of the first record of the source in the copy.
+    pub fn start(&self) -> u64 {
+        self.start
+    }
+
+    /// The position of the tail.
+    pub fn end(&self) -> u64 {
+        self.tail.bytes()
+    }
+
+    /// Creates the stream. False if it existed with content.
+    pub async fn create(&mut self, options: &CreateOptions) -> Result<bool, Error> {
+        // A repeated request finds the stream that it has created, and that is empty.
+        let tail = self.stream.create_with(options).await?.next.to_string().parse::<Offset>();
+        Ok(tail.ok().filter(|tail| tail.bytes() == 0).map(|tail| self.tail = tail).is_some())
+    }
+
+    /// Continues a stream that exists, and begins at the position `earliest`.
+    pub(super) fn adopt(&mut self, earliest: u64, tail: &ursula_client::Offset) -> Result<(), Failure> {
+        // The stream may be the source itself.
+        if earliest == self.source_start {
+            self.start = earliest;
+        }
+        self.tail = parsed(tail)?;
+        Ok(())
+    }
+
+    /// The record that stands for what the source has lost, in its stored form.
+    pub(super) fn placeholder(&self) -> Vec<u8> {
+        match (self.content_type.is_json(), self.start as usize) {
+            (true, length @ 3..) => [b"\"", &*b" ".repeat(length - 3), b"\","].concat(),
+            (true, _) => b"0,".to_vec(),
+            (false, length) => b"\n".repeat(length),
+        }
+    }
+
+    /// Lets the copy of a trimmed stream begin like its source: appends the placeholder and trims it. Continues after any of its
+    /// steps.
+    pub async fn trim(&mut self) -> Result<(), Failure> {
+        let needs = |error: Error| match error.code() {
+            Some("forbidden") => {
+                let why = "the copy of a trimmed stream needs the permissions `delete` and `snapshot`";
+                reworded(&error, format!("{}; {why}", error.message()))
+            }
+            _ => changed(error),
+        };
+        let first = self.offset(0);
+        if self.end() == 0 {
+            // Removes nothing, but a missing permission shows before readers can get the placeholder.
+            self.stream.trim(&first).await.map_err(needs)?;
+            // A fold would publish its state before the trim, with the placeholder in it, unless a client has a snapshot.
+            self.stream.publish(&first, ContentType::DEFAULT, "placeholder").await.map_err(needs)?;
+            self.append(self.placeholder()).await?;
+        }
+        self.stream.trim(&self.offset(self.start)).await.map_err(needs)?;
+        self.stream.delete_snapshot(&first).await.map_err(needs)?;
+        Ok(())
+    }
+
+    /// Appends one record, or several messages, in their stored form.
+    pub async fn append(&mut self, stored: Vec<u8>) -> Result<(), Failure> {
+        let expected = self.end() + stored.len() as u64;
+        let mut request = Request::new(Method::POST, self.stream.path(), Repeat::Idempotent);
+        request.headers.extend([
+            ("content-type", self.content_type.to_string()),
+            ("if-match", format!("\"{}\"", self.tail)),
+            ("producer-id", self.producer.clone()),
+            ("producer-epoch", "0".to_owned()),
+            ("producer-seq", self.sequence.to_string()),
+        ]);
+        request.body = if self.content_type.is_json() { json_body(stored) } else { stored.into() };
+        self.tail = parsed(&self.client.send(&request).await.map_err(changed)?.next_offset()?)?;
+        self.sequence += 1;
+        // The response to a retry has the current tail, which may lie after appends of others.
+        if self.end() == expected { Ok(()) } else { Err(Failure::refused(CHANGED)) }
+    }
+
+    /// Checks that a snapshot at the position `at` fits to those that the copy has.
+    pub(super) fn check(&self, at: u64, snapshot: &Snapshot, found: &[SnapshotInfo]) -> Result<(), Failure> {
+        self.step(at, snapshot, found).map(drop)
+    }
+
+    /// Publishes a snapshot at the position `at`, unless the copy has it or a better one. `found` are its last known snapshots.
+    pub async fn publish(&self, at: u64, snapshot: &Snapshot, found: &[SnapshotInfo]) -> Result<(), Failure> {
+        let (offset, content_type, mut found) = (self.offset(at), self.type_of(snapshot), found.to_vec());
+        for _ in 0..PUBLISH_ATTEMPTS {
+            let step = self.step(at, snapshot, &found)?;
+            let published = async {
+                match step {
+                    Step::Nothing => return Ok(true),
+                    Step::Publish => {}
+                    // A condition on the upload would not do: the same bytes keep their old type.
+                    Step::Replace(etag) => _ = self.stream.delete_snapshot_if_match(&offset, etag).await?,
+                }
+                self.stream.publish(&offset, &content_type, snapshot.data.clone()).await
+            };
+            match published.await.map_err(|error| (error.code().unwrap_or_default().to_owned(), error)) {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err((code, error)) => match &*code {
+                    "snapshot_differs" | "snapshot_stale" | "snapshot_mismatch" => {}
+                    // A fold computes this state again from the records.
+                    "offset_invalid" if self.start == 0 && mark::is_state(&content_type) => return Ok(()),
+                    "offset_invalid" => return Err(conflict("it has one append across the place of a snapshot")),
+                    _ => return Err(changed(error)),
+                },
+            }
+            found = self.stream.snapshots().await.map_err(changed)?;
+        }
+        Err(Failure::refused(CHANGED))
+    }
+
+    fn step<'s>(&self, at: u64, snapshot: &Snapshot, found: &'s [SnapshotInfo]) -> Result<Step<'s>, Failure> {
+        let place = |known: &SnapshotInfo| parsed(&known.offset).map_or(0, Offset::bytes);
+        let Some(known) = found.iter().find(|known| place(known) >= at) else { return Ok(Step::Publish) };
+        let content_type = self.type_of(snapshot);
+        let is_worse = mark::start(&known.content_type) > mark::start(&content_type);
+        let is_newest = found.last() == Some(known);
+        match (place(known) == at, mark::is_state(&known.content_type)) {
+            (true, true) if is_newest && (is_worse || !mark::is_state(&content_type)) => Ok(Step::Replace(&known.etag)),
+            (true, false) if !known.etag.contains(&mark::sha256(&snapshot.data)) => {
+                Err(conflict("it has another snapshot at the same place"))
+            }
+            _ if is_worse => Err(conflict("its state lacks what the snapshot has")),
+            _ => Ok(Step::Nothing),
+        }
+    }
+
+    /// The content type of a snapshot in the copy.
+    fn type_of(&self, snapshot: &Snapshot) -> String {
+        mark::moved(&snapshot.content_type, |start| {
+            // A state that begins in the trimmed part stays incomplete, and better than one that begins at the start.
+            let before = self.source_start.saturating_sub(start.bytes());
+            Offset(self.tail.first().0 + self.start.saturating_sub(before).max(1))
+        })
+    }
+
+    fn offset(&self, position: u64) -> ursula_client::Offset {
+        Offset(self.tail.first().0 + position).to_string().as_str().into()
+    }
+}
+
+/// Waits until later appends get a later time. Groups stamp their appends on their own, so only the time orders a list by activity.
+pub async fn next_millisecond() {
+    tokio::time::sleep(Duration::from_millis(1)).await;
+}
+
+/// The state of a stream at an offset or `now`; `None` if it has none there.
+pub(super) async fn state(client: &Client, stream: &Stream, offset: &str) -> Result<Option<Response>, Error> {
+    // The short form, `<stream>/state`, could name another stream.
+    let path = client.stream(&format!("__ds/state/{}", stream.name())).path();
+    match client.send(&Request::new(Method::GET, format!("{path}?offset={offset}"), Repeat::Read)).await {
+        Err(error)
+            if matches!(error.code(), Some("state_not_found" | "fold_failed" | "offset_gone" | "offset_invalid")) =>
+        {
+            Ok(None)
+        }
+        response => response.map(Some),
+    }
+}
+
+/// The body of an append with these stored messages.
+fn json_body(mut stored: Vec<u8>) -> Bytes {
+    stored.pop();
+    // This is one message, which is too large for brackets around it.
+    if stored.len() > MESSAGE_BYTES_MAX { stored.into() } else { [b"[", &*stored, b"]"].concat().into() }
+}
+
+fn parsed(offset: &ursula_client::Offset) -> Result<Offset, Failure> {
+    offset.to_string().parse().map_err(|_| Failure::refused(format!("the server sent an invalid offset: {offset}")))
+}
+
+/// The failure for a stream that exists, and is not a copy of this source.
+pub(super) fn conflict(why: &str) -> Failure {
+    let text = format!(
+        "the stream exists, and {why}: import under another prefix with --as, or delete it if it is not needed"
+    );
+    Failure { code: Some("stream_exists".to_owned()), ..Failure::refused(text) }
+}
+
+/// The failure for an error of a request to a stream that existed a moment ago.
+pub(super) fn changed(error: Error) -> Failure {
+    match error.code() {
+        Some(
+            code @ ("offset_mismatch" | "offset_gone" | "stream_not_found" | "stream_closed" | "attributes_mismatch"),
+        ) => reworded(&error, format!("{CHANGED} ({code})")),
+        _ => error.into(),
+    }
+}
+
+/// The warning for a fork whose history only a snapshot of its source can have. A copy has no source.
+pub fn fork_without_snapshot(name: &str) -> String {
+    format!(
+        "{name} is a trimmed fork without a snapshot, and its copy has no source: if its client takes the earlier history from \
+         the source, load the fork with that client and copy it again"
+    )
+}
+
+/// The warning for pending timers. A copy gets none, because its source may still exist and fire them, too.
+pub fn timers_not_set(source: &str, timers: u64) -> String {
+    let timers = counted(timers, "pending timer");
+    format!("{source} has {timers}, but copies get none: set those that you need with `ursula stream set-timer`")
+}

@@ -1,0 +1,165 @@
+//! The client library with the settings of the command line, and its errors with advice for users of the command line.
+
+mod tls;
+
+use std::time::Duration;
+
+use clap::Args;
+use http::Method;
+use ursula_client::request::{Repeat, Request, Response};
+use ursula_client::{Client, Error, ErrorKind, TlsProblem, base_url};
+use ursula_common::BucketName;
+
+use crate::failure::{End, Failure};
+use tls::TlsFlags;
+
+/// The flags of commands that use a gateway.
+#[derive(Debug, Args)]
+pub struct ServerFlags {
+    /// URL of a gateway or load balancer, or of a bucket there.
+    #[arg(long, global = true, env = "URSULA_URL", default_value = "http://127.0.0.1:4437", value_parser = base_of)]
+    url: String,
+    #[command(flatten)]
+    tls: TlsFlags,
+    /// Bucket of the stream. The default is the bucket of the URL, or else of /v1/stream/.
+    #[arg(long, global = true, env = "URSULA_BUCKET", value_parser = bucket_of)]
+    bucket: Option<String>,
+    /// Access token, for a server that needs one.
+    #[arg(long, global = true, env = "URSULA_TOKEN", hide_env_values = true)]
+    token: Option<String>,
+    /// How long to retry while the server is down or overloaded. A server that never answered is not retried.
+    #[arg(long, global = true, value_name = "SECONDS", default_value_t = 60)]
+    patience: u64,
+}
+
+impl ServerFlags {
+    /// A client for the bucket. A server that never responded is not retried.
+    ///
+    /// # Errors
+    /// If TLS is needed and the certificates of the system, or those of the flags, cannot be read.
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        self.client_with(Duration::from_secs(self.patience))
+    }
+
+    pub(super) fn client_without_retries(&self) -> Result<Client, Failure> {
+        self.client_with(Duration::ZERO)
+    }
+
+    fn client_with(&self, patience: Duration) -> Result<Client, Failure> {
+        let builder = Client::builder(&self.url).patience(patience);
+        let mut builder = builder.first_patience(Duration::ZERO);
+        builder = builder.tls_config(self.tls.config(self.url.starts_with("https:"))?);
+        if let Some(token) = &self.token {
+            builder = builder.token(token);
+        }
+        if let Some(bucket) = &self.bucket {
+            builder = builder.bucket(bucket);
+        }
+        Ok(builder.build()?)
+    }
+
+    /// The bucket that the flags name.
+    pub fn bucket(&self) -> Option<&str> {
+        self.bucket.as_deref()
+    }
+
+    /// The path below which the bucket has its subscriptions and folds.
+    pub(crate) fn control_path(&self) -> String {
+        match &self.bucket {
+            Some(bucket) => format!("/{bucket}/__ds"),
+            None => "/v1/stream/__ds".to_owned(),
+        }
+    }
+}
+
+/// Deletes what is at a path. Only the status tells a gateway from a server that accepts every request.
+pub(crate) async fn delete(client: &Client, path: String, repeat: Repeat) -> Result<(), Failure> {
+    let response = client.send(&Request::new(Method::DELETE, path, repeat)).await?;
+    if response.status == 204 { Ok(()) } else { Err(foreign(&response)) }
+}
+
+/// The failure for a success that no gateway would send for its request.
+pub(super) fn foreign(response: &Response) -> Failure {
+    Failure::refused(format!("the response {} does not come from a gateway: check --url", response.status))
+}
+
+/// Checks a URL: `http://host:port` or `https://host`, and optionally a path.
+fn base_of(url: &str) -> Result<String, String> {
+    base_url(url).map_err(|error| error.to_string())
+}
+
+fn bucket_of(text: &str) -> Result<String, String> {
+    BucketName::parse(text).map(|_| text.to_owned()).map_err(|error| error.to_string())
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        let message = error.message();
+        let text = match error.kind() {
+            ErrorKind::Unreachable => {
+                let hint = "start a gateway, such as `ursula dev`, or give another URL with --url or URSULA_URL";
+                format!("{message}: {hint}")
+            }
+            ErrorKind::Tls(problem) => format!("{message}: {}", tls_hint(problem)),
+            ErrorKind::Malformed => message.replace("check the URL", "check --url"),
+            _ => format!("{message}{}", hint(&error)),
+        };
+        reworded(&error, text)
+    }
+}
+
+/// The failure for an error, with a text for users of the command line.
+pub(super) fn reworded(error: &Error, mut text: String) -> Failure {
+    let mut end = if error.is_temporary() { End::Late } else { End::Refused };
+    if error.had_unknown_outcome() {
+        text += "; it may have been applied: check before you repeat it";
+        end = End::Unknown;
+    } else if error.may_be_applied() {
+        text += "; behind a proxy that repeats requests, this append may be stored";
+    }
+    // The output has only codes of the server.
+    let code = error.code().filter(|code| error.kind() == ErrorKind::Refused || *code == "invalid_json");
+    Failure { text, end, code: code.map(str::to_owned) }
+}
+
+/// What to do about an error response.
+fn hint(error: &Error) -> String {
+    match error.code().unwrap_or_default() {
+        // The server has named the cause, and the token could not create it either.
+        "stream_not_found" | "bucket_not_found" if error.message().contains("the token permits") => String::new(),
+        "stream_not_found" => "; create it with `ursula stream create`".to_owned(),
+        "bucket_not_found" => "; create it with `curl -X PUT URL/BUCKET`".to_owned(),
+        "content_type_mismatch" => "; `ursula stream head` shows the content type".to_owned(),
+        "producer_epoch_stale" => "; a later run with the same --producer has taken over".to_owned(),
+        "offset_gone" => error
+            .earliest_offset()
+            .map_or_else(|| "; begin with --offset=-1".to_owned(), |at| format!("; begin with --offset {at}")),
+        "history_damaged" => {
+            error.next_offset().map(|at| format!("; continue after the damage with --offset {at}")).unwrap_or_default()
+        }
+        "invalid_query" if error.message().contains("RFC 3339") => {
+            "; flags also take 14:32 (UTC) and 10m (ago)".to_owned()
+        }
+        "attributes_mismatch" => "; `ursula stream attributes` shows them with their etag".to_owned(),
+        "SUBSCRIPTION_NOT_FOUND" => "; `ursula subscription ls` shows those that exist".to_owned(),
+        "stream_closed" => error.next_offset().map(|at| format!("; the stream ends at {at}")).unwrap_or_default(),
+        _ => String::new(),
+    }
+}
+
+fn tls_hint(problem: TlsProblem) -> &'static str {
+    match problem {
+        TlsProblem::UnknownAuthority => {
+            "this machine does not trust the authority of the certificate: name the file of the authority, such as ca.pem, \
+             with --ca or URSULA_CA"
+        }
+        TlsProblem::WrongName => "use a name of the certificate in the URL",
+        TlsProblem::Expired => "replace the certificate of the gateway, or correct the clock of this machine",
+        TlsProblem::WithoutTls => "the server does not use TLS: use http:// in the URL",
+        TlsProblem::CertificateRequired => {
+            "the gateway requires a certificate of the client: use --client-certificate and --client-key"
+        }
+        TlsProblem::Refused => "the gateway refused the connection: check --client-certificate, if it requires one",
+        _ => "check the certificate of the gateway, and --ca",
+    }
+}
