@@ -5,7 +5,9 @@
 //! plan. So of several objects with the same number, the one that counts was planned last. A restore uses that when
 //! only the store is left (`cold/src/history.rs`).
 
+use std::borrow::Cow;
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,8 +18,8 @@ use ursula_cold::pack::{Builder, Head, Link, PackId, Packed, Version};
 use ursula_common::packs::PackRef;
 use ursula_common::record::end_of;
 use ursula_common::verb::Op;
-use ursula_common::{ClusterId, Offset, Record};
-use ursula_stream_core::{OffloadLag, PackPlan, PlannedStream, StreamRange};
+use ursula_common::{ClusterId, Offset, Record, StreamId};
+use ursula_stream_core::{OffloadLag, PackPlan, PlannedStream, StreamRange, merge_metadata};
 
 use super::leader::upload;
 use super::{Group, Leader};
@@ -287,12 +289,28 @@ fn streams_max(object_store: &ObjectStore) -> u64 {
 
 /// Builds the pack of a plan; `parts` are in the order of its streams.
 fn build(version: Version, head: Head, plan: PackPlan, parts: Vec<Part>) -> (PackPlan, Packed) {
+    let ends: Vec<Offset> = parts.iter().map(|part| part.end).collect();
+    let metadata = metadata_of_read_streams(&plan, &ends);
+
     let mut builder = Builder::new(version, head);
     let mut streams: Vec<_> = plan.streams.iter().zip(parts).filter(|(_, part)| !part.records.is_empty()).collect();
     streams.sort_unstable_by_key(|(planned, _)| planned.id);
     for (planned, Part { records, .. }) in streams {
         builder.add(planned.id, planned.start, Some(planned.prev).filter(|prev| *prev > 0), &records);
     }
-    let packed = builder.finish(&plan.metadata);
+    let packed = builder.finish(&metadata);
     (plan, packed)
+}
+
+/// The metadata of a plan whose streams were read up to `ends`. It leaves out those that were removed before their bytes were
+/// read. Only the next pack records their removal, and until then a restore would take the missing bytes for damage.
+pub(super) fn metadata_of_read_streams<'a>(plan: &'a PackPlan, ends: &[Offset]) -> Cow<'a, [u8]> {
+    let unread = plan.streams.iter().zip(ends).filter(|(planned, end)| **end < planned.end);
+    let unread: BTreeSet<StreamId> = unread.map(|(planned, _)| planned.id).collect();
+    if unread.is_empty() {
+        return Cow::Borrowed(&plan.metadata);
+    }
+
+    let rest = merge_metadata(vec![plan.metadata.clone().into()], |stream| !unread.contains(&stream), true);
+    Cow::Owned(rest.expect("invariant: the metadata of a plan can be decoded"))
 }

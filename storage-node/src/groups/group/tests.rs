@@ -308,3 +308,27 @@ async fn a_read_that_outlasts_its_replica_is_sent_elsewhere() {
     })
     .await;
 }
+
+#[test]
+fn a_pack_leaves_out_a_stream_that_was_removed_before_its_bytes_were_read() {
+    let mut state = ursula_stream_core::State::new(GROUP, 1);
+    let with_bytes = |name| {
+        let Op::Create(empty) = create(Lifetime::Forever) else { panic!("a creation") };
+        let key = StreamKey::parse("default", name).expect("a name");
+        Op::Create(Create { key, body: Bytes::from_static(b"bytes"), ..empty })
+    };
+    for op in [Op::EnableOffload, with_bytes("read"), with_bytes("removed")] {
+        let command = ursula_stream_core::Command { at: Millis(1), origin: None, op };
+        state.apply(command, &mut Vec::new()).expect("applied");
+    }
+
+    let plan = state.read(|view| view.plan_pack(1 << 20, 10)).expect("no tables").expect("a plan");
+    let names = |ends: [Offset; 2]| {
+        let metadata = offloader::metadata_of_read_streams(&plan, &ends).into_owned();
+        let metadata = ursula_stream_core::PackMetadata::decode(metadata.into()).expect("metadata");
+        metadata.streams.iter().map(|stream| stream.key().name.to_string()).collect::<Vec<_>>()
+    };
+
+    assert_eq!(names([plan.streams[0].end, plan.streams[1].end]), ["read", "removed"]);
+    assert_eq!(names([plan.streams[0].end, plan.streams[1].start]), ["read"]);
+}
