@@ -6,7 +6,7 @@ use ursula_common::{Error, Millis, Offset};
 
 use crate::retained::Retained;
 use crate::state::Bucket;
-use crate::stream::{Presence, ProducerState, RareState, Stream};
+use crate::stream::{ProducerState, RareState, Stream};
 use crate::streams::PRODUCER_BYTES;
 use crate::{Effect, State, StreamEvent, producers, timer, trim};
 
@@ -141,9 +141,7 @@ fn check(stream: &Stream, append: &Append, now: Millis, evicts: bool) -> Result<
 
 /// Whether an append would change its stream.
 pub(crate) fn is_new(state: &State, append: &Append) -> bool {
-    let stream = state
-        .stream(&append.key)
-        .filter(|stream| stream.presence == Presence::Live && !stream.due(state.now, state.skew));
+    let stream = state.stream(&append.key).filter(|stream| stream.is_live(state.now, state.skew));
     let checked = stream.map(|stream| check(&stream, append, state.now, state.eviction.is_enabled));
     matches!(checked, Some(Ok(Checked::New(..))))
 }

@@ -166,9 +166,7 @@ fn reschedule_at_once(state: &mut State, bucket: &BucketName, seconds: Option<u3
         bucket,
         |streams, from| present(streams.walk_kept(bucket, &all, from, Millis(0))),
         |state, key| {
-            let stream = state
-                .stream(key)
-                .filter(|stream| stream.presence == Presence::Live && !stream.due(state.now, state.skew));
+            let stream = state.stream(key).filter(|stream| stream.is_live(state.now, state.skew));
             if let Some(Deletion { at, .. }) = stream.and_then(|stream| stream.deletion()) {
                 rename(state, key, key, |stream| stream.set_deletion(Some(Deletion::new(at, seconds))));
             }

@@ -144,7 +144,7 @@ impl View<'_> {
         let Lifetime::Ttl(seconds) = stream.lifetime() else { return false };
         let step = (seconds * 1000 / TOUCH_PART).min(step_ms_max);
         let age = now.0.saturating_sub(stream.touched.0);
-        stream.presence == Presence::Live && !stream.due(self.now.max(now), self.skew) && age >= step
+        stream.is_live(self.now.max(now), self.skew) && age >= step
     }
 
     /// The live streams of clients and gateways in a bucket, in the order of their names: those after `after` that start with

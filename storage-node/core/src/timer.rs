@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::append::{self, Author};
 use crate::skew::Skew;
 use crate::state::Bucket;
-use crate::stream::{Life, Presence, Stream};
+use crate::stream::{Life, Stream};
 use crate::stream_timers::{PendingTimer, StreamTimers};
 use crate::{Effect, State, attributes};
 
@@ -69,9 +69,7 @@ enum Checked {
 
 /// How much more of the quota of bytes a request needs; `None` unless it would change its stream.
 pub(crate) fn added_bytes(state: &State, op: &ChangeTimer) -> Option<u64> {
-    let stream = state
-        .stream(&op.key)
-        .filter(|stream| stream.presence == Presence::Live && !stream.due(state.now, state.skew))?;
+    let stream = state.stream(&op.key).filter(|stream| stream.is_live(state.now, state.skew))?;
     match check(&stream, op, state.now, state.skew) {
         Ok(Checked::New { added_bytes }) => Some(added_bytes),
         Ok(Checked::Known) | Err(_) => None,
