@@ -19,9 +19,9 @@ use tempfile::TempDir;
 
 pub use status::Leaders;
 
-use crate::process::tied_program;
+use crate::process::{run_file, tied_program};
 use crate::server::{DEV_GROUPS, word_after};
-use crate::{Disk, Http, Link, Process, Proxy, WallClock, eventually, owner, program, run};
+use crate::{Disk, Http, Link, Process, Proxy, WallClock, eventually, owner, program};
 
 /// A process of a cluster. Numbers start at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -214,7 +214,7 @@ impl Cluster {
         // A node of a busy machine may not answer in time. The command can be repeated.
         let mut texts = Vec::new();
         for _ in 0..FORM_TRIES {
-            let output = run("ursula", &args, &[]);
+            let output = run_file(&self.program("ursula", Release::Earlier), &args, &[]);
             if output.status.success() {
                 return;
             }
@@ -243,8 +243,7 @@ impl Cluster {
                 Member::Gateway(_) => "ursula-gateway",
             };
             let seat = self.seat(*member);
-            let earlier = self.options.earlier.as_ref().filter(|_| seat.release == Release::Earlier);
-            let mut command = tied_program(&earlier.map_or_else(|| program(name), |folder| folder.join(name)));
+            let mut command = tied_program(&self.program(name, seat.release));
             assert!(seat.process.is_none(), "{member} runs already");
             command.args(self.args(*member)).envs(seat.clock.variables());
             match member {
@@ -257,6 +256,13 @@ impl Cluster {
         }
         for member in members {
             self.find(*member);
+        }
+    }
+
+    fn program(&self, name: &str, release: Release) -> PathBuf {
+        match (&self.options.earlier, release) {
+            (Some(folder), Release::Earlier) => folder.join(name),
+            (None, Release::Earlier) | (_, Release::Current) => program(name),
         }
     }
 

@@ -36,7 +36,7 @@ pub use metrics::Metrics;
 pub use moto::Moto;
 pub use objects::{Matches, decompress_blocks, noise, pack_version};
 pub use process::{Process, attempt, raise_open_files, run, succeed};
-pub use programs::program;
+pub use programs::{old_release, program};
 pub use proxy::{Flow, Identify, Link, Proxy};
 pub use python::python;
 pub use server::Server;

@@ -46,8 +46,14 @@ pub fn raise_open_files() {
 /// # Panics
 /// If the program cannot be started.
 pub fn run<A: AsRef<OsStr>>(name: &str, args: &[A], env: &[(&str, &str)]) -> Output {
+    run_file(&program(name), args, env)
+}
+
+/// The same for a program at any path.
+pub(crate) fn run_file<A: AsRef<OsStr>>(file: &Path, args: &[A], env: &[(&str, &str)]) -> Output {
+    let name = file.display();
     let mut timeout = clean(Command::new("timeout"));
-    timeout.arg(PATIENCE.as_secs().to_string()).arg(program(name)).args(args).envs(env.iter().copied());
+    timeout.arg(PATIENCE.as_secs().to_string()).arg(file).args(args).envs(env.iter().copied());
     let output = timeout.output().unwrap_or_else(|error| panic!("{name} does not start: {error}"));
     observe(|| {
         let args: Vec<_> = args.iter().map(|arg| arg.as_ref().to_string_lossy()).collect();

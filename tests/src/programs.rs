@@ -3,7 +3,7 @@
 
 use std::env;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
 use crate::attempt;
@@ -32,6 +32,18 @@ pub fn program(name: &str) -> PathBuf {
     let program = folder.join(name);
     assert!(program.exists(), "{} is not there: build it with `cargo build --workspace --bins`", program.display());
     program
+}
+
+/// The folder with the programs of the release at a commit, or else of the last one. The first call builds them.
+///
+/// # Panics
+/// If they cannot be built.
+pub fn old_release(commit: Option<&str>) -> PathBuf {
+    let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/old-release"));
+    let built = script.args(commit).stderr(Stdio::inherit()).output().expect("the script runs");
+    assert!(built.status.success(), "the release cannot be built");
+
+    String::from_utf8_lossy(&built.stdout).trim_end().into()
 }
 
 /// Builds all programs into the folder of a profile.

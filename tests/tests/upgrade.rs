@@ -1,5 +1,6 @@
 //! This build reads data directories of earlier builds.
 
+mod releases;
 mod stores;
 
 use std::fs;

@@ -2,12 +2,11 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use ursula_soak::{FeatureOptions, Kind, LoadOptions, Program, RunOptions, TimerOptions, run};
 use ursula_test_s3::S3;
-use ursula_tests::{Options, TypeScriptClient, program};
+use ursula_tests::{Options, TypeScriptClient, old_release, program};
 
 /// Appends stop when less than half of it is free.
 const DISK_BYTES: u64 = 2 << 30;
@@ -75,10 +74,7 @@ fn nightly_switches_to_tls_between_processes_and_back_without_a_failed_append() 
 #[test]
 #[ignore = "nightly"]
 fn nightly_upgrades_from_the_last_release_and_back_without_a_failed_append() {
-    let mut build = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.ci/last-release"));
-    let built = build.stderr(Stdio::inherit()).output().expect("the script runs");
-    assert!(built.status.success(), "the last release cannot be built");
-    let earlier = Some(String::from_utf8_lossy(&built.stdout).trim_end().into());
+    let earlier = Some(old_release(None));
     let (s3, options) = (S3::start(), options(&[Kind::Upgrade], 1, 5000));
     // The level of the last release keeps the way back open.
     let flags = ["--feature-level-max", "3", "--offload-interval-ms", "1000", "--checkpoint-bytes", "262144"];
