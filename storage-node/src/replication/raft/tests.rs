@@ -7,6 +7,7 @@ mod members;
 mod pipeline;
 mod recorder;
 mod retention;
+mod votes;
 mod world;
 
 use std::rc::Rc;
