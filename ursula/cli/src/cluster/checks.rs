@@ -113,6 +113,29 @@ pub(super) fn have_majority_without_node(view: &View, node: NodeId) -> Result<()
     all_have(view, Need::WholeQuorum, Some(node))
 }
 
+/// `Ok` unless a group would need a voter for its majority without `node` that is still catching up after a restart.
+pub(super) fn others_have_caught_up(view: &View, node: NodeId) -> Result<(), String> {
+    for group in view.cluster.groups.keys() {
+        let Some((_, leader)) = view.leader(*group) else { continue };
+        let voters = voters(leader);
+        if !voters.contains(&node) {
+            continue;
+        }
+
+        // A replica is not listed while it replays its log.
+        let is_behind = |other: &NodeId| view.replica(*other, *group).is_none_or(|replica| replica.catching_up);
+        let running = voters.iter().copied().filter(|other| *other != node && view.answers(*other));
+        let (behind, ready): (Vec<NodeId>, Vec<NodeId>) = running.partition(is_behind);
+
+        let has_majority = 2 * ready.len() > voters.len();
+        if !has_majority && let Some(other) = behind.first() {
+            return Err(format!("node {other} is catching up in group {group}, which needs it without node {node}"));
+        }
+    }
+
+    Ok(())
+}
+
 /// Whether the replica of a group at `node` can be deleted and copied again.
 pub(super) fn can_rebuild(view: &View, group: GroupId, node: NodeId) -> Result<(), Failure> {
     view.check(group, Need::QuorumAndCopy, Some(node)).map_err(Failure::refused)

@@ -144,7 +144,12 @@ pub(super) async fn drain(worker: &Worker<'_>, address: &str, node: NodeId) -> R
     let change = ClusterChange::SetNodeState { node, state: NodeState::Draining };
     let view = worker.propose(view, change).await?;
     let elections_end = Cell::new(None);
-    worker.until(view, |view| is_drained(view, node, &elections_end)).await?;
+    let can_stop = |view: &View| {
+        is_drained(view, node, &elections_end)?;
+        checks::others_have_caught_up(view, node)
+    };
+    worker.until(view, can_stop).await?;
+
     let text =
         format!("node {node} leads no group and can be stopped; `ursula cluster undrain {node}` lets it lead again");
     done(worker, &text, node)

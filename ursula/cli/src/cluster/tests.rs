@@ -203,6 +203,22 @@ fn reports_a_restarted_node_until_it_has_caught_up() {
 }
 
 #[test]
+fn a_drain_waits_for_a_restarted_node_that_the_majority_needs() {
+    let mut view = view(3, 2);
+    let replicas = view.cluster.groups[&GroupId(1)].replicas.clone();
+    let (drained, behind) = (replicas[0], replicas[2]);
+    assert_eq!(checks::others_have_caught_up(&view, drained), Ok(()));
+
+    let mut restarted = status(&view.cluster, behind);
+    restarted.hosted.iter_mut().for_each(|replica| replica.catching_up = replica.group == 1);
+    view.nodes.insert(behind, Ok(restarted));
+
+    let reason = format!("node {behind} is catching up in group 1, which needs it without node {drained}");
+    assert_eq!(checks::others_have_caught_up(&view, drained), Err(reason));
+    assert_eq!(checks::others_have_caught_up(&view, behind), Ok(()), "that node itself can be stopped");
+}
+
+#[test]
 fn moves_groups_to_a_new_node() {
     let view = view(3, 4);
     let moved = change::moves(&view, &(1..=4).map(NodeId).collect(), &Zones::new());
