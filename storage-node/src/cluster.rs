@@ -2,7 +2,7 @@
 //! it hosts the groups that belong here, creates new groups, moves members and leaders of the groups that are led
 //! here, and reports the leaders to gateways.
 //!
-//! Uses the engine only through [`Hosting`]. Decisions are pure (`step.rs`, `successor.rs`); loops carry them out.
+//! Uses the engine only through [`Hosting`]. Decisions are pure (`step.rs`, `successor.rs`, `load.rs`); loops carry them out.
 
 mod agent;
 mod alone;
@@ -10,11 +10,13 @@ mod feature_level;
 mod hosting;
 mod join;
 mod leave;
+mod load;
 mod members;
 mod neighbours;
 mod reconciler;
 pub(crate) mod remote_groups;
 mod retire;
+mod siblings;
 mod step;
 mod successor;
 mod topology;
@@ -36,6 +38,7 @@ use ursula_proto::admin_client;
 
 use crate::replicas::Leads;
 pub(crate) use hosting::{Hosting, Identity};
+pub(crate) use siblings::Siblings;
 pub(crate) use topology::watch as watch_topology;
 
 /// The cluster controller of a node. Clones share it.
@@ -183,6 +186,11 @@ impl ClusterController {
         };
         retire::forget(self, forgotten).await?;
         hosting.host(group).await
+    }
+
+    fn siblings(&self, cluster: &Cluster, group: GroupId) -> Option<Siblings> {
+        let hosting = self.hosting();
+        Siblings::of(cluster, group, hosting.identity().cores, hosting.fitness())
     }
 
     fn me(&self) -> NodeId {

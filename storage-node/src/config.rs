@@ -96,8 +96,8 @@ cluster_settings! {
     "Cores and memory" {
         /// Threads that own groups and serve connections, 1 to 256.
         ///
-        /// May differ from one start to the next.
-        cores: usize = limits::cores(), default "three quarters of the processors, at most one for each 128 MiB of memory, at least 1", flag "CORES";
+        /// May differ between nodes, and from one start to the next. [How many](servers.md#processors)
+        cores: usize, default "three quarters of the processors, at most one for each 128 MiB of memory; in a cluster rounded down to a power of two, and at most half of `groups`", flag "CORES";
         /// Number of groups that hold streams, 1 to 256, on all cores together. Fixed for the life of a cluster.
         ///
         /// A data directory with another number is refused. [How many](cluster.md#number-of-groups)
@@ -216,11 +216,24 @@ impl NodeConfig {
         self.store.as_deref().is_some_and(|store| store != Self::STORE_NONE)
     }
 
+    /// The cores that are set, or else all that the process can use.
+    pub(crate) fn cores(&self) -> usize {
+        self.cores.unwrap_or_else(limits::usable_cores)
+    }
+
+    /// The cores of a node with so many groups.
+    pub(crate) fn cores_for(&self, formation: Formation, groups: u32) -> usize {
+        match (self.cores, formation) {
+            (None, Formation::Member) => limits::cores_of_member(limits::usable_cores(), groups),
+            (Some(_), _) | (None, Formation::Alone) => self.cores(),
+        }
+    }
+
     /// The size of the hot buffer, on all cores together.
     pub fn hot_bytes(&self) -> usize {
         let default = match self.data_dir {
-            Some(_) => HOT_BYTES_LOGGED * self.cores,
-            None => Resources::of_process().memory_part(2).max(HOT_BYTES_MIN * self.cores),
+            Some(_) => HOT_BYTES_LOGGED * self.cores(),
+            None => Resources::of_process().memory_part(2).max(HOT_BYTES_MIN * self.cores()),
         };
         self.hot_bytes.unwrap_or(default)
     }
@@ -244,7 +257,7 @@ impl NodeConfig {
 
     /// Groups of a node without data. A node that is alone leads all of them, and gains nothing from more groups than threads.
     pub(crate) fn new_groups(&self, formation: Formation) -> u32 {
-        let default = if formation == Formation::Alone { self.cores as u32 } else { GROUPS };
+        let default = if formation == Formation::Alone { self.cores() as u32 } else { GROUPS };
         self.groups.unwrap_or(default)
     }
 
@@ -296,7 +309,7 @@ impl Settings for NodeConfig {
     fn check(&self) -> Result<(), String> {
         let rules = [
             (self.node_id > 0, "node_id must be at least 1".to_owned()),
-            ((1..=workers::COUNT_MAX).contains(&self.cores), format!("cores must be 1 to {}", workers::COUNT_MAX)),
+            ((1..=workers::COUNT_MAX).contains(&self.cores()), format!("cores must be 1 to {}", workers::COUNT_MAX)),
             (
                 self.groups.is_none_or(|groups| (1..=GROUPS_MAX).contains(&groups)),
                 format!("groups must be 1 to {GROUPS_MAX}"),
@@ -311,7 +324,7 @@ impl Settings for NodeConfig {
             ),
             (self.log_retain_entries >= 1, "log_retain_entries must be at least 1".to_owned()),
             (
-                self.data_dir.is_some() || self.hot_bytes() / self.cores.max(1) >= HOT_BYTES_MIN,
+                self.data_dir.is_some() || self.hot_bytes() / self.cores().max(1) >= HOT_BYTES_MIN,
                 format!("hot_bytes must be at least {HOT_BYTES_MIN} (32 MiB) for each core without data_dir"),
             ),
             (!self.has_store() || self.data_dir.is_some(), "store needs data_dir".to_owned()),

@@ -60,6 +60,36 @@ pub(crate) struct Progress {
     pub(crate) silent: Option<Duration>,
 }
 
+/// What a replica has done since its start, beyond what every follower does.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Activity {
+    /// Proposed entries.
+    pub(crate) entries: u64,
+    /// Their ops, and reads.
+    pub(crate) requests: u64,
+    /// The bytes of both.
+    pub(crate) bytes: u64,
+}
+
+impl Activity {
+    /// So many bytes take about as long as a small op.
+    const OP_BYTES: u64 = 4096;
+
+    /// The work after an earlier total. A replica that was created again begins with nothing.
+    pub(crate) fn since(self, earlier: Activity) -> Activity {
+        Activity {
+            entries: self.entries.saturating_sub(earlier.entries),
+            requests: self.requests.saturating_sub(earlier.requests),
+            bytes: self.bytes.saturating_sub(earlier.bytes),
+        }
+    }
+
+    /// The number of small ops that would take as long.
+    pub(crate) fn ops(self) -> u64 {
+        self.requests + self.bytes / Activity::OP_BYTES
+    }
+}
+
 /// The leader of a group in a term. A greater value is newer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Lead {

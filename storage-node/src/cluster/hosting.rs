@@ -12,7 +12,7 @@ use ursula_common::{ClusterId, Error, FeatureLevel, GroupId, NodeId, Zone};
 use ursula_proto::NodeChannel;
 
 use crate::disk::data_dir::{Peer, Standing, Tombstone};
-use crate::replicas::{Leads, Refusals, ReplicaCommand, ReplicaStatus};
+use crate::replicas::{Activity, Leads, Refusals, ReplicaCommand, ReplicaStatus};
 use crate::replication::fitness::Fitness;
 
 /// The identity of this node.
@@ -23,6 +23,8 @@ pub(crate) struct Identity {
     pub(crate) incarnation: u64,
     /// The number of groups that hold streams.
     pub(crate) groups: u32,
+    /// The number of cores of this process.
+    pub(crate) cores: usize,
     /// The cluster of this node, if it has joined one.
     pub(crate) cluster: Option<ClusterId>,
     /// The highest level that this build supports and its settings permit.
@@ -95,6 +97,12 @@ pub(crate) trait Hosting: Send + Sync + 'static {
 
     /// The status of the replica of a group; `None` if there is none.
     async fn status(&self, group: GroupId) -> Option<ReplicaStatus>;
+
+    /// The work of the replica of a group; `None` if there is none.
+    async fn activity(&self, group: GroupId) -> Option<Activity>;
+
+    /// Whether a replica was restarted and has not caught up with a leader since.
+    fn is_catching_up(&self) -> bool;
 
     /// Runs a command at the replica of a group.
     async fn command(&self, group: GroupId, command: ReplicaCommand) -> Result<(), Error>;

@@ -5,7 +5,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 use tracing::warn;
-use ursula_common::GroupId;
+use ursula_common::cluster::Cluster;
+use ursula_common::{GroupId, NodeId};
 
 use super::ClusterController;
 use super::step::Goal;
@@ -17,22 +18,35 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 impl ClusterController {
     /// Transfers every group that is led here to its best successor, if there is one.
     pub(crate) async fn transfer_leadership(&self) {
-        let all = join_all(self.hosting().hosted().into_iter().map(|group| self.transfer_group(group)));
+        let Some(cluster) = self.cluster() else { return };
+        // All are chosen before the first transfer, which would separate siblings.
+        let hosted = self.hosting().hosted().into_iter();
+        let orders: Vec<_> = hosted.filter_map(|group| Some((group, self.next_leaders(&cluster, group)?))).collect();
+
+        let all = join_all(orders.iter().map(|(group, order)| self.transfer_group(&cluster, *group, order)));
         if timeout(TRANSFER_TIMEOUT, all).await.is_err() {
             warn!("some groups are still led by this node: they elect another leader");
         }
     }
 
-    async fn transfer_group(&self, group: GroupId) {
-        let hosting = self.hosting();
-        let Some(status) = hosting.status(group).await.filter(|status| status.leads()) else { return };
-        let Some(cluster) = self.cluster() else { return };
-        let Some(Goal { mut placement, .. }) = Goal::of(&cluster, group) else { return };
-        // Spreads the groups over successors that are equally good.
+    /// The order among successors that are equally good. Gathered siblings stay together, and other groups spread.
+    fn next_leaders(&self, cluster: &Cluster, group: GroupId) -> Option<Vec<NodeId>> {
+        let leads = self.hosting().leads().borrow().clone();
+        if let Some(siblings) = self.siblings(cluster, group).filter(|siblings| siblings.are_gathered(&leads)) {
+            return Some(siblings.leaders);
+        }
+
+        let Goal { mut placement, .. } = Goal::of(cluster, group)?;
         placement.retain(|node| *node != self.me());
         let turn = group.0 as usize % placement.len().max(1);
         placement.rotate_left(turn);
-        let successors = self.members(&cluster, &status).successors(&placement);
+        Some(placement)
+    }
+
+    async fn transfer_group(&self, cluster: &Cluster, group: GroupId, order: &[NodeId]) {
+        let hosting = self.hosting();
+        let Some(status) = hosting.status(group).await.filter(|status| status.leads()) else { return };
+        let successors = self.members(cluster, &status).successors(order);
         let Some(successor) = successors.first() else { return };
         if let Err(error) = hosting.command(group, ReplicaCommand::TransferLeader(*successor)).await {
             warn!(%group, %error, "the leadership transfer failed");

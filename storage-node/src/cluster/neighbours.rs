@@ -37,23 +37,27 @@ async fn follow_condition(controller: &ClusterController, node: NodeId) {
                 // This process was paused, so it is unknown when the other clock was read.
                 Ok(Ok(_)) if asked.elapsed() > CONDITION_TIMEOUT => {}
                 Ok(Ok(condition)) => {
-                    let admin::v1::ConditionReply { unfit, clock_ms, damaged_groups, sync_us, clock_jump_ms } =
-                        condition.into_inner();
                     let at = asked + asked.elapsed() / 2;
-                    let report = PeerReport {
-                        clock: clock_ms.map(|time| Reading { time: Millis(time), at }),
-                        clock_jump_ms,
-                        damaged: damaged_groups.into_iter().map(GroupId).collect(),
-                        usual_sync: sync_us.map(Duration::from_micros),
-                        ..PeerReport::new(unfit.is_empty())
-                    };
-                    fitness.record_report(node, report);
+                    fitness.record_report(node, report(condition.into_inner(), at));
                 }
                 // No reply: its last report expires by itself.
                 Ok(Err(_)) | Err(_) => {}
             }
         }
         sleep(if fitness.has_reports() { CONDITION_INTERVAL } else { FIRST_CONDITION_INTERVAL }).await;
+    }
+}
+
+/// `at` is when the other node has probably read its clock.
+fn report(condition: admin::v1::ConditionReply, at: Instant) -> PeerReport {
+    PeerReport {
+        clock: condition.clock_ms.map(|time| Reading { time: Millis(time), at }),
+        clock_jump_ms: condition.clock_jump_ms,
+        damaged: condition.damaged_groups.into_iter().map(GroupId).collect(),
+        usual_sync: condition.sync_us.map(Duration::from_micros),
+        cores: condition.cores as usize,
+        catching_up: condition.catching_up,
+        ..PeerReport::new(condition.unfit.is_empty())
     }
 }
 

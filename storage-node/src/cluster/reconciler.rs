@@ -1,14 +1,16 @@
 //! Runs beside each replica. While the replica leads, it carries out the steps of `step.rs`, one at a time.
 
+use std::future::pending;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
-use tracing::{info, warn};
-use ursula_common::cluster::{ClusterChange, ClusterOp};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::{debug, info, warn};
+use ursula_common::cluster::{Cluster, ClusterChange, ClusterOp};
 use ursula_common::{Error, GroupId, NodeId};
 
+use super::load::{Load, LoadMeter, Place, SAMPLE_INTERVAL};
 use super::step::{Goal, Step, next};
-use super::successor::SILENT_MAX;
+use super::successor::{Members, SILENT_MAX};
 use super::{ClusterController, Task};
 use crate::replicas::ReplicaCommand;
 
@@ -20,6 +22,8 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// A leader moves to a preferred node after that node has been ready for this time. Each transfer costs a moment
 /// without a leader, so an unstable node must not attract leaders again and again.
 const BALANCE_AFTER: Duration = Duration::from_secs(10);
+/// For this time after a change of its load, a group moves without that wait.
+const FOLLOW_LOAD_FOR: Duration = Duration::from_secs(3);
 /// How long a failed transfer counts against its target.
 const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(20);
 
@@ -27,12 +31,12 @@ const FAILURE_COUNTS_FOR: Duration = Duration::from_secs(20);
 pub(super) async fn run(controller: ClusterController, group: GroupId) {
     let (mut cluster, mut leads) = (controller.hosting().cluster(), controller.hosting().leads());
     let mut fitness = controller.hosting().fitness().subscribe();
-    let mut reconciler =
-        Reconciler { controller, group, preferred: None, learner_added: None, failed_transfers: Vec::new() };
+    let mut reconciler = Reconciler::new(controller, group);
     loop {
         let pause = if reconciler.step().await { SETTLED_PAUSE } else { BUSY_PAUSE };
         let running = tokio::select! {
             () = sleep(pause) => true,
+            () = reconciler.load_changed() => true,
             changed = cluster.changed() => changed.is_ok(),
             changed = leads.changed() => changed.is_ok(),
             changed = fitness.changed() => changed.is_ok(),
@@ -52,9 +56,47 @@ struct Reconciler {
     learner_added: Option<Instant>,
     /// The targets and times of recent transfers of leadership that failed.
     failed_transfers: Vec<(NodeId, Instant)>,
+    /// Set while the group is led here, and has siblings.
+    place: Option<Place>,
+    /// The term that the meter has measured.
+    term: u64,
+    meter: LoadMeter,
+    sample_due: Instant,
+    load_changed_at: Option<Instant>,
 }
 
 impl Reconciler {
+    fn new(controller: ClusterController, group: GroupId) -> Reconciler {
+        Reconciler {
+            controller,
+            group,
+            preferred: None,
+            learner_added: None,
+            failed_transfers: Vec::new(),
+            place: None,
+            term: 0,
+            meter: LoadMeter::default(),
+            sample_due: Instant::now(),
+            load_changed_at: None,
+        }
+    }
+
+    /// Samples the work of the group until its load changes. Can be cancelled.
+    async fn load_changed(&mut self) {
+        let Some(place) = self.place else { return pending().await };
+        let before = self.meter.load();
+
+        while self.meter.load() == before {
+            sleep_until(self.sample_due).await;
+            let Some(work) = self.controller.hosting().activity(self.group).await else { return pending().await };
+
+            let now = Instant::now();
+            self.meter.sample(now, work, place);
+            self.sample_due = now + SAMPLE_INTERVAL;
+        }
+        self.load_changed_at = Some(Instant::now());
+    }
+
     /// Carries out the next step. Returns whether the group is settled.
     async fn step(&mut self) -> bool {
         self.failed_transfers.retain(|(_, at)| at.elapsed() < FAILURE_COUNTS_FOR);
@@ -86,11 +128,12 @@ impl Reconciler {
         false
     }
 
-    async fn decide(&self) -> Step {
+    async fn decide(&mut self) -> Step {
+        self.place = None;
         let (me, hosting) = (self.controller.me(), self.controller.hosting());
         let leads = hosting.leads().borrow().get(&self.group).is_some_and(|lead| lead.leader == Some(me));
         let Some(cluster) = self.controller.cluster().filter(|_| leads) else { return Step::Settled };
-        let Some(goal) = Goal::of(&cluster, self.group) else { return Step::Settled };
+        let Some(mut goal) = Goal::of(&cluster, self.group) else { return Step::Settled };
         let Some(status) = hosting.status(self.group).await.filter(|status| status.leads()) else {
             return Step::Settled;
         };
@@ -101,12 +144,33 @@ impl Reconciler {
                 Err(error) => Step::Wait(format!("the meta group must record that the group exists: {error}")),
             };
         }
-        let goal = goal.excluding(self.controller.excluded(self.group, status.lead.term));
+
         let mut members = self.controller.members(&cluster, &status);
         for (node, _) in &self.failed_transfers {
             members.health.entry(*node).and_modify(|health| health.failed_transfers += 1);
         }
+
+        if std::mem::replace(&mut self.term, status.lead.term) != status.lead.term {
+            self.meter.reset();
+            self.load_changed_at = None;
+        }
+        self.follow_siblings(&mut goal, &cluster, &members);
+
+        let goal = goal.excluding(self.controller.excluded(self.group, status.lead.term));
         next(&goal, &members)
+    }
+
+    /// Under a light load, prefers the leaders of the siblings to those of the placement.
+    fn follow_siblings(&mut self, goal: &mut Goal, cluster: &Cluster, members: &Members) {
+        let Some(siblings) = self.controller.siblings(cluster, self.group) else { return };
+        let is_home = goal.placement.first() == Some(&members.me);
+        self.place = Some(Place { siblings: siblings.groups.len(), is_home });
+
+        if self.meter.load() == Load::Light {
+            goal.placement = siblings.leaders;
+            // While the first node is away, the siblings meet at the next one.
+            goal.placement.sort_by_key(|node| *node != members.me && members.obstacle(*node).is_some());
+        }
     }
 
     async fn balance(&mut self, node: NodeId) {
@@ -116,8 +180,16 @@ impl Reconciler {
         };
         self.preferred = Some((node, since));
         self.controller.set_task(self.group, None);
-        if since.elapsed() >= BALANCE_AFTER {
+
+        let has_new_load = self.load_changed_at.is_some_and(|at| at.elapsed() < FOLLOW_LOAD_FOR);
+        let follows_load = has_new_load && self.controller.hosting().fitness().has_caught_up(node);
+        if follows_load {
+            debug!(situation = "transfers_for_load", load = ?self.meter.load(), "the load of a group has changed");
+        }
+
+        if follows_load || since.elapsed() >= BALANCE_AFTER {
             self.preferred = None;
+            self.load_changed_at = None;
             self.command(ReplicaCommand::TransferLeader(node)).await;
         }
     }

@@ -9,10 +9,17 @@ const CORE_BYTES_MIN: usize = 128 << 20;
 /// The most memory for the bodies of the queued ops of a core.
 const CORE_QUEUE_BYTES_MAX: usize = 256 << 20;
 
-pub(super) fn cores() -> usize {
+pub(super) fn usable_cores() -> usize {
     let resources = Resources::of_process();
     let within_memory = resources.tier_memory_bytes() / CORE_BYTES_MIN;
     resources.threads().min(within_memory).max(1)
+}
+
+/// Each core has a log, and at least two groups share its syncs. A power of two has no factor in common with three nodes, so
+/// the groups of a core have different leaders when they spread.
+pub(super) fn cores_of_member(usable: usize, groups: u32) -> usize {
+    let most = usable.min(groups as usize / 2).max(1);
+    1 << most.ilog2()
 }
 
 pub(super) fn table_cache_bytes() -> usize {
@@ -49,7 +56,7 @@ impl NodeConfig {
 
     /// Memory for the bodies of the queued ops of one core.
     pub(crate) fn queue_bytes(&self) -> usize {
-        (Resources::of_process().tier_memory_bytes() / 8 / self.cores).min(CORE_QUEUE_BYTES_MAX)
+        (Resources::of_process().tier_memory_bytes() / 8 / self.cores()).min(CORE_QUEUE_BYTES_MAX)
     }
 
     /// Memory for the tables of all groups, on a node without a data directory.
@@ -63,3 +70,6 @@ impl NodeConfig {
         Resources::of_process().memory_part(4)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -36,6 +36,7 @@ use crate::groups::hot::HotBuffer;
 use crate::groups::proposal::Proposal;
 use crate::history::object_store::ObjectStore;
 use crate::metrics::{Metrics, ReplicaGauges};
+use crate::replicas::Activity;
 use crate::replication::peers::{InboundRequest, InboundSnapshot, Peers};
 use cut::find_places;
 pub(crate) use hosts::NodeSignals;
@@ -232,6 +233,7 @@ impl Core {
             Request::Install(snapshot) => self.install(snapshot),
             Request::Run(group, work) => {
                 if let Some(group) = self.group(group) {
+                    group.add_activity(Activity { requests: 1, ..Activity::default() });
                     work(group);
                 }
             }

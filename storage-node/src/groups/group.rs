@@ -41,6 +41,7 @@ use crate::disk::data_dir::DataDir;
 use crate::groups::proposal::{Proposal, ReplyTo};
 use crate::history::object_store::ObjectStore;
 use crate::metrics::Metrics;
+use crate::replicas::Activity;
 use crate::replication::fitness::Fitness;
 use crate::replication::raft::Replica;
 use held_replies::Subject;
@@ -77,6 +78,7 @@ pub(crate) struct Group {
     read_memory: Budget,
     /// Since when the current batch has been waiting for its commit.
     proposing_since: Cell<Option<Instant>>,
+    activity: Cell<Activity>,
     closed: Cell<bool>,
     /// See [`Group::set_stalled`].
     stalled: Cell<bool>,
@@ -117,6 +119,7 @@ impl Group {
             read_memory: Budget::new(usize::MAX),
             queued: Notify::new(),
             proposing_since: Cell::new(None),
+            activity: Cell::default(),
             closed: Cell::new(false),
             stalled: Cell::new(false),
             are_tables_full: Cell::new(false),
@@ -261,6 +264,20 @@ impl Group {
         self.end_term();
     }
 
+    /// See [`Activity`].
+    pub(crate) fn activity(&self) -> Activity {
+        self.activity.get()
+    }
+
+    /// Counts entries, requests and bytes as [`Activity`].
+    pub(crate) fn add_activity(&self, more: Activity) {
+        self.activity.update(|work| Activity {
+            entries: work.entries + more.entries,
+            requests: work.requests + more.requests,
+            bytes: work.bytes + more.bytes,
+        });
+    }
+
     /// Number of queued ops.
     pub(crate) fn queue_len(&self) -> usize {
         self.queue.borrow().len()
@@ -322,6 +339,7 @@ impl Group {
             commands.insert(0, Proposed { command: Command { at, origin: None, op }, encoded: None });
         }
         self.metrics.batch_ops.record(commands.len() as f64);
+        self.add_activity(Activity { entries: 1, requests: commands.len() as u64, bytes: reserved as u64 });
         match self.replica.commit(commands).await {
             Ok(answers) => {
                 let answered = replies.into_iter().zip(answers);

@@ -11,6 +11,7 @@ use ursula_stream_core::{ChangedQuery, FindQuery, Page, Purges, StoredQuery, Sto
 use crate::groups::group::Group;
 use crate::groups::group::state::GroupState;
 use crate::groups::hot::{Ends, Range};
+use crate::replicas::Activity;
 
 /// A read of a range of a stream.
 pub(crate) struct Read {
@@ -103,6 +104,9 @@ pub(crate) async fn read(group: &Group, read: &Read) -> Result<ReadDone, Error> 
     if read.touch && done.proven {
         group.touch(&read.key, &done.info);
     }
+
+    let bytes = done.range.pieces.iter().map(|piece| piece.len() as u64).sum();
+    group.add_activity(Activity { bytes, ..Activity::default() });
     Ok(done)
 }
 

@@ -26,6 +26,8 @@ pub(crate) use trust::Reading;
 
 /// How long a report of another node is valid. Each node is asked every second.
 const REPORT_VALID_FOR: Duration = Duration::from_secs(4);
+/// An older report may be from a process that has been restarted since.
+const REPORT_FRESH_FOR: Duration = Duration::from_millis(1500);
 
 /// A reason why a node should not lead while another one can.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,6 +112,10 @@ pub(crate) struct PeerReport {
     /// The groups whose replicas there have lost data.
     pub(crate) damaged: BTreeSet<GroupId>,
     pub(crate) usual_sync: Option<Duration>,
+    /// Fallback for 0.4.0: it reports 0.
+    pub(crate) cores: usize,
+    /// Whether a replica there was restarted and has not caught up since.
+    pub(crate) catching_up: bool,
 }
 
 impl PeerReport {
@@ -122,6 +128,8 @@ impl PeerReport {
             clock_jump_ms: 0,
             damaged: BTreeSet::new(),
             usual_sync: None,
+            cores: 0,
+            catching_up: false,
         }
     }
 
@@ -316,6 +324,17 @@ impl Fitness {
     /// Whether another node reported recently that it should not lead.
     pub(crate) fn is_unfit(&self, node: NodeId) -> bool {
         self.peers().reports.get(&node).is_some_and(|report| !report.fit && report.is_valid())
+    }
+
+    /// The cores of another node, if it has reported recently.
+    pub(crate) fn cores_of(&self, node: NodeId) -> Option<usize> {
+        self.peers().reports.get(&node).filter(|report| report.is_valid()).map(|report| report.cores)
+    }
+
+    /// Whether another node has just reported that all its replicas have caught up.
+    pub(crate) fn has_caught_up(&self, node: NodeId) -> bool {
+        let peers = self.peers();
+        peers.reports.get(&node).is_some_and(|report| !report.catching_up && report.at.elapsed() < REPORT_FRESH_FOR)
     }
 
     /// Whether the voters have a quorum of fit nodes without `me`, in each of these configurations.

@@ -133,6 +133,8 @@ impl v1::admin_server::Admin for AdminService {
             clock_jump_ms,
             damaged_groups,
             sync_us: fitness.usual_sync().map(|time| time.as_micros() as u64),
+            cores: self.controller.hosting().identity().cores as u32,
+            catching_up: self.controller.hosting().is_catching_up(),
         }))
     }
 

@@ -19,7 +19,7 @@ use crate::groups::core::NodeSignals;
 use crate::groups::directory::{Directory, Request};
 use crate::groups::group::Group;
 use crate::platform::Connect;
-use crate::replicas::{Leads, Refusals, ReplicaCommand, ReplicaStatus};
+use crate::replicas::{Activity, Leads, Refusals, ReplicaCommand, ReplicaStatus};
 use crate::replication::fitness::Fitness;
 use crate::replication::peers::{PeerAddress, Peers};
 
@@ -227,6 +227,14 @@ impl Hosting for Engine {
             }
         };
         self.directory.on(group, status).await.ok()?
+    }
+
+    async fn activity(&self, group: GroupId) -> Option<Activity> {
+        self.directory.on(group, async |group: Rc<Group>| group.activity()).await.ok()?
+    }
+
+    fn is_catching_up(&self) -> bool {
+        !self.signals.catching_up.borrow().is_empty()
     }
 
     async fn command(&self, group: GroupId, command: ReplicaCommand) -> Result<(), Error> {

@@ -114,24 +114,26 @@ impl Node {
         opened: Option<Opened>,
         tls: Option<ClusterTls>,
     ) -> io::Result<Node> {
+        let (dir, mut found) = opened.unzip();
+        let stored = found.iter().flatten().map(|(group, _)| *group).collect();
+        let identity = identity(config, formation, dir.as_ref())?;
+        let config = &NodeConfig { cores: Some(identity.cores), ..config.clone() };
+
         let operations_token =
             OperationsToken::load(config.operations_token_file.as_deref()).map_err(io::Error::other)?;
         operations_token.keep_fresh();
-        let metrics = Metrics::new(config.cores)?;
+        let metrics = Metrics::new(config.cores())?;
         if let Some(tls) = &tls {
             let expiry = metrics.certificate_expires.clone();
             tls.keep_fresh(move |validity| expiry.set(validity.until.0 as f64 / 1000.0));
         }
         let traces = Traces::start("ursula-storage-node", config.otlp_endpoint.as_deref(), 0.0)?;
         let (mailboxes, receivers): (Vec<_>, Vec<_>) =
-            (0..config.cores).map(|_| mpsc::channel(MAILBOX_REQUESTS_MAX)).unzip();
-        let (dir, mut found) = opened.unzip();
-        let stored = found.iter().flatten().map(|(group, _)| *group).collect();
-        let identity = identity(config, formation, dir.as_ref())?;
+            (0..config.cores()).map(|_| mpsc::channel(MAILBOX_REQUESTS_MAX)).unzip();
         let data_groups = identity.groups;
         let directory = Directory::new(data_groups, mailboxes);
         let cluster = identity.cluster;
-        let places = (0..config.cores).map(|_| platform.runtime.place()).collect::<io::Result<Vec<_>>>()?;
+        let places = (0..config.cores()).map(|_| platform.runtime.place()).collect::<io::Result<Vec<_>>>()?;
         let workers = Workers::new(places.iter().filter_map(CoreRuntime::handle).collect());
         let belongs_to = cluster.map(|cluster| cluster.0);
         let peers = Peers::new(identity.node, identity.incarnation, belongs_to, workers.clone(), metrics.clone());
@@ -150,14 +152,14 @@ impl Node {
             Arc::new(SharedTables::new(runtime, platform.sizes, config.table_cache_bytes, data_groups, registry));
         let read_memory = Budget::new(config.read_bytes());
         metrics.read_budget_bytes.set(config.read_bytes() as f64);
-        let mut cores = Vec::with_capacity(config.cores);
-        let mut started = Vec::with_capacity(config.cores);
+        let mut cores = Vec::with_capacity(config.cores());
+        let mut started = Vec::with_capacity(config.cores());
         for (index, (mailbox, place)) in receivers.into_iter().zip(places).enumerate() {
-            let owned = |group: GroupId| core_of(group, config.cores) == index;
+            let owned = |group: GroupId| core_of(group, config.cores()) == index;
             let core = CoreConfig {
                 index,
                 data_groups,
-                hot_bytes: config.hot_bytes() / config.cores,
+                hot_bytes: config.hot_bytes() / config.cores(),
                 queue_bytes: config.queue_bytes(),
                 tables_in_memory_bytes: config.tables_in_memory_bytes(),
                 read_memory: read_memory.clone(),
@@ -437,12 +439,14 @@ fn identity(config: &NodeConfig, formation: Formation, dir: Option<&DataDir>) ->
     let Some(dir) = dir else {
         let (node, incarnation) = (NodeId(config.node_id), runtime::random());
         let groups = config.new_groups(formation);
-        return Ok(Identity { node, incarnation, groups, cluster: None, feature_level, zone });
+        let cores = config.cores_for(formation, groups);
+        return Ok(Identity { node, incarnation, groups, cores, cluster: None, feature_level, zone });
     };
     let stored = dir.identity();
     let cluster = stored.cluster.as_deref().map(str::parse).transpose().map_err(io::Error::other)?;
     let (node, incarnation) = (NodeId(stored.node_id), stored.incarnation);
-    Ok(Identity { node, incarnation, groups: stored.groups, cluster, feature_level, zone })
+    let cores = config.cores_for(formation, stored.groups);
+    Ok(Identity { node, incarnation, groups: stored.groups, cores, cluster, feature_level, zone })
 }
 
 /// An open data directory, and the state that its log holds.

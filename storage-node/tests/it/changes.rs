@@ -187,7 +187,7 @@ async fn the_time_of_an_idle_group_moves_on_request() {
 
 fn config(dir: &Path) -> NodeConfig {
     let data_dir = Some(dir.to_owned());
-    NodeConfig { cores: CORES, groups: Some(GROUPS), data_dir, disk_reserve_bytes: 0, ..NodeConfig::default() }
+    NodeConfig { cores: Some(CORES), groups: Some(GROUPS), data_dir, disk_reserve_bytes: 0, ..NodeConfig::default() }
 }
 
 #[tokio::test]

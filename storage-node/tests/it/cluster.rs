@@ -43,7 +43,7 @@ impl Member {
             node_id: id,
             data_dir: Some(dir.path().to_owned()),
             disk_reserve_bytes: 0,
-            cores: 1,
+            cores: Some(1),
             groups: Some(GROUPS),
             ..config
         };

@@ -42,7 +42,7 @@ impl Machine {
             ..Platform::system(clock.clone())
         };
         let config = NodeConfig {
-            cores: 1,
+            cores: Some(1),
             groups: Some(GROUPS),
             data_dir: Some(PathBuf::from("/data")),
             segment_bytes: SEGMENT_BYTES,

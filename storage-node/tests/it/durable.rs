@@ -17,7 +17,7 @@ const RING_BYTES: usize = 2 << 20;
 
 fn config(dir: &Path) -> NodeConfig {
     NodeConfig {
-        cores: CORES,
+        cores: Some(CORES),
         groups: Some(GROUPS),
         hot_bytes: Some(RING_BYTES),
         data_dir: Some(dir.to_owned()),
@@ -69,7 +69,7 @@ async fn streams_survive_a_restart_with_any_number_of_cores() {
     let keys: Vec<StreamKey> = (0..20).map(|i| key(&format!("stream-{i}"))).collect();
     let mut contents = vec![Vec::new(); keys.len()];
     for (life, cores) in [2, 1, 3, 2].into_iter().enumerate() {
-        let mut world = start(NodeConfig { cores, ..config(dir.path()) }).await;
+        let mut world = start(NodeConfig { cores: Some(cores), ..config(dir.path()) }).await;
         if life == 0 {
             for key in &keys {
                 world.create(key, BINARY).await;
@@ -87,7 +87,7 @@ async fn streams_survive_a_restart_with_any_number_of_cores() {
 #[tokio::test]
 async fn reads_evicted_bytes_from_the_log() {
     let dir = TempDir::new().expect("a directory");
-    let mut world = start(NodeConfig { cores: 1, ..config(dir.path()) }).await;
+    let mut world = start(NodeConfig { cores: Some(1), ..config(dir.path()) }).await;
     let keys: Vec<StreamKey> = (0..4).map(|i| key(&format!("stream-{i}"))).collect();
     for key in &keys {
         world.create(key, BINARY).await;

@@ -43,7 +43,7 @@ impl Machine {
             disk_reserve_bytes: 0,
             segment_bytes: 1 << 20,
             hot_bytes: Some(4 << 20),
-            cores: 1,
+            cores: Some(1),
             groups: Some(GROUP.0),
             ..NodeConfig::default()
         };

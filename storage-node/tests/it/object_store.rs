@@ -26,7 +26,7 @@ const SEGMENTS_MAX: usize = 6;
 
 fn config(dir: &Path) -> NodeConfig {
     NodeConfig {
-        cores: 1,
+        cores: Some(1),
         groups: Some(GROUPS),
         hot_bytes: Some(2 << 20),
         data_dir: Some(dir.join("data")),

@@ -27,7 +27,7 @@ fn safe(name: &str) -> StreamKey {
 /// Offloads only when a reply waits for it.
 fn config(dir: &Path) -> NodeConfig {
     NodeConfig {
-        cores: 1,
+        cores: Some(1),
         groups: Some(GROUPS),
         data_dir: Some(dir.to_owned()),
         disk_reserve_bytes: 0,

@@ -22,7 +22,7 @@ pub(crate) type Streams = BTreeMap<StreamKey, Vec<u8>>;
 
 pub(crate) fn config(dir: &Path) -> NodeConfig {
     NodeConfig {
-        cores: 1,
+        cores: Some(1),
         groups: Some(GROUPS),
         data_dir: Some(dir.join("data")),
         store: Some(url(dir)),

@@ -73,7 +73,7 @@ async fn with_a_slow_disk<T>(op: Option<Op>, read: impl AsyncFnOnce(&mut World) 
 
 fn config() -> NodeConfig {
     NodeConfig {
-        cores: 1,
+        cores: Some(1),
         groups: Some(GROUPS),
         hot_bytes: Some(128 << 10),
         data_dir: Some(PathBuf::from("/data")),

@@ -119,7 +119,7 @@ async fn a_stream_can_retain_several_snapshots() {
 
 fn config(dir: &Path) -> NodeConfig {
     NodeConfig {
-        cores: 1,
+        cores: Some(1),
         groups: Some(GROUPS),
         // Less than one snapshot.
         hot_bytes: Some(2 << 20),

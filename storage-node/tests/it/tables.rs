@@ -35,7 +35,7 @@ async fn start(clock: Arc<ManualClock>, store: Option<Arc<dyn Store>>) -> (Node,
         ..Platform::system(clock)
     };
     let config = NodeConfig {
-        cores: 1,
+        cores: Some(1),
         groups: Some(GROUPS),
         data_dir: Some(PathBuf::from("/data")),
         segment_bytes: 256 << 10,

@@ -185,7 +185,7 @@ async fn a_fork_refers_to_its_source() {
 
 fn config(dir: &Path) -> NodeConfig {
     NodeConfig {
-        cores: 1,
+        cores: Some(1),
         groups: Some(GROUPS),
         hot_bytes: Some(1 << 20),
         data_dir: Some(dir.join("data")),

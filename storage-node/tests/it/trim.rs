@@ -78,7 +78,7 @@ async fn forks_read_bytes_that_their_source_trimmed() {
 
 #[tokio::test]
 async fn trimming_frees_memory() {
-    let config = NodeConfig { cores: 1, groups: Some(GROUPS), hot_bytes: Some(4 << 20), ..NodeConfig::default() };
+    let config = NodeConfig { cores: Some(1), groups: Some(GROUPS), hot_bytes: Some(4 << 20), ..NodeConfig::default() };
     let mut world = World::configured(config, Arc::new(SystemClock)).await;
     let key = key("bounded");
     let Op::Create(bare) = create(&key, BINARY) else { unreachable!() };
@@ -97,7 +97,7 @@ async fn neither_packs_nor_log_retain_trimmed_bytes() {
     const SEGMENT_BYTES: u64 = 24 << 20;
     let dir = TempDir::new().expect("a directory");
     let config = || NodeConfig {
-        cores: 1,
+        cores: Some(1),
         groups: Some(GROUPS),
         hot_bytes: Some(2 << 20),
         data_dir: Some(dir.path().join("data")),

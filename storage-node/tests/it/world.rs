@@ -72,8 +72,11 @@ impl World {
     }
 
     pub(crate) async fn with(hot_bytes: Option<usize>, clock: Arc<dyn Clock>) -> World {
-        World::configured(NodeConfig { cores: CORES, groups: Some(GROUPS), hot_bytes, ..NodeConfig::default() }, clock)
-            .await
+        World::configured(
+            NodeConfig { cores: Some(CORES), groups: Some(GROUPS), hot_bytes, ..NodeConfig::default() },
+            clock,
+        )
+        .await
     }
 
     pub(crate) async fn configured(config: NodeConfig, clock: Arc<dyn Clock>) -> World {

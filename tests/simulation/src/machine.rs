@@ -108,7 +108,7 @@ impl Machine {
             disk_reserve_bytes: 0,
             // Damage must be found by the reads and restarts under test.
             log_scrub_bytes_per_second: 0,
-            cores: plan.cores,
+            cores: Some(plan.cores),
             groups: Some(plan.groups),
             hot_bytes: Some(plan.ring_bytes * plan.cores),
             ..NodeConfig::default()

@@ -153,12 +153,12 @@ impl Import<'_> {
     fn config(&self, path: &Path) -> NodeConfig {
         let config = self.found.backup.server_config(&self.flags.store, &self.flags.from.options.location());
         if self.flags.dry_run {
-            return NodeConfig { store: None, cores: 1, ..config };
+            return NodeConfig { store: None, cores: Some(1), ..config };
         }
         NodeConfig {
             data_dir: Some(UnfinishedDir::staging(path)),
             // Groups import one after the other.
-            cores: 1,
+            cores: Some(1),
             segment_bytes: SEGMENT_BYTES,
             disk_reserve_bytes: DISK_RESERVE_BYTES,
             scrub_interval_ms: 0,

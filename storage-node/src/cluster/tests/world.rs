@@ -19,7 +19,7 @@ use ursula_stream_core::{Answer, Command, State};
 use super::topology_only::TopologyOnly;
 use crate::cluster::{ClusterController, Hosting, Identity};
 use crate::disk::data_dir::{Peer, Standing, Tombstone};
-use crate::replicas::{Lead, Leads, Progress, Refusals, ReplicaCommand, ReplicaStatus, Role};
+use crate::replicas::{Activity, Lead, Leads, Progress, Refusals, ReplicaCommand, ReplicaStatus, Role};
 use crate::replication::fitness::{Fitness, Reason};
 use crate::server::admin::AdminService;
 
@@ -38,6 +38,9 @@ struct Inner {
     groups: BTreeMap<GroupId, Group>,
     meta: Option<State>,
     began: Option<Instant>,
+    /// What clients make each group do in a tick, and in all ticks so far.
+    load: Activity,
+    total: Activity,
 }
 
 /// A clock that advances with the paused time of a test.
@@ -65,6 +68,7 @@ struct Member {
     asked_to_host: u32,
     up: bool,
     refuses_transfers: bool,
+    is_catching_up: bool,
     controller: Option<ClusterController>,
     clock: Arc<RunningClock>,
     cluster: watch::Sender<Option<Arc<Cluster>>>,
@@ -94,6 +98,7 @@ impl World {
             node,
             incarnation: 1000 + id,
             groups: GROUPS,
+            cores: 1,
             cluster: None,
             feature_level: FeatureLevel::LATEST,
             zone: None,
@@ -110,6 +115,7 @@ impl World {
             asked_to_host: 0,
             up: false,
             refuses_transfers: false,
+            is_catching_up: false,
             controller: None,
             clock: Arc::new(RunningClock { at_begin: ManualClock::at(Millis(NOW)), began }),
             cluster: watch::channel(None).0,
@@ -147,6 +153,22 @@ impl World {
         self.kill(id);
         self.lock().nodes.get_mut(&NodeId(id)).expect("a node").identity.zone = zone.parse().ok();
         self.restart(id);
+    }
+
+    /// Restarts a node with so many cores. With none, it reports what 0.4.0 does.
+    pub(super) fn set_cores(&self, id: u64, cores: usize) {
+        self.kill(id);
+        self.lock().nodes.get_mut(&NodeId(id)).expect("a node").identity.cores = cores;
+        self.restart(id);
+    }
+
+    pub(super) fn set_catching_up(&self, id: u64, is_catching_up: bool) {
+        self.lock().nodes.get_mut(&NodeId(id)).expect("a node").is_catching_up = is_catching_up;
+    }
+
+    /// Gives each group so many entries and ops in a second.
+    pub(super) fn set_load(&self, entries: u64, ops: u64) {
+        self.lock().load = Activity { entries: entries / 10, requests: ops / 10, bytes: 0 };
     }
 
     pub(super) fn kill(&self, id: u64) {
@@ -258,6 +280,9 @@ impl World {
 impl Inner {
     /// Simulates replication, elections and the notifications of nodes.
     fn tick(&mut self) {
+        self.total.entries += self.load.entries;
+        self.total.requests += self.load.requests;
+
         let Inner { nodes, groups, meta, .. } = self;
         for (id, group) in groups.iter_mut() {
             let runs = |node: &NodeId| nodes.get(node).is_some_and(|member| member.up && member.hosted.contains(id));
@@ -433,6 +458,14 @@ impl Hosting for Engine {
             ahead: Duration::ZERO,
             damaged_objects: Vec::new(),
         })
+    }
+
+    async fn activity(&self, _: GroupId) -> Option<Activity> {
+        Some(self.world.lock().total)
+    }
+
+    fn is_catching_up(&self) -> bool {
+        self.with(|member| member.is_catching_up)
     }
 
     async fn command(&self, id: GroupId, command: ReplicaCommand) -> Result<(), Error> {

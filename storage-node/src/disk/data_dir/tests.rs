@@ -15,7 +15,7 @@ fn config() -> NodeConfig {
     NodeConfig {
         node_id: 3,
         groups: Some(4),
-        cores: 1,
+        cores: Some(1),
         segment_bytes: 24 << 20,
         disk_reserve_bytes: 0,
         ..NodeConfig::default()
@@ -103,7 +103,7 @@ fn refuses_settings_that_contradict_the_directory() {
 
 #[test]
 fn a_directory_keeps_its_number_of_groups() {
-    let without_groups = NodeConfig { groups: None, cores: 3, ..config() };
+    let without_groups = NodeConfig { groups: None, cores: Some(3), ..config() };
     let dir = made();
     let kept = open(&dir, &without_groups).expect("the directory").identity().groups;
     let new = |formation| {

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::error;
-use ursula_common::GroupId;
+use ursula_common::{GroupId, NodeId};
 use ursula_stream_core::OffloadLag;
 
 use super::log_retention::LogPurger;
 use super::{Core, Hosted, Log, MAINTENANCE_INTERVAL};
+use crate::cluster::Siblings;
 use crate::disk::data_dir::LogNeeds;
 use crate::disk::journal::Journal;
 use crate::disk::record_index::RecordIndex;
@@ -85,7 +86,7 @@ impl Core {
                 leader.maintain(self.signals.has_gateway(), &left);
             } else {
                 group.drop_effects();
-                group.replica.watch_leader(group.id, &self.peers);
+                group.replica.watch_leader(group.id, &self.peers, || self.leaders_of_gathered(group.id));
             }
         }
         self.watch_disk(&hosted);
@@ -94,6 +95,14 @@ impl Core {
         }
         self.limit_tables_in_memory(&hosted);
         self.set_gauges(&hosted, mailbox_requests);
+    }
+
+    /// The order of the leaders of a group and its siblings, if one node leads them all.
+    fn leaders_of_gathered(&self, group: GroupId) -> Option<Vec<NodeId>> {
+        let cluster = self.signals.cluster.borrow().clone()?;
+        let siblings = Siblings::of(&cluster, group, self.directory.cores(), &self.signals.fitness)?;
+
+        siblings.are_gathered(&self.signals.leads.borrow()).then_some(siblings.leaders)
     }
 
     /// Without a data directory, each stream takes memory even if it is empty.

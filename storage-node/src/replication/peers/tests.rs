@@ -335,7 +335,7 @@ async fn reconnects_after_a_restart() {
 
 /// Starts a node on a data directory.
 fn node_on(id: u64, path: &std::path::Path) -> (World, DataDir) {
-    let config = NodeConfig { node_id: id, cores: 1, disk_reserve_bytes: 0, ..NodeConfig::default() };
+    let config = NodeConfig { node_id: id, cores: Some(1), disk_reserve_bytes: 0, ..NodeConfig::default() };
     let platform = Platform::system(Arc::new(ursula_common::clock::SystemClock));
     let (dir, _) =
         DataDir::open(&platform, path, &config, Formation::Member, crate::runtime::random).expect("it opens");

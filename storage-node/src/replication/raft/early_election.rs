@@ -42,8 +42,13 @@ impl EarlyElection {
 
 impl<M: StateMachine> Replica<M> {
     /// Plans an election for the end of the promise if the node of the leader accepts no connection. Must be called
-    /// regularly.
-    pub(crate) fn watch_leader(&self, group: GroupId, peers: &Peers) {
+    /// regularly. `shared_order` returns the order of the next leaders, if the group shares it with others.
+    pub(crate) fn watch_leader(
+        &self,
+        group: GroupId,
+        peers: &Peers,
+        shared_order: impl FnOnce() -> Option<Vec<NodeId>>,
+    ) {
         let lead = self.lead();
         let Some(leader) = lead.leader.filter(|leader| peers.is_down(*leader)) else { return };
         let Some(heard_at) = self.leader_heard_at.get() else { return };
@@ -56,17 +61,28 @@ impl<M: StateMachine> Replica<M> {
             return;
         }
         let voters = self.voters().pop().unwrap_or_default();
-        let followers: Vec<NodeId> = voters.into_iter().filter(|node| *node != leader).collect();
-        let Some(place) = followers.iter().position(|node| *node == peers.node()) else { return };
-        let count = followers.len() as u32;
-        // Spreads the groups over the followers.
-        let turn = (place as u32 + group.0) % count;
+        let followers = voters.into_iter().filter(|node| *node != leader).collect();
+        let followers = in_turn(followers, group, shared_order());
+        let Some(turn) = followers.iter().position(|node| *node == peers.node()) else { return };
+
+        let (turn, count) = (turn as u32, followers.len() as u32);
         let first_at = heard_at + PROMISE + MARGIN + SPACING * turn;
         let attempts = spawn_local(stand(self.raft.clone(), lead.term, first_at, SPACING * count));
         self.early_election.give_way();
         self.early_election.planned_after.set(Some(heard_at));
         self.early_election.attempts.replace(Some(attempts.abort_handle()));
     }
+}
+
+/// The followers in the order of their attempts. Groups without a shared order spread over them.
+fn in_turn(mut followers: Vec<NodeId>, group: GroupId, shared_order: Option<Vec<NodeId>>) -> Vec<NodeId> {
+    if let Some(order) = shared_order {
+        followers.sort_by_key(|node| order.iter().position(|other| other == node).unwrap_or(usize::MAX));
+    } else {
+        let shift = group.0 as usize % followers.len().max(1);
+        followers.rotate_right(shift);
+    }
+    followers
 }
 
 /// Asks for pre-votes in each round until a later term begins.

@@ -23,6 +23,7 @@ fn identity(node: u64, incarnation: u64, cluster: Option<ClusterId>) -> Identity
         node: NodeId(node),
         incarnation,
         groups: GROUPS,
+        cores: 1,
         cluster,
         feature_level: FeatureLevel::LATEST,
         zone: None,

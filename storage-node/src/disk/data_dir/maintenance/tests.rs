@@ -29,7 +29,8 @@ impl World {
 
     fn on(io: FaultIo) -> World {
         let platform = Platform { io: Arc::new(io.clone()), ..Platform::system(Arc::new(SystemClock)) };
-        let config = NodeConfig { cores: CORES, groups: Some(4), segment_bytes: 24 << 20, ..NodeConfig::default() };
+        let config =
+            NodeConfig { cores: Some(CORES), groups: Some(4), segment_bytes: 24 << 20, ..NodeConfig::default() };
         let config = NodeConfig { disk_reserve_bytes: 0, ..config };
         let (dir, _) = DataDir::open(&platform, Path::new("data"), &config, crate::Formation::Member, || 7)
             .expect("a data directory");

@@ -253,7 +253,7 @@ pub(super) fn open(disk: &FaultIo, groups: u32) -> impl FnMut(GroupId) -> Storag
     let config = NodeConfig {
         segment_bytes: 1 << 20,
         disk_reserve_bytes: 0,
-        cores: 1,
+        cores: Some(1),
         groups: Some(groups),
         ..NodeConfig::default()
     };
@@ -347,7 +347,7 @@ impl World {
             loop {
                 sleep(UPKEEP_INTERVAL).await;
                 for (group, replica) in (0..).zip(&kept) {
-                    replica.watch_leader(GroupId(group), &watched);
+                    replica.watch_leader(GroupId(group), &watched, || None);
                     replica.run_maintenance().await;
                 }
             }
