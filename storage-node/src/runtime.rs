@@ -1,6 +1,7 @@
 //! Runs cores, log writers and blocking calls: on threads, or as tasks of a simulation. Other modules do not know the
 //! difference.
 
+mod flush;
 mod slice;
 
 use std::any::Any;
@@ -15,6 +16,8 @@ use tokio::time::sleep;
 use ursula_common::GroupId;
 use ursula_common::task::spawn_local;
 use ursula_wal::{Batch, Poisoned, Writer};
+
+pub(crate) use flush::{next_flush, read_at_flush};
 
 /// How a node runs its work. Cheap to clone.
 #[derive(Clone)]
@@ -247,7 +250,7 @@ where
     });
     // Polling the set as a future is fair to its tasks; `LocalSet::block_on` is not.
     tokio::select! {
-        () = tasks => {}
+        () = flush::run_with_flushes(tasks) => {}
         _ = is_done => {}
     }
 }

@@ -12,7 +12,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use metrics::Histogram;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 use tracing::error;
 use ursula_common::task::spawn_local;
@@ -20,7 +19,7 @@ use ursula_common::{GroupId, Offset, StreamId};
 use ursula_wal::{Appender, Location, LogDir, Metadata, ReadError, SegmentId};
 
 use crate::disk::syncs::RecentSyncs;
-use crate::runtime::{LogWriter, Runtime, Work};
+use crate::runtime::{LogWriter, Runtime, Work, next_flush};
 
 /// New entries wait for the current batch only until it has taken this long: other replicas may commit them meanwhile.
 const IDLE_WAIT_MAX: Duration = Duration::from_millis(20);
@@ -300,7 +299,7 @@ impl Journal {
     async fn run(self, mut writer: LogWriter) {
         loop {
             // Lets other tasks of this core append to this batch first.
-            yield_now().await;
+            next_flush().await;
             let waiting = std::mem::take(&mut *self.inner.waiting.borrow_mut());
             if waiting.is_empty() {
                 // Records without a waiter go with the next batch: a write of their own would only delay that.

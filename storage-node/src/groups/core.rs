@@ -230,6 +230,7 @@ impl Core {
         match request {
             Request::Propose(proposals) => proposals.into_iter().for_each(|each| self.propose(each)),
             Request::Peers(questions) => questions.into_iter().for_each(|question| self.answer(question)),
+            Request::Link(start) => start(Box::new(move |question| core.answer(question))),
             Request::Install(snapshot) => self.install(snapshot),
             Request::Run(group, work) => {
                 if let Some(group) = self.group(group) {

@@ -27,6 +27,8 @@ pub(crate) enum Request {
     Propose(Vec<Proposal>),
     /// Answer Raft messages of another node.
     Peers(Vec<InboundRequest>),
+    /// Start the receiver of a link, which has this core answer requests without the mailbox.
+    Link(Box<dyn FnOnce(Answer) + Send>),
     /// Install a snapshot from another node.
     Install(InboundSnapshot),
     /// Run a closure on a group. A core without a replica of the group drops it.
@@ -38,6 +40,9 @@ pub(crate) enum Request {
     /// Seal the segment that the core writes, if it is before this one.
     Seal(SegmentId, oneshot::Sender<io::Result<()>>),
 }
+
+/// Answers a Raft message for a group of the calling core.
+pub(crate) type Answer = Box<dyn Fn(InboundRequest)>;
 
 /// Handle to all cores. Cheap to clone.
 #[derive(Clone)]
@@ -121,6 +126,11 @@ impl Directory {
     pub(crate) async fn ask(&self, core: usize, questions: Vec<InboundRequest>) {
         // A stopped core drops the messages. That sends a refusal for each.
         drop(self.0.cores[core].send(Request::Peers(questions)).await);
+    }
+
+    /// Calls `start` on a core, unless that has stopped.
+    pub(crate) async fn start_link(&self, core: usize, start: impl FnOnce(Answer) + Send + 'static) {
+        drop(self.0.cores[core].send(Request::Link(Box::new(start))).await);
     }
 
     /// Sends a snapshot from another node to the core of its group; waits while its mailbox is full.

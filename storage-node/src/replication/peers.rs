@@ -3,6 +3,7 @@
 //! Knows nothing of Raft except the messages that it carries between groups.
 
 mod address;
+mod cores;
 mod error;
 mod inbound;
 mod link;
@@ -21,13 +22,14 @@ use tonic::metadata::MetadataMap;
 use tracing::warn;
 use ursula_common::logs::LoggedReasons;
 use ursula_common::workers::Workers;
-use ursula_common::{Error, NodeId, Zone};
+use ursula_common::{Error, GroupId, NodeId, Zone};
 use ursula_proto::{Handshake, NodeChannel, PROTOCOL, PROTOCOL_MIN, PeerClient};
 
 use crate::metrics::Metrics;
 pub(crate) use address::PeerAddress;
 pub(crate) use error::PeerError;
 pub(crate) use inbound::{InboundRequest, InboundSnapshot, QueuedReply, Responder, SnapshotPart};
+use link::Links;
 pub(crate) use link::{FRAME_MESSAGES_MAX, Link, PendingReply, Priority, QueueSpace};
 pub(crate) use reach::{describe, reach};
 pub(crate) use starts::is_followed;
@@ -57,6 +59,8 @@ struct AddressBook {
     cluster: Option<u128>,
     /// The zone of this node.
     zone: Option<Zone>,
+    /// The number of its cores, if they serve links themselves.
+    cores: Option<usize>,
     /// Grows with each change.
     version: u64,
     peers: BTreeMap<NodeId, KnownPeer>,
@@ -64,12 +68,9 @@ struct AddressBook {
 
 struct KnownPeer {
     address: PeerAddress,
-    urgent: Link,
-    bulk: Link,
+    links: Links,
     /// For unary calls.
     calls: Option<NodeChannel>,
-    /// Both links end when this sender is dropped.
-    _running: tokio::sync::watch::Sender<()>,
 }
 
 impl Peers {
@@ -111,15 +112,12 @@ impl Peers {
         if node == self.node() || book.peers.get(&node).is_some_and(|peer| peer.address == address) {
             return;
         }
-        let (running, stop) = tokio::sync::watch::channel(());
-        let start = |priority| Link::start(&self.0, node, address.clone(), priority, stop.clone());
         let calls = {
             let _runtime = self.0.workers.next().enter();
             address.connect()
         };
-        let (urgent, bulk) = (start(Priority::Urgent), start(Priority::Bulk));
-        let peer = KnownPeer { urgent, bulk, calls, address, _running: running };
-        book.peers.insert(node, peer);
+        let links = Links::start(&self.0, node, &address, book.cores.unwrap_or(1));
+        book.peers.insert(node, KnownPeer { links, calls, address });
         book.version += 1;
     }
 
@@ -130,17 +128,14 @@ impl Peers {
         book.version += 1;
     }
 
-    /// The link to a node.
+    /// The link of a group to a node.
     ///
     /// # Errors
     /// If its address is unknown.
-    pub(crate) fn link(&self, node: NodeId, priority: Priority) -> Result<Link, PeerError> {
+    pub(crate) fn link(&self, node: NodeId, group: GroupId, priority: Priority) -> Result<Link, PeerError> {
         let book = self.read();
         let peer = book.peers.get(&node).ok_or_else(|| unknown_address(node))?;
-        Ok(match priority {
-            Priority::Urgent => peer.urgent.clone(),
-            Priority::Bulk => peer.bulk.clone(),
-        })
+        Ok(peer.links.of(group, priority).clone())
     }
 
     /// The threads that run the links.
@@ -150,7 +145,7 @@ impl Peers {
 
     /// Whether this node cannot connect to a known node. That proves nothing about the process there.
     pub(crate) fn is_down(&self, node: NodeId) -> bool {
-        self.read().peers.get(&node).is_some_and(|peer| peer.urgent.is_down())
+        self.read().peers.get(&node).is_some_and(|peer| peer.links.urgent.is_down())
     }
 
     /// A client for unary calls to a node, if its address is known.
@@ -163,7 +158,8 @@ impl Peers {
         if !self.is_down(node) {
             return self.client(node);
         }
-        let third = self.read().peers.values().find(|peer| !peer.urgent.is_down()).and_then(|peer| peer.calls.clone());
+        let third =
+            self.read().peers.values().find(|peer| !peer.links.urgent.is_down()).and_then(|peer| peer.calls.clone());
         match third {
             Some(channel) => Some(ursula_proto::peer_client(ursula_proto::forwarded_by(channel))),
             None => self.client(node),

@@ -138,6 +138,7 @@ impl Node {
         let belongs_to = cluster.map(|cluster| cluster.0);
         let peers = Peers::new(identity.node, identity.incarnation, belongs_to, workers.clone(), metrics.clone());
         peers.set_zone(identity.zone.clone());
+        peers.set_cores(identity.cores);
         let remedy = crate::disk::data_dir::replica_remedy(config, formation).into();
         let signals = NodeSignals::new(cluster, Fitness::new(platform.clock.clone(), &metrics.registry), remedy);
         let network = platform.runtime.network();

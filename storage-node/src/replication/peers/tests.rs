@@ -67,7 +67,7 @@ fn granted() -> Body {
 }
 
 async fn ask(peers: &Peers, to: u64, body: Body) -> Result<Body, PeerError> {
-    let link = peers.link(NodeId(to), Priority::Urgent)?;
+    let link = peers.link(NodeId(to), GroupId(1), Priority::Urgent)?;
     let room = link.reserve(0).await;
     link.send(GroupId(1), body, room).await
 }
@@ -94,7 +94,7 @@ async fn compresses(one: &World, two: &mut World) -> bool {
     let before = sent_bytes();
     let entry = Entry { batch: Some(vec![7; 1000].into()), ..Entry::default() };
     let append = Body::Append(Append { entries: vec![entry], ..Append::default() });
-    let link = one.peers.link(NodeId(2), Priority::Bulk).expect("a link");
+    let link = one.peers.link(NodeId(2), GroupId(1), Priority::Bulk).expect("a link");
     drop(link.send(GroupId(1), append.clone(), link.reserve(1000).await));
     assert_eq!(two.requests().await[0].body, append);
     sent_bytes() - before < 1000
@@ -125,7 +125,7 @@ async fn negotiates_compression_again_for_each_connection() {
         two.peers.set_zone(zone.parse().ok());
         // A refusal ends the connection.
         two.peers.join(CLUSTER + 1);
-        let link = one.peers.link(NodeId(2), Priority::Bulk).expect("a link");
+        let link = one.peers.link(NodeId(2), GroupId(1), Priority::Bulk).expect("a link");
         assert!(link.send(GroupId(1), ballot(1), link.reserve(0).await).await.is_err());
         two.peers.join(CLUSTER);
         sleep(PATIENCE).await;
@@ -137,7 +137,7 @@ async fn negotiates_compression_again_for_each_connection() {
 async fn batches_queued_requests_and_accepts_replies_in_any_order() {
     let (one, mut two) = (node(1, 10, Some(CLUSTER)), node(2, 20, Some(CLUSTER)));
     one.peers.set(NodeId(2), two.address(20));
-    let link = one.peers.link(NodeId(2), Priority::Bulk).expect("a link");
+    let link = one.peers.link(NodeId(2), GroupId(1), Priority::Bulk).expect("a link");
     let mut replies = Vec::new();
     for term in 0..5 {
         let room = link.reserve(0).await;
@@ -159,7 +159,7 @@ async fn batches_queued_requests_and_accepts_replies_in_any_order() {
 async fn frames_are_bounded_in_bytes_and_requests() {
     let (one, mut two) = (node(1, 10, Some(CLUSTER)), node(2, 20, Some(CLUSTER)));
     one.peers.set(NodeId(2), two.address(20));
-    let link = one.peers.link(NodeId(2), Priority::Bulk).expect("a link");
+    let link = one.peers.link(NodeId(2), GroupId(1), Priority::Bulk).expect("a link");
     let mut replies = Vec::new();
     for _ in 0..5 {
         let room = link.reserve(400 << 10).await;
@@ -184,7 +184,7 @@ async fn queued_requests_are_bounded_in_bytes() {
     let one = node(1, 10, Some(CLUSTER));
     let two = node(2, 20, Some(CLUSTER));
     one.peers.set(NodeId(2), two.address(20));
-    let link = one.peers.link(NodeId(2), Priority::Bulk).expect("a link");
+    let link = one.peers.link(NodeId(2), GroupId(1), Priority::Bulk).expect("a link");
     let mut rooms = Vec::new();
     while let Some(room) = link.try_reserve(10 << 20) {
         rooms.push(room);
@@ -254,7 +254,7 @@ async fn reconnects_to_a_new_address() {
     let (one, mut two) = (node(1, 10, Some(CLUSTER)), node(2, 20, Some(CLUSTER)));
     let old = node(2, 19, Some(CLUSTER));
     one.peers.set(NodeId(2), old.address(19));
-    let link = one.peers.link(NodeId(2), Priority::Urgent).expect("a link");
+    let link = one.peers.link(NodeId(2), GroupId(1), Priority::Urgent).expect("a link");
     let room = link.reserve(0).await;
     let lost = link.send(GroupId(1), ballot(1), room);
     sleep(Duration::from_secs(1)).await;

@@ -69,7 +69,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 impl Client {
     /// The link for requests that keep or win leadership.
     fn link(&self, priority: Priority) -> Result<Link, PeerError> {
-        if self.muted.get() { Err(muted()) } else { self.peers.link(self.target, priority) }
+        if self.muted.get() { Err(muted()) } else { self.peers.link(self.target, self.group, priority) }
     }
 
     /// Sends a request without entries, within the timeout that openraft gives.
@@ -142,7 +142,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         // The vote for itself is already on disk: the pre-vote decided whether to stand.
-        let link = self.peers.link(self.target, Priority::Urgent);
+        let link = self.peers.link(self.target, self.group, Priority::Urgent);
         self.ballot(link, Body::Vote(ballot_to_wire(&request)), &option).await
     }
 
@@ -177,7 +177,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         // A muted replica may give leadership away.
-        let link = self.peers.link(self.target, Priority::Urgent).map_err(failed)?;
+        let link = self.peers.link(self.target, self.group, Priority::Urgent).map_err(failed)?;
         match self.ask(link, Body::Transfer(transfer_to_wire(&request)), &option).await.map_err(failed)? {
             Body::Transferred(_) => Ok(Ok(())),
             _ => Err(failed(PeerError::Malformed)),

@@ -1,5 +1,5 @@
-//! The receiving end of a link. Requests go to the cores of their groups; each frame back holds all replies that are
-//! ready.
+//! The receiving end of a link. The core of its groups reads it, if they have one core; other requests go through
+//! mailboxes. Each frame back holds all replies that are ready.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use futures_util::{StreamExt, stream};
 use tokio::sync::{Semaphore, mpsc};
 use tonic::{Status, Streaming};
 use tracing::debug;
-use ursula_common::task::spawn;
+use ursula_common::task::{spawn, spawn_local};
 use ursula_common::{GroupId, NodeId};
 use ursula_proto::compression::Decompressor;
 use ursula_proto::in_process::Messages;
@@ -17,6 +17,7 @@ use ursula_proto::{Handshake, Starts, refusal};
 
 use crate::groups::directory::Directory;
 use crate::replication::peers::{FRAME_MESSAGES_MAX, InboundRequest, Peers, QueuedReply, Responder};
+use crate::runtime::read_at_flush;
 
 /// Requests of one link in flight. Beyond it the link is not read.
 const IN_FLIGHT_MAX: usize = 4096;
@@ -25,18 +26,26 @@ const _: () = assert!(FRAME_MESSAGES_MAX < IN_FLIGHT_MAX);
 const FRAME_REPLIES_MAX: usize = 1024;
 
 /// Serves a link until the other node closes it or may no longer call.
-pub(super) fn open(frames: Streaming<Frame>, caller: Handshake, peers: Peers, directory: Directory) -> Messages<Frame> {
+pub(super) async fn open(
+    frames: Streaming<Frame>,
+    caller: Handshake,
+    core: Option<usize>,
+    peers: Peers,
+    directory: Directory,
+) -> Messages<Frame> {
     let (replies, ready) = mpsc::unbounded_channel();
     let (probe, probes) = mpsc::channel(1);
     let (failed, failure) = mpsc::channel(1);
-    spawn(async move {
-        let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-        let requests = Receiver { caller, peers, directory, replies, in_flight, probe };
-        if let Err(status) = requests.run(frames).await {
-            drop(failed.send(status).await);
-        }
-    });
-    stream::unfold((ready, probes, failure), next_frame).boxed()
+    let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+    let receiver = Receiver { caller, peers, directory: directory.clone(), replies, in_flight, probe, failed };
+    let answers = stream::unfold((ready, probes, failure), next_frame).boxed();
+
+    let Some(core) = core else {
+        spawn(receiver.run(frames, None::<(usize, fn(InboundRequest))>));
+        return answers;
+    };
+    directory.start_link(core, move |answer| drop(spawn_local(receiver.run(frames, Some((core, answer)))))).await;
+    read_at_flush(answers).boxed()
 }
 
 struct Receiver {
@@ -46,10 +55,22 @@ struct Receiver {
     replies: mpsc::UnboundedSender<QueuedReply>,
     in_flight: Arc<Semaphore>,
     probe: mpsc::Sender<()>,
+    failed: mpsc::Sender<Status>,
 }
 
 impl Receiver {
-    async fn run(self, mut frames: Streaming<Frame>) -> Result<(), Status> {
+    /// `here` is the core on which this runs, and the way to its groups.
+    async fn run(self, frames: Streaming<Frame>, here: Option<(usize, impl Fn(InboundRequest))>) {
+        if let Err(status) = self.receive(frames, here.as_ref()).await {
+            drop(self.failed.send(status).await);
+        }
+    }
+
+    async fn receive(
+        &self,
+        mut frames: Streaming<Frame>,
+        here: Option<&(usize, impl Fn(InboundRequest))>,
+    ) -> Result<(), Status> {
         let mut version = None;
         let mut decompressor = Decompressor::default();
         loop {
@@ -80,11 +101,11 @@ impl Receiver {
                 // A probe that is still pending has the same effect.
                 let _ = self.probe.try_send(());
             }
-            self.distribute(frame).await?;
+            self.distribute(frame, here).await?;
         }
     }
 
-    async fn distribute(&self, frame: Frame) -> Result<(), Status> {
+    async fn distribute(&self, frame: Frame, here: Option<&(usize, impl Fn(InboundRequest))>) -> Result<(), Status> {
         if frame.messages.len() > FRAME_MESSAGES_MAX {
             return Err(refusal("a frame has more requests than a node accepts"));
         }
@@ -95,7 +116,12 @@ impl Receiver {
             let permit = self.in_flight.clone().acquire_owned().await.expect("invariant: never closed");
             let reply = Responder::new(id, group, self.replies.clone(), permit);
             let inbound = InboundRequest { from: NodeId(self.caller.from), group, body, reply };
-            cores.entry(self.directory.core_of(group)).or_default().push(inbound);
+
+            let core = self.directory.core_of(group);
+            match here {
+                Some((own, answer)) if *own == core => answer(inbound),
+                Some(_) | None => cores.entry(core).or_default().push(inbound),
+            }
         }
         for (core, requests) in cores {
             // A core that has stopped drops the requests, and each drop sends a refusal.

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
-use tokio::task::yield_now;
 use tonic::Status;
 use tracing::debug;
 use ursula_common::limits::{FRAME_OPS_MAX, SESSION_RESULTS_MAX};
@@ -25,7 +24,7 @@ use super::Messages;
 use crate::groups::directory::{Directory, Request};
 use crate::groups::proposal::{LaneOp, Proposal, ReplyTo};
 use crate::metrics::Metrics;
-use crate::runtime::core_of;
+use crate::runtime::{core_of, read_at_flush};
 
 /// Limit of unanswered ops on a lane. Several groups may stall, each with a full session, without blocking the
 /// others.
@@ -78,7 +77,7 @@ pub(super) fn open(
         credit_bytes: CREDIT_BYTES as u64,
         ..v1::ReplyBatch::default()
     };
-    let replies = stream::unfold(outgoing, next_frame);
+    let replies = read_at_flush(stream::unfold(outgoing, next_frame).boxed());
     stream::once(async { Ok(hello) }).chain(replies).boxed()
 }
 
@@ -187,12 +186,6 @@ async fn next_frame(mut outgoing: Outgoing) -> Option<(Result<v1::ReplyBatch, St
     }
     if answered.is_empty() {
         return None;
-    }
-    if in_flight.ops.load(Ordering::Relaxed) > answered.len() {
-        // A core that is sending replies will send more; they join this frame.
-        yield_now().await;
-        let room = FRAME_OPS_MAX - answered.len();
-        answered.extend(std::iter::from_fn(|| ready.try_recv().ok()).take(room));
     }
     let bytes = answered.iter().map(|(op, _)| op.bytes).sum();
     in_flight.ops.fetch_sub(answered.len(), Ordering::Relaxed);

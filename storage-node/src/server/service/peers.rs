@@ -48,7 +48,12 @@ impl v1::peer_server::Peer for PeerService {
         self.peers.merge_caller_starts(&caller, request.metadata()).await?;
         let (peers, directory) = (self.peers.clone(), self.directory.clone());
         let shares_zone = self.peers.shares_zone(request.metadata());
-        let mut answer = Response::new(exchange::open(request.into_inner(), caller, peers, directory));
+        let core = self.peers.core_of_link(request.metadata());
+
+        let mut answer = Response::new(exchange::open(request.into_inner(), caller, core, peers, directory).await);
+        if let Some(core) = core {
+            self.peers.write_thread(core, answer.metadata_mut());
+        }
         self.peers.write_starts(answer.metadata_mut());
         if self.accepts_compression && !shares_zone {
             compression::accept(answer.metadata_mut());
