@@ -4,6 +4,7 @@
 //! proposer.
 
 mod answer;
+mod apply_batches;
 mod catch_up;
 mod channels;
 mod checkpoints;
@@ -51,6 +52,7 @@ use crate::disk::record_index::{GroupIndex, LoggedEntry, RecordIndex};
 use crate::disk::tables::Tables;
 use crate::replication::peers::Peers;
 use crate::replication::transfer::Ranges;
+use apply_batches::ApplyBatch;
 use catch_up::CatchUp;
 use checkpoints::Disk;
 use config::{CONFIRM_TIMEOUT, READ_LEASE, config};
@@ -114,6 +116,7 @@ pub(crate) struct Replica<M: StateMachine> {
     leader_heard_at: Cell<Option<Instant>>,
     early_election: Rc<EarlyElection>,
     catch_up: Cell<CatchUp>,
+    apply_batch: RefCell<ApplyBatch>,
     /// The entry that the log must reach before the replica votes: it lacks entries that were acknowledged here.
     forgotten: Rc<Cell<Option<Tombstone>>>,
     /// While fenced, the replica refuses all requests of others: it may be about to be deleted.
@@ -202,6 +205,7 @@ impl<M: StateMachine> Replica<M> {
             early_election: Rc::default(),
             // A new replica is a learner until its leader knows that it has caught up, or its group is new.
             catch_up: Cell::new(if was_here { CatchUp::Waiting } else { CatchUp::Done }),
+            apply_batch: RefCell::default(),
             forgotten,
             fenced,
             requests,

@@ -4,6 +4,7 @@ use std::io;
 use std::rc::Rc;
 use std::task::{Context, Waker};
 
+use bytes::Bytes;
 use openraft::alias::VoteOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{LogIdOptionExt, Snapshot};
@@ -67,6 +68,7 @@ impl<M: StateMachine> Replica<M> {
     }
 
     fn append(&self, append: Append, reply: Responder) {
+        let bytes = append.entries.iter().filter_map(|entry| entry.batch.as_ref()).map(Bytes::len).sum();
         let mut request = match append_from_wire(append) {
             Ok(request) => request,
             Err(error) => return reply.refuse(Reason::Unknown, error.to_string()),
@@ -82,7 +84,8 @@ impl<M: StateMachine> Replica<M> {
                 self.catch_up.set(self.catch_up.get().heard(Commit { index: commit.index, heard_at }));
             }
         }
-        if self.apply_backlog() > APPLY_BACKLOG_MAX {
+        let is_batch_due = self.apply_batch.borrow_mut().add(bytes, Instant::now());
+        if !is_batch_due || self.apply_backlog() > APPLY_BACKLOG_MAX {
             request.leader_commit = None;
         }
         let raft = self.raft.clone();
