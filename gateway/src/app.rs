@@ -15,6 +15,7 @@ use ursula_protocol::Cors;
 use ursula_tls::{Acceptor, ClusterTls, Validity};
 use ursula_webhooks::Internet;
 
+use crate::cluster::lanes::LaneThreads;
 use crate::cluster::pages::PageReader;
 use crate::cluster::view::Connect;
 use crate::cluster::{Cluster, Seed};
@@ -82,7 +83,7 @@ impl Gateway {
     /// # Errors
     /// If metrics, traces, the certificate, `token_keys`, `trusted_proxies` or `allowed_origins` cannot be set up.
     pub fn start(config: GatewayConfig, seeds: Vec<Seed>, clock: Arc<dyn Clock>) -> io::Result<Gateway> {
-        Gateway::start_over(config, seeds, Arc::new(ursula_proto::remote), clock)
+        Gateway::start_over(config, seeds, Arc::new(ursula_proto::remote), None, clock)
     }
 
     /// Like [`Gateway::start`]; `connect` opens channels to nodes that are not seeds.
@@ -93,12 +94,17 @@ impl Gateway {
         config: GatewayConfig,
         seeds: Vec<Seed>,
         connect: Arc<Connect>,
+        lane_threads: Option<LaneThreads>,
         clock: Arc<dyn Clock>,
     ) -> io::Result<Gateway> {
         let executor = Executor::Threads(BackgroundThreads::new(config.fold_threads));
         let network = Arc::new(Internet);
         let subscription_sizes = ursula_subscriptions::Sizes::default();
-        Gateway::start_on(config, seeds, Platform { connect, clock, network, executor, subscription_sizes })
+        Gateway::start_on(
+            config,
+            seeds,
+            Platform { connect, lane_threads, clock, network, executor, subscription_sizes },
+        )
     }
 
     /// Like [`Gateway::start`], on any platform.
@@ -106,11 +112,11 @@ impl Gateway {
     /// # Errors
     /// Those of [`Gateway::start`].
     pub fn start_on(config: GatewayConfig, seeds: Vec<Seed>, platform: Platform) -> io::Result<Gateway> {
-        let Platform { connect, clock, network, executor, subscription_sizes } = platform;
+        let Platform { connect, lane_threads, clock, network, executor, subscription_sizes } = platform;
         let metrics = Metrics::new(&config)?;
         let tls = acceptor(&config, &metrics).map_err(io::Error::other)?;
         let (time, bytes) = (config.op_timeout(), config.upload_bytes_max);
-        let cluster = Cluster::start(seeds, connect, rand::random(), time, bytes, metrics.clone());
+        let cluster = Cluster::start(seeds, connect, lane_threads, rand::random(), time, bytes, metrics.clone());
         let turns = Turns::new(executor.clone(), config.fold_threads);
         let hub = Hub::new(cluster.clone(), config.tail_bytes_max, turns.clone(), clock.clone(), metrics.clone());
         let uploads = Budget::new(config.upload_bytes_max);

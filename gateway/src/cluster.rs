@@ -49,7 +49,7 @@ pub(crate) use cursor::{ChangeCursor, ChangeSearch, Changes};
 pub(crate) use feed::{AfterFeed, FeedConsumer, FeedEvents};
 use hedged_read::{GroupRead, ReadCandidate};
 use jitter::Jitter;
-use lanes::{Lanes, SessionClass};
+use lanes::{LaneThreads, Lanes, SessionClass};
 use link::{NodeLink, RangeRequest, ReadRange, StreamSnapshots};
 use routes::Routes;
 use topology::TopologyFollower;
@@ -111,6 +111,7 @@ impl Cluster {
     pub(crate) fn start(
         seeds: Vec<Seed>,
         connect: Arc<Connect>,
+        lane_threads: Option<LaneThreads>,
         seed: u64,
         op_timeout: Duration,
         op_bytes_max: usize,
@@ -123,7 +124,8 @@ impl Cluster {
         let follower = spawn(follower.run());
         let contact = Arc::new(ContactWatch::new());
         let routes = spawn(Routes::new(views.clone(), contact.clone(), metrics.clone()).run());
-        let lanes = Lanes::start(views.clone(), op_bytes_max, leaderless, jitter.clone(), metrics.clone());
+        let lanes =
+            Lanes::start(views.clone(), lane_threads, op_bytes_max, leaderless, jitter.clone(), metrics.clone());
         let settings = SettingsCache::new();
         Cluster(Arc::new(Inner { views, lanes, settings, contact, follower, routes, op_timeout, jitter, metrics }))
     }
@@ -184,7 +186,7 @@ impl Cluster {
             }
             let group = key.map_or(Some(GroupId::META), |key| view.group_of(key));
             let group = group.filter(|group| view.placement(*group).is_some()).ok_or(Error::Unavailable)?;
-            match self.0.lanes.submit((group, class), op, deadline).await {
+            match self.0.lanes.submit((group, class), view.core_of(group), op, deadline).await {
                 // The group is gone: the topology has changed.
                 Err(Error::NotLeader { .. }) if Instant::now() < deadline => {}
                 // The group may have a larger part of the quota now.

@@ -156,7 +156,7 @@ cluster_settings! {
     "Resources" {
         /// Threads that serve connections, 1 to 256.
         ///
-        /// On a machine without other programs, one thread per processor serves more requests, each at a slightly higher cost.
+        /// With three or more, a quarter of them only carry ops to the nodes. On a machine without other programs, one thread per processor serves more requests, each at a slightly higher cost.
         threads: usize = Resources::of_process().threads(), default "three quarters of the processors, at least 1";
         /// Open connections of clients. More wait in the backlog of the system.
         ///

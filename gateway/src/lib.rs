@@ -22,6 +22,7 @@ mod services;
 pub use crate::http::server::{serve, serve_socket};
 pub use app::Gateway;
 pub use cluster::Seed;
+pub use cluster::lanes::LaneThreads;
 pub use cluster::view::Connect;
 pub use config::{GatewayConfig, GatewayFlags, TokenProvider};
 pub use platform::{Executor, Platform};

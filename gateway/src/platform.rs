@@ -9,6 +9,7 @@ use ursula_common::Clock;
 use ursula_common::workers::BackgroundThreads;
 use ursula_webhooks::Network;
 
+use crate::cluster::lanes::LaneThreads;
 use crate::cluster::view::Connect;
 pub(crate) use turns::Turns;
 
@@ -16,6 +17,8 @@ pub(crate) use turns::Turns;
 pub struct Platform {
     /// Opens channels to storage nodes that are not seeds.
     pub connect: Arc<Connect>,
+    /// Without them, the lanes run where the gateway is started.
+    pub lane_threads: Option<LaneThreads>,
     /// The time of day.
     pub clock: Arc<dyn Clock>,
     /// Connects to the receivers of webhooks.

@@ -1,5 +1,6 @@
 //! A gateway as a process: arguments, settings, signals.
 
+use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use ursula_common::{config, logs};
 use ursula_proto::Dialer;
 use ursula_tls::ClusterTls;
 
-use crate::{Gateway, GatewayConfig, GatewayFlags, Seed, serve};
+use crate::{Gateway, GatewayConfig, GatewayFlags, LaneThreads, Seed, serve};
 
 /// The command line.
 #[derive(Debug, clap::Args)]
@@ -43,18 +44,24 @@ async fn serve_until_signal(mut settings: GatewayConfig) -> Result<(), Failure> 
     }
     let tls = ClusterTls::load(&settings.cluster_tls())?;
     let dialer = Dialer::new(tls.clone());
+    let nodes = settings.nodes.join(",");
+    let (workers, lane_threads) = start_threads(settings.threads, dialer.clone())?;
+
+    // The connections for reads and tails take the threads in turn.
+    let threads = workers.clone();
+    let connect = Arc::new(move |address: &str| {
+        let _thread = threads.next().enter();
+        dialer.channel(address)
+    });
     let seed = |name: &String| {
-        let channel = dialer.channel(name).map_err(|error| format!("{name} is not a host:port: {error}"))?;
+        let channel = connect(name).map_err(|error| format!("{name} is not a host:port: {error}"))?;
         Ok::<_, String>(Seed { name: name.clone(), channel })
     };
-    let nodes = settings.nodes.join(",");
-    let workers = Workers::start(settings.threads)?;
+    let seeds = settings.nodes.iter().map(seed).collect::<Result<_, _>>()?;
+
     // The gateway's own tasks run on a thread that serves connections, which saves wake-ups.
     let gateway = workers.enter_first(|| {
-        let seeds = settings.nodes.iter().map(seed).collect::<Result<_, _>>()?;
-        let connect = dialer.clone();
-        let connect = Arc::new(move |address: &str| connect.channel(address));
-        let gateway = Gateway::start_over(settings, seeds, connect, Arc::new(SystemClock))?;
+        let gateway = Gateway::start_over(settings, seeds, connect, lane_threads, Arc::new(SystemClock))?;
         tls.iter().for_each(|tls| gateway.keep_fresh(tls));
         Ok::<_, Failure>(gateway)
     })?;
@@ -65,4 +72,15 @@ async fn serve_until_signal(mut settings: GatewayConfig) -> Result<(), Failure> 
         info!("stopping");
     };
     Ok(serve(gateway, listener, operations, workers, shutdown).await?)
+}
+
+/// Starts the threads for clients, and those for lanes. Lanes are a quarter of the work for plain appends. With one or two
+/// threads, they share the first one with its clients.
+fn start_threads(count: usize, dialer: Dialer) -> io::Result<(Workers, Option<LaneThreads>)> {
+    let mut for_clients = Workers::start(count)?.all().to_vec();
+    let runtimes = for_clients.split_off(count - (count + 1) / 4);
+
+    let connect = Arc::new(move |address: &str| dialer.channel(address));
+    let lane_threads = (!runtimes.is_empty()).then(|| LaneThreads { runtimes, connect });
+    Ok((Workers::new(for_clients), lane_threads))
 }

@@ -1,15 +1,17 @@
 //! Sends ops to the storage nodes, and retries them until they are answered.
 //!
 //! Ops are numbered in a session of their group, not of a node. An op without an answer is sent again under its
-//! number, to the leader of that moment, and is applied once. One task owns all sessions and one lane to each node,
-//! and sends all queued ops in one frame.
+//! number, to the leader of that moment, and is applied once. A dispatcher owns sessions and one lane to each node,
+//! and sends all queued ops in one frame. With [threads for lanes](LaneThreads) there is one on each. The groups of a
+//! core have the same dispatcher, so that their ops still share frames and syncs.
 //!
 //! A lane keeps its order, so a few large appends can delay all ops behind them for seconds. While that much is pending,
-//! the ops of quiet buckets take a bypass: a second such task, with its own sessions and lanes.
+//! the ops of quiet buckets take a bypass: a further dispatcher, with its own sessions and lanes.
 
 mod backlog;
 mod lane;
 mod session;
+mod threads;
 mod window;
 
 use std::collections::{BTreeMap, HashMap};
@@ -18,6 +20,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::{BoxStream, SelectAll};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
@@ -32,11 +35,13 @@ use ursula_proto::v1;
 
 use crate::cluster::jitter::Jitter;
 use crate::cluster::traced;
-use crate::cluster::view::{SharedView, View};
+use crate::cluster::view::{Connect, SharedView, View};
 use crate::metrics::Metrics;
 use backlog::Backlog;
 use lane::{Lane, LaneEvent, QueueSpace};
 use session::{ReplyKind, Session};
+pub use threads::LaneThreads;
+use threads::own_client;
 use window::{LaneId, Pending};
 
 /// The memory of a pending op beside its body.
@@ -58,14 +63,15 @@ const DEADLINE_TICKS: u32 = 5;
 /// A handle to all lanes of a gateway. Cheap to clone; the lanes close with the last handle.
 #[derive(Debug, Clone)]
 pub(crate) struct Lanes {
-    queue: Queue,
-    /// Starts with its first op, so most gateways never have it.
-    bypass: Arc<LazyLock<Queue, Box<dyn FnOnce() -> Queue + Send>>>,
+    queues: Arc<[LazyQueue]>,
+    bypass: Arc<LazyQueue>,
     budget: Budget,
 }
 
 /// The way to a dispatcher. Bounded by the budget of the lanes.
 type Queue = mpsc::UnboundedSender<Submitted>;
+/// A dispatcher starts with its first op. Most gateways never use the bypass.
+type LazyQueue = LazyLock<Queue, Box<dyn FnOnce() -> Queue + Send>>;
 
 /// An op on its way to its session.
 #[derive(Debug)]
@@ -101,34 +107,53 @@ impl SessionClass {
 }
 
 impl Lanes {
-    /// Starts the task that sends ops to the nodes in `views`. `bytes_max` limits the bytes of all pending ops.
+    /// Starts to send ops to the nodes in `views`. `bytes_max` limits the bytes of all pending ops.
     /// `leaderless` is notified when a group has had no leader for a while.
     pub(crate) fn start(
         views: SharedView,
+        threads: Option<LaneThreads>,
         bytes_max: usize,
         leaderless: Arc<Notify>,
         jitter: Jitter,
         metrics: Arc<Metrics>,
     ) -> Lanes {
         let budget = Budget::with_limits(Limits::elastic(bytes_max).with_part(SESSION_BYTES_MAX));
-        let shared = budget.clone();
-        let start_dispatcher = move || {
-            let (queue, ops) = mpsc::unbounded_channel();
-            spawn(Dispatcher::new(views, shared, leaderless, jitter, metrics).run(ops));
-            queue
+        let dispatcher = |runtime: Option<Handle>, connect: Option<Arc<Connect>>| -> LazyQueue {
+            let (views, budget, leaderless) = (views.clone(), budget.clone(), leaderless.clone());
+            let (jitter, metrics) = (jitter.clone(), metrics.clone());
+            LazyLock::new(Box::new(move || {
+                let _runtime = runtime.as_ref().map(Handle::enter);
+                let (queue, ops) = mpsc::unbounded_channel();
+                spawn(Dispatcher::new(views, connect, budget, leaderless, jitter, metrics).run(ops));
+                queue
+            }))
         };
 
-        let queue = start_dispatcher.clone()();
-        Lanes { queue, bypass: Arc::new(LazyLock::new(Box::new(start_dispatcher))), budget }
+        let queues: Arc<[LazyQueue]> = match threads {
+            Some(LaneThreads { runtimes, connect }) => {
+                runtimes.into_iter().map(|runtime| dispatcher(Some(runtime), Some(connect.clone()))).collect()
+            }
+            None => Arc::new([dispatcher(None, None)]),
+        };
+        LazyLock::force(&queues[0]);
+
+        let bypass = Arc::new(dispatcher(None, None));
+        Lanes { queues, bypass, budget }
     }
 
-    /// Submits an op and waits for its answer until `deadline`.
+    /// Submits an op and waits for its answer until `deadline`. `core` is that of its group.
     ///
     /// # Errors
     /// The error of the group; [`Error::NotLeader`] if the group no longer exists; [`Error::Overloaded`] if too many
     /// ops are pending, or the op has got no memory until the deadline; at the deadline [`Error::Unavailable`] if no node
     /// can have applied the op, and otherwise [`Error::OutcomeUnknown`].
-    pub(crate) async fn submit(&self, to: (GroupId, SessionClass), op: &Op, deadline: Instant) -> OpResult {
+    pub(crate) async fn submit(
+        &self,
+        to: (GroupId, SessionClass),
+        core: usize,
+        op: &Op,
+        deadline: Instant,
+    ) -> OpResult {
         let since = Instant::now();
         let bucket = op.stream_key().map(|key| key.bucket.clone());
         let share = self.budget.share_if_any(bucket.as_ref()).part(to);
@@ -139,7 +164,7 @@ impl Lanes {
         reserved.force_resize(encoded.len().max(reserved.units()));
 
         let takes_bypass = self.budget.used() > BUSY_BYTES && reserved.held_by_bucket() <= QUIET_BYTES_MAX;
-        let queue = if takes_bypass { LazyLock::force(&self.bypass) } else { &self.queue };
+        let queue = if takes_bypass { &*self.bypass } else { &self.queues[core % self.queues.len()] };
 
         let (reply, answer) = oneshot::channel();
         let traceparent = traced::parent();
@@ -179,6 +204,8 @@ type Events = BoxStream<'static, Event>;
 struct Dispatcher {
     views: SharedView,
     view: Arc<View>,
+    /// Set if the lanes have connections of their own.
+    connect: Option<Arc<Connect>>,
     sessions: Vec<Session>,
     /// The places for ops in each session.
     places: Vec<Budget>,
@@ -197,6 +224,7 @@ struct Dispatcher {
 impl Dispatcher {
     fn new(
         views: SharedView,
+        connect: Option<Arc<Connect>>,
         budget: Budget,
         leaderless: Arc<Notify>,
         jitter: Jitter,
@@ -209,6 +237,7 @@ impl Dispatcher {
         Dispatcher {
             views,
             view: Arc::default(),
+            connect,
             sessions: Vec::new(),
             places: Vec::new(),
             by_key: BTreeMap::new(),
@@ -415,8 +444,11 @@ impl Dispatcher {
 
     /// Reopens closed lanes that have waited long enough.
     fn open_lanes(&mut self, now: Instant) {
-        let opening = self.lanes.values_mut().filter_map(|lane| lane.open(now, &self.space, &self.metrics));
-        self.events.extend(opening);
+        for (node, lane) in self.lanes.iter_mut().filter(|(_, lane)| lane.is_due_to_open(now)) {
+            let own = self.connect.as_ref().and_then(|connect| own_client(&**connect, &self.view, *node));
+            let client = own.unwrap_or_else(|| lane.link.client());
+            self.events.push(lane.open(client, now, &self.space, &self.metrics));
+        }
     }
 
     fn maintain_session(&mut self, index: usize, now: Instant) {

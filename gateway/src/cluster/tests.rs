@@ -24,6 +24,7 @@ impl World {
         let cluster = Cluster::start(
             vec![node.seed()],
             Arc::new(ursula_proto::remote),
+            None,
             1,
             TIMEOUT,
             usize::MAX,

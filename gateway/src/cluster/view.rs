@@ -18,6 +18,8 @@ pub(crate) struct View {
     pub(crate) feature_level: FeatureLevel,
     /// Whether every group has had a leader at the same moment since the gateway started.
     pub(crate) had_all_leaders: bool,
+    /// The cores of the node that sent the topology; 0 if it does not say.
+    cores: u32,
     /// `None` before the first topology.
     cluster: Option<ClusterId>,
     slots: Option<Arc<SlotTable>>,
@@ -175,6 +177,11 @@ impl View {
         self.slots.as_ref().map(|slots| slots.group_of(key))
     }
 
+    /// The core of a group, as far as all nodes have the same number of cores.
+    pub(crate) fn core_of(&self, group: GroupId) -> usize {
+        (group.0 % self.cores.max(1)) as usize
+    }
+
     pub(crate) fn groups(&self) -> impl Iterator<Item = GroupId> {
         self.groups.keys().copied()
     }
@@ -239,6 +246,7 @@ impl View {
             version: message.version,
             feature_level: FeatureLevel(message.feature_level),
             had_all_leaders: self.had_all_leaders,
+            cores: message.cores,
             cluster,
             nodes: message.nodes.iter().map(|node| links.to(node)).collect::<Result<_, _>>()?,
             groups: BTreeMap::new(),

@@ -245,6 +245,7 @@ pub(crate) fn topology(version: u64) -> v1::Topology {
 /// Nodes that all have group 1 for all streams, and the meta group.
 pub(crate) fn topology_of(version: u64, nodes: &[u64], leader: Option<u64>, term: u64) -> v1::Topology {
     v1::Topology {
+        cores: 1,
         cluster: Default::default(),
         version,
         feature_level: ursula_common::FeatureLevel::LATEST.0,

@@ -24,6 +24,7 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 pub(crate) fn watch(controller: &ClusterController) -> Result<impl Stream<Item = v1::Topology> + Send + use<>, Error> {
     let watcher = Watcher {
         me: controller.me(),
+        cores: controller.hosting().identity().cores,
         cluster: controller.hosting().cluster(),
         own: controller.hosting().leads(),
         reported: controller.0.reported_leads.subscribe(),
@@ -35,6 +36,7 @@ pub(crate) fn watch(controller: &ClusterController) -> Result<impl Stream<Item =
 
 struct Watcher {
     me: NodeId,
+    cores: usize,
     cluster: watch::Receiver<Option<Arc<Cluster>>>,
     own: watch::Receiver<Leads>,
     reported: watch::Receiver<Leads>,
@@ -65,7 +67,7 @@ impl Watcher {
     fn now(&self) -> Option<v1::Topology> {
         let cluster = self.cluster.borrow().clone()?;
         let member = cluster.nodes.get(&self.me).is_some_and(|node| node.state != NodeState::Removed);
-        member.then(|| topology(&cluster, &newest(&self.own.borrow(), &self.reported.borrow())))
+        member.then(|| topology(&cluster, self.cores, &newest(&self.own.borrow(), &self.reported.borrow())))
     }
 }
 
@@ -78,7 +80,7 @@ fn newest(own: &Leads, reported: &Leads) -> Leads {
     leads
 }
 
-fn topology(cluster: &Cluster, leads: &BTreeMap<GroupId, Lead>) -> v1::Topology {
+fn topology(cluster: &Cluster, cores: usize, leads: &BTreeMap<GroupId, Lead>) -> v1::Topology {
     let group = |(id, record): (&GroupId, &GroupRecord)| {
         let lead = leads.get(id).copied().unwrap_or_default();
         v1::Group {
@@ -96,5 +98,6 @@ fn topology(cluster: &Cluster, leads: &BTreeMap<GroupId, Lead>) -> v1::Topology 
         slots: cluster.slots.groups().iter().map(|group| group.0).collect(),
         groups: cluster.groups.iter().map(group).collect(),
         nodes: cluster.member_records().map(node).collect(),
+        cores: cores as u32,
     }
 }

@@ -4,7 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ursula_gateway::{Executor, Gateway, GatewayConfig, Platform, Seed, SubscriptionSizes, serve_socket};
+use tokio::runtime::Handle;
+use ursula_gateway::{Executor, Gateway, GatewayConfig, LaneThreads, Platform, Seed, SubscriptionSizes, serve_socket};
 use ursula_soak::FOLD_SNAPSHOT_AFTER_BYTES;
 
 use crate::clock::SimulatedClock;
@@ -52,7 +53,10 @@ pub(crate) async fn run(nodes: Vec<String>, plan: Plan, clock: Arc<SimulatedCloc
     let seeds = nodes.iter().map(seed).collect::<Result<_, _>>()?;
     let (connect, network) = (Arc::new(network::connect), Arc::new(network::ToClients));
     let subscription_sizes = subscription_sizes(&plan);
-    let platform = Platform { connect, clock, network, executor: Executor::Inline(fold_delay), subscription_sizes };
+    let runtimes = vec![Handle::current(); plan.lane_threads];
+    let lane_threads = (plan.lane_threads > 0).then(|| LaneThreads { runtimes, connect: connect.clone() });
+    let platform =
+        Platform { connect, lane_threads, clock, network, executor: Executor::Inline(fold_delay), subscription_sizes };
     let gateway = Gateway::start_on(config, seeds, platform)?;
     // Repeated wake-ups would keep the cluster from offloading everything before a loss without load.
     if has_features || plan.load.mail && plan.loss.is_some_and(|loss| loss.under_load) {

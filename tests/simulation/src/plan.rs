@@ -41,6 +41,8 @@ pub struct Plan {
     pub has_zones: bool,
     /// Gateways.
     pub gateways: usize,
+    /// Threads of each gateway that serve only lanes.
+    pub lane_threads: usize,
     /// Groups with streams.
     pub groups: u32,
     /// Cores of each node.
@@ -241,6 +243,7 @@ impl Plan {
             spares: 1,
             has_zones,
             gateways: choose(&[1, 2, 2]) as usize,
+            lane_threads: choose(&[0, 1, 2]) as usize,
             groups: choose(&[1, 2, 3]) as u32,
             cores: choose(&[1, 1, 2]) as usize,
             ring_bytes: choose(&[16 << 10, 64 << 10, 1 << 20]) as usize,

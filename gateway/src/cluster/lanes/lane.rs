@@ -16,7 +16,7 @@ use ursula_common::limits::{FRAME_BYTES_MAX, FRAME_OPS_MAX};
 use ursula_common::{Error, NodeId};
 use ursula_proto::compression::{Traffic, compress};
 use ursula_proto::in_process::{self, Messages};
-use ursula_proto::{from_status, v1};
+use ursula_proto::{NodeClient, from_status, v1};
 
 use super::session::Session;
 use super::window::{Attempt, LaneId};
@@ -123,11 +123,19 @@ impl Lane {
         self.id == id
     }
 
-    /// Opens a closed lane if its backoff has elapsed. Returns the events of the connection.
-    pub(super) fn open(&mut self, now: Instant, space: &Arc<QueueSpace>, metrics: &Metrics) -> Option<Events> {
-        if !matches!(self.state, Connection::Closed { reopen_at } if reopen_at <= now) {
-            return None;
-        }
+    /// Whether the lane is closed, and its backoff has elapsed.
+    pub(super) fn is_due_to_open(&self, now: Instant) -> bool {
+        matches!(self.state, Connection::Closed { reopen_at } if reopen_at <= now)
+    }
+
+    /// Opens a closed lane. Returns the events of the connection.
+    pub(super) fn open(
+        &mut self,
+        mut client: NodeClient,
+        now: Instant,
+        space: &Arc<QueueSpace>,
+        metrics: &Metrics,
+    ) -> Events {
         self.id.connection += 1;
         let (frames, outgoing) = mpsc::channel(FRAMES_MAX);
         let space = space.clone();
@@ -135,7 +143,6 @@ impl Lane {
         let traffic =
             Traffic { frame_bytes: metrics.lane_frame_bytes.clone(), sent_bytes: metrics.lane_sent_bytes.clone() };
         let (outgoing, negotiation) = compress(outgoing, traffic);
-        let mut client = self.link.client();
         let connecting = async move { client.lane(in_process::request(outgoing.boxed())).await };
         let id = self.id;
         let answers = stream::once(connecting).flat_map(move |opened| match opened {
@@ -151,7 +158,7 @@ impl Lane {
         });
         let (events, connection) = abortable(answers.map(move |event| Event::Lane(id, event)));
         self.state = Connection::Opening { since: now, frames, connection };
-        Some(events.boxed())
+        events.boxed()
     }
 
     /// Records that the node accepted the lane. Credit follows in its first reply.

@@ -15,6 +15,7 @@ use crate::tests::{FakeLane, FakeNode, SentOp, quiet, topology};
 mod backlog;
 mod chaos;
 mod replicas;
+mod threads;
 
 const GROUP: GroupId = GroupId(1);
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -40,12 +41,12 @@ impl World {
 
     fn submit_until(&self, bytes: usize, deadline: Instant) -> JoinHandle<OpResult> {
         let (lanes, class) = (self.lanes.clone(), self.class);
-        tokio::spawn(async move { lanes.submit((GROUP, class), &append(bytes), deadline).await })
+        tokio::spawn(async move { lanes.submit((GROUP, class), 0, &append(bytes), deadline).await })
     }
 }
 
 fn start(views: SharedView) -> Lanes {
-    Lanes::start(views, 64 << 20, Arc::default(), Jitter::new(1), crate::tests::metrics())
+    Lanes::start(views, None, 64 << 20, Arc::default(), Jitter::new(1), crate::tests::metrics())
 }
 
 fn append(bytes: usize) -> Op {
@@ -390,10 +391,9 @@ async fn the_lane_closes_with_its_last_handle() {
     let other = lanes.clone();
     drop(lanes);
     quiet().await;
-    let op =
-        tokio::spawn(
-            async move { other.submit((GROUP, SessionClass::Local), &append(1), Instant::now() + PATIENCE).await },
-        );
+    let op = tokio::spawn(async move {
+        other.submit((GROUP, SessionClass::Local), 0, &append(1), Instant::now() + PATIENCE).await
+    });
     assert_eq!(sent(&mut open).await, [1]);
     open.answer(1, answer(1));
     assert_eq!(op.await.expect("no panic"), answer(1));

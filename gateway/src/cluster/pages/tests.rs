@@ -23,6 +23,7 @@ impl World {
         let cluster = Cluster::start(
             vec![node.seed()],
             Arc::new(ursula_proto::remote),
+            None,
             1,
             Duration::from_secs(1),
             usize::MAX,

@@ -17,7 +17,7 @@ impl Nodes {
     async fn new() -> Nodes {
         let (nodes, connect) = nodes(3);
         let metrics = crate::tests::metrics();
-        let cluster = Cluster::start(vec![nodes[0].seed()], connect, 1, TIMEOUT, usize::MAX, metrics.clone());
+        let cluster = Cluster::start(vec![nodes[0].seed()], connect, None, 1, TIMEOUT, usize::MAX, metrics.clone());
         let nodes = Nodes { nodes, cluster, metrics };
         nodes.announce(&topology_of(1, &[1, 2, 3], Some(1), 1));
         for node in [2, 3] {
@@ -179,7 +179,7 @@ async fn takes_no_topology_from_a_node_below_the_floor() {
     assert!(reason.contains("upgrade all servers to 0.4.0 first"), "{reason}");
 
     let connect = Arc::new(ursula_proto::remote);
-    let cluster = Cluster::start(vec![node.seed()], connect, 1, TIMEOUT, usize::MAX, crate::tests::metrics());
+    let cluster = Cluster::start(vec![node.seed()], connect, None, 1, TIMEOUT, usize::MAX, crate::tests::metrics());
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert!(!cluster.0.views.get().is_known());
 
@@ -368,7 +368,7 @@ async fn a_slow_read_that_always_fails_after_some_progress_ends() {
 #[tokio::test(start_paused = true)]
 async fn a_route_with_late_pings_stays_while_it_delivers_responses() {
     let (nodes, connect) = nodes(3);
-    let cluster = Cluster::start(vec![nodes[0].seed()], connect, 1, TIMEOUT, usize::MAX, crate::tests::metrics());
+    let cluster = Cluster::start(vec![nodes[0].seed()], connect, None, 1, TIMEOUT, usize::MAX, crate::tests::metrics());
     let id = ursula_proto::cluster_id_bytes(ursula_common::ClusterId(7));
     nodes[0].announce(v1::Topology { cluster: id, ..topology_of(1, &[1, 2, 3], Some(1), 1) });
     quiet().await;

@@ -54,7 +54,7 @@ impl World {
 fn hub(nodes: &[FakeNode], connect: Arc<crate::cluster::view::Connect>, bytes_max: usize) -> ChangeHub {
     let metrics = crate::tests::metrics();
     let seeds = nodes.iter().map(FakeNode::seed).collect();
-    let cluster = Cluster::start(seeds, connect, 1, Duration::from_secs(5), usize::MAX, metrics.clone());
+    let cluster = Cluster::start(seeds, connect, None, 1, Duration::from_secs(5), usize::MAX, metrics.clone());
     let pages = PageReader::new(cluster.clone(), 64 << 20, Duration::from_secs(5), metrics.delivered_bytes.clone());
     ChangeHub::new(
         cluster,

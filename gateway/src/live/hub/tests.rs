@@ -38,6 +38,7 @@ impl World {
         let cluster = Cluster::start(
             vec![node.seed()],
             Arc::new(ursula_proto::remote),
+            None,
             1,
             Duration::from_secs(5),
             usize::MAX,

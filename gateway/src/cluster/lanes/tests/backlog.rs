@@ -10,7 +10,7 @@ use super::*;
 const NODE_BYTES_PER_SECOND: f64 = (1 << 20) as f64;
 
 async fn submit(lanes: &Lanes, op: Op) -> OpResult {
-    lanes.submit((GROUP, SessionClass::Local), &op, Instant::now() + PATIENCE).await
+    lanes.submit((GROUP, SessionClass::Local), 0, &op, Instant::now() + PATIENCE).await
 }
 
 fn quiet_op() -> Op {

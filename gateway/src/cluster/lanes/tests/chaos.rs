@@ -58,7 +58,7 @@ impl Chaos {
         let (nodes, connect) = nodes(NODES as u64);
         let views = SharedView::new(connect);
         let metrics = crate::tests::metrics();
-        let gateway = Lanes::start(views.clone(), 64 << 20, Arc::default(), Jitter::new(seed), metrics);
+        let gateway = Lanes::start(views.clone(), None, 64 << 20, Arc::default(), Jitter::new(seed), metrics);
         let lanes = nodes.iter().map(|_| None).collect();
         let mut chaos = Chaos {
             dice: Jitter::new(!seed),
@@ -96,7 +96,7 @@ impl Chaos {
         let op = Op::Append(op);
         let (gateway, encoded) = (self.gateway.clone(), wire::encode_op(&op).into());
         let deadline = Instant::now() + Duration::from_secs(1 + self.dice.next() % 10);
-        let caller = tokio::spawn(async move { gateway.submit((GROUP, SessionClass::Local), &op, deadline).await });
+        let caller = tokio::spawn(async move { gateway.submit((GROUP, SessionClass::Local), 0, &op, deadline).await });
         self.callers.push((encoded, caller));
     }
 

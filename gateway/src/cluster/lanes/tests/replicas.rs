@@ -47,7 +47,7 @@ impl Cluster {
 
     fn submit_to(&self, group: GroupId, op: Op) -> JoinHandle<OpResult> {
         let (gateway, deadline) = (self.gateway.clone(), Instant::now() + PATIENCE);
-        tokio::spawn(async move { gateway.submit((group, SessionClass::of(&op)), &op, deadline).await })
+        tokio::spawn(async move { gateway.submit((group, SessionClass::of(&op)), 0, &op, deadline).await })
     }
 
     /// Receives the ops that arrive at a node until none is left.
@@ -371,10 +371,9 @@ async fn reconnects_when_the_address_belongs_to_another_node() {
     let topology = v1::Topology { cluster, ..topology_of(1, &[1], Some(1), 1) };
     views.merge(&topology, &third.link()).expect("a topology");
     let lanes = start(views);
-    let caller =
-        tokio::spawn(
-            async move { lanes.submit((GROUP, SessionClass::Local), &append(1), Instant::now() + PATIENCE).await },
-        );
+    let caller = tokio::spawn(async move {
+        lanes.submit((GROUP, SessionClass::Local), 0, &append(1), Instant::now() + PATIENCE).await
+    });
     other.lane_call().await.refuse(to_status(Error::NOT_HERE));
     let mut lane = meant.lane(10).await;
     let frame = lane.frame().await.expect("a frame");
@@ -393,7 +392,7 @@ async fn sends_an_op_that_waited_at_a_replaced_lane() {
     views.merge(&topology, &seed.link()).expect("a topology");
     let lanes = start(views.clone());
     let deadline = Instant::now() + PATIENCE;
-    tokio::spawn(async move { lanes.submit((GROUP, SessionClass::Local), &append(1), deadline).await });
+    tokio::spawn(async move { lanes.submit((GROUP, SessionClass::Local), 0, &append(1), deadline).await });
     let _unanswered = node.lane_call().await;
     quiet().await;
     views.reconnect(NodeId(1));

@@ -40,6 +40,7 @@ impl World {
             }
         }
         let platform = Platform {
+            lane_threads: None,
             connect: Arc::new(ursula_proto::remote),
             clock: Arc::new(ManualClock::default()),
             network: Arc::new(ursula_webhooks::Internet),
