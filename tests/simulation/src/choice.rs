@@ -92,6 +92,8 @@ pub(crate) enum AccidentKind {
     Outage,
     /// The clocks of one node, of all nodes or of a single server are wrong by a year, and are corrected.
     CorrectedClocks,
+    /// Eight groups get shared requests, whose syncs and frames are counted. Then a leader is killed or drained.
+    SharedRequests,
 }
 
 /// A single fault that stays in place. Its node is the one that leads most groups.

@@ -26,6 +26,8 @@ const SECTION_BYTES: usize = 64 << 10;
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(500);
 const UNPACKED: &str = "ursula_node_unpacked_streams{";
 const PACK_GETS: &str = "ursula_node_pack_gets_total";
+const SYNCS: &str = "ursula_node_log_sync_seconds_count";
+const FRAMES: [&str; 2] = ["ursula_node_frame_ops_count", "ursula_node_peer_frame_messages_count"];
 /// Capacity of its disk.
 const DISK_BYTES: u64 = 256 << 20;
 /// One of this many reads fails once, which no node may take for damage.
@@ -76,6 +78,15 @@ impl Hangs {
     }
 }
 
+/// What a process has spent since its start.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Cost {
+    /// Syncs of its logs.
+    pub(crate) syncs: u64,
+    /// Frames from gateways, and those with requests to other nodes.
+    pub(crate) frames: u64,
+}
+
 /// The files of a machine at one moment.
 pub(crate) struct Files(Vec<(PathBuf, Vec<u8>)>);
 
@@ -93,6 +104,8 @@ pub(crate) struct Machine {
     objects: Option<Arc<Objects>>,
     /// Streams of led groups that are not fully offloaded.
     unpacked: AtomicU64,
+    /// Set if the plan counts it.
+    cost: Option<Mutex<Cost>>,
     ended: Mutex<Option<io::Result<()>>>,
     /// The `feature_level_max` of the next start.
     held_level: Mutex<Option<u32>>,
@@ -100,6 +113,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     pub(crate) fn new(plan: &Plan, host: String, id: u64, objects: Arc<Objects>) -> Arc<Machine> {
+        let cores = plan.cores + usize::from(plan.has_unequal_cores && id == 2);
         let mut config = NodeConfig {
             node_id: id,
             zone: plan.zone(id).map(Into::into),
@@ -108,9 +122,9 @@ impl Machine {
             disk_reserve_bytes: 0,
             // Damage must be found by the reads and restarts under test.
             log_scrub_bytes_per_second: 0,
-            cores: Some(plan.cores),
+            cores: Some(cores),
             groups: Some(plan.groups),
-            hot_bytes: Some(plan.ring_bytes * plan.cores),
+            hot_bytes: Some(plan.ring_bytes * cores),
             ..NodeConfig::default()
         };
         if let Some(packs) = plan.packs {
@@ -155,6 +169,7 @@ impl Machine {
             sizes,
             objects: plan.packs.map(|_| objects),
             unpacked: AtomicU64::new(0),
+            cost: matches!(plan.accident, Some(Accident::SharedRequests)).then(Mutex::default),
             ended: Mutex::default(),
             held_level: Mutex::new(plan.first_level().filter(|_| id == 1)),
         };
@@ -254,8 +269,13 @@ impl Machine {
         let listener = network::listen().await?;
         tokio::select! {
             ended = serve_on(node.clone(), network::incoming(listener), std::future::pending()) => ended,
-            never = self.look_at(&node), if self.objects.is_some() => never,
+            never = self.look_at(&node), if self.objects.is_some() || self.cost.is_some() => never,
         }
+    }
+
+    /// The cost at the last look at the metrics.
+    pub(crate) fn cost(&self) -> Cost {
+        self.cost.as_ref().map(|cost| *cost.lock().unwrap_or_else(PoisonError::into_inner)).unwrap_or_default()
     }
 
     /// Records the node's metrics.
@@ -265,6 +285,11 @@ impl Machine {
             sleep(LOOK_EVERY).await;
             let metrics = node.render_metrics();
             self.unpacked.store(sum(&metrics, UNPACKED), Ordering::Relaxed);
+            if let Some(cost) = &self.cost {
+                let frames = FRAMES.iter().map(|name| sum(&metrics, name)).sum();
+                *cost.lock().unwrap_or_else(PoisonError::into_inner) = Cost { syncs: sum(&metrics, SYNCS), frames };
+            }
+
             let gets = sum(&metrics, PACK_GETS);
             for _ in counted_gets..gets {
                 tracing::debug!(situation = "gets_for_readers", "a reader has fetched a part of a pack");

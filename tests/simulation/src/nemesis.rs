@@ -13,6 +13,7 @@ mod laggard;
 mod lasting;
 mod outage;
 mod sectors;
+mod turns;
 mod upgrade;
 mod zone;
 

@@ -5,7 +5,7 @@ mod repair;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -61,9 +61,11 @@ pub(crate) struct OperatorHandle {
     /// Number of unfinished orders.
     open: Arc<AtomicUsize>,
     trouble: Trouble,
-    /// See [`OperatorHandle::leader`].
-    leader: Arc<AtomicU64>,
+    leads: Arc<Mutex<Leads>>,
 }
+
+/// The leader and the term of each group with streams.
+pub(crate) type Leads = BTreeMap<u32, (u64, u64)>;
 
 /// The current obstacle, for messages.
 type Trouble = Arc<Mutex<Option<String>>>;
@@ -71,7 +73,14 @@ type Trouble = Arc<Mutex<Option<String>>>;
 impl OperatorHandle {
     /// The node that led most groups with streams at the last [`Order::Look`].
     pub(crate) fn leader(&self) -> Option<u64> {
-        Some(self.leader.load(Ordering::Relaxed)).filter(|node| *node > 0)
+        let leaders: Vec<u64> = self.leads().into_values().map(|(node, _)| node).collect();
+        let groups_of = |node: &u64| leaders.iter().filter(|leader| *leader == node).count();
+        leaders.iter().copied().max_by_key(|node| (groups_of(node), *node))
+    }
+
+    /// The leaders at the last [`Order::Look`].
+    pub(crate) fn leads(&self) -> Leads {
+        self.leads.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(crate) fn order(&self, order: Order) {
@@ -111,18 +120,18 @@ pub(crate) struct Operator {
     orders: mpsc::UnboundedReceiver<Order>,
     open: Arc<AtomicUsize>,
     trouble: Trouble,
-    leader: Arc<AtomicU64>,
+    leads: Arc<Mutex<Leads>>,
 }
 
 impl Operator {
     /// `hosts` are those of nodes 1, 2 and so on.
     pub(crate) fn new(seed: u64, hosts: Vec<String>) -> (Operator, OperatorHandle) {
         let (sender, orders) = mpsc::unbounded_channel();
-        let (open, leader) = (Arc::<AtomicUsize>::default(), Arc::<AtomicU64>::default());
+        let (open, leads) = (Arc::<AtomicUsize>::default(), Arc::<Mutex<Leads>>::default());
         let trouble = Trouble::default();
         let desk =
-            OperatorHandle { orders: sender, open: open.clone(), trouble: trouble.clone(), leader: leader.clone() };
-        (Operator { cluster: ClusterId(u128::from(seed) + 1), hosts, orders, open, trouble, leader }, desk)
+            OperatorHandle { orders: sender, open: open.clone(), trouble: trouble.clone(), leads: leads.clone() };
+        (Operator { cluster: ClusterId(u128::from(seed) + 1), hosts, orders, open, trouble, leads }, desk)
     }
 
     pub(crate) async fn run(mut self) {
@@ -172,13 +181,17 @@ impl Operator {
     }
 
     async fn look(&self, patience: Duration) {
-        let all = self.describe_all_within(patience).await;
-        let leads = |status: &&NodeStatus| {
-            let leads = |group: &&GroupStatus| group.group > 0 && group.role() == Role::Leader;
-            status.hosted.iter().filter(leads).count()
-        };
-        let leader = all.iter().filter(|status| leads(status) > 0).max_by_key(leads);
-        self.leader.store(leader.map_or(0, |status| status.node), Ordering::Relaxed);
+        let mut leads = Leads::new();
+        for status in self.describe_all_within(patience).await {
+            for led in status.hosted.iter().filter(|group| group.group > 0 && group.role() == Role::Leader) {
+                // A deposed leader may not know that yet.
+                if leads.get(&led.group).is_none_or(|(_, term)| *term < led.term) {
+                    leads.insert(led.group, (status.node, led.term));
+                }
+            }
+        }
+
+        *self.leads.lock().unwrap_or_else(PoisonError::into_inner) = leads;
     }
 
     async fn known(&self, node: u64) -> NodeStatus {

@@ -47,6 +47,8 @@ pub struct Plan {
     pub groups: u32,
     /// Cores of each node.
     pub cores: usize,
+    /// Whether the second node has one core more.
+    pub has_unequal_cores: bool,
     /// Hot buffer of each core.
     pub ring_bytes: usize,
     /// Size of a segment of the log.
@@ -142,6 +144,8 @@ pub enum Accident {
     Outage(Outage),
     /// Clocks are wrong by a year, and are corrected.
     CorrectedClocks(WrongClocks),
+    /// Shared requests must be cheap, and leadership must settle under them.
+    SharedRequests,
 }
 
 /// A selection of disks.
@@ -244,8 +248,9 @@ impl Plan {
             has_zones,
             gateways: choose(&[1, 2, 2]) as usize,
             lane_threads: choose(&[0, 1, 2]) as usize,
-            groups: choose(&[1, 2, 3]) as u32,
-            cores: choose(&[1, 1, 2]) as usize,
+            groups: choose(&[1, 1, 2, 2, 3, 3, 8]) as u32,
+            cores: choose(&[1, 1, 1, 2, 2, 4]) as usize,
+            has_unequal_cores: choose(&[0, 0, 0, 1]) > 0,
             ring_bytes: choose(&[16 << 10, 64 << 10, 1 << 20]) as usize,
             // A snapshot stores up to 1 MiB of a stream in one record.
             segment_bytes: if load.doublings > 0 { 1 << 20 } else { choose(&[256 << 10, 512 << 10]) },
@@ -321,6 +326,7 @@ impl Plan {
                 AccidentKind::UnreadableTables => Accident::UnreadableTables { nodes: names.random_range(1..=2) },
                 AccidentKind::Outage => Accident::Outage(choice.case(&mut names)),
                 AccidentKind::CorrectedClocks => Accident::CorrectedClocks(WrongClocks::draw(choice, &mut names)),
+                AccidentKind::SharedRequests => Accident::SharedRequests,
                 AccidentKind::LastingFault => Accident::Lasting(choice.case(&mut names)),
             });
             plan.loss = None;
@@ -404,6 +410,16 @@ impl Plan {
             plan = Plan { has_tiny_tables: true, converts: false, checkpoint_log_bytes: 8 << 10, ..plan };
             plan = Plan { nodes: 3, groups: 1, entries_kept: 1000, ..plan };
             plan.load = LoadOptions { rate: Some(10.0), probes: 1, lifetimes: 0, ..plan.load };
+        }
+        if accident == Some(AccidentKind::SharedRequests) {
+            // On a slow network, a group has too few entries to gather.
+            let latency = Duration::from_millis(1);
+            plan = Plan { latency_min: latency, latency_max: 2 * latency, disk_max: latency, ..plan };
+            // Nothing else may cause many syncs, or an election.
+            plan = Plan { nodes: 3, groups: 8, has_zones: false, has_tiny_tables: false, packs: None, ..plan };
+            plan = Plan { checkpoint_log_bytes: 1 << 20, entries_kept: 1000, recent_bytes: 1 << 20, ..plan };
+            plan.load =
+                LoadOptions { rate: Some(3.0), probes: 0, lifetimes: 0, keepers: 0, offloaded: false, ..plan.load };
         }
         if accident == Some(AccidentKind::LastingFault) {
             plan.gateways = 3;

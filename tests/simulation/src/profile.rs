@@ -57,10 +57,11 @@ pub(crate) struct Setup {
 }
 
 /// The accidents that leave the cluster in a state for further faults, each with its weight. Hanging disks take long.
-const ACCIDENTS: [(AccidentKind, u32); 8] = [
+const ACCIDENTS: [(AccidentKind, u32); 9] = [
     (AccidentKind::LastingFault, 40),
     (AccidentKind::UnreadableTables, 20),
     (AccidentKind::CorrectedClocks, 20),
+    (AccidentKind::SharedRequests, 5),
     (AccidentKind::OlderCopies, 1),
     (AccidentKind::Clocks, 1),
     (AccidentKind::FollowerDiskHangs, 1),

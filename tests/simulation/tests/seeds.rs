@@ -117,6 +117,12 @@ fn tokens_flow_while_each_single_fault_lasts() {
 
 #[test]
 #[ignore = "slow"]
+fn a_shared_request_takes_few_syncs_and_frames_and_leadership_settles() {
+    reach("--accident shared-requests", &["settled_leaders", "transfers_for_load"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn passes_when_the_disk_of_a_follower_hangs() {
     reach("--accident follower-disk-hangs", &["service_beside_a_hanging_disk"]);
 }

@@ -14,6 +14,7 @@ mod program;
 mod record;
 mod report;
 mod run;
+mod shared_requests;
 mod store;
 mod violation;
 
@@ -32,4 +33,5 @@ pub use program::Program;
 pub use record::{Format, IN_EVERY_RECORD, Record, Tag};
 pub use report::{Report, percentile};
 pub use run::{RunOptions, run};
+pub use shared_requests::SharedRequests;
 pub use violation::{Findings, Violation, ViolationKind};

@@ -46,6 +46,7 @@ impl Nemesis {
             Accident::LaggingFollower => self.leave_followers_behind(world, desk),
             Accident::UnreadableTables { nodes } => self.break_and_repair_tables(world, desk, nodes),
             Accident::Lasting(fault) => return self.leave_fault(world, desk, fault),
+            Accident::SharedRequests => return self.count_turns(world, desk),
             Accident::Outage(outage) => return self.take_cluster_away(world, desk, outage),
             Accident::CorrectedClocks(clocks) => return self.correct_wrong_clocks(world, desk, clocks),
             // The cluster cannot lose another node until the replica is repaired.
