@@ -66,6 +66,11 @@ impl LoadMeter {
         *self = LoadMeter { gathered_at: self.gathered_at, ..LoadMeter::default() };
     }
 
+    /// Lets the group gather again at once, because a fault or a drain has brought it home, and not its load.
+    pub(super) fn forget_gathering(&mut self) {
+        self.gathered_at = None;
+    }
+
     /// Takes the total work of the replica until now.
     pub(super) fn sample(&mut self, now: Instant, total: Activity, place: Place) {
         let Some((before, earlier)) = self.last_sample.replace((now, total)) else { return };

@@ -166,6 +166,12 @@ impl Reconciler {
         let is_home = goal.placement.first() == Some(&members.me);
         self.place = Some(Place { siblings: siblings.groups.len(), is_home });
 
+        let first = siblings.leaders[0];
+        let health = members.health(first);
+        if health.draining || health.unfit || !self.controller.hosting().fitness().has_caught_up(first) {
+            self.meter.forget_gathering();
+        }
+
         if self.meter.load() == Load::Light {
             goal.placement = siblings.leaders;
             // While the first node is away, the siblings meet at the next one.
