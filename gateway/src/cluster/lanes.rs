@@ -55,6 +55,8 @@ const SESSION_OPS_MAX: usize = 2 * SESSION_RESULTS_MAX;
 const BUSY_BYTES: usize = SESSION_BYTES_MAX;
 /// A bucket is quiet while it has at most this many pending bytes.
 const QUIET_BYTES_MAX: usize = 64 << 10;
+/// A thread that is never idle sends its ops after this many yields. Each lets up to 61 tasks run.
+const YIELDS_MAX: usize = 4;
 /// Interval of probes, retries and reconnects while ops are pending.
 const TICK: Duration = Duration::from_millis(10);
 /// Ticks between two checks of the deadlines.
@@ -270,10 +272,9 @@ impl Dispatcher {
                     return;
                 },
             }
-            // The task yields once before it drains the queue, so that runnable producers join the frame. With
-            // nothing in flight an op leaves at once.
+            // With nothing in flight an op leaves at once.
             if self.lanes.values().any(Lane::has_in_flight) {
-                yield_now().await;
+                wait_for_producers(&ops).await;
             }
             let space = FRAME_OPS_MAX - taken.len();
             taken.extend(std::iter::from_fn(|| ops.try_recv().ok()).take(space));
@@ -479,6 +480,17 @@ impl Dispatcher {
             for ops in lane.flush(&mut self.sessions, &self.space, now) {
                 self.metrics.frame_ops.record(ops as f64);
             }
+        }
+    }
+}
+
+/// Lets the ready tasks of this thread run for as long as they submit ops, so that these join the frame.
+async fn wait_for_producers(ops: &mpsc::UnboundedReceiver<Submitted>) {
+    for _ in 0..YIELDS_MAX {
+        let queued = ops.len();
+        yield_now().await;
+        if ops.len() == queued {
+            return;
         }
     }
 }
