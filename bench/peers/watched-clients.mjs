@@ -9,7 +9,7 @@ export const SLOTS = 5
 const JETSTREAMS = 8
 const buffer = Buffer.alloc(1 << 16)
 
-/** @typedef {{ run: number, seq: number, json: string }} Token */
+/** @typedef {{ run: number, json: string }} Token */
 
 class Client {
   /** @param {number} port @param {(count: number) => void} acknowledge */
@@ -35,7 +35,10 @@ class Client {
   }
 }
 
-/** A producer may have one line in flight, so each slot has a connection and a queue of requests. */
+/**
+ * A producer may have one line in flight, so each slot has a connection with one request at a time. The tokens that become due
+ * meanwhile share the next line of their run, as in our libraries. Otherwise one slow request would delay all later ones for good.
+ */
 class Ursula extends Client {
   writers = []
 
@@ -50,35 +53,48 @@ class Ursula extends Client {
     await once(socket, "created")
     socket.destroy()
     for (let slot = 0; slot < SLOTS; slot++) {
-      const queue = []
       const socket = await this.connectHttp((text) => this.onResults(text, slot))
-      this.writers.push({ socket, queue })
+      this.writers.push({ socket, waiting: new Map(), seq: 0, unanswered: 0, tokensPerLine: 0 })
     }
   }
 
   /** @param {Token[]} tokens @param {number} slot */
   append(tokens, slot) {
-    let body = ""
-    for (const { run, seq, json } of tokens) {
-      body += `{"stream":"run-${run}","data":[${json}],"producer":{"id":"agent","epoch":0,"seq":${seq}}}\n`
+    const writer = this.writers[slot]
+    for (const { run, json } of tokens) {
+      const events = writer.waiting.get(run) ?? []
+      events.push(json)
+      writer.waiting.set(run, events)
     }
+    if (writer.unanswered === 0) this.sendWaiting(writer)
+  }
+
+  /** Each step has a token for every run of its slot, so all lines have the same sequence and the same number of tokens. */
+  sendWaiting(writer) {
+    if (writer.waiting.size === 0) return
+
+    let body = ""
+    for (const [run, events] of writer.waiting) {
+      body += `{"stream":"run-${run}","data":[${events.join(",")}],"producer":{"id":"agent","epoch":0,"seq":${writer.seq}}}\n`
+      writer.tokensPerLine = events.length
+    }
+    writer.unanswered = writer.waiting.size
+    writer.seq += 1
+    writer.waiting.clear()
+
     const headers = `Content-Type: application/x-ndjson\r\nContent-Length: ${body.length}\r\n`
-    const request = head("POST", "__ds/append", headers) + body
-    const { socket, queue } = this.writers[slot]
-    queue.push({ request, unanswered: tokens.length })
-    if (queue.length === 1) socket.write(request, "latin1")
+    writer.socket.write(head("POST", "__ds/append", headers) + body, "latin1")
   }
 
   onResults(text, slot) {
     if (text.includes('"error"')) fail(text)
     const results = count(text, '"status":')
     if (results === 0) return
-    this.acknowledge(results)
-    const { socket, queue } = this.writers[slot]
-    queue[0].unanswered -= results
-    if (queue[0].unanswered > 0) return
-    queue.shift()
-    if (queue.length > 0) socket.write(queue[0].request, "latin1")
+
+    const writer = this.writers[slot]
+    this.acknowledge(results * writer.tokensPerLine)
+    writer.unanswered -= results
+    if (writer.unanswered === 0) this.sendWaiting(writer)
   }
 
   async follow(run, onText) {

@@ -31,7 +31,7 @@ function sendStep(due) {
   const tokens = []
   for (const run of slots[slot]) {
     const json = `{"type":"text-delta","id":"m1","delta":" word","run":${run.id},"n":${run.sent}}`
-    tokens.push({ run: run.id, seq: run.sent, json })
+    tokens.push({ run: run.id, json })
     run.sent += 1
   }
   sent += tokens.length
