@@ -17,6 +17,7 @@ RESULTS = ROOT / "bench/results.json"
 PARTS = {
     "watched": "peers/watched.py --program {program}",
     "peers": "peers --program {program} --seconds 2",
+    "turns": "turns.py --nats",
     "freezes": "freezes.py",
     "workers": "subscriptions.py",
     "timers": "timers.py",
