@@ -68,7 +68,7 @@ variable "image" {
 }
 
 variable "groups" {
-  description = "Number of groups that hold streams. Fixed for the life of the cluster."
+  description = "Number of groups that hold streams. Fixed for the life of the cluster: 8 for nodes with up to 4 processors, 24 for 16, and 48 for 64."
   type        = number
   default     = 8
 }

@@ -95,12 +95,13 @@ def settings_follow_the_resources() -> None:
     for resources, cores, threads in [
         ({"requests": {"cpu": "250m"}, "limits": {"memory": "1.5Gi"}}, 1, 1),
         ({"requests": {"cpu": 2.5, "memory": "4G"}, "limits": None}, 1, 3),
-        ({"limits": {"cpu": 8, "memory": "16384Mi"}}, 6, 8),
+        ({"limits": {"cpu": 8, "memory": "16384Mi"}}, 4, 8),
     ]:
         flags = ("--set-json", f"node.resources={json.dumps(resources)},gateway.resources={json.dumps(resources)}")
         node, gateway = (settings(tier, *flags) for tier in PROGRAMS)
         assert (node["cores"], gateway["threads"]) == (cores, threads)
     assert settings("node", "--set", "node.settings.cores=5")["cores"] == 5
+    assert settings("node", "--set", "node.groups=24,node.resources.limits.cpu=16")["cores"] == 8
 
 
 def schema_has_every_setting() -> None:

@@ -68,7 +68,7 @@ networkPolicy:
 
 node:
   replicas: 3
-  # Fixed after the installation. At least as many as the cluster will ever have nodes.
+  # Fixed after the installation. For the largest cluster that you expect: see docs/servers.md#processors.
   groups: 8
   # To lower `replicas`: the last pods, after `ursula cluster remove-node` has removed their nodes.
   removedPods: []
@@ -77,7 +77,7 @@ node:
     size: 50Gi
     # By default that of the cluster. It should have `volumeBindingMode: WaitForFirstConsumer`.
     storageClass: ""
-  # `cores` is three quarters of the CPU: of the limit, or else of the request. The node sizes its caches by the limit of memory.
+  # `cores` follows `groups` and the CPU: the limit, or else the request. The node sizes its caches by the limit of memory.
   resources:
     requests: { cpu: 2, memory: 2Gi }
     limits: { memory: 2Gi }

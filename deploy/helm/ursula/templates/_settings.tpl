@@ -51,16 +51,19 @@
 {{ end -}}
 {{- end -}}
 
-{{/* Without a CPU limit, the default of `cores` would follow the processors of the machine. */}}
+{{/* `cores` has the rule of its default, which without a CPU limit would follow the processors of the machine. */}}
 {{- define "ursula.node.toml" -}}
 {{- $node := .Values.node -}}
+{{- $most := min (div (mul (include "ursula.millicores" $node.resources) 3) 4000) (div $node.groups 2) -}}
+{{- $cores := 1 -}}
+{{- range $power := list 2 4 8 16 32 64 128 }}{{ if le $power $most }}{{ $cores = $power }}{{ end }}{{ end -}}
 {{- $settings := dict
   "listen" (printf "%s:4438" .Values.listenAddress)
   "operations_listen" (printf "%s:4439" .Values.listenAddress)
   "data_dir" "/var/lib/ursula"
   "peers" (include "ursula.peers" . | splitList " ")
   "groups" $node.groups
-  "cores" (div (mul (include "ursula.millicores" $node.resources) 3) 4000 | max 1 | min 256)
+  "cores" $cores
 -}}
 {{- with .Values.store -}}
   {{- $store := dict "store" .url "store_region" .region "store_endpoint" .endpoint "store_path_style" .pathStyle "store_encryption" .encryption -}}
