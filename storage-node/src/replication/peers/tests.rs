@@ -1,6 +1,7 @@
 //! Links between nodes; the tests stand in for the cores. Which callers are refused and why, and what happens to
 //! requests when a link is lost.
 
+mod cores;
 mod floor;
 
 use std::pin::{Pin, pin};
