@@ -3,6 +3,7 @@
 use futures_util::stream::FuturesOrdered;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tokio::task::coop::unconstrained;
 use tokio::time::sleep;
 
 use super::*;
@@ -113,7 +114,8 @@ async fn a_slow_node_stays_busy_and_answers_a_quiet_bucket_soon() {
         };
         tokio::select! {
             () = node => panic!("the lane has ended"),
-            () = write_greedily(&world.lanes, seed, writers, &mut written_bytes) => unreachable!(),
+            // All writers are one task, and tokio would reorder those that it makes yield.
+            () = unconstrained(write_greedily(&world.lanes, seed, writers, &mut written_bytes)) => unreachable!(),
             () = quiet_bucket => {}
         }
 
