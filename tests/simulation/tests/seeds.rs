@@ -341,12 +341,13 @@ fn seeds_take_the_profiles_in_turn() {
 #[ignore = "slow"]
 fn a_seed_determines_the_simulation() {
     let mut traces = BTreeSet::new();
-    for profile in ["plain", "restore", "features", "erasures"] {
-        let trace = || simulate(&format!("--trace --profile {profile}"), 1);
+    // With one seed for all, `plain` could draw a restore, and be the same as that profile.
+    for (seed, profile) in (2..).zip(["plain", "restore", "features", "erasures"]) {
+        let trace = || simulate(&format!("--trace --profile {profile}"), seed);
         let first = trace();
 
-        assert!(first.contains("fingerprint"), "{first}");
         assert_eq!(first, trace());
-        assert!(traces.insert(first), "{profile} has the trace of another profile");
+        let (_, fingerprint) = first.split_once("fingerprint").expect("a fingerprint");
+        assert!(traces.insert(fingerprint.to_owned()), "{profile} has the trace of another profile");
     }
 }
