@@ -29,7 +29,7 @@ const LAYERS: [(&str, &[&str]); 3] = [
         "gateway/src",
         &[
             "http/access/address cluster/jitter http/origin live/outlet http/requests cluster/traced",
-            "config metrics cluster/link cluster/view platform",
+            "config metrics cluster/link cluster/view cluster/lanes/threads platform",
             "cluster/lanes cluster cluster/pages cluster/companions",
             "live services",
             "http/access http/failures http/quotas http/server/lingering http/server/places",
