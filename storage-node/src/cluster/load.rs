@@ -90,19 +90,23 @@ impl LoadMeter {
     fn classify(&self, work: Activity, time: Duration, place: Place) -> Load {
         let cycles = work.entries.max((time.as_millis() / CYCLE_MAX.as_millis()) as u64).max(1);
         let ops = work.ops() * place.siblings as u64 / cycles;
-        let would_leave_home = place.is_home && self.load != Load::Light;
 
         if ops >= HEAVY_OPS {
             Load::Heavy
-        } else if work.entries >= ENTRIES_MIN && (ops < LIGHT_OPS || !would_leave_home) {
+        } else if work.entries >= ENTRIES_MIN && (ops < LIGHT_OPS || !self.would_leave_home(place)) {
             Load::Light
         } else {
             Load::Idle
         }
     }
 
+    /// Whether a light load would move the group away from the leader that its placement prefers.
+    fn would_leave_home(&self, place: Place) -> bool {
+        place.is_home && self.load != Load::Light
+    }
+
     fn gather(&mut self, now: Instant, place: Place) {
-        if place.is_home && self.load != Load::Light {
+        if self.would_leave_home(place) {
             if is_recent(self.gathered_at, now) {
                 return;
             }
