@@ -221,7 +221,7 @@ impl NodeConfig {
         self.cores.unwrap_or_else(limits::usable_cores)
     }
 
-    /// The cores of a node with so many groups.
+    /// The number of cores: the setting, or the default for this formation and number of groups.
     pub(crate) fn cores_for(&self, formation: Formation, groups: u32) -> usize {
         match (self.cores, formation) {
             (None, Formation::Member) => limits::cores_of_member(limits::usable_cores(), groups),

@@ -72,7 +72,7 @@ pub(crate) struct Activity {
 }
 
 impl Activity {
-    /// So many bytes take about as long as a small op.
+    /// The payload size that costs a leader about as much CPU time as one small op.
     const OP_BYTES: u64 = 4096;
 
     /// The work after an earlier total. A replica that was created again begins with nothing.

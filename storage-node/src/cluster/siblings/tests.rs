@@ -1,4 +1,4 @@
-//! Which groups are siblings, and who should lead them.
+//! Which groups are siblings, and which node should lead them.
 
 use std::collections::BTreeMap;
 

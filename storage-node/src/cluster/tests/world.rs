@@ -158,7 +158,7 @@ impl World {
         self.restart(id);
     }
 
-    /// Restarts a node with so many cores. With none, it reports what 0.4.0 does.
+    /// Restarts a node with this number of cores. A node of 0.4.0 reports 0.
     pub(super) fn set_cores(&self, id: u64, cores: usize) {
         self.kill(id);
         self.lock().nodes.get_mut(&NodeId(id)).expect("a node").identity.cores = cores;
@@ -169,7 +169,7 @@ impl World {
         self.lock().nodes.get_mut(&NodeId(id)).expect("a node").is_catching_up = is_catching_up;
     }
 
-    /// Gives each group so many entries and ops in a second.
+    /// Sets the load of each group, in entries and ops per second.
     pub(super) fn set_load(&self, entries: u64, ops: u64) {
         self.lock().load = Activity { entries: entries / 10, requests: ops / 10, bytes: 0 };
     }

@@ -19,8 +19,8 @@ pub(super) struct ApplyBatch {
 }
 
 impl ApplyBatch {
-    /// Adds a request with so many bytes of commands, and returns whether its commit index is due. That of a request
-    /// without commands always is, because it may be the last one.
+    /// Counts an append request whose commands have `bytes` bytes. Returns whether the follower passes its commit index to
+    /// openraft. A request without commands always passes the index on, because no further request may follow.
     pub(super) fn add(&mut self, bytes: usize, now: Instant) -> bool {
         self.bytes += bytes;
         let is_old = self.began.is_none_or(|began| now - began >= INTERVAL);

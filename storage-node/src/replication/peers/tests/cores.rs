@@ -28,7 +28,7 @@ async fn run_core(core: usize, mut mailbox: mpsc::Receiver<Request>) {
     }
 }
 
-/// Sends a request for groups 1 and 2 from a node with so many cores to one with two. All connections arrive on the thread of its
+/// Sends a request for groups 1 and 2 from a node with `cores` cores to a node with two. All connections arrive on the thread of its
 /// first core. Returns the replies, and the number of connections.
 async fn ask_both_groups(cores: usize) -> (Vec<String>, usize) {
     let other_thread = Builder::new_current_thread().build().expect("a runtime");
