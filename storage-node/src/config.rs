@@ -221,12 +221,13 @@ impl NodeConfig {
         self.cores.unwrap_or_else(limits::usable_cores)
     }
 
-    /// The number of cores: the setting, or the default for this formation and number of groups.
-    pub(crate) fn cores_for(&self, formation: Formation, groups: u32) -> usize {
-        match (self.cores, formation) {
-            (None, Formation::Member) => limits::cores_of_member(limits::usable_cores(), groups),
-            (Some(_), _) | (None, Formation::Alone) => self.cores(),
-        }
+    /// Gives `cores` its default, which depends on the formation and on `groups`.
+    pub fn choose_cores(&mut self, formation: Formation) {
+        let default = match formation {
+            Formation::Alone => limits::usable_cores(),
+            Formation::Member => limits::cores_of_member(limits::usable_cores(), self.new_groups(formation)),
+        };
+        self.cores.get_or_insert(default);
     }
 
     /// The size of the hot buffer, on all cores together.

@@ -33,7 +33,8 @@ pub fn run(Arguments { config, flags }: &Arguments) -> ExitCode {
 /// Loads the settings and checks them for a process. A process with a data directory may become a member of a
 /// cluster.
 fn load(file: Option<&Path>, flags: &NodeFlags) -> Result<NodeConfig, ConfigError> {
-    let settings: NodeConfig = config::load(file, flags)?;
+    let mut settings: NodeConfig = config::load(file, flags)?;
+    settings.choose_cores(formation(&settings));
     StoreLocation::for_node(&settings, formation(&settings)).map_err(ConfigError::Rule)?;
     Ok(settings)
 }

@@ -126,6 +126,17 @@ fn printed_settings_are_a_file_with_the_same_settings() {
 }
 
 #[test]
+fn printed_settings_have_the_cores_that_a_server_would_use() {
+    let cores = |args: &[&str]| {
+        let printed = stdout(&run("ursula", &[args, &["--print-config"]].concat(), &[]));
+        printed.lines().find_map(|line| line.strip_prefix("cores = ")).map(str::to_owned)
+    };
+
+    assert!(cores(&["dev"]).is_some());
+    assert_eq!(cores(&["storage-node", "--data-dir", "data", "--groups", "2"]).as_deref(), Some("1"));
+}
+
+#[test]
 fn a_process_with_a_directory_offloads_there_by_default() {
     let store = |args: &[&str], env: &[(&str, &str)]| {
         let printed = run("ursula", &[&["dev", "--print-config"], args].concat(), env);

@@ -144,6 +144,7 @@ pub(crate) fn run(flags: &DevFlags) -> Result<(), Failure> {
 fn settings(flags: &DevFlags, file: Option<&Path>) -> Result<DevConfig, ConfigError> {
     let mut read = config::read::<DevConfig>(file, flags)?;
     let node = &mut read.settings.node;
+    node.choose_cores(Formation::Alone);
     if node.data_dir.is_some() {
         node.store.get_or_insert_with(|| NodeConfig::STORE_LOCAL.to_owned());
     }

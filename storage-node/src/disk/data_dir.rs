@@ -163,7 +163,6 @@ impl DataDir {
             files::write(&*io, path, identity::FILE, identity.to_toml().as_bytes()).map_err(failed)?;
         }
         io.create_dir(&path.join(checkpoints::DIR)).map_err(failed)?;
-        let cores = config.cores_for(formation, identity.groups);
         let options = Options {
             segment_bytes: u32::try_from(config.segment_bytes).unwrap_or(u32::MAX),
             record_bytes_max: RECORD_BYTES_MAX.min((config.segment_bytes / 12 * 11) as u32),
@@ -172,8 +171,8 @@ impl DataDir {
             salt: random(),
             free_bytes_min: config.disk_reserve_bytes,
             // All cores may start a new segment at the same time.
-            reserve: (cores as u32).max(2),
-            spares: (cores as u32).max(2) + 1,
+            reserve: (config.cores() as u32).max(2),
+            spares: (config.cores() as u32).max(2) + 1,
             ..Options::default()
         };
         // A group with an unreadable checkpoint reports that when it starts.
@@ -189,7 +188,7 @@ impl DataDir {
         if formation == Formation::Member {
             starts.begin(&*io, path, random());
         }
-        let needs = Mutex::new(vec![None; cores]);
+        let needs = Mutex::new(vec![None; config.cores()]);
         let (runtime, sizes) = (platform.runtime.clone(), platform.sizes);
         let (path, identity, full) = (path.to_owned(), Mutex::new(identity), AtomicBool::new(false));
         let inner = Inner {

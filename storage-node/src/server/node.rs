@@ -117,7 +117,6 @@ impl Node {
         let (dir, mut found) = opened.unzip();
         let stored = found.iter().flatten().map(|(group, _)| *group).collect();
         let identity = identity(config, formation, dir.as_ref())?;
-        let config = &NodeConfig { cores: Some(identity.cores), ..config.clone() };
 
         let operations_token =
             OperationsToken::load(config.operations_token_file.as_deref()).map_err(io::Error::other)?;
@@ -437,16 +436,15 @@ fn is_led(leads: &Leads, group: GroupId) -> bool {
 fn identity(config: &NodeConfig, formation: Formation, dir: Option<&DataDir>) -> io::Result<Identity> {
     let feature_level = config.feature_level_max.map_or(FeatureLevel::LATEST, FeatureLevel).min(FeatureLevel::LATEST);
     let zone = config.zone().map_err(io::Error::other)?;
+    let cores = config.cores();
     let Some(dir) = dir else {
         let (node, incarnation) = (NodeId(config.node_id), runtime::random());
         let groups = config.new_groups(formation);
-        let cores = config.cores_for(formation, groups);
         return Ok(Identity { node, incarnation, groups, cores, cluster: None, feature_level, zone });
     };
     let stored = dir.identity();
     let cluster = stored.cluster.as_deref().map(str::parse).transpose().map_err(io::Error::other)?;
     let (node, incarnation) = (NodeId(stored.node_id), stored.incarnation);
-    let cores = config.cores_for(formation, stored.groups);
     Ok(Identity { node, incarnation, groups: stored.groups, cores, cluster, feature_level, zone })
 }
 

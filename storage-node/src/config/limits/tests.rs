@@ -16,7 +16,9 @@ fn members_have_a_power_of_two_of_cores_with_two_groups_each() {
 
 #[test]
 fn a_setting_wins_over_the_number_of_groups() {
-    let config = NodeConfig { cores: Some(7), ..NodeConfig::default() };
+    let mut config = NodeConfig { cores: Some(7), ..NodeConfig::default() };
 
-    assert_eq!(config.cores_for(Formation::Member, 8), 7);
+    config.choose_cores(Formation::Member);
+
+    assert_eq!(config.cores, Some(7));
 }
