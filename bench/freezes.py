@@ -54,9 +54,10 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=3, help="default: %(default)s")
     parser.add_argument("--jobs", type=int, default=5, help="trials at the same time; default: %(default)s")
     parser.add_argument("--seconds", type=float, default=16, help="wait for frozen readers; default: %(default)s")
+    parser.add_argument("--rate", type=float, default=10, help="tokens a second for each run; default: %(default)s")
     options = parser.parse_args()
-    if min(options.rounds, options.jobs, options.seconds) <= 0:
-        parser.error("--rounds, --jobs and --seconds must be positive")
+    if min(options.rounds, options.jobs, options.seconds, options.rate) <= 0:
+        parser.error("--rounds, --jobs, --seconds and --rate must be positive")
     return options
 
 
@@ -66,7 +67,8 @@ def plan(options: argparse.Namespace) -> list[Trial]:
         if setup.meets(fault):
             folder = TARGET.resolve() / "freezes" / f"{fault}-{setup}-{number + 1}"
             phase = (number + 0.5) / options.rounds
-            trials.append(Trial(fault, setup, provide(setup, options.program), folder, phase, options.seconds))
+            program = provide(setup, options.program)
+            trials.append(Trial(fault, setup, program, folder, phase, options.seconds, options.rate))
     return trials
 
 
@@ -98,7 +100,8 @@ def run(trial: Trial, delay_seconds: float) -> Result | None:
         return None
     result: Result = pickle.loads(done.stdout)
     plain = f", EventSource {result.event_source}" if result.event_source else ""
-    print(f"{trial.folder.name}: {result.freeze}{plain}, own stall {result.stall_ms:.0f} ms", file=sys.stderr)
+    led = f", the node led {result.runs_led} runs" if result.runs_led else ""
+    print(f"{trial.folder.name}: {result.freeze}{plain}{led}, own stall {result.stall_ms:.0f} ms", file=sys.stderr)
     return result
 
 

@@ -33,10 +33,14 @@ class Cluster:
             self.address = f"{ADDRESSES[BALANCER]}:4437"
 
         streams = self._create_streams()
-        leaders = self._leaders()
         # Both have an item for each run.
+        self._groups = list(streams)
         self.streams = list(streams.values())
-        self.leaders = [leaders[group] for group in streams]
+
+    def leaders(self) -> list[str | None]:
+        """The host that leads each run now."""
+        leaders = self._leaders()
+        return [leaders.get(group) for group in self._groups]
 
     def terms(self) -> int:
         """The sum over all groups. Each election adds to it."""

@@ -48,6 +48,8 @@ class Trial:
     phase: float
     # How long to wait for frozen readers.
     limit_seconds: float
+    # Tokens a second for each run.
+    rate: float
 
 
 @dataclasses.dataclass
@@ -57,8 +59,10 @@ class Result:
     event_source: Freeze | None = None
     # The longest stall of the trial's own process, which shows an overloaded machine.
     stall_ms: float = 0
+    # The runs that the node of the fault led when it began.
+    runs_led: int = 0
     # Only for PAUSES.
     elections: int = 0
-    # Only for DISK_SLOW: the median delay of the streams that the slow node led, and of the others.
+    # Only for DISK_SLOW: the median delay of the streams that the slow node led, and of the others if there are any.
     slow_ms: float = 0
-    others_ms: float = 0
+    others_ms: float | None = None

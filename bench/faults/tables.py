@@ -41,9 +41,9 @@ def details(results: Results) -> str:
     rows = []
     if rounds := results.get((Fault.DISK_SLOW, Setup.COMPOSE)):
         slow_ms = median_high(result.slow_ms for result in rounds)
-        others_ms = median_high(result.others_ms for result in rounds)
         rows.append([FAULTS[Fault.DISK_SLOW], "median delay of the streams that it led", f"{slow_ms:.0f} ms"])
-        rows.append(["", "median delay of the other streams", f"{others_ms:.0f} ms"])
+        if others_ms := [result.others_ms for result in rounds if result.others_ms is not None]:
+            rows.append(["", "median delay of the other streams", f"{median_high(others_ms):.0f} ms"])
     if rounds := results.get((Fault.PAUSES, Setup.COMPOSE)):
         elections = sum(result.elections for result in rounds)
         rows.append([FAULTS[Fault.PAUSES], "elections in all rounds together", str(elections)])

@@ -7,7 +7,6 @@ import time
 from collections.abc import Iterable
 
 RUNS = 8
-TOKEN_SECONDS = 0.1
 # A run whose next token is later than this is still frozen.
 FROZEN_SECONDS = 1.0
 
@@ -37,13 +36,14 @@ class Freeze:
 class Arrivals:
     """The tokens of all runs at one kind of reader. Each run is recorded by one thread."""
 
-    def __init__(self, start: float) -> None:
+    def __init__(self, start: float, rate: float) -> None:
         self.has_given_up = False
         self._start = start
+        self._rate = rate
         self._times: list[list[float]] = [[] for _ in range(RUNS)]
 
     def due(self, token: int) -> float:
-        return self._start + token * TOKEN_SECONDS
+        return self._start + token / self._rate
 
     def record(self, run: int, token: int) -> None:
         expected = len(self._times[run])

@@ -14,7 +14,9 @@ from .hosts import GATEWAYS, NODES, Hosts
 from .plan import Fault, Result, Setup, Trial
 from .tokens import RUNS, Arrivals, Ending
 
-WARM_UP_SECONDS = 2
+WARM_UP_SECONDS = 3
+# Leaves time to ask for the leaders, so that the answer does not shift the phase of the fault.
+FIRST_FAULT_SECONDS = 4
 FAULT_SECONDS = 7
 # Until an ALB takes a gateway out, each request can freeze again.
 ALB_FAULT_SECONDS = 16
@@ -27,11 +29,9 @@ POLL_SECONDS = 0.05
 
 def measure_ursula(trial: Trial, hosts: Hosts, threads: ThreadPoolExecutor) -> Result:
     cluster = Cluster(hosts, trial.program, trial.setup)
-    victim = statistics.mode(cluster.leaders)
-    terms = cluster.terms()
     start = time.monotonic()
-    library = Arrivals(start)
-    plain = Arrivals(start)
+    library = Arrivals(start, trial.rate)
+    plain = Arrivals(start, trial.rate)
     tasks = []
     for run, stream in enumerate(cluster.streams):
         source = load.EventSource(cluster.address, stream, run, plain)
@@ -39,24 +39,33 @@ def measure_ursula(trial: Trial, hosts: Hosts, threads: ThreadPoolExecutor) -> R
     tasks.append(threads.submit(load.use_library, cluster.address, cluster.streams, library))
 
     observer = Observer(tasks, [library, plain])
+    observer.warm_up()
+
+    # The load may have moved the leaders.
+    leaders = cluster.leaders()
+    terms = cluster.terms()
+    victim = statistics.mode(leader for leader in leaders if leader)
+
     began = observer.observe(trial, hosts, victim)
-    result = Result(library.freeze(began), plain.freeze(began), observer.stall_ms)
+    result = Result(library.freeze(began), plain.freeze(began), observer.stall_ms, leaders.count(victim))
     if trial.fault == Fault.PAUSES:
         result.elections = cluster.terms() - terms
     if trial.fault == Fault.DISK_SLOW:
         since = time.monotonic() - MEDIAN_SECONDS
-        slow = {run for run in range(RUNS) if cluster.leaders[run] == victim}
+        slow = {run for run in range(RUNS) if leaders[run] == victim}
         result.slow_ms = library.median_ms(slow, since)
-        result.others_ms = library.median_ms(set(range(RUNS)) - slow, since)
+        if others := set(range(RUNS)) - slow:
+            result.others_ms = library.median_ms(others, since)
     return result
 
 
 def measure_peer(trial: Trial, hosts: Hosts, threads: ThreadPoolExecutor) -> Result:
     kind = peers.Nats if trial.setup == Setup.NATS else peers.Etcd
     peer = kind(hosts, trial.program)
-    acknowledged = Arrivals(time.monotonic())
+    acknowledged = Arrivals(time.monotonic(), trial.rate)
     tasks = [threads.submit(peers.write, peer, run, acknowledged) for run in range(RUNS)]
     observer = Observer(tasks, [acknowledged])
+    observer.warm_up()
     began = observer.observe(trial, hosts, peer.victim)
     return Result(acknowledged.freeze(began), stall_ms=observer.stall_ms)
 
@@ -68,11 +77,15 @@ class Observer:
         self.stall_ms = 0.0
         self._tasks = tasks
         self._readers = readers
+        self._start = time.monotonic()
+
+    def warm_up(self) -> None:
+        self._wait_until(self._start + WARM_UP_SECONDS)
 
     def observe(self, trial: Trial, hosts: Hosts, victim: str) -> float:
         """Returns the time at which the fault began. The fault is never repaired."""
         check_seconds = ALB_CHECK_SECONDS if trial.setup == Setup.ALB else 1
-        self._wait_until(time.monotonic() + WARM_UP_SECONDS + trial.phase * check_seconds)
+        self._wait_until(self._start + FIRST_FAULT_SECONDS + trial.phase * check_seconds)
         if any(reader.ending() != Ending.FLOWING for reader in self._readers):
             raise SystemExit("tokens do not flow even before the fault")
 
