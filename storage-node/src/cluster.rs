@@ -23,6 +23,7 @@ mod topology;
 mod zone;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -68,6 +69,8 @@ struct Inner {
     joining: tokio::sync::Mutex<()>,
     /// The cluster as other nodes report it, while the meta group is not served here.
     reported_cluster: Mutex<Option<Arc<Cluster>>>,
+    /// Set before a node that stops transfers its groups.
+    is_stopping: AtomicBool,
 }
 
 /// How long a replica stays excluded, unless the request is repeated.
@@ -100,6 +103,7 @@ impl ClusterController {
             agent: Mutex::default(),
             joining: tokio::sync::Mutex::default(),
             reported_cluster: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
         }));
         let agent = spawn(agent::run(controller.clone())).abort_handle();
         *controller.0.agent.lock() = Some(agent);

@@ -1,5 +1,8 @@
 //! Transfers leadership away from a node that is about to stop, so that its groups need no election.
 
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -18,6 +21,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 impl ClusterController {
     /// Transfers every group that is led here to its best successor, if there is one.
     pub(crate) async fn transfer_leadership(&self) {
+        self.0.is_stopping.store(true, Ordering::Relaxed);
+
         let Some(cluster) = self.cluster() else { return };
         // All are chosen before the first transfer, which would separate siblings.
         let hosted = self.hosting().hosted().into_iter();
@@ -27,6 +32,21 @@ impl ClusterController {
         if timeout(TRANSFER_TIMEOUT, all).await.is_err() {
             warn!("some groups are still led by this node: they elect another leader");
         }
+    }
+
+    /// Passes on each group that comes here while the node stops. Another leader may have chosen it just before.
+    pub(crate) async fn keep_transferring_leadership(&self) -> Infallible {
+        let mut leads = self.hosting().leads();
+        loop {
+            self.transfer_leadership().await;
+            if leads.changed().await.is_err() {
+                return pending().await;
+            }
+        }
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.0.is_stopping.load(Ordering::Relaxed)
     }
 
     /// The order among successors that are equally good. Gathered siblings stay together, and other groups spread.

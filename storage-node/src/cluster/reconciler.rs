@@ -4,7 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 use ursula_common::cluster::{Cluster, ClusterChange, ClusterOp};
 use ursula_common::{Error, GroupId, NodeId};
 
@@ -60,6 +60,7 @@ struct Reconciler {
     place: Option<Place>,
     /// The term that the meter has measured.
     term: u64,
+    term_began: Instant,
     meter: LoadMeter,
     sample_due: Instant,
     load_changed_at: Option<Instant>,
@@ -75,6 +76,7 @@ impl Reconciler {
             failed_transfers: Vec::new(),
             place: None,
             term: 0,
+            term_began: Instant::now(),
             meter: LoadMeter::default(),
             sample_due: Instant::now(),
             load_changed_at: None,
@@ -151,6 +153,7 @@ impl Reconciler {
         }
 
         if std::mem::replace(&mut self.term, status.lead.term) != status.lead.term {
+            self.term_began = Instant::now();
             self.meter.reset();
             self.load_changed_at = None;
         }
@@ -188,9 +191,10 @@ impl Reconciler {
         self.controller.set_task(self.group, None);
 
         let has_new_load = self.load_changed_at.is_some_and(|at| at.elapsed() < FOLLOW_LOAD_FOR);
-        let follows_load = has_new_load && self.controller.hosting().fitness().has_caught_up(node);
+        let follows_load = has_new_load && self.can_lead_at_once(node);
         if follows_load {
-            debug!(situation = "transfers_for_load", load = ?self.meter.load(), "the load of a group has changed");
+            let (group, load) = (self.group, self.meter.load());
+            info!(situation = "transfers_for_load", %group, ?load, "the leader changes with the load");
         }
 
         if follows_load || since.elapsed() >= BALANCE_AFTER {
@@ -198,6 +202,12 @@ impl Reconciler {
             self.load_changed_at = None;
             self.command(ReplicaCommand::TransferLeader(node)).await;
         }
+    }
+
+    /// A report from before this term proves nothing: the node may have given the group away because it stops.
+    fn can_lead_at_once(&self, node: NodeId) -> bool {
+        let fitness = self.controller.hosting().fitness();
+        fitness.has_caught_up(node) && fitness.has_reported_since(node, self.term_began)
     }
 
     async fn command(&mut self, command: ReplicaCommand) {

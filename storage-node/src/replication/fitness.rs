@@ -337,6 +337,10 @@ impl Fitness {
         peers.reports.get(&node).is_some_and(|report| !report.catching_up && report.at.elapsed() < REPORT_FRESH_FOR)
     }
 
+    pub(crate) fn has_reported_since(&self, node: NodeId, since: Instant) -> bool {
+        self.peers().reports.get(&node).is_some_and(|report| report.at > since)
+    }
+
     /// Whether the voters have a quorum of fit nodes without `me`, in each of these configurations.
     pub(crate) fn can_spare(&self, me: NodeId, configs: &[BTreeSet<NodeId>]) -> bool {
         let peers = self.peers();

@@ -124,6 +124,11 @@ impl v1::admin_server::Admin for AdminService {
     }
 
     async fn condition(&self, _: Request<v1::ConditionRequest>) -> Result<Response<v1::ConditionReply>, Status> {
+        // A report would attract the groups that this node has just given away.
+        if self.controller.is_stopping() {
+            return Err(Status::unavailable("this node is stopping"));
+        }
+
         let fitness = self.controller.hosting().fitness();
         let damaged_groups = self.controller.hosting().refused().keys().map(|group| group.0).collect();
         let (now, clock_jump_ms) = fitness.read_clock();

@@ -122,7 +122,10 @@ async fn until_stopped(
         ended = &mut server => ended,
         () = async { shutdown.await; node.transfer_leadership().await } => {
             drop(drain);
-            tokio::time::timeout(DRAIN_TIMEOUT, server).await.unwrap_or(Ok(()))
+            tokio::select! {
+                ended = tokio::time::timeout(DRAIN_TIMEOUT, server) => ended.unwrap_or(Ok(())),
+                never = node.keep_transferring_leadership() => match never {},
+            }
         }
         // A node without a log cannot answer, so its clients must not wait.
         () = node.log_failed() => Ok(()),

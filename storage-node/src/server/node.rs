@@ -4,6 +4,7 @@ mod routes;
 mod single;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -391,6 +392,10 @@ impl Node {
     /// Transfers leadership of all groups to other nodes.
     pub(crate) async fn transfer_leadership(&self) {
         self.0.cluster.transfer_leadership().await;
+    }
+
+    pub(crate) async fn keep_transferring_leadership(&self) -> Infallible {
+        self.0.cluster.keep_transferring_leadership().await
     }
 
     /// Stops the cores and unlocks the data directory. Drops requests in flight.

@@ -1,5 +1,7 @@
 //! Groups that share a core gather at one leader under a light load, and spread under a heavy one.
 
+use std::time::Duration;
+
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
@@ -101,6 +103,38 @@ async fn a_node_that_stops_hands_gathered_groups_to_one_successor() {
     world.controller(1).transfer_leadership().await;
 
     assert_eq!(leaders(&world), [2; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_load_brings_groups_back_to_a_node_that_stops() {
+    // The last report of the node has any age.
+    for (load, delay_ms) in [LIGHT, HEAVY].into_iter().flat_map(|load| [0, 300, 600, 900].map(|ms| (load, ms))) {
+        let world = formed(&[1, 2, 3]).await;
+        pass_with(&world, load, 5).await;
+        tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+
+        world.controller(1).transfer_leadership().await;
+        world.pass(3).await;
+
+        assert!(!leaders(&world).contains(&1), "{load:?} after {delay_ms} ms");
+        (1..=3).for_each(|node| world.kill(node));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_stops_passes_on_a_group_that_still_arrives() {
+    let world = formed(&[1, 2, 3]).await;
+    let stopping = world.controller(1);
+    tokio::spawn(async move { stopping.keep_transferring_leadership().await });
+    world.pass(1).await;
+
+    let request = v1::TransferLeaderRequest { group: 2, to: 1 };
+    let before = world.term(2);
+    world.admin(2).transfer_leader(request).await.expect("it can lead");
+    world.pass(1).await;
+
+    assert_eq!(world.term(2) - before, 2);
+    assert!(!leaders(&world).contains(&1));
 }
 
 #[tokio::test(start_paused = true)]
