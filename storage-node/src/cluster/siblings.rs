@@ -1,23 +1,25 @@
 //! The groups that share a core and their replicas. With one leader they also share syncs and frames (ADR 0050). Only
 //! says which node that leader should be; `load.rs` says when they gather there.
 
-use ursula_common::cluster::{Cluster, GroupRecord};
+use std::collections::BTreeMap;
+
+use ursula_common::cluster::Cluster;
 use ursula_common::{GroupId, NodeId};
 
 use crate::replicas::Leads;
 use crate::replication::fitness::Fitness;
 use crate::runtime::core_of;
 
-/// At least two groups with streams.
+/// Groups with streams.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Siblings {
     pub(super) groups: Vec<GroupId>,
-    /// Their replicas in the order in which they should lead. Each core begins with another node.
+    /// Their replicas in the order in which they should lead.
     pub(crate) leaders: Vec<NodeId>,
 }
 
 impl Siblings {
-    /// The siblings of a group with the group itself, as a node with `own_cores` sees them.
+    /// The siblings of a group with the group itself, as a node with `own_cores` sees them. `None` if it has none.
     ///
     /// The replica with the fewest cores decides, so that all of them agree. A node that reports no cores would hand
     /// groups back, so there are no siblings while it runs.
@@ -29,20 +31,27 @@ impl Siblings {
         Siblings::on_cores(cluster, group, cores)
     }
 
+    /// Each set of siblings in turn gets the replica that leads the fewest groups so far.
     fn on_cores(cluster: &Cluster, group: GroupId, cores: usize) -> Option<Siblings> {
-        let mut leaders = sorted_replicas(cluster.groups.get(&group)?);
-        if cores == 0 || group == GroupId::META || leaders.len() < 2 {
+        if cores == 0 {
             return None;
         }
+        let (sets, lone): (Vec<_>, Vec<_>) = sets_of(cluster, cores).partition(|set| set.groups.len() > 1);
 
-        let core = core_of(group, cores);
-        let on_core = cluster.groups.iter().filter(|(id, _)| **id != GroupId::META && core_of(**id, cores) == core);
-        let same_replicas = on_core.filter(|(_, record)| sorted_replicas(record) == leaders);
-        let groups: Vec<GroupId> = same_replicas.map(|(id, _)| *id).collect();
+        let mut led: BTreeMap<NodeId, usize> = BTreeMap::new();
+        for home in lone.iter().filter_map(|set| cluster.groups[&set.groups[0]].replicas.first()) {
+            *led.entry(*home).or_default() += 1;
+        }
 
-        let first = core % leaders.len();
-        leaders.rotate_left(first);
-        (groups.len() > 1).then_some(Siblings { groups, leaders })
+        for mut set in sets {
+            let first = (0..set.leaders.len()).min_by_key(|place| led.get(&set.leaders[*place]))?;
+            set.leaders.rotate_left(first);
+            if set.groups.contains(&group) {
+                return (set.leaders.len() > 1).then_some(set);
+            }
+            *led.entry(set.leaders[0]).or_default() += set.groups.len();
+        }
+        None
     }
 
     /// Whether one node leads all of them.
@@ -54,10 +63,16 @@ impl Siblings {
     }
 }
 
-fn sorted_replicas(record: &GroupRecord) -> Vec<NodeId> {
-    let mut replicas = record.replicas.clone();
-    replicas.sort_unstable();
-    replicas
+/// All groups with streams, by core and replicas.
+fn sets_of(cluster: &Cluster, cores: usize) -> impl Iterator<Item = Siblings> {
+    let mut sets: BTreeMap<(usize, Vec<NodeId>), Vec<GroupId>> = BTreeMap::new();
+    for (group, record) in cluster.groups.iter().filter(|(group, _)| **group != GroupId::META) {
+        let mut replicas = record.replicas.clone();
+        replicas.sort_unstable();
+        sets.entry((core_of(*group, cores), replicas)).or_default().push(*group);
+    }
+
+    sets.into_iter().map(|((_, leaders), groups)| Siblings { groups, leaders })
 }
 
 #[cfg(test)]

@@ -126,7 +126,7 @@ impl v1::admin_server::Admin for AdminService {
     async fn condition(&self, _: Request<v1::ConditionRequest>) -> Result<Response<v1::ConditionReply>, Status> {
         // A report would attract the groups that this node has just given away.
         if self.controller.is_stopping() {
-            return Err(Status::unavailable("this node is stopping"));
+            return Err(to_status(Error::Unavailable));
         }
 
         let fitness = self.controller.hosting().fitness();

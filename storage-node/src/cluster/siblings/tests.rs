@@ -1,7 +1,6 @@
 //! Which groups are siblings, and which node should lead them.
 
-use std::collections::BTreeMap;
-
+use ursula_common::cluster::GroupRecord;
 use ursula_common::placement::SlotTable;
 use ursula_common::{ClusterId, FeatureLevel};
 
@@ -38,8 +37,16 @@ fn the_groups_of_a_core_have_the_same_leaders_whatever_their_placement_prefers()
 fn groups_with_other_replicas_are_no_siblings() {
     let placement = "12345 123 213 415 524 541";
 
-    assert_eq!(siblings(placement, 3, 1), Some((vec![3, 5], vec![1, 4, 5])));
+    assert_eq!(siblings(placement, 3, 1), Some((vec![3, 5], vec![4, 5, 1])));
     assert_eq!(siblings(placement, 4, 1), None);
+}
+
+#[test]
+fn sets_of_siblings_have_different_leaders_while_there_are_enough_nodes() {
+    let placement = "12345 523 356 235 536 412 124 146 614";
+    let leader = |group| siblings(placement, group, 1).map(|(_, leaders)| leaders[0]);
+
+    assert_eq!([1, 2, 5, 7].map(leader), [2, 3, 1, 4].map(Some));
 }
 
 #[test]

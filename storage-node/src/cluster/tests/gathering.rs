@@ -194,7 +194,6 @@ async fn leadership_settles_after_random_faults_and_loads() {
         let expected = match (load, cores.into_iter().min()) {
             (LIGHT, Some(1)) => [1; 4],
             (LIGHT, Some(2)) => [2, 1, 2, 1],
-            (LIGHT, _) => [2, 2, 3, 2],
             _ => SPREAD,
         };
         assert_eq!(leaders(&world), expected, "seed {seed}");
