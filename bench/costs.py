@@ -1,7 +1,7 @@
 """Compares the CPU time of appends with that of another build.
 
-Both servers run at the same time on one processor with the same load, so a machine whose speed varies slows both alike. That shows
-differences of one percent, which runs in turn cannot.
+Both builds run at the same time with the same load, so a machine whose speed varies slows both alike. Single servers share one
+processor. That shows differences of one percent, which runs in turn cannot.
 """
 
 import argparse
@@ -14,9 +14,11 @@ import statistics
 import subprocess
 import tempfile
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import turns
 from server import ANY_PORT, TARGET, URSULA, wait_for
 
 
@@ -65,6 +67,25 @@ def compare_cpu(programs: list[Path], name: str, flags: str, rounds: int) -> Non
             servers = [stack.enter_context(dev(program, flags)) for program in programs[::order]]
             ours, other = append(servers, "--streams 500 --connections 64 --bytes 256 --warmup 1s --duration 5s")[::order]
         ratios.append(ours["server_cpu_us_per_append"] / other["server_cpu_us_per_append"])
+    print_ratios(name, ratios)
+
+
+def compare_clusters(programs: list[Path], rounds: int) -> None:
+    options = argparse.Namespace(seconds=5, calls=False)
+    cost = lambda cluster: turns.measure(cluster, URSULA, "plain", options)["µs in all"]
+
+    ratios = []
+    for number in range(rounds):
+        order = -1 if number % 2 else 1
+        with tempfile.TemporaryDirectory(prefix="costs-", dir=TARGET) as folder, contextlib.ExitStack() as stack:
+            clusters = [stack.enter_context(turns.our_cluster(program, folder)) for program in programs[::order]]
+            threads = stack.enter_context(ThreadPoolExecutor(len(clusters)))
+            ours, other = threads.map(cost, clusters[::order])
+        ratios.append(ours / other)
+    print_ratios("three nodes", ratios)
+
+
+def print_ratios(name: str, ratios: list[float]) -> None:
     print(f"CPU for each append, {name}: {statistics.median(ratios):.3f} ({min(ratios):.3f} to {max(ratios):.3f})", flush=True)
 
 
@@ -76,6 +97,7 @@ def main() -> None:
     programs = [URSULA, options.other]
     compare_cpu(programs, "in memory", "", options.rounds)
     compare_cpu(programs, "synced", "--data-dir {dir}/data --store none", options.rounds)
+    compare_clusters(programs, options.rounds)
 
 
 if __name__ == "__main__":
