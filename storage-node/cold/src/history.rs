@@ -156,6 +156,7 @@ impl History {
         });
         let mut history =
             newest_chains.first().map_or_else(History::default, |newest_chain| newest_chain.history(&chains));
+        history.missing.extend(unreadable_rival(&by_last[&newest]));
         let beyond: Vec<Missing> = by_last.range(newest + 1..).filter_map(|(_, objects)| unreadable(objects)).collect();
         history.missing.extend(beyond);
         history
@@ -256,6 +257,17 @@ fn missing(above: u64, wanted: Option<Link>, objects: &[&Listed], by_last: &BTre
     }
     let next = by_last.range(..last).next_back().map_or(0, |(last, _)| *last);
     unreadable(objects).unwrap_or_else(|| Missing { first: next + 1, last, why: "no object has them".to_owned() })
+}
+
+/// The gap that an unreadable pack with the newest number leaves: it may be the one that was committed. Only a merged or
+/// rebuilt object settles that, because it replaces committed packs.
+fn unreadable_rival(newest: &[&Listed]) -> Option<Missing> {
+    if newest.iter().any(|found| found.head.as_ref().is_ok_and(|head| head.merged.is_some())) {
+        return None;
+    }
+
+    let packs: Vec<&Listed> = newest.iter().copied().filter(|found| found.id.first == found.id.last).collect();
+    unreadable(&packs)
 }
 
 /// The gap that an unreadable object leaves.

@@ -126,7 +126,7 @@ fn prefers_replaced_objects_if_two_packs_are_newest() {
     let newest = found.iter().position(|object| object.id.nonce == 6).expect("it is there");
     damage(&mut found[newest]);
     let with_the_other = history(&found);
-    assert_eq!((with_the_other.0.len(), with_the_other.0[5].2, with_the_other.1), (6, 77, vec![]));
+    assert_eq!((with_the_other.0.len(), with_the_other.0[5].2, with_the_other.1), (6, 77, vec![(6, 6)]));
     // A replaced object is deleted.
     found.remove(3);
     let makers: Vec<u64> = history(&found).0.iter().map(|(_, _, nonce)| *nonce).collect();
@@ -172,6 +172,18 @@ fn reports_damaged_packs_as_missing() {
     assert_eq!(history(&found), (vec![(1, 1, 1), (2, 2, 2), (3, 3, 3)], vec![(4, 4)]), "also if it is the newest");
     found.iter_mut().for_each(damage);
     assert_eq!(history(&found), (vec![], vec![(1, 1), (2, 2), (3, 3), (4, 4)]));
+}
+
+#[test]
+fn an_orphan_does_not_hide_the_damage_of_the_newest_pack() {
+    let all = chain(3);
+    let mut found = all.clone();
+    found.push(object(3, 3, 77, 25, Some(link(&all[1]))));
+    damage(&mut found[2]);
+    assert_eq!(history(&found), (vec![(1, 1, 1), (2, 2, 2), (3, 3, 77)], vec![(3, 3)]));
+
+    found.push(merged(&all, 3, 3, 50));
+    assert_eq!(history(&found), (vec![(1, 1, 1), (2, 2, 2), (3, 3, 50)], vec![]), "it was rebuilt");
 }
 
 #[test]
