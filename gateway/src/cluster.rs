@@ -17,6 +17,7 @@ pub(crate) mod pages;
 mod progress;
 mod routes;
 pub(crate) mod stored;
+mod tails;
 mod topology;
 pub(crate) mod traced;
 mod upgrade;
@@ -52,6 +53,7 @@ use jitter::Jitter;
 use lanes::{LaneThreads, Lanes, SessionClass};
 use link::{NodeLink, RangeRequest, ReadRange, StreamSnapshots};
 use routes::Routes;
+use tails::Tails;
 use topology::TopologyFollower;
 use upgrade::UpgradeWait;
 use view::{Connect, SharedView, View};
@@ -71,6 +73,7 @@ pub(crate) struct Cluster(Arc<Inner>);
 struct Inner {
     views: SharedView,
     lanes: Lanes,
+    tails: Tails,
     settings: SettingsCache,
     contact: Arc<ContactWatch>,
     follower: JoinHandle<()>,
@@ -126,8 +129,20 @@ impl Cluster {
         let routes = spawn(Routes::new(views.clone(), contact.clone(), metrics.clone()).run());
         let lanes =
             Lanes::start(views.clone(), lane_threads, op_bytes_max, leaderless, jitter.clone(), metrics.clone());
+        let tails = Tails::new(metrics.clone());
         let settings = SettingsCache::new();
-        Cluster(Arc::new(Inner { views, lanes, settings, contact, follower, routes, op_timeout, jitter, metrics }))
+        Cluster(Arc::new(Inner {
+            views,
+            lanes,
+            tails,
+            settings,
+            contact,
+            follower,
+            routes,
+            op_timeout,
+            jitter,
+            metrics,
+        }))
     }
 
     /// Whether the gateway reaches a node with a quorum, and every group has had a leader.
@@ -156,9 +171,10 @@ impl Cluster {
         self.0.contact.subscribe()
     }
 
-    /// Updates the metrics of groups and pending ops.
+    /// Updates the metrics of groups, pending ops and tails.
     pub(crate) fn report(&self) {
         self.0.lanes.report(&self.0.metrics);
+        self.0.tails.report();
         let view = self.0.views.get();
         self.0.metrics.groups.set(view.groups().count() as f64);
         let leaderless = if self.contact() == Contact::Quorum { view.leaderless() } else { view.groups().count() };
@@ -270,10 +286,15 @@ impl Cluster {
         avoid: Option<TailSource>,
     ) -> Result<Tail, Error> {
         let target = self.locate(key, None).await?;
-        let open = |link: NodeLink| {
-            let target = target.clone();
-            async move { link.tail(target, stream, from, tell_up_to_date, with_records).await }
+        let request = v1::TailRequest {
+            target: Some(target.clone().into()),
+            from: from.0,
+            stream_id: stream.0,
+            tell_up_to_date,
+            with_records,
         };
+
+        let open = |link: NodeLink| self.0.tails.open(link, target.clone(), request.clone());
         self.open(target.group, avoid, open).await
     }
 
@@ -312,23 +333,6 @@ impl Cluster {
     fn was_elected(&self, source: &TailSource) -> bool {
         let leader = self.leader(source.group);
         leader != source.leader && leader.0 == Some(source.node)
-    }
-
-    /// Returns when the tail must move: another node has become leader, or the route to its node has changed.
-    async fn leader_or_route_changed(&self, tail: &TailSource) {
-        let mut news = self.0.views.subscribe();
-        let moved = |view: &Arc<View>| {
-            let leader = view.placement(tail.group).map(|placement| (placement.leader, placement.term));
-            leader.is_some_and(|leader| leader != tail.leader && leader.0.is_some_and(|leader| leader != tail.node))
-        };
-        if news.wait_for(|view| moved(view) || view.via(tail.node) != tail.via).await.is_err() {
-            std::future::pending().await
-        }
-    }
-
-    /// Records that the node of a tail does not lead, and its hint.
-    fn observe_leader(&self, tail: &TailSource, leader: Option<NodeId>, term: u64) {
-        self.0.views.observe_leader(tail.group, tail.node, leader, term);
     }
 
     /// Lists the streams of a bucket that clients can see, and whether there are more.

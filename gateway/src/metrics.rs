@@ -109,6 +109,10 @@ ursula_common::metrics! {
             "Open tails at storage nodes, one per followed stream";
         pub(crate) tail_upstreams_opened: Counter = "ursula_gateway_tail_upstreams_opened_total",
             "Tails opened at storage nodes";
+        pub(crate) tail_pages: Counter = "ursula_gateway_tail_pages_total",
+            "Pages read for tails whose new bytes were too many for the shared call";
+        pub(crate) tail_queue_bytes: Gauge = "ursula_gateway_tail_queue_bytes",
+            "Memory used by new bytes that wait to be encoded; at most 64 MiB";
         pub(crate) tail_readers: Gauge = "ursula_gateway_tail_readers", "Clients that follow a stream";
         pub(crate) tail_frames: Counter = "ursula_gateway_tail_frames_total",
             "Events encoded, each once for all readers";

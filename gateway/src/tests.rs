@@ -5,6 +5,8 @@ mod fake;
 mod groups;
 mod lane;
 mod stored;
+mod tails;
+mod topologies;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +17,11 @@ use crate::GatewayConfig;
 use crate::metrics::Metrics;
 use crate::platform::{Executor, Turns};
 pub(crate) use changes::FakeChanges;
-pub(crate) use fake::{FakeNode, Mode, OFFLOADED, Role, address, nodes, topology, topology_of};
+pub(crate) use fake::{FakeNode, Mode, OFFLOADED, Role};
 pub(crate) use groups::{FakeGroups, Incarnation, RECORD_BYTES};
 pub(crate) use lane::{FakeLane, SentOp};
 pub(crate) use stored::Stored;
+pub(crate) use topologies::{address, nodes, topology, topology_of};
 
 /// Metrics of a gateway with default settings.
 pub(crate) fn metrics() -> Arc<Metrics> {

@@ -78,6 +78,8 @@ ursula_common::metrics! {
             "When the certificate for other processes expires, in seconds since 1970; 0 without TLS";
         pub(crate) lanes: Gauge = "ursula_node_lanes", "Open lanes from gateways";
         pub(crate) tails: Gauge = "ursula_node_tails", "Open tails of gateways";
+        pub(crate) tail_bytes: Gauge = "ursula_node_tail_queue_bytes",
+            "New bytes that wait to be sent to gateways; at most 2 MiB for each call";
         pub(crate) change_feeds: Gauge = "ursula_node_change_feeds",
             "Open feeds of gateways with changes of many streams";
         pub(crate) peer_links: Gauge = "ursula_node_peer_links", "Open links to other nodes, two per node";

@@ -351,6 +351,7 @@ fn malformed_messages_change_nothing() {
         "/ursula.node.v1.Node/Lane",
         "/ursula.node.v1.Node/Read",
         "/ursula.node.v1.Node/Tail",
+        "/ursula.node.v1.Node/Tails",
         "/ursula.admin.v1.Admin/Join",
         "/ursula.admin.v1.Admin/Propose",
         "/ursula.admin.v1.Admin/Forget",

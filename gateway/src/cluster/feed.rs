@@ -1,15 +1,17 @@
 //! Keeps a feed of a group open: a tail of one stream, or the changes of many. It decides which node serves the feed and when
 //! the feed is opened again, and knows nothing about the events.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use tokio::time::{Instant, sleep};
-use ursula_common::Error;
 use ursula_common::backoff::Backoff;
+use ursula_common::{Error, NodeId};
 use ursula_proto::from_status;
 use ursula_proto::in_process::Messages;
 
+use super::view::View;
 use super::{Cluster, Tail, TailSource};
 
 /// How long a replica serves a feed before the gateway tries the leader again.
@@ -100,5 +102,22 @@ impl Cluster {
             () = self.leader_or_route_changed(source) => {}
             () = sleep(RETURN_TO_LEADER_AFTER), if source.is_replica() => {}
         }
+    }
+
+    /// Returns when the tail must move: another node has become leader, or the route to its node has changed.
+    async fn leader_or_route_changed(&self, tail: &TailSource) {
+        let mut news = self.0.views.subscribe();
+        let moved = |view: &Arc<View>| {
+            let leader = view.placement(tail.group).map(|placement| (placement.leader, placement.term));
+            leader.is_some_and(|leader| leader != tail.leader && leader.0.is_some_and(|leader| leader != tail.node))
+        };
+        if news.wait_for(|view| moved(view) || view.via(tail.node) != tail.via).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Records that the node of a tail does not lead, and its hint.
+    fn observe_leader(&self, tail: &TailSource, leader: Option<NodeId>, term: u64) {
+        self.0.views.observe_leader(tail.group, tail.node, leader, term);
     }
 }

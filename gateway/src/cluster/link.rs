@@ -11,8 +11,8 @@ use tonic::{Request, Status, Streaming};
 use ursula_common::traces::TRACEPARENT;
 use ursula_common::verb::{BucketSettings, ReadFrom, Sieve, SnapshotInfo, StreamInfo, TimerList};
 use ursula_common::{
-    BucketName, ClusterId, CommitPosition, Error, GroupId, Millis, NodeId, Offset, RecordEnd, Selection, StreamId,
-    StreamKey, StreamName, wire,
+    BucketName, ClusterId, CommitPosition, Error, GroupId, Millis, NodeId, Offset, RecordEnd, Selection, StreamKey,
+    StreamName, wire,
 };
 use ursula_proto::admin::v1::{DescribeRequest, FoldReport, NodeStatus};
 use ursula_proto::in_process::{self, Messages};
@@ -243,24 +243,9 @@ impl NodeLink {
         }
     }
 
-    pub(crate) async fn tail(
-        &self,
-        target: TargetRef,
-        stream: StreamId,
-        from: Offset,
-        tell_up_to_date: bool,
-        with_records: bool,
-    ) -> Result<Messages<v1::TailEvent>, Error> {
-        let request = v1::TailRequest {
-            target: Some(target.into()),
-            from: from.0,
-            stream_id: stream.0,
-            tell_up_to_date,
-            with_records,
-        };
-        let mut request = Request::new(request);
-        in_process::accept(&mut request);
-        Ok(in_process::response_messages(self.client().tail(request).await.map_err(error_of)?))
+    /// Fallback for 0.4.0: a tail with a call of its own.
+    pub(crate) async fn tail(&self, request: v1::TailRequest) -> Result<Messages<v1::TailEvent>, Error> {
+        Ok(self.client().tail(request).await.map_err(error_of)?.into_inner().boxed())
     }
 
     pub(crate) async fn list(

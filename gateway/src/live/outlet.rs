@@ -65,7 +65,9 @@ impl EncodedChunk {
     /// Joins pieces to one chunk. `None` without bytes: an empty chunk would end the response.
     pub(crate) fn new<'a>(pieces: impl Iterator<Item = &'a [u8]> + Clone) -> Option<EncodedChunk> {
         let length = Some(pieces.clone().map(<[u8]>::len).sum::<usize>()).filter(|length| *length > 0)?;
-        let mut chunk = Vec::with_capacity(length + "FFFFFFFF\r\n\r\n".len());
+        // With spare capacity, `Bytes` would allocate again.
+        let digits = length.ilog(16) as usize + 1;
+        let mut chunk = Vec::with_capacity(digits + length + "\r\n\r\n".len());
         io::Write::write_fmt(&mut chunk, format_args!("{length:X}\r\n")).ok()?;
         pieces.for_each(|piece| chunk.extend_from_slice(piece));
         chunk.extend_from_slice(b"\r\n");
@@ -86,9 +88,9 @@ impl Outlet {
         if !shared.is_flushed {
             return Sent::Refused;
         }
-        shared.rest = chunk.clone();
+
         // No other waker is replaced: hyper does not wait for a flushed socket.
-        match shared.poll_flush(&mut Context::from_waker(Waker::noop())) {
+        match shared.poll_send(&mut Context::from_waker(Waker::noop()), chunk) {
             Poll::Ready(Ok(())) => return Sent::Whole,
             Poll::Ready(Err(error)) => shared.failure = Some(error.kind()),
             Poll::Pending => {}
@@ -102,6 +104,18 @@ impl Outlet {
 }
 
 impl Shared {
+    /// Writes a chunk to a flushed socket, and keeps what the socket does not accept.
+    fn poll_send(&mut self, cx: &mut Context<'_>, chunk: &Bytes) -> Poll<io::Result<()>> {
+        self.is_flushed = false;
+
+        let written = match Pin::new(&mut self.socket).poll_write(cx, chunk)? {
+            Poll::Ready(written) => written,
+            Poll::Pending => 0,
+        };
+        self.rest = chunk.slice(written..);
+        self.poll_flush(cx)
+    }
+
     /// Writes what the outlet has left. Precedes each other use of the write side.
     fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.is_flushed = false;

@@ -11,20 +11,20 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use ursula_common::placement::SLOTS;
 use ursula_common::verb::{Ack, BucketSettings};
 use ursula_common::wire::encode_settings;
 use ursula_common::{BucketName, Error, NodeId};
-use ursula_proto::in_process::Messages;
+use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{NodeChannel, local, node_server, to_status, v1};
 
 use super::changes::{self, FakeChanges};
 use super::groups::FakeGroups;
 use super::lane::{FakeLane, LaneCall};
 use super::stored::{self, Stored, Tail};
+use super::tails;
+use super::topologies::{address, topology};
 use crate::cluster::Seed;
 use crate::cluster::link::NodeLink;
-use crate::cluster::view::Connect;
 use crate::tests::within;
 
 /// The bucket whose ops wait for the object store.
@@ -75,6 +75,9 @@ struct Inner {
     buckets: Mutex<BTreeMap<String, BucketSettings>>,
     bucket_lookups: AtomicUsize,
     is_below_floor: AtomicBool,
+    /// Whether it knows the call for all tails, and how often that was made.
+    shares_tails: AtomicBool,
+    tail_calls: AtomicUsize,
 }
 
 impl FakeNode {
@@ -106,6 +109,8 @@ impl FakeNode {
             buckets: Mutex::new(BTreeMap::from([(OFFLOADED.to_owned(), BucketSettings::new(Ack::Offloaded))])),
             bucket_lookups: AtomicUsize::new(0),
             is_below_floor: AtomicBool::new(false),
+            shares_tails: AtomicBool::new(true),
+            tail_calls: AtomicUsize::new(0),
         };
         FakeNode { id, inner: Arc::new(inner), lanes }
     }
@@ -197,6 +202,16 @@ impl FakeNode {
         self.inner.is_below_floor.store(is_below, Ordering::Relaxed);
     }
 
+    /// Makes the node refuse the call for all tails, as 0.4.0 does.
+    pub(crate) fn forget_shared_tails(&self) {
+        self.inner.shares_tails.store(false, Ordering::Relaxed);
+    }
+
+    /// How many calls for all tails it has accepted.
+    pub(crate) fn tail_calls(&self) -> usize {
+        self.inner.tail_calls.load(Ordering::Relaxed)
+    }
+
     /// Sends a topology to all gateways that follow this node.
     pub(crate) fn announce(&self, topology: v1::Topology) {
         self.inner.topologies.send_modify(|known| known.push(topology));
@@ -220,41 +235,7 @@ impl FakeNode {
     }
 }
 
-/// Nodes 1 to `count`, which all have group 1, and a function that connects to them.
-pub(crate) fn nodes(count: u64) -> (Vec<FakeNode>, Arc<Connect>) {
-    let nodes: Vec<FakeNode> = (1..=count).map(FakeNode::numbered).collect();
-    let channels: BTreeMap<String, NodeChannel> = nodes.iter().map(|node| (address(node.id), node.channel())).collect();
-    let connect = move |address: &str| match channels.get(address) {
-        Some(channel) => Ok(channel.clone()),
-        None => ursula_proto::remote(address),
-    };
-    (nodes, Arc::new(connect))
-}
-
-pub(crate) fn address(node: u64) -> String {
-    format!("node-{node}:1")
-}
-
-/// One node with group 1 for all streams, and the meta group.
-pub(crate) fn topology(version: u64) -> v1::Topology {
-    let mut topology = topology_of(version, &[7], Some(7), 1);
-    topology.nodes[0].address = String::new();
-    topology
-}
-
-/// Nodes that all have group 1 for all streams, and the meta group.
-pub(crate) fn topology_of(version: u64, nodes: &[u64], leader: Option<u64>, term: u64) -> v1::Topology {
-    v1::Topology {
-        cores: 1,
-        cluster: Default::default(),
-        version,
-        feature_level: ursula_common::FeatureLevel::LATEST.0,
-        slots: vec![1; usize::from(SLOTS)],
-        groups: [0, 1].map(|id| v1::Group { id, replicas: nodes.to_vec(), leader, term }).to_vec(),
-        nodes: nodes.iter().map(|id| v1::NodeAddress { id: *id, address: address(*id) }).collect(),
-    }
-}
-
+#[derive(Clone)]
 struct Service(Arc<Inner>);
 
 impl Service {
@@ -308,6 +289,7 @@ async fn awake(mode: &mut watch::Receiver<Mode>) -> Result<(), Status> {
 impl v1::node_server::Node for Service {
     type LaneStream = Messages<v1::ReplyBatch>;
     type ReadStream = Messages<v1::ReadChunk>;
+    type TailsStream = Messages<v1::TailFrame>;
     type TailStream = Messages<v1::TailEvent>;
     type FollowStream = Messages<v1::FollowEvent>;
     type WatchTopologyStream = Messages<v1::Topology>;
@@ -343,6 +325,28 @@ impl v1::node_server::Node for Service {
             Some(signs) => self.guard(signs.chain(stream::iter([answer]).try_flatten()).boxed()),
             None => answer?.boxed(),
         }))
+    }
+
+    async fn tails(&self, request: Request<Streaming<v1::TailOrders>>) -> Result<Response<Self::TailsStream>, Status> {
+        self.alive().await?;
+        if !self.0.shares_tails.load(Ordering::Relaxed) {
+            return Err(Status::unimplemented(""));
+        }
+        self.0.tail_calls.fetch_add(1, Ordering::Relaxed);
+
+        let service = self.clone();
+        let open = move |order: v1::OpenTail| {
+            let service = service.clone();
+            let opening = async move {
+                let stored = service.stored(order.request.as_ref().and_then(|request| request.target.as_ref())).await;
+                tails::frames(stored, order, service.role())
+            };
+            stream::once(opening).flatten().boxed()
+        };
+
+        let orders =
+            in_process::request_messages(request).flat_map(|orders| stream::iter(orders.expect("orders").opened));
+        Ok(in_process::response(true, self.guard(orders.flat_map_unordered(None, open).boxed())))
     }
 
     async fn tail(&self, request: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {

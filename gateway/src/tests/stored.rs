@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,6 +28,8 @@ pub(crate) struct Stored {
     state: watch::Sender<State>,
     /// The start of each tail that was opened.
     pub(crate) tails: Mutex<Vec<u64>>,
+    /// Whether its tails have the credit and the largest change of a real node.
+    pub(crate) has_tail_limits: AtomicBool,
     /// The start of each read of own bytes.
     pub(crate) reads: Mutex<Vec<u64>>,
     /// How often it was described by a request that counts as an access.
@@ -68,6 +70,7 @@ impl Stored {
             fork,
             state: watch::channel(State { id: 1, ..State::default() }).0,
             tails: Mutex::default(),
+            has_tail_limits: AtomicBool::new(false),
             reads: Mutex::default(),
             visits: AtomicUsize::default(),
             scripted: Mutex::default(),
@@ -338,7 +341,6 @@ impl Tail {
             closed: state.closed,
             up_to_date: self.proven || state.closed,
             records: self.stored.records(&state, at..state.bytes.len(), self.with_records),
-            ..Default::default()
         };
         self.at = Offset(base + state.bytes.len() as u64);
         self.ended = state.closed;

@@ -189,6 +189,14 @@ impl HotBuffer {
         Range { pieces: log.slices(from.0, next), next: Offset(next), ends: log.ends(from.0, next, ends) }
     }
 
+    /// All bytes from `from` on, without a copy. `None` if the buffer does not have the first.
+    pub(crate) fn since(&self, group: GroupId, stream: StreamId, from: Offset) -> Option<impl Iterator<Item = &[u8]>> {
+        let log = self.streams.get(&(group, stream)).filter(|log| (log.start..log.end).contains(&from.0))?;
+        let chunks = log.chunks.range(log.chunk_of(from.0)..);
+
+        Some(chunks.map(move |chunk| &chunk.bytes()[from.0.saturating_sub(chunk.start()) as usize..]))
+    }
+
     /// Whole records from `from` to the first that ends at or after `until`. Empty if the buffer does not have the
     /// first.
     pub(crate) fn records(&self, group: GroupId, stream: StreamId, from: Offset, until: Offset) -> Vec<Record> {

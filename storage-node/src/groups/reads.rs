@@ -1,9 +1,11 @@
 //! Reads from applied state, after the replica has confirmed that it leads.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use ursula_common::budget::Reservation;
 use ursula_common::limits::LIST_ITEMS_MAX;
+use ursula_common::task::spawn_local;
 use ursula_common::verb::{BucketSettings, ListPart, ReadFrom, SnapshotInfo, StreamInfo, TimerList};
 use ursula_common::{BucketName, CommitPosition, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
 use ursula_stream_core::{ChangedQuery, FindQuery, Page, Purges, StoredQuery, StoredStream, View};
@@ -11,6 +13,7 @@ use ursula_stream_core::{ChangedQuery, FindQuery, Page, Purges, StoredQuery, Sto
 use crate::groups::group::Group;
 use crate::groups::group::state::GroupState;
 use crate::groups::hot::{Ends, Range};
+use crate::groups::tails::Tail;
 use crate::replicas::Activity;
 
 /// A read of a range of a stream.
@@ -108,6 +111,20 @@ pub(crate) async fn read(group: &Group, read: &Read) -> Result<ReadDone, Error> 
     let bytes = done.range.pieces.iter().map(|piece| piece.len() as u64).sum();
     group.add_activity(Activity { bytes, ..Activity::default() });
     Ok(done)
+}
+
+/// Adds a tail to its group. If its stream is in a table, that happens later.
+pub(crate) fn open_tail(group: &Rc<Group>, key: StreamKey, tail: Tail) {
+    let in_memory = group.state.borrow().streams().attempt(|streams| streams.info(&key, group.now()));
+    if let Ok(info) = in_memory {
+        return group.state.borrow_mut().open_tail(&key, info, tail);
+    }
+
+    let group = group.clone();
+    spawn_local(async move {
+        let info = group.info(&key, None, group.now()).await;
+        group.state.borrow_mut().open_tail(&key, info, tail);
+    });
 }
 
 /// Lists streams of a bucket whose names begin with `prefix` and come after `after`.

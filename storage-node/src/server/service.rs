@@ -9,6 +9,7 @@ mod peers;
 mod read;
 mod stored;
 mod tail;
+mod tails;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,9 +21,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::traces::{Span, TRACEPARENT, Traces};
 use ursula_common::verb::StreamInfo;
 use ursula_common::wire::{encode_ack, encode_settings, timer};
-use ursula_common::{
-    BucketName, Condition, Error, GroupId, Millis, Offset, RecordEnd, Selection, StreamId, StreamName,
-};
+use ursula_common::{BucketName, Condition, Error, GroupId, Millis, RecordEnd, Selection, StreamName};
 use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{TargetRef, to_status, v1};
 use ursula_stream_core::{ChangedQuery, FindQuery};
@@ -81,6 +80,7 @@ impl NodeService {
 impl v1::node_server::Node for NodeService {
     type LaneStream = Messages<v1::ReplyBatch>;
     type ReadStream = Messages<v1::ReadChunk>;
+    type TailsStream = Messages<v1::TailFrame>;
     type TailStream = Messages<v1::TailEvent>;
     type FollowStream = Messages<v1::FollowEvent>;
     type WatchTopologyStream = Messages<v1::Topology>;
@@ -109,14 +109,15 @@ impl v1::node_server::Node for NodeService {
         Ok(in_process::response(stays_here, read::answer(self, request).await?))
     }
 
-    async fn tail(&self, request: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
+    async fn tails(&self, request: Request<Streaming<v1::TailOrders>>) -> Result<Response<Self::TailsStream>, Status> {
         let stays_here = in_process::is_accepted(&request);
-        let v1::TailRequest { target, from, stream_id, tell_up_to_date, with_records } = request.into_inner();
-        let target: TargetRef = target.try_into().map_err(to_status)?;
-        let (directory, metrics) = (self.directory.clone(), self.metrics.clone());
-        let options = tail::Options { tell_up_to_date, with_records };
-        let events = tail::open(target, StreamId(stream_id), Offset(from), options, directory, metrics);
-        Ok(in_process::response(stays_here, events))
+        let orders = in_process::request_messages(request);
+        Ok(in_process::response(stays_here, tails::open(orders, self.directory.clone(), self.metrics.clone())))
+    }
+
+    async fn tail(&self, request: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
+        let events = tail::open(request.into_inner(), self.directory.clone(), self.metrics.clone());
+        events.map(Response::new).map_err(to_status)
     }
 
     async fn list(&self, request: Request<v1::ListRequest>) -> Result<Response<v1::ListReply>, Status> {

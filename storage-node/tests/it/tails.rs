@@ -1,10 +1,13 @@
 //! Tails: bytes from behind and at the tail, and the end of a tail.
 
 use bytes::Bytes;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use ursula_common::verb::Op;
 use ursula_common::{Error, Offset, StreamId, StreamKey};
+use ursula_proto::v1;
 
-use super::world::{BINARY, Tail, World, append, appended, close, created, eventually, fork, key};
+use super::world::{BINARY, Tail, World, append, appended, close, created, eventually, fork, key, within};
 
 async fn stream(world: &mut World, name: &str) -> StreamKey {
     let key = key(name);
@@ -227,4 +230,45 @@ async fn drops_abandoned_tails() {
     // The streams themselves are unaffected.
     world.append(&keys[0], BINARY, "x").await;
     assert_eq!(world.tail(&keys[0], 0).await.event().await.data, "x");
+}
+
+#[tokio::test]
+async fn one_call_has_the_tails_of_all_groups() {
+    let mut world = World::start().await;
+    let keys = [world.key_in(1, "shared"), world.key_in(2, "shared")];
+    let mut opened = vec![v1::OpenTail { tail: 9, request: None, credit_bytes: 1000 }];
+    for (tail, key) in (0..).zip(&keys) {
+        world.create(key, BINARY).await;
+        let stream_id = world.describe(key).await.expect("a stream").id.0;
+        let request = v1::TailRequest { target: Some(world.target(key, None)), stream_id, ..Default::default() };
+        opened.push(v1::OpenTail { tail, request: Some(request), credit_bytes: 1000 });
+    }
+
+    let (orders, outgoing) = mpsc::channel(1);
+    let call = within(world.client.clone().tails(ReceiverStream::new(outgoing))).await;
+    let mut call = call.expect("a call").into_inner();
+    let (received, mut frames) = mpsc::unbounded_channel();
+    tokio::spawn(async move {
+        while let Ok(Some(frame)) = call.message().await {
+            drop(received.send(frame));
+        }
+    });
+
+    orders.send(v1::TailOrders { opened, closed: Vec::new() }).await.expect("an open call");
+    let first = within(frames.recv()).await.expect("a frame");
+    assert_eq!((first.accepted, first.ends[0].tail), (vec![9, 0, 1], 9), "an invalid tail fails alone");
+    waiting(&world, 2.0).await;
+
+    for (tail, record) in [(0, "one"), (1, "two"), (0, "three")] {
+        world.append(&keys[tail], BINARY, record).await;
+        let frame = within(frames.recv()).await.expect("a frame");
+        assert_eq!((frame.changes[0].tail, &frame.data[..]), (tail as u64, record.as_bytes()));
+    }
+
+    orders.send(v1::TailOrders { opened: Vec::new(), closed: vec![0] }).await.expect("an open call");
+    waiting(&world, 1.0).await;
+    drop(orders);
+    assert_eq!(within(frames.recv()).await, None);
+    waiting(&world, 0.0).await;
+    assert_eq!(world.metric("ursula_node_tails"), 0.0);
 }

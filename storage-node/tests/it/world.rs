@@ -143,7 +143,7 @@ impl World {
         assert_eq!(self.submit(Op::Delete(key.clone())).await, Ok(Reply::Done));
     }
 
-    fn target(&self, key: &StreamKey, inherited: Option<StreamId>) -> v1::Target {
+    pub(crate) fn target(&self, key: &StreamKey, inherited: Option<StreamId>) -> v1::Target {
         TargetRef { group: self.group_of(key), key: key.clone(), inherited }.into()
     }
 

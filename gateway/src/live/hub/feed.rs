@@ -18,10 +18,10 @@ use ursula_protocol::{Filter, Format, cursor};
 
 use super::FeedKey;
 use super::frame::{Content, Form, Frame};
-use super::relay::{Relay, Relays};
+use super::relay::{Action, Relay, Relays};
 use crate::cluster::link::record_ends;
 use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, TailSource};
-use crate::live::outlet::Outlet;
+use crate::live::outlet::{EncodedChunk, Outlet};
 use crate::metrics::Metrics;
 use crate::platform::Turns;
 
@@ -142,26 +142,29 @@ impl Feed {
         self.readers.load(Ordering::SeqCst)
     }
 
-    /// Reports each later change of the buffered frames.
-    pub(super) fn subscribe(&self) -> watch::Receiver<u64> {
-        self.news.subscribe()
-    }
-
-    /// The frames that bring a reader from `from` up to date. `None` if the reader needs more than these frames as they are, or if
-    /// their events exceed `bytes_max`.
-    pub(super) fn frames_to_tail(&self, from: Offset, bytes_max: usize) -> Option<Vec<Arc<Frame>>> {
+    /// What a relay does for a reader at `from`. It releases one that needs more than whole frames up to the tail, or more than
+    /// `bytes_max` of events.
+    pub(super) fn relay_action(&self, from: Offset, bytes_max: usize) -> Action {
         let buffer = self.lock();
-        let (mut frames, mut next, mut bytes) = (Vec::new(), from, 0);
-        for frame in buffer.frames.range(buffer.index_at(from)..) {
+        let frames = buffer.frames.range(buffer.index_at(from)..);
+
+        let (mut next, mut bytes, mut is_up_to_date) = (from, 0, true);
+        for frame in frames.clone() {
             bytes += frame.events.len();
             if frame.start != next || frame.closed || bytes > bytes_max {
-                return None;
+                return Action::Release;
             }
             next = frame.next;
-            frames.push(frame.clone());
+            is_up_to_date = frame.up_to_date;
         }
-        let is_up_to_date = next >= buffer.next && frames.last().is_none_or(|last| last.up_to_date);
-        (is_up_to_date && buffer.ended.is_none()).then_some(frames)
+        if next < buffer.next || !is_up_to_date || buffer.ended.is_some() {
+            return Action::Release;
+        }
+
+        match EncodedChunk::new(frames.clone().map(|frame| &*frame.events)) {
+            Some(chunk) => Action::Send { chunk, frames: frames.len() as u64, next },
+            None => Action::Wait,
+        }
     }
 
     /// Counts frames that a relay has written, and their stored bytes.
@@ -190,16 +193,18 @@ impl Feed {
     /// Frames one event; returns whether it was the last one. `matches` has the events for what passes the filter, if there is one.
     fn take(&self, event: v1::TailEvent, matches: Option<Vec<u8>>, cursor: u64) -> bool {
         let mut buffer = self.lock();
-        let data = if buffer.rest.is_empty() {
+        let mut data = if buffer.rest.is_empty() {
             event.data
         } else {
             buffer.rest.extend_from_slice(&event.data);
             buffer.rest.split().freeze()
         };
         let whole = if self.form.is_shared() { self.form.frameable(&data, event.closed) } else { data.len() };
-        buffer.rest.extend_from_slice(&data[whole..]);
+        if whole < data.len() {
+            buffer.rest.extend_from_slice(&data.split_off(whole));
+        }
         let records = record_ends(event.records);
-        let mut content = Content { start: buffer.next, data: data.slice(..whole), records };
+        let mut content = Content { start: buffer.next, data, records };
         let was_up_to_date = std::mem::replace(&mut buffer.sent_up_to_date, event.up_to_date);
         if self.form.has_too_many_items(&content) || (self.filter.is_some() && whole > FILTERED_BYTES_MAX) {
             content = Content::none(content.next());
@@ -271,6 +276,7 @@ impl Feed {
 
     fn notify(&self) {
         self.news.send_modify(|count| *count = count.wrapping_add(1));
+        self.relays.notify(self);
     }
 
     fn lock(&self) -> parking_lot::MutexGuard<'_, FrameBuffer> {
@@ -369,7 +375,7 @@ impl Reader {
         feed.readers.fetch_add(1, Ordering::SeqCst);
         feed.metrics.tail_readers.increment(1.0);
         // Subscribed before the first check, so that no change is missed in between.
-        Reader { news: feed.subscribe(), feed, next: from, sent_up_to_date: true, relay: None }
+        Reader { news: feed.news.subscribe(), feed, next: from, sent_up_to_date: true, relay: None }
     }
 
     /// The offset after the last frame.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
 
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot};
 use tokio::task::coop::unconstrained;
 use tokio::task::{AbortHandle, yield_now};
 use tokio::time::Instant;
@@ -22,6 +22,8 @@ use crate::live::outlet::{EncodedChunk, Outlet, Sent};
 const BATCH_BYTES_MAX: usize = 32 << 10;
 /// Writes before the other tasks of the thread have their turn.
 const WRITES_PER_TURN: usize = 128;
+/// Up to this many readers on the thread of their feed get their frames from its task. That saves most streams a wake-up.
+const DIRECT_WRITES_MAX: usize = 8;
 
 /// The relays of one feed.
 #[derive(Default)]
@@ -30,6 +32,7 @@ pub(super) struct Relays(Mutex<Vec<(ThreadId, Weak<Relay>)>>);
 /// The task that writes the frames of one feed for the readers of one thread. Ends with its last reader.
 pub(super) struct Relay {
     members: Arc<Mutex<Members>>,
+    news: Arc<Notify>,
     task: AbortHandle,
 }
 
@@ -56,7 +59,7 @@ pub(super) struct Progress {
 }
 
 /// What the relay does for the readers at one position.
-enum Action {
+pub(super) enum Action {
     Wait,
     Release,
     Send { chunk: EncodedChunk, frames: u64, next: Offset },
@@ -67,16 +70,33 @@ impl Relays {
     pub(super) fn local(&self, feed: &Arc<Feed>) -> Arc<Relay> {
         let (mut relays, here) = (lock(&self.0), thread::current().id());
         relays.retain(|(_, relay)| relay.strong_count() > 0);
-        relays.iter().filter(|(thread, _)| *thread == here).find_map(|(_, relay)| relay.upgrade()).unwrap_or_else(
-            || {
-                let members = Arc::<Mutex<Members>>::default();
-                // With tokio's budget, writes to a ready socket would be pending after a while.
-                let task = spawn(unconstrained(run(feed.clone(), feed.subscribe(), members.clone())));
-                let relay = Arc::new(Relay { members, task: task.abort_handle() });
-                relays.push((here, Arc::downgrade(&relay)));
-                relay
-            },
-        )
+
+        let known = relays.iter().filter(|(thread, _)| *thread == here).find_map(|(_, relay)| relay.upgrade());
+        if let Some(relay) = known {
+            return relay;
+        }
+
+        let (members, news) = (Arc::<Mutex<Members>>::default(), Arc::<Notify>::default());
+        // With tokio's budget, writes to a ready socket would be pending after a while.
+        let task = spawn(unconstrained(run(feed.clone(), news.clone(), members.clone())));
+        let relay = Arc::new(Relay { members, news, task: task.abort_handle() });
+        relays.push((here, Arc::downgrade(&relay)));
+        relay
+    }
+
+    /// Passes on a change of the frames of the feed.
+    pub(super) fn notify(&self, feed: &Feed) {
+        let here = thread::current().id();
+
+        for (thread, relay) in lock(&self.0).iter() {
+            let Some(relay) = relay.upgrade() else { continue };
+
+            if *thread == here && lock(&relay.members).by_id.len() <= DIRECT_WRITES_MAX {
+                write(feed, lock(&relay.members).by_id.values_mut());
+            } else {
+                relay.news.notify_one();
+            }
+        }
     }
 }
 
@@ -96,7 +116,7 @@ impl Relay {
         let membership =
             Membership::new(&self.members, Member { outlet: outlet.clone(), progress, release: Some(release) });
         // Joins, then reads, then waits: the relay may have passed on a frame just before.
-        let is_interrupted = feed.frames_to_tail(next, 0).is_some()
+        let is_interrupted = matches!(feed.relay_action(next, 0), Action::Wait)
             && tokio::select! {
                 _ = released => false,
                 () = interrupted => true,
@@ -137,8 +157,10 @@ impl Drop for Membership<'_> {
     }
 }
 
-async fn run(feed: Arc<Feed>, mut news: watch::Receiver<u64>, members: Arc<Mutex<Members>>) {
-    while news.changed().await.is_ok() {
+async fn run(feed: Arc<Feed>, news: Arc<Notify>, members: Arc<Mutex<Members>>) {
+    loop {
+        news.notified().await;
+
         // Readers that join later look at the feed themselves.
         let mut ids = 0..lock(&members).next_id;
         while !ids.is_empty() {
@@ -148,9 +170,7 @@ async fn run(feed: Arc<Feed>, mut news: watch::Receiver<u64>, members: Arc<Mutex
                 write(&feed, rest.by_ref().take(WRITES_PER_TURN).map(|(_, member)| member));
                 rest.next().map_or(ids.end, |(id, _)| *id)
             };
-            if !ids.is_empty() || news.has_changed().is_ok_and(|has_changed| has_changed) {
-                yield_now().await;
-            }
+            yield_now().await;
         }
     }
 }
@@ -164,7 +184,7 @@ fn write<'a>(feed: &Feed, members: impl Iterator<Item = &'a mut Member>) {
     for member in members.filter(|member| member.release.is_some()) {
         let from = member.progress.next;
         last.take_if(|(position, _)| *position != from);
-        match &last.get_or_insert_with(|| (from, Action::at(feed, from))).1 {
+        match &last.get_or_insert_with(|| (from, feed.relay_action(from, BATCH_BYTES_MAX))).1 {
             Action::Wait => {}
             Action::Release => member.release = None,
             Action::Send { chunk, frames, next } => {
@@ -181,16 +201,6 @@ fn write<'a>(feed: &Feed, members: impl Iterator<Item = &'a mut Member>) {
         }
     }
     feed.count_relayed(deliveries, bytes);
-}
-
-impl Action {
-    fn at(feed: &Feed, from: Offset) -> Action {
-        let Some(frames) = feed.frames_to_tail(from, BATCH_BYTES_MAX) else { return Action::Release };
-        match frames.last().zip(EncodedChunk::new(frames.iter().map(|frame| &*frame.events))) {
-            Some((last, chunk)) => Action::Send { chunk, frames: frames.len() as u64, next: last.next },
-            None => Action::Wait,
-        }
-    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

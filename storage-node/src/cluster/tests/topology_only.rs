@@ -19,6 +19,7 @@ fn no<T>() -> Result<Response<T>, Status> {
 impl v1::node_server::Node for TopologyOnly {
     type LaneStream = Messages<v1::ReplyBatch>;
     type ReadStream = Messages<v1::ReadChunk>;
+    type TailsStream = Messages<v1::TailFrame>;
     type TailStream = Messages<v1::TailEvent>;
     type FollowStream = Messages<v1::FollowEvent>;
     type WatchTopologyStream = Messages<v1::Topology>;
@@ -30,6 +31,9 @@ impl v1::node_server::Node for TopologyOnly {
         no()
     }
     async fn read(&self, _: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
+        no()
+    }
+    async fn tails(&self, _: Request<Streaming<v1::TailOrders>>) -> Result<Response<Self::TailsStream>, Status> {
         no()
     }
     async fn tail(&self, _: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {

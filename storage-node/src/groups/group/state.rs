@@ -1,6 +1,6 @@
-//! State of a group on its core: the pure state machine, the stored bytes, waiting tails, and recent changes.
+//! State of a group on its core: the pure state machine, the stored bytes, tails, and recent changes.
 //!
-//! Invariant: within an entry, bytes are stored first, then tails wake, then replies are sent. So a client that knows
+//! Invariant: within an entry, bytes are stored first, then tails get them, then replies are sent. So a client that knows
 //! of an append can read it. `group/stored.rs` reads bytes that have left memory.
 
 mod flush;
@@ -24,7 +24,7 @@ use crate::disk::record_index::{GroupIndex, LoggedEntry, RecordIndex, TimeHit};
 use crate::disk::tables::Tables;
 use crate::groups::changes::RecentChanges;
 use crate::groups::hot::{Ends, HotBuffer, Range};
-use crate::groups::tails::{TailPage, TailWaiter, Tails};
+use crate::groups::tails::{Source, StreamEnd, Tail, Tails};
 
 /// State of a group.
 pub(crate) struct GroupState {
@@ -285,45 +285,29 @@ impl GroupState {
         self.record_index.as_ref()
     }
 
-    /// Answers `waiter` when the stream has bytes after its offset, has ended, or is gone. Returns the waiter if its
-    /// bytes are not in memory. `info` describes the stream as it is now.
-    pub(crate) fn wait(
-        &mut self,
-        key: &StreamKey,
-        info: Result<StreamInfo, Error>,
-        waiter: TailWaiter,
-    ) -> Option<(TailWaiter, StreamInfo)> {
+    /// Sends a tail what it lacks, and keeps it for later entries. `info` describes its stream as it is now.
+    pub(crate) fn open_tail(&mut self, key: &StreamKey, info: Result<StreamInfo, Error>, mut tail: Tail) {
+        let from = tail.next();
         let info = match info {
-            Ok(info) if info.id != waiter.stream => Err(Error::StreamNotFound),
-            Ok(info) if waiter.from < info.earliest => Err(info.offset_gone()),
-            Ok(info) if waiter.from > info.tail => Err(Error::OffsetInvalid),
-            Ok(info) if info.fork.as_ref().is_some_and(|fork| waiter.from < fork.at) => Err(Error::OffsetInvalid),
+            Ok(info) if info.id != tail.stream => Err(Error::StreamNotFound),
+            Ok(info) if from < info.earliest => Err(info.offset_gone()),
+            Ok(info) if from > info.tail => Err(Error::OffsetInvalid),
+            Ok(info) if info.fork.as_ref().is_some_and(|fork| from < fork.at) => Err(Error::OffsetInvalid),
             info => info,
         };
         let info = match info {
             Ok(info) => info,
-            Err(error) => {
-                // A lagging replica may not know the stream or its newest bytes yet.
-                waiter.answer(Err((self.proof)().err().unwrap_or(error)));
-                return None;
-            }
+            // A lagging replica may not know the stream or its newest bytes yet.
+            Err(error) => return tail.fail((self.proof)().err().unwrap_or(error)),
         };
-        if waiter.from < info.tail || info.closed || (waiter.tell_up_to_date && self.leadership_is_confirmed()) {
-            return self.answer(waiter, info);
-        }
-        self.tails.add(info.id, key, matches!(info.lifetime, Lifetime::Ttl(_)), waiter);
-        None
-    }
 
-    /// Answers a waiter if its bytes are in memory; otherwise returns it.
-    fn answer(&self, waiter: TailWaiter, info: StreamInfo) -> Option<(TailWaiter, StreamInfo)> {
-        let range = self.read_hot(info.id, waiter.from, None, waiter.bytes_max, waiter.ends);
-        if range.pieces.is_empty() && waiter.from < info.tail {
-            return Some((waiter, info));
+        let is_confirmed = self.leadership_is_confirmed();
+        let end = StreamEnd { offset: info.tail, is_closed: info.closed };
+        tail.send(end, &Source { hot: &self.hot.borrow(), group: self.group, is_confirmed });
+
+        if !tail.has_ended() {
+            self.tails.add(key, matches!(info.lifetime, Lifetime::Ttl(_)), tail);
         }
-        let page = TailPage::new(waiter.from, range, &info, || self.leadership_is_confirmed());
-        waiter.answer(Ok(page));
-        None
     }
 
     /// Takes the messages to other groups since the last call.
@@ -351,27 +335,17 @@ impl GroupState {
         self.tails.forget_abandoned()
     }
 
-    fn wake(&mut self, stream: StreamId, now: Millis) {
-        let Some((key, waiters)) = self.tails.take(stream) else { return };
-        // A later command of the entry may have flushed the stream. Gateways then open their tails again.
-        let Ok(info) = self.streams.attempt(|streams| streams.info(&key, now)) else {
-            return waiters.into_iter().for_each(|waiter| waiter.answer(Err(Error::Unavailable)));
-        };
-        let info = info.ok().filter(|info| info.id == stream);
-        for waiter in waiters {
-            match &info {
-                Some(info) if waiter.from < info.earliest => {
-                    waiter.answer(Err(info.offset_gone()));
-                }
-                // These readers waited at the tail, so the new bytes are in memory.
-                Some(info) => drop(self.answer(waiter, info.clone())),
-                None => waiter.answer(Err(Error::StreamNotFound)),
-            }
+    /// Sends the tails what the current entry has changed.
+    fn send_changes(&mut self) {
+        if self.tails.has_changes() {
+            let is_confirmed = self.leadership_is_confirmed();
+            self.tails.send_changes(&Source { hot: &self.hot.borrow(), group: self.group, is_confirmed });
         }
     }
 
     fn appended(&mut self, stream: StreamId, at: Offset, time: Millis, data: Bytes, entry: Option<&LoggedEntry>) {
         self.hot.borrow_mut().append(self.group, stream, at, time, &data);
+        self.tails.note_append(stream, Offset(at.0 + data.len() as u64));
         if let (Some(record_index), Some(entry)) = (&self.record_index, entry) {
             record_index.add(self.group, stream, at, &Record { time, data }, entry);
         }

@@ -1,7 +1,6 @@
 //! Reads stored bytes of a stream: from the hot buffer, else from the log on disk, else from packs.
 
 use std::io;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,6 @@ use ursula_cold::store::StoreError;
 use ursula_common::budget::Reservation;
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::packs::{Catalogue, OffloadWatermark};
-use ursula_common::task::spawn_local;
 use ursula_common::verb::StreamInfo;
 use ursula_common::{Error, Offset, Record, RecordEnd, StreamId, StreamKey, pieces};
 use ursula_wal::ReadError;
@@ -21,7 +19,6 @@ use ursula_wal::ReadError;
 use super::Group;
 use crate::disk::journal::read_error;
 use crate::groups::hot::{Ends, Range};
-use crate::groups::tails::{TailPage, TailWaiter};
 use crate::history::object_store::ObjectStore;
 
 /// How long a read waits for memory. Less than the timeout of gateways, so that the client learns the cause.
@@ -120,39 +117,6 @@ impl Group {
             (start, data)
         };
         Ok(records.into_iter().next().map(cut))
-    }
-
-    /// Answers a tail when the stream has more bytes than the reader.
-    pub(crate) fn wait(self: Rc<Self>, key: StreamKey, waiter: TailWaiter) {
-        let info = self.state.borrow().streams().attempt(|streams| streams.info(&key, self.now()));
-        match info {
-            Ok(info) => self.wait_with(key, info, waiter),
-            Err(_) => drop(spawn_local(async move {
-                let info = self.info(&key, None, self.now()).await;
-                self.wait_with(key, info, waiter);
-            })),
-        }
-    }
-
-    fn wait_with(self: Rc<Self>, key: StreamKey, info: Result<StreamInfo, Error>, waiter: TailWaiter) {
-        let behind = self.state.borrow_mut().wait(&key, info, waiter);
-        let Some((waiter, info)) = behind else { return };
-        // The bytes have left memory.
-        spawn_local(async move {
-            // Gateways reopen a tail that is unavailable, and end it after other errors.
-            let Ok(_memory) = self.reserve_for_read(&key, info.id, waiter.from, info.tail, waiter.bytes_max).await
-            else {
-                return waiter.answer(Err(Error::Unavailable));
-            };
-
-            let range = self.bytes(&key, &info, waiter.from, None, waiter.bytes_max, waiter.ends).await;
-            let page = range.map(|range| {
-                TailPage::new(waiter.from, range, &info, || self.state.borrow().leadership_is_confirmed())
-            });
-            waiter.answer(
-                page.map_err(|error| if error == Error::StoreUnavailable { Error::Unavailable } else { error }),
-            );
-        });
     }
 
     /// Records from `from` to the first that ends at or after `until`, from the hot buffer or the log. Empty if the

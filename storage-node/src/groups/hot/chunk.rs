@@ -141,7 +141,7 @@ impl Chunk {
         earlier.checked_sub(1).map_or(self.start, |last| self.end_of(&self.marks[last]))
     }
 
-    fn bytes(&self) -> &[u8] {
+    pub(super) fn bytes(&self) -> &[u8] {
         match &self.data {
             Data::Open(data) => data,
             Data::Sealed(data) => data,

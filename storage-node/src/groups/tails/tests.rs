@@ -1,75 +1,161 @@
-//! Bookkeeping of waiting readers.
+//! What tails are sent, and when they end.
 
+mod random;
+
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use metrics::Gauge;
+use ursula_common::wire::reply;
+use ursula_common::{GroupId, Millis};
+use ursula_proto::v1;
+use ursula_proto::v1::tail_end::Reason;
+
+use super::outbox::{CHANGE_BYTES, FRAME_BYTES_MAX};
+use super::tail::CHANGE_DATA_MAX;
 use super::*;
+use crate::groups::hot::HotBuffer;
 
-const STREAM: StreamId = StreamId(4);
+const GROUP: GroupId = GroupId(1);
 
-fn key(name: &str) -> StreamKey {
-    StreamKey::parse("default", name).expect("a name")
+/// A group with streams whose names are their numbers, and one call.
+struct World {
+    tails: Tails,
+    hot: HotBuffer,
+    ends: HashMap<u64, u64>,
+    outbox: Arc<Outbox>,
+    opened: u64,
 }
 
-type Answer = oneshot::Receiver<Result<TailPage, Error>>;
+impl World {
+    fn new(hot_bytes: usize) -> World {
+        let outbox = Arc::new(Outbox::new(Gauge::noop()));
+        World { tails: Tails::default(), hot: HotBuffer::evicting(hot_bytes), ends: HashMap::new(), outbox, opened: 0 }
+    }
 
-fn waiter(stream: StreamId) -> (TailWaiter, Answer) {
-    let (reply, answer) = oneshot::channel();
-    (TailWaiter { stream, from: Offset(9), bytes_max: 1, tell_up_to_date: false, ends: Ends::Last, reply }, answer)
+    fn end(&self, stream: u64) -> u64 {
+        self.ends.get(&stream).copied().unwrap_or(0)
+    }
+
+    /// Tails get their numbers from 0 on. Odd streams have a sliding time to live.
+    fn open(&mut self, stream: u64, from: u64, credit_bytes: u64) -> TailGuard {
+        let request = v1::TailRequest { stream_id: stream, from, ..Default::default() };
+        let (mut tail, guard) = Tail::new(self.opened, &request, credit_bytes, self.outbox.clone());
+        self.opened += 1;
+
+        let end = StreamEnd { offset: Offset(self.end(stream)), is_closed: false };
+        tail.send(end, &Source { hot: &self.hot, group: GROUP, is_confirmed: true });
+        if !tail.has_ended() {
+            self.tails.add(&key(stream), stream % 2 == 1, tail);
+        }
+        guard
+    }
+
+    fn apply(&mut self, appends: &[(u64, &[u8])]) {
+        for (stream, bytes) in appends {
+            let at = self.end(*stream);
+            self.hot.append(GROUP, StreamId(*stream), Offset(at), Millis(1), bytes);
+            self.ends.insert(*stream, at + bytes.len() as u64);
+            self.tails.note_append(StreamId(*stream), Offset(self.end(*stream)));
+        }
+
+        self.tails.send_changes(&Source { hot: &self.hot, group: GROUP, is_confirmed: true });
+        self.hot.evict();
+    }
+
+    fn frame(&self) -> v1::TailFrame {
+        match self.outbox.poll_frame(&Context::from_waker(Waker::noop())) {
+            Poll::Ready(frame) => frame,
+            Poll::Pending => v1::TailFrame::default(),
+        }
+    }
+
+    fn sliding(&self) -> Vec<StreamKey> {
+        self.tails.sliding().cloned().collect()
+    }
 }
 
-/// Adds a reader of `stream`, whose name is its number.
-fn add(tails: &mut Tails, stream: StreamId, sliding: bool) -> Answer {
-    let (waiter, answer) = waiter(stream);
-    tails.add(stream, &key(&stream.to_string()), sliding, waiter);
-    answer
+fn key(stream: u64) -> StreamKey {
+    StreamKey::parse("default", &stream.to_string()).expect("a name")
 }
 
-fn sliding(tails: &Tails) -> Vec<StreamKey> {
-    tails.sliding().cloned().collect()
+fn failure(tail: u64, error: Error) -> v1::TailEnd {
+    v1::TailEnd { tail, reason: Some(Reason::Failure(reply::encode(&Err(error)).into())) }
 }
 
 #[test]
-fn takes_all_waiters_of_a_stream_at_once() {
-    let mut tails = Tails::default();
-    let _answers =
-        [add(&mut tails, STREAM, false), add(&mut tails, STREAM, false), add(&mut tails, StreamId(5), false)];
-    assert_eq!(tails.len(), 3);
-    let (name, waiters) = tails.take(STREAM).expect("readers");
-    assert_eq!((name, waiters.len()), (key("4"), 2));
-    assert!(tails.take(STREAM).is_none());
-    assert_eq!(tails.len(), 1);
+fn an_entry_sends_each_tail_one_change() {
+    let mut world = World::new(usize::MAX);
+    let _guards = [world.open(4, 0, 1000), world.open(4, 0, 1000), world.open(5, 0, 1000)];
+
+    world.apply(&[(4, b"one"), (5, b"other"), (6, b"unwatched"), (4, b"two")]);
+
+    let frame = world.frame();
+    let changes: Vec<_> = frame.changes.iter().map(|change| (change.tail, change.start, change.bytes)).collect();
+    assert_eq!(changes, [(0, 0, 6), (1, 0, 6), (2, 0, 5)]);
+    assert_eq!(frame.data, "onetwoonetwoother");
+    assert_eq!(world.tails.len(), 3, "they stay");
 }
 
 #[test]
-fn waiters_receive_the_reason_why_their_stream_ended() {
-    let mut tails = Tails::default();
-    let (mut one, mut other) = (add(&mut tails, STREAM, true), add(&mut tails, StreamId(5), true));
-    tails.end(STREAM, &Error::StreamGone);
-    assert_eq!(one.try_recv(), Ok(Err(Error::StreamGone)));
-    assert_eq!(other.try_recv(), Err(oneshot::error::TryRecvError::Empty));
-    tails.end(STREAM, &Error::StreamGone);
-    assert_eq!((tails.len(), sliding(&tails)), (1, vec![key("5")]));
+fn a_large_event_or_a_busy_stream_leaves_the_frame_to_the_others() {
+    let mut world = World::new(usize::MAX);
+    let _guards = [world.open(1, 0, 10_000), world.open(2, 0, 10_000), world.open(3, 0, 10_000)];
+
+    world.apply(&[(1, &vec![1; 16 << 20])]);
+    for _ in 0..1000 {
+        world.apply(&[(2, &[2; 1000])]);
+    }
+    world.apply(&[(3, b"token")]);
+
+    let frame = world.frame();
+    assert!(frame.data.ends_with(b"token") && frame.data.len() == 10_005);
+    let ends: Vec<_> = frame.ends.into_iter().map(|end| (end.tail, end.reason)).collect();
+    assert_eq!(ends, [(0, Some(Reason::ReadUntil(16 << 20))), (1, None)]);
 }
 
 #[test]
-fn drops_abandoned_waiters_and_stops_renewal() {
-    let mut tails = Tails::default();
-    let stays = add(&mut tails, STREAM, true);
-    let leaves = [add(&mut tails, STREAM, true), add(&mut tails, StreamId(5), true)];
-    tails.forget_abandoned();
-    assert_eq!((tails.len(), sliding(&tails).len()), (3, 2));
-    drop(leaves);
-    tails.forget_abandoned();
-    assert_eq!((tails.len(), sliding(&tails)), (1, vec![key("4")]));
+fn a_stalled_gateway_with_many_tails_holds_one_frame() {
+    let mut world = World::new(usize::MAX);
+    let _guards: Vec<_> = (0..50_000).map(|stream| world.open(stream, 0, 100_000)).collect();
+
+    for stream in (0..50_000).cycle().take(100_000) {
+        world.apply(&[(stream, &[7; 100])]);
+    }
+
+    let frame = world.frame();
+    assert_eq!(frame.changes.len(), FRAME_BYTES_MAX.div_ceil(100 + CHANGE_BYTES));
+    assert_eq!((frame.ends.len(), world.tails.len()), (50_000, 0));
+}
+
+#[test]
+fn tails_receive_the_reason_why_their_stream_ended() {
+    let mut world = World::new(usize::MAX);
+    let _guards = [world.open(3, 0, 1000), world.open(5, 0, 1000)];
+
+    world.tails.end(StreamId(3), &Error::StreamGone);
+    world.tails.end(StreamId(3), &Error::StreamGone);
+    assert_eq!(world.frame().ends, [failure(0, Error::StreamGone)]);
+    assert_eq!((world.tails.len(), world.sliding()), (1, vec![key(5)]));
+
+    world.tails = Tails::default();
+    assert_eq!(world.frame().ends, [failure(1, Error::Unavailable)], "a dropped tail does not look quiet");
+}
+
+#[test]
+fn drops_abandoned_tails_and_stops_renewal() {
+    let mut world = World::new(usize::MAX);
+    let stays = world.open(3, 0, 1000);
+    let leave = [world.open(3, 0, 1000), world.open(4, 0, 1000), world.open(5, 0, 1000)];
+    assert_eq!(world.tails.forget_abandoned(), []);
+    assert_eq!((world.tails.len(), world.sliding()), (4, vec![key(3), key(5)]));
+
+    drop(leave);
+    assert_eq!(world.tails.forget_abandoned(), [key(5)]);
+    assert_eq!((world.tails.len(), world.sliding()), (1, vec![key(3)]));
+
     drop(stays);
-    tails.forget_abandoned();
-    assert_eq!((tails.len(), sliding(&tails)), (0, vec![]));
-    assert!(tails.streams.is_empty(), "an idle stream costs nothing here");
-}
-
-#[test]
-fn only_streams_with_a_sliding_time_to_live_are_renewed() {
-    let mut tails = Tails::default();
-    let _answers = [add(&mut tails, STREAM, false), add(&mut tails, StreamId(5), true)];
-    assert_eq!(sliding(&tails), [key("5")]);
-    tails.take(StreamId(5));
-    assert_eq!(sliding(&tails), []);
+    world.tails.forget_abandoned();
+    assert!(world.tails.streams.is_empty() && world.sliding().is_empty(), "an idle stream costs nothing here");
+    assert_eq!(world.frame(), v1::TailFrame::default());
 }

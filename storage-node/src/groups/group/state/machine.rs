@@ -2,7 +2,6 @@
 //! on a thread that may read tables. Readers see none of an entry or all of it.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -41,12 +40,8 @@ pub(crate) struct Decoded {
     twin: Option<State>,
 }
 
-/// The tails that an entry concerns.
-#[derive(Default)]
-struct News {
-    woken: BTreeSet<StreamId>,
-    ended: Vec<(StreamId, Error)>,
-}
+/// The streams that an entry has ended, each with the error for its tails.
+type Ended = Vec<(StreamId, Error)>;
 
 impl StateMachine for GroupState {
     type Prepared = Option<Decided>;
@@ -61,14 +56,13 @@ impl StateMachine for GroupState {
     }
 
     fn apply(&mut self, commands: Vec<Command>, prepared: Option<Decided>, entry: Option<&LoggedEntry>) -> Vec<Answer> {
-        let now = commands.last().map_or(Millis(0), |command| command.at);
         self.applied = entry.map_or(self.applied + 1, |entry| entry.index);
         if let Some(changes) = &mut self.changes {
             changes.begin(self.applied, self.streams.now());
         }
         let (streams, mut results) = prepared.map(|Decided { streams, results }| (streams, results)).unzip();
         streams.into_iter().for_each(|streams| self.replace_streams(streams));
-        let (mut effects, mut news) = (Vec::new(), News::default());
+        let (mut effects, mut ended) = (Vec::new(), Ended::new());
         let mut answers = Vec::with_capacity(commands.len());
         for command in commands {
             let appended_to = match &command.op {
@@ -97,11 +91,11 @@ impl StateMachine for GroupState {
                 assert_eq!((answer.clone(), effects.clone(), time), expected, "invariant: tables change no result");
             }
             answers.push(answer);
-            effects.drain(..).for_each(|effect| self.perform(effect, time, appended_to.as_ref(), entry, &mut news));
+            effects.drain(..).for_each(|effect| self.perform(effect, time, appended_to.as_ref(), entry, &mut ended));
         }
         // A stream that ended may have received its last bytes in this entry.
-        news.woken.into_iter().for_each(|stream| self.wake(stream, now));
-        news.ended.into_iter().for_each(|(stream, error)| self.tails.end(stream, &error));
+        self.send_changes();
+        ended.into_iter().for_each(|(stream, error)| self.tails.end(stream, &error));
         if let Some(changes) = &mut self.changes {
             changes.finish(self.streams.now());
         }
@@ -163,7 +157,7 @@ impl GroupState {
         time: Millis,
         appended_to: Option<&StreamKey>,
         entry: Option<&LoggedEntry>,
-        news: &mut News,
+        ended: &mut Ended,
     ) {
         match effect {
             Effect::Appended { stream, at, bytes } => {
@@ -171,7 +165,6 @@ impl GroupState {
                     changes.appended(stream, (at, Offset(at.0 + bytes.len() as u64)), appended_to, time);
                 }
                 self.appended(stream, at, time, bytes, entry);
-                news.woken.insert(stream);
             }
             Effect::Event { key, stream, event } => {
                 if let Some(changes) = &mut self.changes {
@@ -179,12 +172,12 @@ impl GroupState {
                 }
             }
             Effect::Trimmed { stream, to } => self.hot.borrow_mut().trim(self.group, stream, to),
-            Effect::Closed { stream } => drop(news.woken.insert(stream)),
-            Effect::Detached { stream } => news.ended.push((stream, Error::StreamGone)),
-            Effect::Renamed { stream } => news.ended.push((stream, Error::StreamNotFound)),
+            Effect::Closed { stream } => self.tails.note_close(stream),
+            Effect::Detached { stream } => ended.push((stream, Error::StreamGone)),
+            Effect::Renamed { stream } => ended.push((stream, Error::StreamNotFound)),
             Effect::Removed { stream } => {
                 self.removed(stream);
-                news.ended.push((stream, Error::StreamNotFound));
+                ended.push((stream, Error::StreamNotFound));
             }
             Effect::Send(message) => self.outgoing.push(message),
             Effect::Finished { saga, outcome } => self.finished.push((saga, outcome)),

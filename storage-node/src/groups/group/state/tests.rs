@@ -1,14 +1,17 @@
 //! Answers to tails, from a replica that can prove its leadership and from one that cannot.
 
 use std::cell::Cell;
+use std::task::{Context, Poll, Waker};
 
-use tokio::sync::oneshot::error::TryRecvError;
-use tokio::sync::oneshot::{self, Receiver};
+use metrics::Gauge;
 use ursula_common::verb::{Append, Create, Op, Retention};
+use ursula_common::wire::reply;
 use ursula_common::{ContentType, NodeId};
+use ursula_proto::v1;
 use ursula_stream_core::Command;
 
 use super::*;
+use crate::groups::tails::{Outbox, TailGuard};
 use crate::replication::raft::StateMachine;
 
 const GROUP: GroupId = GroupId(1);
@@ -18,7 +21,8 @@ struct World {
     leads: Rc<Cell<bool>>,
 }
 
-type Answered = Result<TailPage, Error>;
+/// A tail with credit for one change.
+type Waiting = (Arc<Outbox>, TailGuard);
 
 fn not_leader() -> Error {
     Error::NotLeader { leader: Some(NodeId(3)), term: 4 }
@@ -70,15 +74,16 @@ impl World {
         }));
     }
 
-    fn wait(&mut self, name: &str, from: u64, tell_up_to_date: bool) -> Receiver<Answered> {
-        let (reply, answer) = oneshot::channel();
+    fn wait(&mut self, name: &str, from: u64, tell_up_to_date: bool) -> Waiting {
         let known =
             self.state.streams.read(|state| state.info(&key("stream"), Millis(1))).expect("read").expect("a stream");
-        let (stream, from, ends) = (known.id, Offset(from), Ends::All);
-        let waiter = TailWaiter { stream, from, bytes_max: 1000, tell_up_to_date, ends, reply };
+        let request = v1::TailRequest { stream_id: known.id.0, from, tell_up_to_date, ..Default::default() };
+        let outbox = Arc::new(Outbox::new(Gauge::noop()));
+        let (tail, guard) = Tail::new(0, &request, 1, outbox.clone());
+
         let info = self.state.streams.read(|state| state.info(&key(name), Millis(1))).expect("read");
-        assert!(self.state.wait(&key(name), info, waiter).is_none(), "everything is in memory");
-        answer
+        self.state.open_tail(&key(name), info, tail);
+        (outbox, guard)
     }
 
     /// The immediate answer: the bytes, whether the reader is up to date, and whether the stream is closed.
@@ -88,10 +93,19 @@ impl World {
     }
 }
 
+fn frame((outbox, _): &Waiting) -> Poll<v1::TailFrame> {
+    outbox.poll_frame(&Context::from_waker(Waker::noop()))
+}
+
 #[track_caller]
-fn answer(mut receiver: Receiver<Answered>) -> Result<(Vec<u8>, bool, bool), Error> {
-    let page = receiver.try_recv().expect("an answer")?;
-    Ok((page.pieces.concat(), page.up_to_date, page.closed))
+fn answer(waiting: Waiting) -> Result<(Vec<u8>, bool, bool), Error> {
+    let Poll::Ready(frame) = frame(&waiting) else { panic!("no answer") };
+    if let Some(change) = frame.changes.first() {
+        return Ok((frame.data.to_vec(), change.up_to_date, change.closed));
+    }
+
+    let Some(v1::tail_end::Reason::Failure(outcome)) = &frame.ends[0].reason else { panic!("no failure") };
+    Err(reply::decode(outcome).expect("an outcome").expect_err("an error"))
 }
 
 #[test]
@@ -128,7 +142,7 @@ fn a_leader_reports_up_to_date_at_once_on_request() {
     let mut world = World::new();
     assert_eq!(world.ask("stream", 5, true), Ok((Vec::new(), true, false)));
     assert_eq!(world.ask("stream", 0, true), Ok((b"bytes".to_vec(), true, false)));
-    assert_eq!(world.wait("stream", 5, false).try_recv(), Err(TryRecvError::Empty));
+    assert_eq!(frame(&world.wait("stream", 5, false)), Poll::Pending);
     world.leads.set(false);
     let waiting = world.wait("stream", 5, true);
     assert_eq!(world.state.waiting_tails(), 2);
