@@ -110,7 +110,10 @@ impl Call {
         };
 
         // A page begins with a whole record.
-        let data = pieces::join(&range.pieces).slice((from - start.0) as usize..);
+        let data = pieces::join(&range.pieces);
+        let skipped = from.checked_sub(start.0).filter(|skipped| *skipped < data.len() as u64);
+        let data = data.slice(skipped.ok_or(Error::Unavailable)? as usize..);
+
         let is_whole = range.next == info.tail;
         Ok(v1::TailEvent {
             start: from,
