@@ -4,6 +4,7 @@
 //! with those that are reserved. `wire/field.rs` converts messages to the types of the vocabulary and back. Decoding checks
 //! everything that these types promise.
 
+mod append;
 mod bucket;
 pub mod cluster;
 mod erase;
@@ -25,6 +26,7 @@ use crate::limits::{
     SNAPSHOTS_MAX, STREAM_SEQ_BYTES_MAX, TTL_SECONDS_MAX,
 };
 use crate::{AttributePatch, Attributes, Error, Millis, StreamKey, verb};
+pub use append::OpDecoder;
 pub use bucket::{
     BucketChange, BucketConfig, BucketLimits, BucketSettings, BucketStep, ConfigureBucket, Limit, decode_settings,
     encode_settings,
@@ -36,7 +38,28 @@ pub use quota::{Allotment, AskAllotment, CollectAllotment, SetAllotment, decode_
 
 /// Encodes an op.
 pub fn encode_op(op: &verb::Op) -> Vec<u8> {
-    Op::from(op.clone()).encode_to_vec()
+    let mut bytes = Vec::new();
+    put_op(op, &mut bytes);
+    bytes
+}
+
+/// Adds the encoding of an op to a buffer.
+pub fn put_op(op: &verb::Op, bytes: &mut Vec<u8>) {
+    if let verb::Op::Append(append) = op {
+        return append::put(append, bytes);
+    }
+
+    let op = Op::from(op.clone());
+    bytes.reserve(op.encoded_len());
+    op.encode_raw(bytes);
+}
+
+/// The length of the encoding of an op.
+pub fn op_len(op: &verb::Op) -> usize {
+    match op {
+        verb::Op::Append(append) => append::op_len(append),
+        _ => Op::from(op.clone()).encoded_len(),
+    }
 }
 
 /// Decodes an op. Its body is a slice of `bytes`, not a copy.
@@ -45,18 +68,6 @@ pub fn encode_op(op: &verb::Op) -> Vec<u8> {
 /// [`Error::Malformed`] for anything that [`encode_op`] does not write.
 pub fn decode_op(bytes: Bytes) -> Result<verb::Op, Error> {
     Op::decode(bytes).map_err(|_| Error::Malformed)?.try_into()
-}
-
-/// Decodes an op like [`decode_op`], and returns whether `bytes` contain nothing else, so that they may be stored
-/// unchanged. Other bytes have fields of a later version, which this one ignores but another replica may know.
-///
-/// # Errors
-/// Those of [`decode_op`].
-pub fn decode_whole_op(bytes: Bytes) -> Result<(verb::Op, bool), Error> {
-    let len = bytes.len();
-    let op = Op::decode(bytes).map_err(|_| Error::Malformed)?;
-    let whole = op.encoded_len() == len;
-    Ok((op.try_into()?, whole))
 }
 
 /// The number of an [`verb::Ack`]. Stored and sent: a number is never reused or changed.
@@ -168,11 +179,7 @@ message! {
         producer: Option<Producer> = 5 (message, optional),
         stream_seq: Option<String> = 6 (string, optional),
         expected_offset: Option<u64> = 7 (uint64, optional),
-    } if |append| {
-        (append.close || !append.body.is_empty())
-            && append.body.len() <= APPEND_BYTES_MAX
-            && append.stream_seq.as_ref().is_none_or(|seq| seq.len() <= STREAM_SEQ_BYTES_MAX)
-    }
+    } if is_valid_append
 }
 
 message! {
@@ -180,10 +187,17 @@ message! {
         id: String = 1 (string),
         epoch: u64 = 2 (uint64),
         seq: u64 = 3 (uint64),
-    } if |producer| {
-        (1..=PRODUCER_ID_BYTES_MAX).contains(&producer.id.len())
-            && producer.epoch.max(producer.seq) <= PRODUCER_NUMBER_MAX
-    }
+    } if is_valid_producer
+}
+
+fn is_valid_append(append: &verb::Append) -> bool {
+    (append.close || !append.body.is_empty())
+        && append.body.len() <= APPEND_BYTES_MAX
+        && append.stream_seq.as_ref().is_none_or(|seq| seq.len() <= STREAM_SEQ_BYTES_MAX)
+}
+
+fn is_valid_producer(producer: &verb::Producer) -> bool {
+    (1..=PRODUCER_ID_BYTES_MAX).contains(&producer.id.len()) && producer.epoch.max(producer.seq) <= PRODUCER_NUMBER_MAX
 }
 
 message! {

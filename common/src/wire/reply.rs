@@ -1,5 +1,6 @@
 //! The messages for the outcomes of ops.
 
+use bytes::BufMut;
 use prost::{Message, Oneof};
 
 use super::field::{Field, fields, message};
@@ -10,6 +11,11 @@ use crate::{Error, Millis, Offset};
 /// Encodes the outcome of an op.
 pub fn encode(outcome: &Result<Reply, Error>) -> Vec<u8> {
     Outcome::from(outcome.clone()).encode_to_vec()
+}
+
+/// Adds the encoding of an outcome to a buffer that can grow.
+pub fn put(outcome: Result<Reply, Error>, bytes: &mut impl BufMut) {
+    Outcome::from(outcome).encode_raw(bytes);
 }
 
 /// Decodes the outcome of an op.

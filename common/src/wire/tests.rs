@@ -492,8 +492,8 @@ fn decodes_an_unknown_error_as_malformed() {
 fn recognises_ops_with_unknown_fields() {
     for op in ops() {
         let bytes = encode_op(&op);
-        assert_eq!(decode_whole_op(bytes.clone().into()), Ok((op.clone(), true)));
+        assert_eq!(OpDecoder::default().decode(&bytes.clone().into()), Ok((op.clone(), true)));
         let later = [&bytes[..], &[0xfa, 0x3f, 0]].concat();
-        assert_eq!(decode_whole_op(later.into()), Ok((op, false)));
+        assert_eq!(OpDecoder::default().decode(&later.into()), Ok((op, false)));
     }
 }

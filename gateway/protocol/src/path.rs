@@ -5,8 +5,8 @@ mod deletion;
 mod otlp;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use ursula_common::name::DEFAULT_BUCKET;
-use ursula_common::{BucketName, Offset, StreamKey};
+use ursula_common::name::{DEFAULT_BUCKET, InvalidName};
+use ursula_common::{BucketName, Offset, StreamKey, StreamName};
 
 use crate::ProtocolError;
 use crate::fold_name::FoldName;
@@ -182,7 +182,7 @@ pub(crate) fn of(key: &StreamKey) -> String {
 
 /// The stream with a name in a query, which must be one that a path can have.
 pub(crate) fn stream_key(bucket: &BucketName, name: &str) -> Result<StreamKey, ProtocolError> {
-    match of_stream(bucket.as_str(), name)? {
+    match below_stream(name, |name| Ok(StreamKey { bucket: bucket.clone(), name: StreamName::parse(name)? }))? {
         Route::Stream(key) => Ok(key),
         _ => Err(ProtocolError::SnapshotPath),
     }
@@ -237,7 +237,11 @@ fn within(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
 
 /// The route for a stream, its snapshots or its bootstrap.
 fn of_stream(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
-    let key = |name| StreamKey::parse(bucket, name);
+    below_stream(name, |name| StreamKey::parse(bucket, name))
+}
+
+/// The same, with a function that parses the name of the stream.
+fn below_stream(name: &str, key: impl Fn(&str) -> Result<StreamKey, InvalidName>) -> Result<Route, ProtocolError> {
     if let Some((rest, last)) = name.rsplit_once('/')
         && let Some(stream) = rest.strip_suffix(SNAPSHOT)
     {

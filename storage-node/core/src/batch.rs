@@ -24,8 +24,9 @@ struct Entry {
     at: u64,
     #[prost(message, optional, tag = "2")]
     origin: Option<EntryOrigin>,
-    #[prost(message, required, tag = "3")]
-    op: wire::Op,
+    /// A [`wire::Op`].
+    #[prost(bytes = "bytes", tag = "3")]
+    op: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -83,27 +84,28 @@ pub fn encode_proposed(proposed: Vec<Proposed>) -> (Bytes, Vec<Command>) {
     let op_bytes: usize = proposed.iter().flat_map(|proposed| &proposed.encoded).map(Bytes::len).sum();
     let mut bytes = Vec::with_capacity(op_bytes + HEAD_BYTES * (1 + proposed.len()));
     bytes.push(VERSION);
-    let put = |Proposed { command, encoded }| {
+
+    let mut commands = Vec::with_capacity(proposed.len());
+    let mut places = Vec::with_capacity(proposed.len());
+    for Proposed { command, encoded } in proposed {
         let op = encoded.unwrap_or_else(|| wire::encode_op(&command.op).into());
-        let start = put(&mut bytes, &command, &op);
-        (command, op, start)
-    };
-    let put: Vec<(Command, Bytes, usize)> = proposed.into_iter().map(put).collect();
+        places.push((put(&mut bytes, &command, &op), op));
+        commands.push(command);
+    }
+
     let bytes = Bytes::from(bytes);
-    let place = |(mut command, op, start): (Command, Bytes, usize)| {
-        if let Some(body) = body(&mut command.op) {
-            let inside = (body.as_ptr() as usize).checked_sub(op.as_ptr() as usize);
-            match inside.filter(|inside| inside + body.len() <= op.len()) {
-                Some(inside) => *body = bytes.slice(start + inside..start + inside + body.len()),
-                None => {
-                    let op = wire::decode_op(bytes.slice(start..start + op.len()));
-                    command.op = op.expect("invariant: what was just encoded can be decoded");
-                }
+    for (command, (start, op)) in commands.iter_mut().zip(places) {
+        let Some(body) = body(&mut command.op) else { continue };
+
+        let inside = (body.as_ptr() as usize).checked_sub(op.as_ptr() as usize);
+        match inside.filter(|inside| inside + body.len() <= op.len()) {
+            Some(inside) => *body = bytes.slice(start + inside..start + inside + body.len()),
+            None => {
+                let op = wire::decode_op(bytes.slice(start..start + op.len()));
+                command.op = op.expect("invariant: what was just encoded can be decoded");
             }
         }
-        command
-    };
-    let commands = put.into_iter().map(place).collect();
+    }
     (bytes, commands)
 }
 
@@ -142,20 +144,20 @@ fn put(bytes: &mut Vec<u8>, command: &Command, op: &[u8]) -> usize {
 /// # Errors
 /// A [`CodecError`] for anything that [`encode_batch`] does not write.
 pub fn decode_batch(mut bytes: Bytes) -> Result<Vec<Command>, CodecError> {
-    match bytes.try_get_u8() {
-        Ok(VERSION) => Batch::decode(bytes)?.commands.into_iter().map(Command::try_from).collect(),
-        Ok(other) => Err(CodecError::UnknownVersion(other)),
-        Err(_) => Err(CodecError::Damaged),
-    }
-}
+    let entries = match bytes.try_get_u8() {
+        Ok(VERSION) => Batch::decode(bytes)?.commands,
+        Ok(other) => return Err(CodecError::UnknownVersion(other)),
+        Err(_) => return Err(CodecError::Damaged),
+    };
 
-impl TryFrom<Entry> for Command {
-    type Error = CodecError;
-
-    fn try_from(entry: Entry) -> Result<Command, CodecError> {
-        let origin = |o: EntryOrigin| Origin { session: SessionId(o.session), seq: o.seq, acked: o.acked };
-        Ok(Command { at: Millis(entry.at), origin: entry.origin.map(origin), op: entry.op.try_into()? })
+    let mut decoder = wire::OpDecoder::default();
+    let mut commands = Vec::with_capacity(entries.len());
+    for Entry { at, origin, op } in entries {
+        let origin = origin.map(|o| Origin { session: SessionId(o.session), seq: o.seq, acked: o.acked });
+        let (op, _) = decoder.decode(&op)?;
+        commands.push(Command { at: Millis(at), origin, op });
     }
+    Ok(commands)
 }
 
 #[cfg(test)]

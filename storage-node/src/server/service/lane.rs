@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -14,7 +14,7 @@ use ursula_common::metrics::OpenGauge;
 use ursula_common::task::spawn;
 use ursula_common::traces::Traces;
 use ursula_common::verb::{Op, OpResult};
-use ursula_common::wire::{self, reply};
+use ursula_common::wire::{OpDecoder, reply};
 use ursula_common::{Error, GroupId, SessionId};
 use ursula_proto::compression::Decompressor;
 use ursula_proto::{to_status, v1};
@@ -24,13 +24,15 @@ use super::Messages;
 use crate::groups::directory::{Directory, Request};
 use crate::groups::proposal::{LaneOp, Proposal, ReplyTo};
 use crate::metrics::Metrics;
-use crate::runtime::{core_of, read_at_flush};
+use crate::runtime::read_at_flush;
 
 /// Limit of unanswered ops on a lane. Several groups may stall, each with a full session, without blocking the
 /// others.
 const CREDIT_OPS: usize = 4 * SESSION_RESULTS_MAX;
 /// Limit of the bytes of these ops.
 const CREDIT_BYTES: usize = 64 << 20;
+/// About the size of the encoded reply to an append.
+const REPLY_BYTES: usize = 24;
 
 type Answers = mpsc::UnboundedSender<(LaneOp, OpResult)>;
 
@@ -119,22 +121,31 @@ fn sort_by_core(
     traces: &Traces,
 ) -> Result<Vec<(GroupId, Vec<Proposal>)>, Status> {
     let mut sorted: BTreeMap<usize, (GroupId, Vec<Proposal>)> = BTreeMap::new();
+    let mut decoder = OpDecoder::default();
+
+    // Proposals are large, so their vectors must not grow.
+    let mut counts: BTreeMap<usize, usize> = BTreeMap::new();
+    for session in &frame.sessions {
+        *counts.entry(directory.core_of(GroupId(session.group))).or_default() += session.ops.len();
+    }
+
     for v1::SessionOps { group, session, acked, ops } in frame.sessions {
         let (group, session) = (GroupId(group), SessionId(session));
-        let here = directory.has(group);
+        let (here, core) = (directory.has(group), directory.core_of(group));
+
         for v1::SequencedOp { seq, op, traceparent } in ops {
             let mut reply = ReplyTo::Lane(answers.clone(), LaneOp { session, seq, bytes: op.len() });
             if let Some(mut span) = traces.part("op", traceparent.as_deref()) {
                 span.note("ursula.group", i64::from(group.0));
                 reply = ReplyTo::Traced(Box::new((span, reply)));
             }
-            let (op, encoded) = client_op(op).map_err(to_status)?;
+            let (op, encoded) = client_op(&mut decoder, op).map_err(to_status)?;
             if !here {
                 reply.send(Err(Error::NOT_HERE));
                 continue;
             }
             let origin = Some(Origin { session, seq, acked });
-            let of_core = sorted.entry(core_of(group, directory.cores())).or_insert_with(|| (group, Vec::new()));
+            let of_core = sorted.entry(core).or_insert_with(|| (group, Vec::with_capacity(counts[&core])));
             of_core.1.push(Proposal { group, origin, op, encoded, term: None, reply });
         }
     }
@@ -143,8 +154,8 @@ fn sort_by_core(
 
 /// Decodes an op; also returns its bytes if the log can store them unchanged. Accepts only ops that clients can
 /// cause. Other ops are internal to groups.
-fn client_op(bytes: Bytes) -> Result<(Op, Option<Bytes>), Error> {
-    let (op, whole) = wire::decode_whole_op(bytes.clone())?;
+fn client_op(decoder: &mut OpDecoder, bytes: Bytes) -> Result<(Op, Option<Bytes>), Error> {
+    let (op, whole) = decoder.decode(&bytes)?;
     match op {
         Op::CreateBucket(..)
         | Op::ConfigureBucket(_)
@@ -174,8 +185,8 @@ struct Outgoing {
 }
 
 async fn next_frame(mut outgoing: Outgoing) -> Option<(Result<v1::ReplyBatch, Status>, Outgoing)> {
-    let mut answered = Vec::new();
     let Outgoing { ready, failure, in_flight, .. } = &mut outgoing;
+    let mut answered = Vec::new();
     let status = tokio::select! {
         biased;
         count = ready.recv_many(&mut answered, FRAME_OPS_MAX) => if count == 0 { failure.recv().await } else { None },
@@ -197,8 +208,12 @@ async fn next_frame(mut outgoing: Outgoing) -> Option<(Result<v1::ReplyBatch, St
 /// Joins adjacent replies of one session.
 fn by_session(answered: Vec<(LaneOp, OpResult)>) -> Vec<v1::SessionReplies> {
     let mut sessions: Vec<v1::SessionReplies> = Vec::new();
+    let mut outcomes = BytesMut::with_capacity(answered.len() * REPLY_BYTES);
+
     for (LaneOp { session, seq, .. }, result) in answered {
-        let reply = v1::SequencedReply { seq, outcome: reply::encode(&result).into() };
+        reply::put(result, &mut outcomes);
+        let reply = v1::SequencedReply { seq, outcome: outcomes.split().freeze() };
+
         match sessions.last_mut().filter(|last| last.session == session.0) {
             Some(last) => last.replies.push(reply),
             None => sessions.push(v1::SessionReplies { session: session.0, replies: vec![reply] }),
