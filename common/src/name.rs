@@ -200,6 +200,12 @@ impl Borrow<str> for StreamName {
     }
 }
 
+impl Borrow<str> for BucketName {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
 /// A bucket and the name of a stream in it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamKey {

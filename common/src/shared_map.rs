@@ -1,9 +1,13 @@
 //! A sorted map whose copies share their entries until they change. Another thread can work on a copy, and making one does not block
 //! the core.
 
+mod hints;
+
 use std::borrow::Borrow;
 use std::ops::Bound;
 use std::sync::Arc;
+
+use hints::Hints;
 
 /// A chunk with more entries is split.
 const CHUNK_MAX: usize = if cfg!(test) { 4 } else { 64 };
@@ -16,6 +20,7 @@ pub struct SharedMap<K, V> {
     /// In order; none is empty.
     chunks: Arc<Vec<Chunk<K, V>>>,
     len: usize,
+    hints: Hints,
 }
 
 #[derive(Debug, Clone)]
@@ -27,7 +32,7 @@ struct Chunk<K, V> {
 
 impl<K, V> Default for SharedMap<K, V> {
     fn default() -> Self {
-        SharedMap { chunks: Arc::default(), len: 0 }
+        SharedMap { chunks: Arc::default(), len: 0, hints: Hints::default() }
     }
 }
 
@@ -215,6 +220,40 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         let Some(later) = self.chunks.get(1..) else { return (0, Err(0)) };
         let chunk = later.partition_point(|chunk| chunk.first.borrow() <= key);
         (chunk, self.chunks[chunk].entries.binary_search_by(|(known, _)| known.borrow().cmp(key)))
+    }
+}
+
+impl<K: Ord + Clone + Borrow<str>, V: Clone> SharedMap<K, V> {
+    /// Like [`SharedMap::get`], for a name that is asked for again and again. Once [`SharedMap::find_mut`] has found it, that
+    /// needs one comparison instead of a search.
+    pub fn find(&self, key: &K) -> Option<&V> {
+        let (chunk, place) = self.locate_by_hint(key)?;
+        Some(&self.chunks[chunk].entries[place].1)
+    }
+
+    /// The same for a change.
+    pub fn find_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.hints.fit(self.len);
+
+        let (chunk, place) = self.locate_by_hint(key)?;
+        Some(self.value_mut(chunk, place))
+    }
+
+    fn locate_by_hint(&self, key: &K) -> Option<(usize, usize)> {
+        let hint = self.hints.of(key.borrow());
+
+        if let Some((chunk, place)) = hint.map(|hint| hint.get())
+            && let Some((known, _)) = self.chunks.get(chunk).and_then(|chunk| chunk.entries.get(place))
+            && known == key
+        {
+            return Some((chunk, place));
+        }
+
+        let (chunk, Ok(place)) = self.locate::<K>(key) else { return None };
+        if let Some(hint) = hint {
+            hint.set(chunk, place);
+        }
+        Some((chunk, place))
     }
 }
 

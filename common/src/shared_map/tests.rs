@@ -32,4 +32,25 @@ proptest! {
             assert!(BTreeSet::from_iter(map.differences(copy)).into_iter().eq(differing));
         }
     }
+
+    /// Copies share their hints, which each change makes wrong.
+    #[test]
+    fn hints_change_no_result(steps in proptest::collection::vec((0..4u8, 0..2usize, "[a-f]{1,2}"), 0..300)) {
+        let mut maps = [SharedMap::<String, usize>::default(), SharedMap::default()];
+
+        for (number, (step, which, name)) in steps.into_iter().enumerate() {
+            match step {
+                0 | 1 => drop(maps[which].insert(name.clone(), number)),
+                2 => drop(maps[which].remove(name.as_str())),
+                _ if number % 8 == 0 => maps[which] = maps[1 - which].clone(),
+                _ => {}
+            }
+
+            for map in &mut maps {
+                let expected = map.get(name.as_str()).copied();
+                prop_assert_eq!(map.find(&name).copied(), expected);
+                prop_assert_eq!(map.find_mut(&name).copied(), expected);
+            }
+        }
+    }
 }

@@ -38,7 +38,7 @@ fn try_append(
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, Error> {
     let (now, skew, evicts, counting) = (state.now, state.skew, state.eviction.is_enabled, state.counting);
-    let Bucket { shares, usage, .. } = state.buckets.get_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
+    let Bucket { shares, usage, .. } = state.buckets.find_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
     let stream = state.streams.live(&append.key);
     if is_first && stream.as_ref().map_or(true, |stream| stream.due(now, skew) || stream.has_expired_records(now)) {
         state.expire_if_due(&append.key, effects);

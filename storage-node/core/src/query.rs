@@ -225,7 +225,7 @@ impl State {
 
     /// When ops in a bucket are acknowledged, and whether this group has an allotment of its quotas.
     pub fn bucket_rules(&self, name: &BucketName) -> (Ack, bool) {
-        let Some(Bucket { settings, shares, .. }) = self.buckets.get(name) else { return Default::default() };
+        let Some(Bucket { settings, shares, .. }) = self.buckets.find(name) else { return Default::default() };
         (settings.ack, shares.streams.is_some() || shares.bytes.is_some())
     }
 

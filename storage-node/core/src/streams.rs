@@ -65,7 +65,7 @@ impl Evicted {
 
 impl Layer {
     pub(crate) fn get(&self, key: &StreamKey) -> Option<&Slot> {
-        self.buckets.get(&key.bucket)?.get(&key.name)
+        self.buckets.find(&key.bucket)?.find(&key.name)
     }
 
     pub(crate) fn set(&mut self, key: &StreamKey, slot: Slot) -> Option<Slot> {
@@ -105,7 +105,7 @@ impl Streams {
 
     /// A stream among the changed ones; see [`State::pull`](crate::State::pull).
     pub(crate) fn changed_mut(&mut self, key: &StreamKey) -> Option<&mut Stream> {
-        self.changed.buckets.get_mut(&key.bucket)?.get_mut(&key.name)?.as_mut().map(Arc::make_mut)
+        self.changed.buckets.find_mut(&key.bucket)?.find_mut(&key.name)?.as_mut().map(Arc::make_mut)
     }
 
     /// The same for a live stream. Its time may be over.

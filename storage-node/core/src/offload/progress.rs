@@ -54,7 +54,7 @@ impl View<'_> {
 impl State {
     /// When ops on streams of a bucket are acknowledged; `None` if the group does not have the bucket.
     pub fn ack(&self, bucket: &BucketName) -> Option<Ack> {
-        self.buckets.get(bucket).map(|bucket| bucket.settings.ack)
+        self.buckets.find(bucket).map(|bucket| bucket.settings.ack)
     }
 
     /// What packs still lack of any stream; `None` if they lack nothing.

@@ -70,7 +70,7 @@ impl Streams {
     /// Moves a changed stream to the stamp of its new append.
     pub(crate) fn post_append(&mut self, key: &StreamKey, before: Stamp, after: Stamp) {
         let mut entry = (Reverse(before), Some(key.name.clone()));
-        if let Some(postings) = self.postings.get_mut(&key.bucket)
+        if let Some(postings) = self.postings.find_mut(&key.bucket)
             && postings.latest.remove(&entry).is_some()
         {
             entry.0 = Reverse(after);
