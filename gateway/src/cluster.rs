@@ -12,6 +12,7 @@ pub(crate) mod jitter;
 pub(crate) mod lanes;
 pub(crate) mod link;
 pub(crate) mod listing;
+mod ops;
 mod outage;
 pub(crate) mod pages;
 mod progress;
@@ -32,10 +33,9 @@ use futures_util::future::join_all;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
-use ursula_common::limits::QUOTA_WAIT;
 use ursula_common::task::spawn;
-use ursula_common::verb::{BucketSettings, Op, OpResult, StreamInfo, TimerList};
-use ursula_common::{BucketName, Error, FeatureLevel, GroupId, NodeId, Offset, StreamId, StreamKey, StreamName};
+use ursula_common::verb::{BucketSettings, StreamInfo, TimerList};
+use ursula_common::{BucketName, Error, GroupId, NodeId, Offset, StreamId, StreamKey, StreamName};
 use ursula_proto::admin::v1::FoldReport;
 use ursula_proto::in_process::Messages;
 use ursula_proto::{NodeChannel, TargetRef, v1};
@@ -50,12 +50,11 @@ pub(crate) use cursor::{ChangeCursor, ChangeSearch, Changes};
 pub(crate) use feed::{AfterFeed, FeedConsumer, FeedEvents};
 use hedged_read::{GroupRead, ReadCandidate};
 use jitter::Jitter;
-use lanes::{LaneThreads, Lanes, SessionClass};
+use lanes::{LaneThreads, Lanes};
 use link::{NodeLink, RangeRequest, ReadRange, StreamSnapshots};
 use routes::Routes;
 use tails::Tails;
 use topology::TopologyFollower;
-use upgrade::UpgradeWait;
 use view::{Connect, SharedView, View};
 
 /// A node that the gateway asks for the topology first.
@@ -180,38 +179,6 @@ impl Cluster {
         let leaderless = if self.contact() == Contact::Quorum { view.leaderless() } else { view.groups().count() };
         self.0.metrics.groups_leaderless.set(leaderless as f64);
         self.0.metrics.bucket_settings.set(self.0.settings.len() as f64);
-    }
-
-    /// Submits an op on a stream or a bucket.
-    ///
-    /// # Errors
-    /// The error of the group, or [`Error::Unavailable`] or [`Error::OutcomeUnknown`] after `op_timeout`.
-    pub(crate) async fn submit(&self, op: &Op) -> OpResult {
-        let now = Instant::now();
-        let deadline = now + self.0.op_timeout;
-        let key = op.stream_key();
-        let of_bucket = key.map_or(SessionClass::Local, |key| self.session_class(&key.bucket, now));
-        let class = of_bucket.max(SessionClass::of(op));
-        let (needed, mut level_wait) = (op.feature_level(), UpgradeWait::since(now));
-        loop {
-            let view = self.view(deadline).await?;
-            // A node that lacks the level would end the lane when it receives the op.
-            if needed > view.feature_level {
-                Box::pin(level_wait.pause()).await?;
-                continue;
-            }
-            let group = key.map_or(Some(GroupId::META), |key| view.group_of(key));
-            let group = group.filter(|group| view.placement(*group).is_some()).ok_or(Error::Unavailable)?;
-            match self.0.lanes.submit((group, class), view.core_of(group), op, deadline).await {
-                // The group is gone: the topology has changed.
-                Err(Error::NotLeader { .. }) if Instant::now() < deadline => {}
-                // The group may have a larger part of the quota now.
-                Err(Error::QuotaPending) if Instant::now() + QUOTA_WAIT.min(self.0.op_timeout / 2) < deadline => {}
-                // The leader learns of the level a moment after this gateway.
-                Err(Error::UpgradePending) if needed > FeatureLevel::NONE => Box::pin(level_wait.pause()).await?,
-                result => return result,
-            }
-        }
     }
 
     pub(crate) async fn describe(&self, key: &StreamKey) -> Result<StreamInfo, Error> {

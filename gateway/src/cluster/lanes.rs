@@ -9,8 +9,10 @@
 //! the ops of quiet buckets take a bypass: a further dispatcher, with its own sessions and lanes.
 
 mod backlog;
+mod batch;
 mod lane;
 mod session;
+mod submit;
 mod threads;
 mod window;
 
@@ -20,41 +22,36 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::{BoxStream, SelectAll};
+use metrics::Gauge;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc};
 use tokio::task::yield_now;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_stream::wrappers::WatchStream;
 use ursula_common::budget::{Budget, Limits};
 use ursula_common::limits::{FRAME_OPS_MAX, SESSION_RESULTS_MAX};
 use ursula_common::task::spawn;
-use ursula_common::verb::{Op, OpResult};
-use ursula_common::wire::{self, reply};
-use ursula_common::{BucketName, Error, GroupId, NodeId};
+use ursula_common::verb::Op;
+use ursula_common::wire::reply;
+use ursula_common::{Error, GroupId, NodeId};
 use ursula_proto::v1;
 
 use crate::cluster::jitter::Jitter;
-use crate::cluster::traced;
 use crate::cluster::view::{Connect, SharedView, View};
 use crate::metrics::Metrics;
 use backlog::Backlog;
 use lane::{Lane, LaneEvent, QueueSpace};
 use session::{ReplyKind, Session};
+use submit::Submitted;
 pub use threads::LaneThreads;
 use threads::own_client;
-use window::{LaneId, Pending};
+use window::LaneId;
 
-/// The memory of a pending op beside its body.
-const OP_OVERHEAD_BYTES: usize = 256;
 /// The memory of the ops of one bucket in a session: enough for two entries. Further ops of the bucket wait in the budget, so
 /// that a stalled group leaves memory for the others.
 const SESSION_BYTES_MAX: usize = 8 << 20;
 /// Ops of one bucket in a session; at most half as many are in flight.
 const SESSION_OPS_MAX: usize = 2 * SESSION_RESULTS_MAX;
-/// With more pending bytes than this, quiet buckets take the bypass.
-const BUSY_BYTES: usize = SESSION_BYTES_MAX;
-/// A bucket is quiet while it has at most this many pending bytes.
-const QUIET_BYTES_MAX: usize = 64 << 10;
 /// A thread that is never idle sends its ops after this many yields. Each lets up to 61 tasks run.
 const YIELDS_MAX: usize = 4;
 /// Interval of probes, retries and reconnects while ops are pending.
@@ -68,6 +65,7 @@ pub(crate) struct Lanes {
     queues: Arc<[LazyQueue]>,
     bypass: Arc<LazyQueue>,
     budget: Budget,
+    pending_ops: Gauge,
 }
 
 /// The way to a dispatcher. Bounded by the budget of the lanes.
@@ -75,17 +73,9 @@ type Queue = mpsc::UnboundedSender<Submitted>;
 /// A dispatcher starts with its first op. Most gateways never use the bypass.
 type LazyQueue = LazyLock<Queue, Box<dyn FnOnce() -> Queue + Send>>;
 
-/// An op on its way to its session.
-#[derive(Debug)]
-struct Submitted {
-    to: SessionKey,
-    bucket: Option<BucketName>,
-    pending: Pending,
-}
-
 /// Ops that wait for something outside their group have a session of their own. A group answers a session in log
 /// order, so they would delay the others.
-type SessionKey = (GroupId, SessionClass);
+pub(crate) type SessionKey = (GroupId, SessionClass);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum SessionClass {
@@ -140,54 +130,11 @@ impl Lanes {
         LazyLock::force(&queues[0]);
 
         let bypass = Arc::new(dispatcher(None, None));
-        Lanes { queues, bypass, budget }
+        Lanes { queues, bypass, budget, pending_ops: metrics.window_ops.clone() }
     }
 
-    /// Submits an op and waits for its answer until `deadline`. `core` is that of its group.
-    ///
-    /// # Errors
-    /// The error of the group; [`Error::NotLeader`] if the group no longer exists; [`Error::Overloaded`] if too many
-    /// ops are pending, or the op has got no memory until the deadline; at the deadline [`Error::Unavailable`] if no node
-    /// can have applied the op, and otherwise [`Error::OutcomeUnknown`].
-    pub(crate) async fn submit(
-        &self,
-        to: (GroupId, SessionClass),
-        core: usize,
-        op: &Op,
-        deadline: Instant,
-    ) -> OpResult {
-        let since = Instant::now();
-        let bucket = op.stream_key().map(|key| key.bucket.clone());
-        let share = self.budget.share_if_any(bucket.as_ref()).part(to);
-        let reserved = share.reserve(op.body_bytes() + OP_OVERHEAD_BYTES);
-        let mut reserved = timeout_at(deadline, reserved).await.map_err(|_| Error::Overloaded)?;
-
-        let encoded = wire::encode_op(op);
-        reserved.force_resize(encoded.len().max(reserved.units()));
-
-        let takes_bypass = self.budget.used() > BUSY_BYTES && reserved.held_by_bucket() <= QUIET_BYTES_MAX;
-        let queue = if takes_bypass { &*self.bypass } else { &self.queues[core % self.queues.len()] };
-
-        let (reply, answer) = oneshot::channel();
-        let traceparent = traced::parent();
-        let pending = Pending {
-            op: encoded.into(),
-            traceparent,
-            since,
-            deadline,
-            reply,
-            reserved,
-            place: None,
-            unknown_attempts: 0,
-            attempt: None,
-        };
-        queue.send(Submitted { to, bucket, pending }).map_err(|_| Error::Unavailable)?;
-        answer.await.unwrap_or(Err(Error::OutcomeUnknown))
-    }
-
-    /// Updates the metrics of pending ops.
+    /// Updates the metric of the memory of pending ops.
     pub(crate) fn report(&self, metrics: &Metrics) {
-        metrics.window_ops.set(self.budget.reservations() as f64);
         metrics.window_bytes.set(self.budget.used() as f64);
     }
 }
@@ -289,7 +236,7 @@ impl Dispatcher {
         self.budget.reservations() > 0 || self.lanes.values().any(|lane| !lane.is_open())
     }
 
-    fn push(&mut self, Submitted { to: key, bucket, mut pending }: Submitted, now: Instant) {
+    fn push(&mut self, Submitted { to: key, bucket, batch, ops }: Submitted, now: Instant) {
         let index = *self.by_key.entry(key).or_insert_with(|| {
             let backlog = if key.1 == SessionClass::Remote { Backlog::unlimited() } else { Backlog::new(now) };
             let session = Session::new(key.0, backlog, self.jitter.clone());
@@ -299,15 +246,15 @@ impl Dispatcher {
             self.sessions.len() - 1
         });
 
-        pending.place = self.places[index].share_if_any(bucket.as_ref()).try_reserve(1);
-        if pending.place.is_none() {
-            // The caller may have gone.
-            drop(pending.reply.send(Err(Error::Overloaded)));
-            return;
-        }
+        let Some(places) = self.places[index].share_if_any(bucket.as_ref()).try_reserve(ops.len()) else {
+            return ops.into_iter().for_each(|pending| pending.reply.send(Err(Error::Overloaded)));
+        };
+        batch.hold_places(places);
 
         let session = &mut self.sessions[index];
-        session.backlog.push(bucket, pending, &mut session.window);
+        for pending in ops {
+            session.backlog.push(&bucket, pending, &mut session.window);
+        }
         if session.target().is_none() {
             self.follow_leader(index, now);
             self.sessions[index].search_if_silent(now);

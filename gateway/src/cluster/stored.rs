@@ -13,7 +13,8 @@ use ursula_common::{
 };
 use ursula_proto::{from_status, v1};
 
-use super::{Cluster, ReadCandidate, UpgradeWait};
+use super::upgrade::UpgradeWait;
+use super::{Cluster, ReadCandidate};
 
 /// A stream under its stored name.
 #[derive(Debug, Clone)]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tokio::task::JoinHandle;
 use ursula_common::error::Outcome;
-use ursula_common::verb::{Ack, Append, Create, Lifetime, ReadFrom, Reply, Retention};
+use ursula_common::verb::{Ack, Append, Create, Lifetime, Op, OpResult, ReadFrom, Reply, Retention};
 use ursula_common::wire;
 
 use super::*;
@@ -89,6 +89,39 @@ async fn routes_ops_to_the_group_of_their_stream_or_to_the_meta_group() {
         lane.answer(sent.seq, Ok(Reply::Done));
         assert_eq!(answer.await.expect("no panic"), Ok(Reply::Done));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_append_of_a_batch_is_submitted_again_while_its_quota_is_pending() {
+    let mut world = World::new(FakeNode::new());
+    let mut lane = world.node.lane(10).await;
+    let ops = ["one", "two"].map(|name| {
+        Op::Append(Append {
+            key: StreamKey::parse("default", name).expect("a name"),
+            content_type: None,
+            body: Bytes::from_static(b"x"),
+            close: false,
+            producer: None,
+            stream_seq: None,
+            expected_offset: None,
+        })
+    });
+
+    let results = parking_lot::Mutex::new(Vec::new());
+    let on_result = |number, result| results.lock().push((number, result));
+    let answer = async {
+        let frame = lane.frame().await.expect("a frame");
+        lane.answer_op(&frame[0], Err(Error::QuotaPending));
+        lane.answer_op(&frame[1], Err(Error::StreamNotFound));
+
+        let again = op(&mut lane).await;
+        assert_eq!((again.seq, &again.op), (2, &frame[0].op));
+        lane.answer_op(&again, Ok(Reply::Done));
+    };
+    let bucket = BucketName::default_bucket();
+    tokio::join!(world.cluster.submit_appends(&bucket, ops.iter(), &on_result), answer);
+
+    assert_eq!(results.into_inner(), [(1, Err(Error::StreamNotFound)), (0, Ok(Reply::Done))]);
 }
 
 /// The session changes once the acknowledgement of the bucket is known, which is looked up beside the first op.

@@ -50,16 +50,16 @@ impl Backlog {
     }
 
     /// Adds an op to the window if it has room, and otherwise to the queue of its bucket.
-    pub(super) fn push(&mut self, bucket: Option<BucketName>, pending: Pending, window: &mut Window) {
+    pub(super) fn push(&mut self, bucket: &Option<BucketName>, pending: Pending, window: &mut Window) {
         if self.turns.is_empty() && window.bytes() < self.window_bytes_max {
             self.admit(pending, window);
             return;
         }
 
-        if !self.queues.contains_key(&bucket) {
+        if !self.queues.contains_key(bucket) {
             self.turns.push_back(bucket.clone());
         }
-        self.queues.entry(bucket).or_default().push_back(pending);
+        self.queues.entry(bucket.clone()).or_default().push_back(pending);
     }
 
     /// Moves ops to the window until it is full, one of each bucket in turn.
@@ -85,8 +85,7 @@ impl Backlog {
     /// unknown outcome, and leave the window although the node still has to apply it.
     fn admit(&self, pending: Pending, window: &mut Window) {
         if self.is_congested && pending.since.elapsed() > (pending.deadline - pending.since) / 2 {
-            // The client may have gone.
-            drop(pending.reply.send(Err(Error::Overloaded)));
+            pending.reply.send(Err(Error::Overloaded));
         } else {
             window.push(pending);
         }
@@ -122,8 +121,7 @@ impl Backlog {
         for queue in self.queues.values_mut() {
             for pending in std::mem::take(queue) {
                 if is_over(&pending) {
-                    // The client may have gone.
-                    drop(pending.reply.send(Err(error.clone())));
+                    pending.reply.send(Err(error.clone()));
                 } else {
                     queue.push_back(pending);
                 }

@@ -188,13 +188,12 @@ impl Session {
 
     /// Handles the reply of a connection to one op.
     pub(super) fn handle_reply(&mut self, lane: LaneId, seq: u64, kind: ReplyKind, now: Instant) -> ReplyAction {
-        let pause = self.pause();
         let probe = self.search.as_mut().filter(|search| search.probe == Some((lane, seq)));
         let was_probe = probe.is_some();
         if let Some(search) = probe {
             search.probe = None;
             if self.target.is_none() {
-                search.next_at = search.next_at.min(now + pause);
+                search.next_at = search.next_at.min(now + self.jitter.within(&RETRY_PAUSE));
             }
         }
         let Some(pending) = self.window.get_mut(seq) else { return ReplyAction::default() };

@@ -7,7 +7,8 @@ use tokio::task::{JoinHandle, yield_now};
 use tonic::Status;
 use ursula_common::StreamKey;
 use ursula_common::limits::FRAME_BYTES_MAX;
-use ursula_common::verb::{Append, Reply};
+use ursula_common::verb::{Append, OpResult, Reply};
+use ursula_common::wire;
 
 use super::*;
 use crate::tests::{FakeLane, FakeNode, SentOp, quiet, topology};
@@ -110,6 +111,28 @@ async fn sends_queued_ops_in_one_frame_and_matches_replies() {
     assert_eq!((seqs(&frame), frame[0].acked), (vec![50], 50));
     lane.answer(50, Ok(Reply::Done));
     assert_eq!(next.await.expect("no panic"), Ok(Reply::Done));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_yields_each_result_at_once_and_holds_its_memory_until_the_last() {
+    let mut world = World::new();
+    let mut lane = world.node.lane(100).await;
+    let ops = [append(1), append(2), append(3)];
+    let (to, deadline) = ((GROUP, SessionClass::Local), Instant::now() + PATIENCE);
+    let mut results = world.lanes.submit_batch(to, 0, &ops.each_ref(), deadline).await.expect("memory");
+
+    let frame = lane.frame().await.expect("a frame");
+    let sent: Vec<_> = frame.iter().map(|op| (op.seq, wire::decode_op(op.op.clone()).expect("an op"))).collect();
+    assert_eq!(sent, (0..).zip(ops).collect::<Vec<_>>());
+
+    for seq in [2, 0] {
+        lane.answer(seq, answer(seq));
+        assert_eq!(results.next().await, Some((seq as usize, answer(seq))));
+        assert_eq!(world.lanes.budget.reservations(), 1);
+    }
+
+    assert_eq!(results.next().await, Some((1, Err(Error::OutcomeUnknown))));
+    assert_eq!((results.next().await, world.lanes.budget.used()), (None, 0));
 }
 
 #[tokio::test(start_paused = true)]

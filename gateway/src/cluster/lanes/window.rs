@@ -4,13 +4,13 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
-use ursula_common::budget::Reservation;
 use ursula_common::limits::SESSION_RESULTS_MAX;
 use ursula_common::verb::OpResult;
 use ursula_common::{Error, NodeId};
 use ursula_proto::v1;
+
+use super::batch::ReplyTo;
 
 /// One connection of one lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,16 +24,12 @@ pub(super) struct LaneId {
 pub(super) struct Pending {
     /// In the encoding of `ursula_common::wire`.
     pub(super) op: Bytes,
-    /// The trace context, if the request is traced.
-    pub(super) traceparent: Option<Box<str>>,
+    /// Its part of the memory of its batch.
+    pub(super) bytes: usize,
     /// When the caller submitted the op.
     pub(super) since: Instant,
     pub(super) deadline: Instant,
-    pub(super) reply: oneshot::Sender<OpResult>,
-    /// Its share of the memory for pending ops.
-    pub(super) reserved: Reservation,
-    /// Its place in its session, once it has one.
-    pub(super) place: Option<Reservation>,
+    pub(super) reply: ReplyTo,
     /// Attempts with an unknown outcome: sent to a node that did not say that it refused the op.
     pub(super) unknown_attempts: u32,
     /// The attempt that is in flight; `None` while the op waits to be sent.
@@ -42,7 +38,8 @@ pub(super) struct Pending {
 
 impl Pending {
     fn sent(&self, seq: u64) -> v1::SequencedOp {
-        v1::SequencedOp { seq, op: self.op.clone(), traceparent: self.traceparent.as_deref().map(str::to_owned) }
+        let traceparent = self.reply.batch.traceparent.as_deref().map(str::to_owned);
+        v1::SequencedOp { seq, op: self.op.clone(), traceparent }
     }
 }
 
@@ -102,7 +99,7 @@ impl Window {
 
     /// Adds an op.
     pub(super) fn push(&mut self, pending: Pending) {
-        self.bytes += pending.reserved.units();
+        self.bytes += pending.bytes;
         self.slots.push_back(Some(pending));
     }
 
@@ -172,13 +169,12 @@ impl Window {
     pub(super) fn finish(&mut self, seq: u64, result: OpResult) {
         let Some(index) = self.index(seq) else { return };
         if let Some(pending) = self.slots.get_mut(index).and_then(Option::take) {
-            self.bytes -= pending.reserved.units();
+            self.bytes -= pending.bytes;
             if pending.attempt.is_some() {
                 self.in_flight -= 1;
                 self.in_flight_bytes -= pending.op.len();
             }
-            // The client may have gone.
-            drop(pending.reply.send(result));
+            pending.reply.send(result);
         }
         while let Some(None) = self.slots.front() {
             self.slots.pop_front();

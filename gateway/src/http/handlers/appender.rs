@@ -3,10 +3,9 @@
 
 use std::sync::Arc;
 
-use futures_util::future::Either;
 use http::request::Parts;
 use ursula_common::Error;
-use ursula_common::verb::Reply;
+use ursula_common::verb::{OpResult, Reply};
 use ursula_protocol::multi_append::{Line, Outcome};
 use ursula_protocol::{AppendOp, AppendParts, CreateParts, ProtocolError, Refusal, Request, Stored, StoredBody};
 use ursula_tokens::Permission;
@@ -59,19 +58,8 @@ impl Appender<'_> {
         Ok(())
     }
 
-    /// Applies an admitted line. Most lines only append, and get a small future.
-    pub(super) fn apply(&self, line: Line) -> impl Future<Output = Outcome> {
-        if line.create.is_some() || line.append.closes() {
-            return Either::Left(Box::pin(self.apply_audited(line)));
-        }
-        let append = line.append.into_op(line.data);
-        Either::Right(async move {
-            let result = submit(self.gateway, &append, Arrival::InOrder).await;
-            Outcome { result, is_created: false }
-        })
-    }
-
-    async fn apply_audited(&self, Line { append, data, create, .. }: Line) -> Outcome {
+    /// Applies an admitted line by itself, with its creation and its lines in the audit log.
+    pub(super) async fn apply(&self, Line { append, data, create, .. }: Line) -> Outcome {
         let created = match create {
             Some(create) => self.create(*create, StoredBody::EMPTY).await,
             None => Ok(false),
@@ -133,6 +121,11 @@ pub(super) async fn submit(gateway: &App, append: &AppendOp, arrival: Arrival) -
     if arrival == Arrival::AnyOrder && producers::may_succeed_later(&append.op, &answer) {
         answer = Box::pin(producers::retry(gateway, &append.op, answer)).await;
     }
+    conclude(gateway, append, answer)
+}
+
+/// Counts an append that has its answer.
+pub(super) fn conclude(gateway: &App, append: &AppendOp, answer: OpResult) -> Result<Stored, Refusal> {
     let reply = match answer {
         Ok(Reply::Appended(reply)) => reply,
         Ok(_) => return Err(Error::OutcomeUnknown.into()),

@@ -5,16 +5,18 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use bytes::Bytes;
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
+use futures_util::future::{join, join_all};
 use http::Response;
 use http::request::Parts;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use ursula_common::Error;
+use ursula_common::verb::Op;
+use ursula_protocol::AppendOp;
 use ursula_protocol::multi_append::{Line, MultiAppendParts, Outcome, Results};
 
 use super::answer::Answer;
-use super::appender::Appender;
+use super::appender::{Appender, conclude};
 use super::upload::read_body;
 use crate::app::App;
 use crate::http::access::Caller;
@@ -41,33 +43,54 @@ pub(super) async fn serve(
     }
 
     let mut slots: Vec<Slot> = Vec::with_capacity(lines.len());
-    // All ops are submitted in one poll, so those of a group share a frame and an entry.
-    let mut pending = FuturesUnordered::new();
+    // Both have the index of each line.
+    let mut appends: Vec<(usize, AppendOp)> = Vec::with_capacity(lines.len());
+    let mut audited: Vec<(usize, Line)> = Vec::new();
+
     for (index, (number, line)) in lines.into_iter().enumerate() {
+        slots.push((number, None));
+
         match line.and_then(|line| appender.admit(&line, index == 0).map(|()| line)) {
-            Ok(line) => {
-                pending.push(appender.apply(line).map(move |outcome| (index, outcome)));
-                slots.push((number, None));
-            }
-            Err(rejection) => slots.push((number, Some(Outcome { result: Err(rejection.into()), is_created: false }))),
+            Ok(line) if is_audited(&line) => audited.push((index, line)),
+            Ok(line) => appends.push((index, line.append.into_op(line.data))),
+            Err(rejection) => slots[index].1 = Some(Outcome { result: Err(rejection.into()), is_created: false }),
         }
     }
-    let collect = async {
-        while let Some((index, outcome)) = pending.next().await {
-            slots[index].1 = Some(outcome);
-        }
+
+    let slots = Mutex::new(slots);
+    let finish = |index: usize, outcome| slots.lock()[index].1 = Some(outcome);
+    let on_result = |number: usize, answer| {
+        let (index, append) = &appends[number];
+        finish(*index, Outcome { result: conclude(gateway, append, answer), is_created: false });
     };
+    let apply_alone = |(index, line)| {
+        let (appender, finish) = (&appender, &finish);
+        Box::pin(async move { finish(index, appender.apply(line).await) })
+    };
+
+    // All ops are submitted in one poll, so those of a group share a frame and an entry.
+    let batches = gateway.cluster.submit_appends(&parts.bucket, appends.iter().map(op_of), &on_result);
+    let all = join(batches, join_all(audited.into_iter().map(apply_alone)));
     match parts.wait {
         // The ops of the other lines go on.
-        Some(wait) => timeout(wait, collect).await.unwrap_or_default(),
-        None => collect.await,
+        Some(wait) => drop(timeout(wait, all).await),
+        None => drop(all.await),
     }
-    Ok(respond(&appender, &slots, since))
+    Ok(respond(&appender, &slots.into_inner(), since))
+}
+
+/// Whether a line does more than to append.
+fn is_audited(line: &Line) -> bool {
+    line.create.is_some() || line.append.closes()
+}
+
+fn op_of((_, append): &(usize, AppendOp)) -> &Op {
+    &append.op
 }
 
 /// The memory that a line needs until it has its result. For a token that is far more than its text.
 fn memory_of(line: &Line) -> usize {
-    if line.create.is_some() || line.append.closes() { 8 << 10 } else { 3 << 10 }
+    if is_audited(line) { 8 << 10 } else { 3 << 10 }
 }
 
 /// Counts each result as an append, so that rates and alerts are the same with plain appends. Logs the first failure.

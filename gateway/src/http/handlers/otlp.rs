@@ -100,7 +100,7 @@ async fn append(appender: &Appender<'_>, mut line: Line, exists: bool) -> Result
     };
     let outcome = match created {
         Ok(true) => return Ok(true),
-        Ok(false) => appender.apply(line).await,
+        Ok(false) => Box::pin(appender.apply(line)).await,
         Err(refusal) => Outcome { result: Err(refusal), is_created: false },
     };
     appender.gateway.metrics.answered(Operation::Append, outcome.status(), since.elapsed());

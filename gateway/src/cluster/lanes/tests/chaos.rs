@@ -89,15 +89,28 @@ impl Chaos {
         self.views.merge(&topology, &self.nodes[0].link()).expect("a topology");
     }
 
+    /// Submits a batch, with a caller for each of its ops.
     fn submit(&mut self) {
-        let number = self.callers.len();
-        let Op::Append(mut op) = append(0) else { unreachable!() };
-        op.body = number.to_le_bytes().to_vec().into();
-        let op = Op::Append(op);
-        let (gateway, encoded) = (self.gateway.clone(), wire::encode_op(&op).into());
+        let (mut ops, mut replies) = (Vec::new(), BTreeMap::new());
+        for index in 0..=self.pick(3) {
+            let Op::Append(mut op) = append(0) else { unreachable!() };
+            op.body = self.callers.len().to_le_bytes().to_vec().into();
+            let op = Op::Append(op);
+
+            let (reply, result) = tokio::sync::oneshot::channel();
+            self.callers.push((wire::encode_op(&op).into(), tokio::spawn(async { result.await.expect("a result") })));
+            replies.insert(index, reply);
+            ops.push(op);
+        }
+
+        let (gateway, to) = (self.gateway.clone(), (GROUP, SessionClass::Local));
         let deadline = Instant::now() + Duration::from_secs(1 + self.dice.next() % 10);
-        let caller = tokio::spawn(async move { gateway.submit((GROUP, SessionClass::Local), 0, &op, deadline).await });
-        self.callers.push((encoded, caller));
+        tokio::spawn(async move {
+            let mut results = gateway.submit_batch(to, 0, &Vec::from_iter(&ops), deadline).await.expect("memory");
+            while let Some((index, result)) = results.next().await {
+                replies.remove(&index).expect("one result").send(result).expect("a caller");
+            }
+        });
     }
 
     fn fault(&mut self) {
@@ -173,7 +186,7 @@ impl Chaos {
 
     async fn run(mut self) -> [usize; 3] {
         for _ in 0..STEPS {
-            (0..self.pick(5)).for_each(|_| self.submit());
+            (0..self.pick(3)).for_each(|_| self.submit());
             self.fault();
             for node in 0..NODES {
                 self.serve(node, false).await;

@@ -111,6 +111,8 @@ async fn resends_ops_of_a_dead_leader_unchanged_to_its_successor() {
         }
     }
     assert!((10..=60).contains(&probes), "{probes} probes in a second");
+    // The last refusal must not arrive after the election.
+    quiet().await;
     cluster.announce(&topology_of(1, &[1, 2, 3], Some(3), 2));
     let again = cluster.sent(3).await;
     assert_eq!(core(&again), core([&sent[0], &sent[2], &sent[3]]));

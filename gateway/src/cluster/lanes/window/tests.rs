@@ -2,29 +2,17 @@
 
 use std::time::Duration;
 
-use tokio::sync::oneshot::Receiver;
+use metrics::Gauge;
 use ursula_common::budget::Budget;
 use ursula_common::verb::Reply;
 
 use super::*;
+use crate::cluster::lanes::batch::{Batch, Results};
 
-fn pending(deadline: Instant, unknown_attempts: u32) -> (Pending, Receiver<OpResult>) {
-    let (reply, answer) = oneshot::channel();
-    let op = Bytes::from_static(b"op");
-    (
-        Pending {
-            op,
-            traceparent: None,
-            since: deadline,
-            deadline,
-            reply,
-            reserved: Budget::new(usize::MAX).open(),
-            place: None,
-            unknown_attempts,
-            attempt: None,
-        },
-        answer,
-    )
+fn pending(deadline: Instant, unknown_attempts: u32) -> (Pending, Results) {
+    let batch = Batch::new(1, Budget::new(usize::MAX).open(), None, Gauge::noop());
+    let (op, reply) = (Bytes::from_static(b"op"), ReplyTo::new(batch.clone(), 0));
+    (Pending { op, bytes: 0, since: deadline, deadline, reply, unknown_attempts, attempt: None }, Results(batch))
 }
 
 #[tokio::test]
@@ -47,7 +35,7 @@ async fn moves_the_window_past_answered_ops_only() {
         window.finish(unknown, Ok(Reply::Done));
     }
     assert_eq!(window.first(), 2);
-    assert_eq!(answers.remove(1).await, Ok(Ok(Reply::Done)));
+    assert_eq!(answers[1].next().await, Some((0, Ok(Reply::Done))));
 }
 
 #[tokio::test]
@@ -56,12 +44,12 @@ async fn an_expired_op_is_unknown_only_if_it_was_sent() {
     let now = Instant::now();
     let late = now - Duration::from_millis(1);
     let in_time = now + Duration::from_secs(1);
-    let (sent, unsent, young) = (pending(late, 2), pending(late, 0), pending(in_time, 1));
+    let (mut sent, mut unsent, young) = (pending(late, 2), pending(late, 0), pending(in_time, 1));
     for op in [sent.0, unsent.0, young.0] {
         window.push(op);
     }
     window.expire(now);
-    assert_eq!(sent.1.await, Ok(Err(Error::OutcomeUnknown)));
-    assert_eq!(unsent.1.await, Ok(Err(Error::Unavailable)));
+    assert_eq!(sent.1.next().await, Some((0, Err(Error::OutcomeUnknown))));
+    assert_eq!(unsent.1.next().await, Some((0, Err(Error::Unavailable))));
     assert_eq!((window.first(), window.len()), (2, 1));
 }
