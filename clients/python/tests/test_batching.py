@@ -64,6 +64,30 @@ class Batching(ServerTest):
         stored = self.with_streams(proxy := self.proxy(), 30, use)
         self.assertEqual(([LINES in path for path in posts(proxy)], stored[29]), ([True, True, False], ["a\nb", 1]))
 
+    def test_runs_that_begin_together_create_their_streams_with_their_lines(self) -> None:
+        proxy = self.proxy()
+        names = [self.name("run") for _ in range(300)]
+        attributes = {"title": 'Zoë "1"'}
+
+        async def write(client: AsyncUrsula, number: int) -> None:
+            stream = client.stream(names[number], ttl=600, max_bytes=100_000, attributes=attributes)
+            await stream.writer("agent" if number % 2 else None).finish(number)
+
+        async def run() -> None:
+            async with AsyncUrsula(proxy.url) as client:
+                await asyncio.gather(*(write(client, number) for number in range(len(names))))
+
+        asyncio.run(run())
+
+        methods = [request["method"] for request in proxy.report()["requests"]]
+        self.assertNotIn("PUT", methods)
+        self.assertLess(len(methods), 20)
+        self.assertEqual([data_of(self.client.stream(name).read()) for name in names], [[number] for number in range(len(names))])
+        for name in names[:2]:
+            info = self.client.stream(name).info()
+            self.assertEqual((info.ttl, info.max_bytes), (600, 100_000))
+            self.assertEqual(self.client.stream(name).attributes().data, attributes)
+
     def test_a_line_has_the_error_of_a_plain_append_and_the_others_are_stored(self) -> None:
         def summary(error: Any) -> object:
             return type(error), str(error), error.status, error.may_be_applied, error.headers["stream-next-offset"]

@@ -21,7 +21,7 @@ from .dialer import Dialer
 
 USER_AGENT = "user-agent: ursula-python"
 CONNECT_SECONDS = 10.0
-# Thousands of TLS handshakes that begin together would share the CPU, and all exceed their time limit.
+# Readers and timers need a connection each. Thousands of TLS handshakes at once would share the CPU, and all exceed their time limit.
 HANDSHAKES_MAX = 32
 HEAD_BYTES_MAX = 64 << 10
 # Idle connections that are kept.

@@ -8,7 +8,7 @@ import re
 import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Future
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from urllib.parse import quote
 
@@ -169,11 +169,12 @@ class Producer:
         result = await send(self._target, Append(b"0", append.settings), stamp, probes, creates)
         first = 1
         if isinstance(result, Refused):
-            if result.failure.code not in ("producer_gap", "producer_epoch_stale"):
+            is_new = creates and result.failure.code == "stream_not_found" and line_can_create(self._target, result)
+            if not is_new and result.failure.code not in ("producer_gap", "producer_epoch_stale"):
                 return result
             if result.epoch is not None:
                 first = result.epoch + 1
-            elif result.expected_seq == 0:
+            elif is_new or result.expected_seq == 0:
                 first = 0
         count = EPOCHS if first < CLOCK else EPOCHS_OF_CLOCK
         self._stamp.epoch = random.randint(first, min(NUMBER_MAX, first + count - 1))
@@ -212,7 +213,18 @@ async def send(
             result.failure.message = f"{reason}: check its ttl or expires_at (stream_not_found)"
             return result
         creations += 1
-        await create(target, append, attempts)
+        if append.creates or not line_can_create(target, result):
+            await create(target, append, attempts)
+        elif stamp.seq == 0:
+            append = replace(append, creates=True)
+        else:
+            # A probe creates nothing. The append after it does.
+            return result
+
+
+def line_can_create(target: Target, missing: Refused) -> bool:
+    """While appends share requests, a new stream needs none of its own."""
+    return missing.is_of_line and target.content_type == "application/json"
 
 
 async def attempt(target: Target, append: Append, stamp: Stamp, attempts: Attempts, outcome: Outcome | None) -> Result:
@@ -231,7 +243,7 @@ async def attempt(target: Target, append: Append, stamp: Stamp, attempts: Attemp
         line = wire.line_of(wire.line_start(target.name, stamp.producer), append, stamp)
         sender.streams.add(target.name)
         try:
-            [outcome] = await sender.queues[level].send([line], target.session.exchange, plain)
+            [outcome] = await sender.queues[level].send([line], target.session.exchange, None if append.creates else plain)
         finally:
             sender.streams.discard(target.name)
     return outcome

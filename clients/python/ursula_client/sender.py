@@ -81,7 +81,7 @@ class Queue:
         self._timer: asyncio.TimerHandle | None = None
         self._refused_until = 0.0
 
-    async def send(self, lines: list[bytes], exchange: Exchange, send_plain: SendPlain) -> list[Outcome]:
+    async def send(self, lines: list[bytes], exchange: Exchange, send_plain: SendPlain | None) -> list[Outcome]:
         """Sends lines once. `send_plain` stands for the first line, if that has nothing to share a request with."""
         if self._refused_until and self._loop.time() < self._refused_until:
             return [Next.PLAIN] * len(lines)
@@ -102,10 +102,10 @@ class Queue:
                 self._end(own.request)
                 own.request = None
 
-    async def _send_request(self, request: list[Submission], exchange: Exchange, send_plain: SendPlain) -> None:
+    async def _send_request(self, request: list[Submission], exchange: Exchange, send_plain: SendPlain | None) -> None:
         lines = [line for submission in request for line in submission.lines]
         # A plain append has no time limit, so it must leave room for another request.
-        if len(lines) == 1 and self._in_flight < self._in_flight_max:
+        if send_plain and len(lines) == 1 and self._in_flight < self._in_flight_max:
             request[0].outcomes = [await send_plain()]
             return
         outcomes = await self._post(lines, exchange)

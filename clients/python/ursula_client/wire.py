@@ -35,6 +35,8 @@ class Append:
     """The headers with which a missing stream is created."""
     closes: bool = False
     condition: str | None = None
+    creates: bool = False
+    """Whether its line creates a missing stream. A plain request never does."""
 
 
 @dataclass(slots=True)
@@ -66,6 +68,7 @@ class Refused:
     seq: int | None
     """Its last accepted sequence number."""
     expected_seq: int | None
+    is_of_line: bool = False
 
     def confirms(self, stamp: Stamp) -> bool:
         """Whether an earlier copy was stored before the stream was closed."""
@@ -120,7 +123,18 @@ def line_of(start: bytes, append: Append, stamp: Stamp) -> bytes:
     options = b',"close":true' if append.closes else b""
     if append.condition is not None:
         options += b',"if_match":' + quoted(append.condition).encode()
+    if append.creates:
+        options += b',"create":' + creation_of(append.settings)
     return b'%b,"epoch":%d,"seq":%d}%b,"data":%b}\n' % (start, stamp.epoch, stamp.seq, options, append.body)
+
+
+def creation_of(settings: Mapping[str, str]) -> bytes:
+    """The members of `create` have the names of their headers."""
+    members = []
+    for header, value in settings.items():
+        name = header.removeprefix("stream-").replace("-", "_")
+        members.append(f'"{name}":{value if name == "attributes" else quoted(value)}')
+    return f"{{{','.join(members)}}}".encode()
 
 
 def result_of_line(line: Mapping[str, Any]) -> Result:
@@ -136,4 +150,5 @@ def result_of_line(line: Mapping[str, Any]) -> Result:
         epoch=line.get("producer_epoch"),
         seq=line.get("producer_seq"),
         expected_seq=line.get("producer_expected_seq"),
+        is_of_line=True,
     )

@@ -17,6 +17,8 @@ export interface Destination {
 export class Author {
   /** How its lines begin. Nothing if its appends cannot be lines. */
   readonly lineStart: string | undefined
+  /** Whether its last result came in a shared request. */
+  wasLine = false
 
   constructor(
     readonly stream: Destination,
@@ -38,6 +40,8 @@ export interface Append {
   closes?: boolean
   /** The offset at which the stream must end. */
   ifMatch?: string
+  /** The settings with which a line creates its stream, as JSON. A plain request creates nothing. */
+  creation?: string | undefined
   signal?: AbortSignal | undefined
   patienceMs?: number | undefined
 }
@@ -90,11 +94,24 @@ export function isShareable({ author, body }: Append): boolean {
   return author.lineStart !== undefined && body !== undefined && body.length <= LINE_LENGTH_MAX
 }
 
-export function lineOf({ author, epoch, seq, body, closes, ifMatch }: Append): string {
+export function lineOf({ author, epoch, seq, body, closes, ifMatch, creation }: Append): string {
   let line = `${author.lineStart},"epoch":${epoch},"seq":${seq}},"data":${body}`
   if (closes) line += ',"close":true'
   if (ifMatch) line += `,"if_match":"${ifMatch}"`
+  if (creation) line += `,"create":${creation}`
   return `${line}}\n`
+}
+
+/** The `creation` of an append, from the headers that would create its stream. Nothing if a line cannot do the same. */
+export function creationOf(headers: Record<string, string>): string | undefined {
+  const { "content-type": type, ...settings } = headers
+  if (type !== "application/json") return undefined
+
+  const members = Object.entries(settings).map(([header, value]) => {
+    const name = header.slice("stream-".length).replaceAll("-", "_")
+    return `"${name}":${name === "attributes" ? value : JSON.stringify(value)}`
+  })
+  return `{${members.join(",")}}`
 }
 
 export function lineResults({ status, headers, text }: Reply): LineResult[] {

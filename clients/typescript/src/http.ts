@@ -128,7 +128,7 @@ export interface Reply {
 export class Http {
   readonly address: Address
   readonly sender: Sender = new Sender(this)
-  readonly creations: Pacer = new Pacer()
+  readonly firstTimers: Pacer = new Pacer()
   readonly policy: HedgePolicy = new HedgePolicy()
   readonly #tokens: Tokens
   readonly #node: NodeHttp | undefined

@@ -47,6 +47,8 @@ export interface Target extends Source<Http> {
   url(): string
   /** Creates the stream, if it does not exist. */
   create(signal?: AbortSignal): Promise<unknown>
+  /** How a line does the same: see `Append.creation`. */
+  creation(): string | undefined
 }
 
 /** Ties a writer to a lease. It has this epoch, and never draws another. */
@@ -130,6 +132,8 @@ export class Producer {
   /** Whether the server has accepted an append in this epoch. */
   #isConfirmed = false
   #starting: Promise<void> | undefined
+  /** Set while the stream is missing, and the first batch is to create it. */
+  #creation: string | undefined
   #failure: { error: unknown } | undefined
   /** Whether a call has thrown the failure, or the caller has stopped the writer. */
   #isReported = false
@@ -327,6 +331,7 @@ export class Producer {
     }
     const onStored = ({ tail }: Appended) => {
       this.#isConfirmed ||= epoch === this.#epoch
+      this.#creation = undefined
       this.#settle(batch, tail)
       this.#endFlight()
     }
@@ -405,6 +410,7 @@ export class Producer {
     if (this.#stored >= batch.index) return
     batch.isUncertain ||= error.mayBeApplied
     const isReplaced = epoch >= 0 && REPLACED.includes(code)
+    const isFirstAnswer = !this.#isConfirmed && batch.index === 0 && batch.failures === 1
     if (!isNext && isReplaced) {
       this.#isOutOfOrder = true
       await batch.previous?.unwatched().catch((earlier) => {
@@ -415,7 +421,7 @@ export class Producer {
     } else if (code === "producer_epoch_stale" && reported.epoch === epoch && !error.mayBeApplied) {
       // The server has forgotten the writer. A higher epoch would fence it for good.
       this.#restart()
-    } else if (code === "stream_not_found" && !this.#isConfirmed && batch.index === 0 && batch.failures === 1) {
+    } else if (code === "stream_not_found" && (isFirstAnswer || this.#creation)) {
       await this.#create(error).catch(withOutcome(batch.isUncertain))
     } else if (isReplaced && this.#recreates && batch.failures < ATTEMPTS_MAX) {
       this.#restart()
@@ -427,9 +433,12 @@ export class Producer {
     }
   }
 
+  /** While appends share requests, the next line creates the stream. If that does not, a request of its own does. */
   async #create(missing: UrsulaError): Promise<void> {
     if (this.#options.creates === false) throw missing
-    await this.#target.http.creations.run(() => this.#target.create(this.#options.signal))
+
+    this.#creation = this.#author.wasLine && !this.#creation ? this.#target.creation() : undefined
+    if (!this.#creation) await this.#target.create(this.#options.signal)
   }
 
   /** Begins a new epoch with the first batch that is not stored. */
@@ -442,7 +451,8 @@ export class Producer {
 
   #appendOf(epoch: number, seq: number, body: Append["body"], closes: boolean): Append {
     const { signal, patienceMs } = this.#options
-    return { author: this.#author, epoch, seq, body, closes, signal, patienceMs }
+    const creation = seq === 0 ? this.#creation : undefined
+    return { author: this.#author, epoch, seq, body, closes, creation, signal, patienceMs }
   }
 
   /** Draws an epoch after the one that the server knows. */

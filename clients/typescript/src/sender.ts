@@ -76,6 +76,7 @@ class Delivery {
   }
 
   async attemptPlain(): Promise<void> {
+    this.append.author.wasLine = false
     try {
       const reply = await this.http.post(this.append.author.stream.path, plainRequest(this.append))
       this.#succeed(plainResult(reply))
@@ -86,6 +87,7 @@ class Delivery {
 
   /** Takes what a shared request says about this append. */
   onResult(result: LineResult | undefined): void {
+    this.append.author.wasLine = true
     if (!result) {
       this.#onLate()
     } else if (result.error || result.next_offset === undefined) {
@@ -196,8 +198,9 @@ class Queue {
     this.#isScheduled = false
     this.#inFlight += 1
     this.#pump()
+    const isAlone = deliveries.length === 1 && !deliveries[0]!.append.creation
     // A plain append has no time limit, so it must leave room for another request.
-    if (deliveries.length === 1 && this.#inFlight < this.inFlightMax) await deliveries[0]!.attemptPlain()
+    if (isAlone && this.#inFlight < this.inFlightMax) await deliveries[0]!.attemptPlain()
     else if (deliveries.length > 0) await this.#post(deliveries, body)
     this.#inFlight -= 1
     this.#pump()

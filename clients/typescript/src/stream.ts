@@ -1,5 +1,6 @@
 // A handle of one stream, with everything that can be done with it.
 
+import { creationOf } from "./append.js"
 import { Appender } from "./appender.js"
 import type { AppendOptions } from "./appender.js"
 import { Encoder } from "./encode.js"
@@ -61,7 +62,15 @@ export class Stream<T = unknown, S = never> {
   ) {
     const encoder = new Encoder(options.type ?? JSON_TYPE, http.options.bigInts)
     const { path } = sourceOf(http, name)
-    this.#target = { http, path, name, encoder, url: () => this.url, create: (signal) => this.#ensure(signal) }
+    this.#target = {
+      http,
+      path,
+      name,
+      encoder,
+      url: () => this.url,
+      create: (signal) => this.#ensure(signal),
+      creation: () => creationOf(streamHeaders({ ...this.options, type: encoder.type }, http.options.bigInts)),
+    }
     this.#appender = new Appender(this.#target)
     sources.set(this, this.#target)
   }

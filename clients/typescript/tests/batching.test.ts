@@ -191,7 +191,33 @@ suite("batching", () => {
     }
   }
 
-  test("runs that begin together take turns to create their streams, also if the first creations hang", async () => {
+  test("runs that begin together create their streams with their lines", async () => {
+    const requests: string[] = []
+    const note: typeof fetch = (url, init) => {
+      if (init?.method === "PUT" || init?.method === "POST") requests.push(`${init.method} ${url}`)
+      return fetch(url, init)
+    }
+    const u = clientOf(server, { fetch: note })
+    const settings = { ttlSeconds: 600, maxBytes: 100_000, attributes: { title: 'Zoë "1"' } }
+    const streams = range(300).map(() => u.stream<number>(freshName(), settings))
+
+    await Promise.all(streams.map((stream, n) => stream.writer(n % 2 ? "agent" : undefined).finish(n)))
+
+    assert.deepEqual(requests.filter((request) => request.startsWith("PUT")), [])
+    assert.ok(requests.length < 20, `${requests.length} requests`)
+    const alone = u.stream<number>(freshName(), settings)
+    await alone.writer().finish(0)
+    for (const stream of [streams[0]!, streams[1]!, alone]) {
+      const { headers } = await fetch(stream.url, { method: "HEAD" })
+      const values = ["content-type", "stream-ttl", "stream-retention-max-bytes"].map((name) => headers.get(name))
+      assert.deepEqual(values, ["application/json", "600", "100000"])
+      const attributes = await fetch(stream.url.replace(stream.name, "__ds/attributes/$&"))
+      assert.deepEqual(await attributes.json(), settings.attributes)
+    }
+    assert.deepEqual(await Promise.all(streams.map((stream) => dataOf(stream))), range(300).map((n) => [n]))
+  })
+
+  test("runs with timers that begin together take turns, also if the first requests hang", async () => {
     const waiting: (() => void)[] = []
     let begun = 0
     let begunAtOnce = 0
@@ -204,8 +230,8 @@ suite("batching", () => {
       return fetch(url, init)
     }
     const u = clientOf(server, { fetch: holdFirst })
-    await Promise.all(range(40).map((n) => u.stream(freshName()).append(n)))
-    assert.deepEqual([begunAtOnce, begun], [32, 40])
+    await Promise.all(range(40).map((n) => u.stream(freshName()).writer({ abandonAfterMs: 60_000 }).finish(n)))
+    assert.equal(begunAtOnce, 32)
   })
 
   test("hundreds of writers lose nothing without saying so", async () => {
