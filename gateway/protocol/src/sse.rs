@@ -8,7 +8,7 @@
 mod heartbeat;
 
 use std::borrow::Cow;
-use std::fmt::{Display, Write};
+use std::fmt::Display;
 use std::time::Duration;
 
 use base64::Engine;
@@ -187,9 +187,12 @@ pub fn control(next: Offset, cursor: Option<u64>, up_to_date: bool, closed: bool
 /// Appends the event of [`control`].
 pub fn push_control(event: &mut String, next: Offset, cursor: Option<u64>, up_to_date: bool, closed: bool) {
     event.push_str("event: control\ndata:{\"streamNextOffset\":\"");
-    write!(event, "{next}\"").expect("a string takes all");
+    push_offset(event, next);
+    event.push('"');
     if let Some(cursor) = cursor.filter(|_| !closed) {
-        write!(event, ",\"streamCursor\":\"{cursor}\"").expect("a string takes all");
+        event.push_str(",\"streamCursor\":\"");
+        push_number(event, cursor);
+        event.push('"');
     }
     // The official client reports a close without data only if `upToDate` is set.
     if up_to_date || closed {
@@ -217,7 +220,21 @@ pub(crate) fn finish(mut event: String, next: Offset) -> Bytes {
 }
 
 fn push_id(event: &mut String, next: Offset) {
-    write!(event, "\nid:{next}\n\n").expect("a string takes all");
+    event.push_str("\nid:");
+    push_offset(event, next);
+    event.push_str("\n\n");
+}
+
+/// Each token has three offsets and a cursor, for which `write!` takes longer than for all its other text.
+fn push_offset(event: &mut String, offset: Offset) {
+    event.push_str(str::from_utf8(&offset.text()).expect("invariant: an offset is ASCII"));
+}
+
+fn push_number(event: &mut String, number: u64) {
+    if number >= 10 {
+        push_number(event, number / 10);
+    }
+    event.push(char::from(b'0' + (number % 10) as u8));
 }
 
 /// Escapes characters that some clients treat as line ends, although SSE does not. In valid JSON they only occur in

@@ -63,7 +63,8 @@ impl Cluster {
     pub(crate) async fn keep_open(&self, consumer: &mut impl FeedConsumer) {
         let (mut failed, mut backoff) = (None, Backoff::NODES);
         loop {
-            let ended = match consumer.open(self, failed.take()).await {
+            // Boxed, because each feed would otherwise keep its memory.
+            let ended = match Box::pin(consumer.open(self, failed.take())).await {
                 Ok(Tail { events, source }) => {
                     let opened_at = Instant::now();
                     let ended = tokio::select! {

@@ -246,19 +246,18 @@ impl Feed {
         // The end of a stream always stays buffered, since readers wait for it here. They can read everything else as
         // pages.
         let closed = frame.closed;
-        buffer.reserved.force_grow(frame.memory_bytes());
+        let mut bytes = buffer.reserved.units() + frame.memory_bytes();
         buffer.frames.push_back(Arc::new(frame));
+
         let frames_max = FRAMES_PER_READER_MAX * self.readers().max(1);
-        while buffer.frames.len() > frames_max
-            || buffer.reserved.units() > BUFFER_BYTES_MAX
-            || self.budget.is_exceeded()
-        {
-            let needed = usize::from(closed || !self.budget.is_exceeded());
-            if buffer.frames.len() <= needed {
-                break;
-            }
-            let oldest = buffer.frames.pop_front().map_or(0, |frame| frame.memory_bytes());
-            buffer.reserved.shrink_to(buffer.reserved.units() - oldest);
+        while buffer.frames.len() > 1 && (buffer.frames.len() > frames_max || bytes > BUFFER_BYTES_MAX) {
+            bytes -= buffer.drop_oldest();
+        }
+        buffer.reserved.force_resize(bytes);
+
+        while buffer.frames.len() > usize::from(closed) && self.budget.is_exceeded() {
+            bytes -= buffer.drop_oldest();
+            buffer.reserved.shrink_to(bytes);
         }
     }
 
@@ -360,6 +359,11 @@ impl FeedConsumer for Upstream<'_> {
 }
 
 impl FrameBuffer {
+    /// Returns the memory that the frame used.
+    fn drop_oldest(&mut self) -> usize {
+        self.frames.pop_front().map_or(0, |frame| frame.memory_bytes())
+    }
+
     /// The index of the first buffered frame that a reader at `from` needs.
     fn index_at(&self, from: Offset) -> usize {
         // Readers usually lack only the last frame, and a search would miss the CPU's cache at each step.
