@@ -123,8 +123,12 @@ impl MultiAppendParts {
             return Err(ProtocolError::TooManyLines);
         }
         let (json, mut named) = (ContentType::parse("application/json"), HashSet::with_capacity(texts.len()));
-        let texts = (1..).zip(texts).filter(|(_, text)| !text.trim_ascii().is_empty());
-        let lines: Vec<_> = texts.map(|(number, text)| (number, self.line(text, &json, &mut named))).collect();
+
+        // Lines are large, so their vector must not grow.
+        let mut lines = Vec::with_capacity(texts.len());
+        for (number, text) in (1..).zip(texts).filter(|(_, text)| !text.trim_ascii().is_empty()) {
+            lines.push((number, self.line(text, &json, &mut named)));
+        }
         if lines.is_empty() { Err(ProtocolError::NoLines) } else { Ok(lines) }
     }
 
