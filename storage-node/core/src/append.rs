@@ -247,28 +247,33 @@ fn new_producer(producers: &[ProducerState], place: usize, now: Millis) -> Resul
 }
 
 fn commit_producer(rare: &mut RareState, place: ProducerSlot, producer: &Producer, now: Millis) {
-    let Producer { id, epoch, seq } = producer.clone();
-    let new = ProducerState { id, epoch, seq, at: now };
+    let Producer { ref id, epoch, seq } = *producer;
+    let new = || ProducerState { id: id.clone(), epoch, seq, at: now };
+
     match place {
-        ProducerSlot::Replace(index) => rare.producers[index] = new,
+        // It keeps its id, because freeing that would touch memory that has left the cache.
+        ProducerSlot::Replace(index) => {
+            let known = &mut rare.producers[index];
+            (known.epoch, known.seq, known.at) = (epoch, seq, now);
+        }
         ProducerSlot::Insert(index) => {
             if rare.producers.is_empty() {
                 rare.producers.reserve_exact(1);
             }
-            rare.producers.insert(index, new);
+            rare.producers.insert(index, new());
         }
         ProducerSlot::InsertAfterEviction => {
             producers::evict(&mut rare.producers, now);
             if rare.producers.is_empty() {
                 rare.producers.reserve_exact(1);
             }
-            let index = rare.producers.partition_point(|known| known.id < new.id);
-            rare.producers.insert(index, new);
+            let index = rare.producers.partition_point(|known| known.id < *id);
+            rare.producers.insert(index, new());
         }
         ProducerSlot::ReplaceIdle(index) => {
             rare.producers.remove(index);
-            let index = rare.producers.partition_point(|known| known.id < new.id);
-            rare.producers.insert(index, new);
+            let index = rare.producers.partition_point(|known| known.id < *id);
+            rare.producers.insert(index, new());
         }
     }
 }
