@@ -104,8 +104,8 @@ impl Call {
 
         let ReadDone { info, start, range, proven, .. } = match self.directory.on(self.target.group, read).await? {
             Some(Ok(done)) => done,
-            // Gateways reopen a tail that is unavailable, and end it after other errors.
-            Some(Err(Error::StoreUnavailable)) | None => return Err(Error::Unavailable),
+            // Gateways reopen a tail that is unavailable, and end it after other errors. A follower refuses any read that fails.
+            Some(Err(Error::StoreUnavailable | Error::NotLeader { .. })) | None => return Err(Error::Unavailable),
             Some(Err(error)) => return Err(error),
         };
 
