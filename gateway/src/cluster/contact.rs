@@ -11,6 +11,8 @@ use tracing::{info, warn};
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// The silence is counted in steps, so that a pause of this process is only one of them.
 const SILENCE_STEPS: u32 = 4;
+/// Other responses that arrive this many steps after the last answer were not just on their way when a link broke.
+const LATE_STEPS: u32 = 2;
 /// How long the answer of a node with a quorum outweighs those of other nodes.
 const QUORUM_VALID_FOR: Duration = Duration::from_secs(1);
 
@@ -58,12 +60,22 @@ impl ContactWatch {
     }
 
     /// Notices when no node answers. Never returns.
-    pub(super) async fn watch_silence(&self) {
-        let mut silent_steps = 0_u32;
+    ///
+    /// Pings can wait behind thousands of reads. While `responses` rises, the gateway is therefore only busy: if it ended
+    /// its event streams, all their readers would come back with further reads.
+    pub(super) async fn watch_silence(&self, responses: impl Fn() -> u64) {
+        let (mut silent_steps, mut responses_before) = (0_u32, 0);
         loop {
             match timeout(SILENCE_MAX / SILENCE_STEPS, self.answered.notified()).await {
                 Ok(()) => silent_steps = 0,
                 Err(_) => silent_steps = silent_steps.saturating_add(1),
+            }
+
+            if silent_steps == SILENCE_STEPS && responses() > responses_before {
+                silent_steps = LATE_STEPS;
+            }
+            if silent_steps == LATE_STEPS {
+                responses_before = responses();
             }
             if silent_steps == SILENCE_STEPS {
                 self.set(Contact::Lost);
@@ -82,3 +94,6 @@ impl ContactWatch {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -133,8 +133,8 @@ impl NodeLink {
         self.0.client.clone()
     }
 
-    /// Counts the replies to ops, and the chunks of large reads. Events do not count: they also come from a node that
-    /// receives nothing.
+    /// Counts the replies to ops, the chunks of reads, and accepted tails. Events do not count: they also come from a node
+    /// that receives nothing.
     pub(crate) fn responses(&self) -> u64 {
         self.0.responses.load(Ordering::Relaxed)
     }
@@ -181,6 +181,8 @@ impl NodeLink {
             with_progress: true,
         };
         let (first, mut chunks) = self.begin_read(request, on_progress).await?;
+        self.count_response();
+
         let v1::ReadChunk { head, mut pieces, mut records } = first;
         let head = head.ok_or(Error::Malformed)?;
         while let Some(chunk) = next(&mut chunks).await? {

@@ -50,7 +50,8 @@ impl Routes {
     pub(super) async fn run(self) {
         let is_known = self.views.subscribe().wait_for(|view| view.is_known()).await.is_ok();
         if is_known {
-            tokio::join!(self.contact.watch_silence(), self.watch_nodes());
+            let responses = || self.views.get().links().map(|(_, link)| link.responses()).sum();
+            tokio::join!(self.contact.watch_silence(responses), self.watch_nodes());
         }
     }
 

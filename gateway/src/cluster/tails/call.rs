@@ -13,7 +13,7 @@ use tonic::Status;
 use ursula_common::Error;
 use ursula_common::budget::Reservation;
 use ursula_common::task::spawn;
-use ursula_proto::{NodeClient, in_process, to_status, v1};
+use ursula_proto::{in_process, to_status, v1};
 
 use super::table::{Delivery, Table};
 use crate::cluster::link::NodeLink;
@@ -36,10 +36,10 @@ impl Call {
     /// Starts a call on the calling thread.
     pub(super) fn start(link: NodeLink) -> Call {
         let table = Arc::<Mutex<Table>>::default();
-        let (client, shared) = (link.client(), table.clone());
+        let (own_link, shared) = (link.clone(), table.clone());
 
         let receiver = spawn(async move {
-            let ended = receive(client, &shared).await;
+            let ended = receive(&own_link, &shared).await;
             shared.lock().fail(ended.err().unwrap_or_else(|| to_status(Error::Unavailable)));
         });
         Call { link, thread: thread::current().id(), table, receiver: receiver.abort_handle() }
@@ -83,14 +83,19 @@ impl Drop for OpenTail {
     }
 }
 
-async fn receive(mut client: NodeClient, table: &Arc<Mutex<Table>>) -> Result<(), Status> {
+async fn receive(link: &NodeLink, table: &Arc<Mutex<Table>>) -> Result<(), Status> {
     let shared = table.clone();
     let orders = stream::poll_fn(move |context| shared.lock().poll_orders(context));
-    let response = client.tails(in_process::request(orders.boxed())).await?;
+    let response = link.client().tails(in_process::request(orders.boxed())).await?;
 
     let mut frames = in_process::response_messages(response);
     while let Some(frame) = frames.next().await {
-        table.lock().deliver(frame?).map_err(to_status)?;
+        let frame = frame?;
+        if !frame.accepted.is_empty() {
+            link.count_response();
+        }
+
+        table.lock().deliver(frame).map_err(to_status)?;
         consume_budget().await;
     }
     Ok(())
