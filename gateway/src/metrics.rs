@@ -110,7 +110,7 @@ ursula_common::metrics! {
         pub(crate) tail_upstreams_opened: Counter = "ursula_gateway_tail_upstreams_opened_total",
             "Tails opened at storage nodes";
         pub(crate) tail_pages: Counter = "ursula_gateway_tail_pages_total",
-            "Pages read for tails whose new bytes were too many for the shared call";
+            "Pages read for tails whose next bytes were too many for the shared call, or not in the memory of the node";
         pub(crate) tail_queue_bytes: Gauge = "ursula_gateway_tail_queue_bytes",
             "Memory used by new bytes that wait to be encoded; at most 64 MiB";
         pub(crate) tail_readers: Gauge = "ursula_gateway_tail_readers", "Clients that follow a stream";

@@ -1,5 +1,7 @@
 //! The live tail of one stream, for all its readers in this gateway that want the same events.
 
+mod upstream;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,21 +11,20 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
-use tracing::debug;
 use ursula_common::budget::{Budget, Reservation};
-use ursula_common::metrics::OpenGauge;
 use ursula_common::{Clock, ContentType, Error, Offset};
 use ursula_proto::v1;
-use ursula_protocol::{Filter, Format, cursor};
+use ursula_protocol::{Filter, Format};
 
 use super::FeedKey;
 use super::frame::{Content, Form, Frame};
 use super::relay::{Action, Relay, Relays};
+use crate::cluster::Cluster;
 use crate::cluster::link::record_ends;
-use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, TailSource};
 use crate::live::outlet::{EncodedChunk, Outlet};
 use crate::metrics::Metrics;
 use crate::platform::Turns;
+use upstream::{Prepared, Upstream};
 
 /// Frames that a feed buffers for readers that are slightly behind.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
@@ -190,8 +191,8 @@ impl Feed {
         Offset(buffer.next.0 + buffer.rest.len() as u64)
     }
 
-    /// Frames one event; returns whether it was the last one. `matches` has the events for what passes the filter, if there is one.
-    fn take(&self, event: v1::TailEvent, matches: Option<Vec<u8>>, cursor: u64) -> bool {
+    /// Frames one event; returns whether it was the last one.
+    fn take(&self, event: v1::TailEvent, prepared: Prepared, cursor: u64) -> bool {
         let mut buffer = self.lock();
         let mut data = if buffer.rest.is_empty() {
             event.data
@@ -220,12 +221,13 @@ impl Feed {
         if content.data.is_empty() && !changes_status {
             return false;
         }
-        let frame = match matches {
-            None => Frame::new(self.form, content, cursor, event.up_to_date, event.closed),
-            Some(_) if content.data.is_empty() => {
+        let frame = match prepared {
+            Prepared::Nothing => Frame::new(self.form, content, cursor, event.up_to_date, event.closed),
+            Prepared::Frame(frame) => *frame,
+            Prepared::Matches(_) if content.data.is_empty() => {
                 Frame::of_matches(content, Vec::new(), cursor, event.up_to_date, event.closed)
             }
-            Some(events) => Frame::of_matches(content, events, cursor, event.up_to_date, event.closed),
+            Prepared::Matches(events) => Frame::of_matches(content, events, cursor, event.up_to_date, event.closed),
         };
         buffer.up_to_date = None;
         if frame.data.is_empty() && !frame.closed {
@@ -280,81 +282,6 @@ impl Feed {
 
     fn lock(&self) -> parking_lot::MutexGuard<'_, FrameBuffer> {
         self.buffer.lock()
-    }
-}
-
-/// Passes the tail at a storage node to a feed.
-struct Upstream<'a> {
-    feed: &'a Feed,
-    key: &'a FeedKey,
-    turns: &'a Turns,
-    clock: &'a dyn Clock,
-}
-
-impl Upstream<'_> {
-    /// The events for what passes the filter; `None` without a filter. Changes nothing, because the tail can move meanwhile.
-    async fn matches(&self, event: &v1::TailEvent, cursor: u64) -> Result<Option<Vec<u8>>, Error> {
-        let Some((filter, format)) = self.feed.filter.clone() else { return Ok(None) };
-        if event.data.len() > FILTERED_BYTES_MAX {
-            return Ok(Some(Vec::new()));
-        }
-        let (form, records) = (Form { format, ..self.feed.form }, record_ends(event.records.clone()));
-        let content = Content { start: Offset(event.start), data: event.data.clone(), records };
-        self.turns.filter(&self.key.0.bucket, event.data.len(), content.matches(form, filter, cursor)).await.map(Some)
-    }
-}
-
-impl FeedConsumer for Upstream<'_> {
-    type Event = v1::TailEvent;
-
-    async fn open(&mut self, cluster: &Cluster, avoid: Option<TailSource>) -> Result<Tail, Error> {
-        let ((key, stream, ..), with_records) = (self.key, self.feed.form.format == Format::Records);
-        let needs_status = !self.feed.lock().sent_up_to_date;
-        let tail = cluster.tail(key, *stream, self.feed.next(), needs_status, with_records, avoid).await?;
-        self.feed.metrics.tail_upstreams_opened.increment(1);
-        Ok(tail)
-    }
-
-    async fn consume(&mut self, mut events: FeedEvents<v1::TailEvent>) -> Result<AfterFeed, Error> {
-        let _open = OpenGauge::new(self.feed.metrics.tail_upstreams.clone());
-        loop {
-            let event = events.next().await?;
-            // Whichever node serves the tail, it must continue without a gap or a repetition.
-            if event.start != self.feed.next().0 {
-                return Err(Error::Unavailable);
-            }
-            let cursor = cursor::next(self.clock.now(), None, 1);
-            let matches = self.matches(&event, cursor).await?;
-            if self.feed.take(event, matches, cursor) {
-                return Ok(AfterFeed::Stop);
-            }
-        }
-    }
-
-    fn on_error(&mut self, error: Error) -> Option<AfterFeed> {
-        let after = match error {
-            Error::Unavailable | Error::NotLeader { .. } | Error::Overloaded => {
-                debug!(%error, "tail lost");
-                return None;
-            }
-            // The next bytes were trimmed. Readers that need them get the error with a page; the others continue.
-            Error::OffsetGone { earliest, .. } if earliest > self.feed.next() => {
-                let mut buffer = self.feed.lock();
-                buffer.next = earliest;
-                buffer.rest.clear();
-                AfterFeed::Reopen
-            }
-            error => {
-                self.feed.lock().ended = Some(error);
-                AfterFeed::Stop
-            }
-        };
-        self.feed.notify();
-        Some(after)
-    }
-
-    fn on_move(&mut self) {
-        self.feed.metrics.tails_moved.increment(1);
     }
 }
 
