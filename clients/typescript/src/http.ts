@@ -128,7 +128,7 @@ export interface Reply {
 export class Http {
   readonly address: Address
   readonly sender: Sender = new Sender(this)
-  readonly firstTimers: Pacer = new Pacer()
+  readonly beginnings: Pacer = new Pacer()
   readonly policy: HedgePolicy = new HedgePolicy()
   readonly #tokens: Tokens
   readonly #node: NodeHttp | undefined

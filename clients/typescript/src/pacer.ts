@@ -1,5 +1,5 @@
-// Spreads out the first timers of writers with `abandonAfterMs`, because timers cannot share a request. A thousand runs that
-// begin together would otherwise open a thousand connections, whose TLS handshakes share the CPU and all exceed their time limit.
+// Spreads out the beginnings of runs that cannot share a request: first timers, and streams that are not JSON. A thousand of
+// them would otherwise open a thousand connections, whose TLS handshakes share the CPU and all exceed their time limit.
 
 import { isolatesRequests } from "./runtime.js"
 
