@@ -14,7 +14,7 @@ use ursula_proto::{to_status, v1};
 /// The bytes that a node sends for a tail before it waits for the gateway. So much of a busy stream can be ahead of the events of
 /// others.
 pub(super) const CREDIT_BYTES: u64 = 128 << 10;
-/// The tails that one message opens.
+/// The maximum number of tails that one request to a node opens.
 const OPENED_MAX: usize = 256;
 
 /// See the documentation of the module.
