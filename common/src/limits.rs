@@ -35,6 +35,8 @@ pub const LINES_MAX: usize = 1000;
 pub const LINE_BYTES_MAX: usize = 1 << 20;
 /// A page of a read ends at the first record boundary at or after this many bytes.
 pub const PAGE_BYTES_MAX: usize = 4 << 20;
+/// The same for a page with which a tail catches up.
+pub const TAIL_PAGE_BYTES: usize = 256 << 10;
 /// Names in one page of a listing of streams.
 pub const LIST_ITEMS_MAX: u32 = 1000;
 /// Names and prefixes that a reader follows on one connection.

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tonic::Status;
 use tracing::debug;
 use ursula_common::budget::Budget;
-use ursula_common::limits::APPEND_BYTES_MAX;
+use ursula_common::limits::{APPEND_BYTES_MAX, TAIL_PAGE_BYTES};
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, Offset, RecordEnd, StreamId, pieces};
 use ursula_proto::in_process::Messages;
@@ -24,8 +24,6 @@ use table::Delivery;
 
 /// The memory for events and pages that feeds have not taken yet.
 const MEMORY_BYTES_MAX: usize = 64 << 20;
-/// A page ends at the first record boundary at or after this size.
-const PAGE_BYTES: usize = 256 << 10;
 
 /// All tails of a gateway.
 pub(super) struct Tails {
@@ -121,7 +119,7 @@ impl Tail {
     /// Reads the next page from the same node, which has just announced these bytes.
     async fn read_page(&self, until: Offset) -> Result<v1::TailEvent, Error> {
         let v1::TailRequest { from, stream_id, with_records, .. } = self.request;
-        let bytes = until.0.saturating_sub(from).min((PAGE_BYTES + APPEND_BYTES_MAX) as u64);
+        let bytes = until.0.saturating_sub(from).min((TAIL_PAGE_BYTES + APPEND_BYTES_MAX) as u64);
         let _memory = self.memory.clone().reserve(bytes as usize).await;
         self.metrics.tail_pages.increment(1);
 
@@ -129,7 +127,7 @@ impl Tail {
             target: TargetRef { inherited: Some(StreamId(stream_id)), ..self.target.clone() },
             from: ReadFrom::At(Offset(from)),
             until: Some(until),
-            bytes_max: PAGE_BYTES,
+            bytes_max: TAIL_PAGE_BYTES,
             within_bytes: None,
             with_records,
             touch: false,
@@ -146,9 +144,7 @@ impl Tail {
 
 /// The part of a page after `from`. A page of JSON begins with a whole record.
 fn event_of(page: ReadRange, from: Offset) -> Result<v1::TailEvent, Error> {
-    let data = pieces::join(&page.pieces);
-    let skipped = from.0.checked_sub(page.start.0).filter(|skipped| *skipped < data.len() as u64);
-    let data = data.slice(skipped.ok_or(Error::Unavailable)? as usize..);
+    let data = pieces::join_from(&page.pieces, page.start, from).ok_or(Error::Unavailable)?;
 
     let at_tail = page.info.confirmed().filter(|info| info.tail == page.next);
     let record = |RecordEnd { end, time }| v1::Record { end: end.0, time_ms: time.0 };

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
 use tonic::Status;
+use ursula_common::limits::TAIL_PAGE_BYTES;
 use ursula_common::metrics::OpenGauge;
 use ursula_common::verb::ReadFrom;
 use ursula_common::wire::reply;
@@ -22,9 +23,6 @@ use crate::groups::hot::Ends;
 use crate::groups::reads::{self, Read, ReadDone};
 use crate::groups::tails::{Outbox, Tail};
 use crate::metrics::Metrics;
-
-/// A page ends at the first record boundary at or after this size.
-const PAGE_BYTES: usize = 256 << 10;
 
 struct Call {
     target: TargetRef,
@@ -94,7 +92,7 @@ impl Call {
             inherited: Some(StreamId(stream_id)),
             from: ReadFrom::At(Offset(from)),
             until: None,
-            bytes_max: PAGE_BYTES,
+            bytes_max: TAIL_PAGE_BYTES,
             within_bytes: None,
             touch: false,
             applied_is_enough: true,
@@ -110,9 +108,7 @@ impl Call {
         };
 
         // A page begins with a whole record.
-        let data = pieces::join(&range.pieces);
-        let skipped = from.checked_sub(start.0).filter(|skipped| *skipped < data.len() as u64);
-        let data = data.slice(skipped.ok_or(Error::Unavailable)? as usize..);
+        let data = pieces::join_from(&range.pieces, start, Offset(from)).ok_or(Error::Unavailable)?;
 
         let is_whole = range.next == info.tail;
         Ok(v1::TailEvent {
