@@ -38,13 +38,24 @@ pub use quota::{Allotment, AskAllotment, CollectAllotment, SetAllotment, decode_
 
 /// Encodes an op.
 pub fn encode_op(op: &verb::Op) -> Vec<u8> {
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(append_len(op));
     put_op(op, &mut bytes);
     bytes
 }
 
-/// Adds the encoding of an op to a buffer.
-pub fn put_op(op: &verb::Op, bytes: &mut Vec<u8>) {
+/// Encodes ops into one buffer, and says where each ends. The buffer of appends has their exact size.
+pub fn encode_ops(ops: &[&verb::Op]) -> (Vec<u8>, Vec<usize>) {
+    let mut bytes = Vec::with_capacity(ops.iter().copied().map(append_len).sum());
+    let mut ends = Vec::with_capacity(ops.len());
+
+    for op in ops {
+        put_op(op, &mut bytes);
+        ends.push(bytes.len());
+    }
+    (bytes, ends)
+}
+
+fn put_op(op: &verb::Op, bytes: &mut Vec<u8>) {
     if let verb::Op::Append(append) = op {
         return append::put(append, bytes);
     }
@@ -54,12 +65,9 @@ pub fn put_op(op: &verb::Op, bytes: &mut Vec<u8>) {
     op.encode_raw(bytes);
 }
 
-/// The length of the encoding of an op.
-pub fn op_len(op: &verb::Op) -> usize {
-    match op {
-        verb::Op::Append(append) => append::op_len(append),
-        _ => Op::from(op.clone()).encoded_len(),
-    }
+/// The length of the encoding of an append. Zero for other ops, whose length is known only after a conversion.
+fn append_len(op: &verb::Op) -> usize {
+    if let verb::Op::Append(append) = op { append::op_len(append) } else { 0 }
 }
 
 /// Decodes an op. Its body is a slice of `bytes`, not a copy.

@@ -154,7 +154,6 @@ impl<'a> Reader<'a> {
 
 /// Adds the op for an append.
 pub(super) fn put(append: &Append, bytes: &mut Vec<u8>) {
-    bytes.reserve(op_len(append));
     bytes.message(APPEND, append);
 }
 

@@ -52,7 +52,7 @@ proptest! {
         for op in ops {
             let bytes = Bytes::from(encode_op(&op));
             prop_assert_eq!(&bytes, &Op::from(op.clone()).encode_to_vec());
-            prop_assert_eq!(crate::wire::op_len(&op), bytes.len());
+            prop_assert_eq!(crate::wire::append_len(&op), bytes.len());
 
             prop_assert_eq!(decoder.decode(&bytes), by_message(&bytes));
             prop_assert_eq!(decoder.append(&bytes).is_some(), by_message(&bytes).is_ok(), "no valid append needs the message");

@@ -61,12 +61,7 @@ impl Lanes {
         let memory = share.reserve(ops.iter().map(|op| memory_of(op)).sum());
         let mut memory = timeout_at(deadline, memory).await.map_err(|_| Error::Overloaded)?;
 
-        let mut buffer = Vec::with_capacity(ops.iter().map(|op| wire::op_len(op)).sum());
-        let put = |op: &&Op| {
-            wire::put_op(op, &mut buffer);
-            buffer.len()
-        };
-        let ends: Vec<usize> = ops.iter().map(put).collect();
+        let (buffer, ends) = wire::encode_ops(ops);
         memory.force_resize(buffer.len().max(memory.units()));
 
         let queue = if self.takes_bypass(&memory) { &*self.bypass } else { &self.queues[core % self.queues.len()] };
