@@ -27,8 +27,8 @@ impl Cluster {
     ///
     /// # Errors
     /// The error of the group, or [`Error::Unavailable`] or [`Error::OutcomeUnknown`] after `op_timeout`.
-    pub(crate) fn submit(&self, op: &Op) -> impl Future<Output = OpResult> {
-        self.submit_until(op, None)
+    pub(crate) async fn submit(&self, op: &Op) -> OpResult {
+        self.submit_until(op, Instant::now() + self.0.op_timeout).await
     }
 
     /// Submits appends to different streams of one bucket, in a batch for each group. Calls `on_result` with the index and the
@@ -94,14 +94,12 @@ impl Cluster {
             }
         }
 
-        let submit_again = |(number, op)| async move { on_result(number, self.submit_until(op, Some(deadline)).await) };
+        let submit_again = |(number, op)| async move { on_result(number, self.submit_until(op, deadline).await) };
         join_all(refused.into_iter().map(submit_again)).await;
     }
 
-    /// Without a deadline, the op has `op_timeout`.
-    async fn submit_until(&self, op: &Op, deadline: Option<Instant>) -> OpResult {
+    async fn submit_until(&self, op: &Op, deadline: Instant) -> OpResult {
         let now = Instant::now();
-        let deadline = deadline.unwrap_or(now + self.0.op_timeout);
         let of_bucket = op.stream_key().map_or(SessionClass::Local, |key| self.session_class(&key.bucket, now));
         let class = of_bucket.max(SessionClass::of(op));
         let (needed, mut level_wait) = (op.feature_level(), UpgradeWait::since(now));
