@@ -248,34 +248,31 @@ fn new_producer(producers: &[ProducerState], place: usize, now: Millis) -> Resul
 
 fn commit_producer(rare: &mut RareState, place: ProducerSlot, producer: &Producer, now: Millis) {
     let Producer { ref id, epoch, seq } = *producer;
-    let new = || ProducerState { id: id.clone(), epoch, seq, at: now };
+    let producers = &mut rare.producers;
+    let sorted_place = |producers: &[ProducerState]| producers.partition_point(|known| known.id < *id);
 
-    match place {
+    let index = match place {
         // It keeps its id, because freeing that would touch memory that has left the cache.
         ProducerSlot::Replace(index) => {
-            let known = &mut rare.producers[index];
+            let known = &mut producers[index];
             (known.epoch, known.seq, known.at) = (epoch, seq, now);
+            return;
         }
-        ProducerSlot::Insert(index) => {
-            if rare.producers.is_empty() {
-                rare.producers.reserve_exact(1);
-            }
-            rare.producers.insert(index, new());
-        }
+        ProducerSlot::Insert(index) => index,
         ProducerSlot::InsertAfterEviction => {
-            producers::evict(&mut rare.producers, now);
-            if rare.producers.is_empty() {
-                rare.producers.reserve_exact(1);
-            }
-            let index = rare.producers.partition_point(|known| known.id < *id);
-            rare.producers.insert(index, new());
+            producers::evict(producers, now);
+            sorted_place(producers)
         }
         ProducerSlot::ReplaceIdle(index) => {
-            rare.producers.remove(index);
-            let index = rare.producers.partition_point(|known| known.id < *id);
-            rare.producers.insert(index, new());
+            producers.remove(index);
+            sorted_place(producers)
         }
+    };
+
+    if producers.is_empty() {
+        producers.reserve_exact(1);
     }
+    producers.insert(index, ProducerState { id: id.clone(), epoch, seq, at: now });
 }
 
 /// A close without a body does not take part in the order of `Stream-Seq`.
