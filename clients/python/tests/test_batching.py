@@ -64,6 +64,24 @@ class Batching(ServerTest):
         stored = self.with_streams(proxy := self.proxy(), 30, use)
         self.assertEqual(([LINES in path for path in posts(proxy)], stored[29]), ([True, True, False], ["a\nb", 1]))
 
+    def test_runs_that_end_together_close_their_streams_with_lines(self) -> None:
+        proxy = self.proxy()
+        names = [self.name("run") for _ in range(30)]
+
+        async def run() -> None:
+            async with AsyncUrsula(proxy.url) as client:
+                writers = [client.stream(name).writer() for name in names]
+                for writer in writers[:20]:
+                    await writer.append(1)
+                await asyncio.gather(*(writer.flush() for writer in writers))
+                await asyncio.gather(*(writer.finish() for writer in writers))
+
+        asyncio.run(run())
+
+        self.assertEqual([path for path in posts(proxy) if LINES not in path], [])
+        self.assertEqual([self.client.stream(name).info().is_closed for name in names], [True] * 30)
+        self.assertEqual([data_of(self.client.stream(name).read()) for name in names], [[1]] * 20 + [[]] * 10)
+
     def test_runs_that_begin_together_create_their_streams_with_their_lines(self) -> None:
         proxy = self.proxy()
         names = [self.name("run") for _ in range(300)]

@@ -250,7 +250,7 @@ async def attempt(target: Target, append: Append, stamp: Stamp, attempts: Attemp
 
 
 def fits_line(target: Target, append: Append) -> bool:
-    return target.is_json and 0 < len(append.body) <= LINE_BYTES
+    return target.is_json and len(append.body) <= LINE_BYTES and (append.closes or bool(append.body))
 
 
 async def send_plain(target: Target, append: Append, stamp: Stamp) -> Result:

@@ -125,7 +125,8 @@ def line_of(start: bytes, append: Append, stamp: Stamp) -> bytes:
         options += b',"if_match":' + quoted(append.condition).encode()
     if append.creates:
         options += b',"create":' + creation_of(append.settings)
-    return b'%b,"epoch":%d,"seq":%d}%b,"data":%b}\n' % (start, stamp.epoch, stamp.seq, options, append.body)
+    label = b',"data":' if append.body else b""
+    return b'%b,"epoch":%d,"seq":%d}%b%b%b}\n' % (start, stamp.epoch, stamp.seq, options, label, append.body)
 
 
 def creation_of(settings: Mapping[str, str]) -> bytes:

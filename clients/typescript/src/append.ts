@@ -91,11 +91,12 @@ export function plainResult({ status, headers }: Reply): Appended {
 
 /** Whether an append can be a line. */
 export function isShareable({ author, body }: Append): boolean {
-  return author.lineStart !== undefined && body !== undefined && body.length <= LINE_LENGTH_MAX
+  return author.lineStart !== undefined && (body?.length ?? 0) <= LINE_LENGTH_MAX
 }
 
 export function lineOf({ author, epoch, seq, body, closes, ifMatch, creation }: Append): string {
-  let line = `${author.lineStart},"epoch":${epoch},"seq":${seq}},"data":${body}`
+  let line = `${author.lineStart},"epoch":${epoch},"seq":${seq}}`
+  if (body !== undefined) line += `,"data":${body}`
   if (closes) line += ',"close":true'
   if (ifMatch) line += `,"if_match":"${ifMatch}"`
   if (creation) line += `,"create":${creation}`
