@@ -21,11 +21,13 @@ from .dialer import Dialer
 
 USER_AGENT = "user-agent: ursula-python"
 CONNECT_SECONDS = 10.0
-# Readers and timers need a connection each. Thousands of TLS handshakes at once would share the CPU, and all exceed their time limit.
+# Each reader needs a connection. Thousands of TLS handshakes at once would share the CPU, and all exceed their time limit.
 HANDSHAKES_MAX = 32
+# The same for changes. They are short, so most of them get the connection of an earlier one while they wait.
+CHANGE_HANDSHAKES_MAX = 4
 HEAD_BYTES_MAX = 64 << 10
-# Idle connections that are kept.
-IDLE_MAX = 8
+# Idle connections that are kept. A handshake costs as much as ten requests.
+IDLE_MAX = 256
 
 
 class Unreachable(Exception):
@@ -156,9 +158,9 @@ class Response:
 class Handshakes:
     """Limits the concurrent handshakes of one event loop."""
 
-    def __init__(self) -> None:
+    def __init__(self, count_max: int) -> None:
         self.loop = asyncio.get_running_loop()
-        self.permits = asyncio.Semaphore(HANDSHAKES_MAX)
+        self.permits = asyncio.Semaphore(count_max)
         self.failures = 0
         self.last_failure = ""
 
@@ -252,7 +254,7 @@ class Http:
         """Keeps a connection whose response is complete."""
         connection.idle_since = connection.loop.time()
         self._idle.append(connection)
-        if len(self._idle) > self._idle_max:
+        while self._idle and (len(self._idle) > self._idle_max or not self._idle[0].is_open):
             self._idle.pop(0).close()
 
     def close(self) -> None:
@@ -285,7 +287,8 @@ class Http:
         kind = method, transfer.is_copy
         handshakes = self._handshakes.get(kind)
         if handshakes is None or handshakes.loop is not asyncio.get_running_loop():
-            handshakes = self._handshakes[kind] = Handshakes()
+            is_change = method != "GET" and not transfer.is_copy
+            handshakes = self._handshakes[kind] = Handshakes(CHANGE_HANDSHAKES_MAX if is_change else HANDSHAKES_MAX)
         failures_before = handshakes.failures
         async with handshakes.permits:
             # Otherwise each part of the queue would wait for a silent server again.
