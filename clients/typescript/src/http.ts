@@ -128,7 +128,12 @@ export interface Reply {
 export class Http {
   readonly address: Address
   readonly sender: Sender = new Sender(this)
-  readonly beginnings: Pacer = new Pacer()
+  /** What writers cannot send in a shared request. No kind waits for another. */
+  readonly pacers: Record<"beginnings" | "appends" | "timers", Pacer> = {
+    beginnings: new Pacer(),
+    appends: new Pacer(),
+    timers: new Pacer(),
+  }
   readonly policy: HedgePolicy = new HedgePolicy()
   readonly #tokens: Tokens
   readonly #node: NodeHttp | undefined

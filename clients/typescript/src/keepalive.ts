@@ -90,8 +90,9 @@ export class Keepalive {
     // A renewal in flight could set the timer again.
     await this.stop()
     if (!this.#mayBeSet) return
+    const cancel = () => cancelTimer(this.source, ID, { ...call, producer: this.options.producer?.() })
     try {
-      await cancelTimer(this.source, ID, { ...call, producer: this.options.producer?.() })
+      await this.source.http.pacers.timers.run(cancel)
     } catch (error) {
       if (!isOneOf(error, ENDED)) throw error
     }
@@ -112,7 +113,8 @@ export class Keepalive {
     // A cluster below feature level 3 takes seconds to refuse the first request.
     const timeoutMs = this.#wasSet ? Math.min(0.9 * intervalMs, TIMEOUT_MS_MAX) : TIMEOUT_MS_MAX
     try {
-      await connection.within(timeoutMs, this.#renew(connection.signal))
+      const renewal = this.source.http.pacers.timers.run(() => this.#renew(connection.signal))
+      await connection.within(timeoutMs, renewal)
       this.#refusals = 0
     } catch (error) {
       if (isOneOf(error, ENDED)) return

@@ -438,7 +438,7 @@ export class Producer {
     if (this.#options.creates === false) throw missing
 
     this.#creation = this.#author.wasLine && !this.#creation ? this.#target.creation() : undefined
-    if (!this.#creation) await this.#target.http.beginnings.run(() => this.#target.create(this.#options.signal))
+    if (!this.#creation) await this.#target.http.pacers.beginnings.run(() => this.#target.create(this.#options.signal))
   }
 
   /** Begins a new epoch with the first batch that is not stored. */

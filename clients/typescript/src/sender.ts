@@ -76,9 +76,10 @@ class Delivery {
   }
 
   async attemptPlain(): Promise<void> {
-    this.append.author.wasLine = false
+    const { http, append } = this
+    append.author.wasLine = false
     try {
-      const reply = await this.http.post(this.append.author.stream.path, plainRequest(this.append))
+      const reply = await http.pacers.appends.run(() => http.post(append.author.stream.path, plainRequest(append)))
       this.#succeed(plainResult(reply))
     } catch (error) {
       void this.retry(error)

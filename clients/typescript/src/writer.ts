@@ -96,7 +96,7 @@ function keepaliveOf(target: Target, writer: WeakRef<object>, producer: Producer
 /** Creates a missing stream at once, because a run can die before its first message. */
 async function start(keepalive: Keepalive, target: Target, options: WriterOptions): Promise<void> {
   const { signal, patienceMs, creates = true } = options
-  await target.http.beginnings.run(async () => {
+  await target.http.pacers.beginnings.run(async () => {
     try {
       await keepalive.start({ signal, patienceMs })
     } catch (error) {

@@ -217,22 +217,47 @@ suite("batching", () => {
     assert.deepEqual(await Promise.all(streams.map((stream) => dataOf(stream))), range(300).map((n) => [n]))
   })
 
-  test("runs with timers that begin together take turns, also if the first requests hang", async () => {
-    const waiting: (() => void)[] = []
-    let begun = 0
-    let begunAtOnce = 0
-    const holdFirst: typeof fetch = async (url, init) => {
-      if (init?.method !== "PUT") return fetch(url, init)
-      begun += 1
-      if (begun === 32) setImmediate(() => (begunAtOnce = begun))
-      if (begun <= 32) await new Promise<void>((resolve) => waiting.push(resolve))
-      else for (const resume of waiting) resume()
-      return fetch(url, init)
+  test("runs that end together close their streams with lines", async () => {
+    const { u, posts } = watched()
+    const streams = [...(await created<number>(u, 30)), u.stream<number>(freshName())]
+    const writers = streams.map((stream) => stream.writer())
+    await Promise.all(writers.slice(0, 20).map((writer) => writer.append(1)))
+    posts.length = 0
+
+    await Promise.all(writers.map((writer) => writer.finish()))
+
+    assert.deepEqual(posts.filter(({ url }) => !url.includes(LINES)), [])
+    for (const [n, stream] of streams.entries()) {
+      const { headers } = await fetch(stream.url, { method: "HEAD" })
+      assert.equal(headers.get("stream-closed"), "true")
+      assert.deepEqual(await dataOf(stream), n < 20 ? [1] : [])
     }
-    const u = clientOf(server, { fetch: holdFirst })
-    await Promise.all(range(40).map((n) => u.stream(freshName()).writer({ abandonAfterMs: 60_000 }).finish(n)))
-    assert.equal(begunAtOnce, 32)
   })
+
+  const alone: Record<string, [string, (u: Ursula) => Promise<unknown>]> = {
+    "runs with timers": ["PUT", (u) => u.stream(freshName()).writer({ abandonAfterMs: 60_000 }).finish(1)],
+    "writers of text": ["POST", (u) => u.stream(freshName(), { type: "text/plain" }).writer().finish("a")],
+  }
+  for (const [what, [method, run]] of Object.entries(alone)) {
+    test(`${what} that begin together take turns, also if the first requests hang`, async () => {
+      const hanging: (() => void)[] = []
+      let begun = 0
+      let begunAtOnce = 0
+      const holdFirst: typeof fetch = async (url, init) => {
+        if (init?.method !== method) return fetch(url, init)
+        begun += 1
+        if (begun === 32) process.nextTick(() => (begunAtOnce = begun))
+        if (begun <= 40) await new Promise<void>((resolve) => hanging.push(resolve))
+        else for (const resume of hanging) resume()
+        return fetch(url, init)
+      }
+      const u = clientOf(server, { fetch: holdFirst })
+
+      await Promise.all(range(100).map(() => run(u)))
+
+      assert.equal(begunAtOnce, 32)
+    })
+  }
 
   test("hundreds of writers lose nothing without saying so", async () => {
     for (const seed of seedsOf(3)) {
