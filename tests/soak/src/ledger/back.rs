@@ -1,6 +1,7 @@
 //! Checks a stream that was restored after the loss of its cluster: a prefix of its records.
 
-use crate::ledger::{Ledger, Promised};
+use crate::ledger::{Claim, Ledger, Promised};
+use crate::record::Record;
 use crate::violation::{Violation, ViolationKind};
 
 /// The restored state of a stream.
@@ -64,6 +65,22 @@ impl Ledger {
             state.placed = placed.map(|claim| claim.seq).max();
         }
         Ok(())
+    }
+
+    /// Places the last record of the only writer of a stream that begins at `begin`, if that record had no answer and was trimmed
+    /// before any read. Its size is then the only evidence.
+    ///
+    /// # Errors
+    /// If it was never sent.
+    pub fn place_trimmed(&mut self, writer: u16, begin: u64) -> Result<(), Violation> {
+        let seq = self.last_of(writer).map_or(0, |last| last + 1);
+        let start = self.settled_end();
+        let end = start + Record { tag: self.tag, writer, seq }.stored_bytes(self.format);
+
+        if end != begin {
+            return Ok(());
+        }
+        self.claim(start, Claim { end, seq, writer, acked: false, seen: false }, &[])
     }
 
     /// Whether it is a fork.

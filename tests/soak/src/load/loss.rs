@@ -140,7 +140,7 @@ impl Shared {
 
     /// Checks that the stream works: its producer continues, or it refuses appends if it was closed.
     async fn goes_on(&self, client: &mut Client, stream: &Stream) -> Result<(), Violation> {
-        let Some(_) = self.read_on(client, stream, 0).await? else { return Ok(()) };
+        let Some((begin, _)) = self.read_on(client, stream, 0).await? else { return Ok(()) };
         if self.options.keepers > 0 {
             self.look_at_snapshot(client, stream).await?;
         }
@@ -152,6 +152,10 @@ impl Shared {
             true => vec![(0, PRODUCER.to_owned())],
             false => producers_of(number as usize).map(|writer| (writer, writer.to_string())).collect(),
         };
+        if let [(writer, _)] = producers[..] {
+            stream.ledger().place_trimmed(writer, begin)?;
+        }
+
         for (writer, id) in producers {
             let last = stream.ledger().last_of(writer);
             if let Some(seq) = last {

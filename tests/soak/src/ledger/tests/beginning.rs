@@ -117,6 +117,25 @@ fn accepts_unacknowledged_records_after_a_restore() {
 }
 
 #[test]
+fn places_an_unanswered_record_that_was_trimmed_before_any_read() {
+    let mut world = world();
+    world.append(A, 0).expect("honest");
+    let first = world.tail();
+    let second = first + record(A, 1).stored_bytes(world.format());
+    world.ledger.sent(A, 1);
+
+    for begin in [first, second - 1] {
+        world.ledger.place_trimmed(A, begin).expect("honest");
+        assert_eq!(world.ledger.last_of(A), Some(0));
+    }
+    world.ledger.place_trimmed(A, second).expect("honest");
+    assert_eq!(world.ledger.last_of(A), Some(1));
+
+    let third = second + record(A, 2).stored_bytes(world.format());
+    assert_lie(world.ledger.place_trimmed(A, third), ViolationKind::Invented);
+}
+
+#[test]
 fn reports_lost_offloaded_records() {
     let mut world = World::filled();
     let (tail, last) = (world.tail(), world.ledger.boundary(3));
