@@ -40,7 +40,7 @@ pub struct RetryOptions {
     /// The longest pause before the second attempt; it doubles for each further one. Pauses are random between zero
     /// and this.
     pub pause: Duration,
-    /// The number of consecutive failed attempts, of all calls, after which the store gets a break.
+    /// The number of consecutive failed attempts, of all calls of one kind, after which these get a break.
     pub failures_max: u32,
     /// The length of the first break; it doubles after each failed probe.
     pub rest: Duration,
@@ -95,7 +95,12 @@ pub struct Counters {
 pub struct RetryingStore {
     inner: Arc<dyn Store>,
     options: RetryOptions,
-    breaker: Breaker,
+    /// A store can throttle reads alone, or be full. So each kind of call has a break of its own.
+    reads: Breaker,
+    uploads: Breaker,
+    deletions: Breaker,
+    /// The latest news from any of them.
+    health: watch::Sender<Health>,
     random: Mutex<StdRng>,
     counters: Counters,
     /// The object that was stored last, which has the current key of encryption.
@@ -106,13 +111,21 @@ impl RetryingStore {
     /// Wraps `inner`; the seed determines the pauses.
     pub fn new(inner: Arc<dyn Store>, options: RetryOptions, seed: u64) -> RetryingStore {
         let random = Mutex::new(StdRng::seed_from_u64(seed));
-        let (breaker, counters) = (Breaker::new(&options), Counters::default());
-        RetryingStore { inner, options, breaker, random, counters, last_stored: Mutex::default() }
+        let health = watch::Sender::new(Health::Healthy);
+        let [reads, uploads, deletions] = std::array::from_fn(|_| Breaker::new(&options, health.clone()));
+
+        let (counters, last_stored) = Default::default();
+        RetryingStore { inner, options, reads, uploads, deletions, health, random, counters, last_stored }
     }
 
     /// The health of the store, with updates.
     pub fn health(&self) -> watch::Receiver<Health> {
-        self.breaker.health()
+        self.health.subscribe()
+    }
+
+    /// Whether uploads fail, whatever other calls do.
+    pub fn refuses_uploads(&self) -> bool {
+        self.uploads.is_failing()
     }
 
     /// Its counters.
@@ -124,6 +137,7 @@ impl RetryingStore {
     /// transfer.
     async fn call<'a, T>(
         &'a self,
+        breaker: &Breaker,
         calls: &Calls,
         bytes: u64,
         attempt: impl Fn() -> Answer<'a, T> + Send,
@@ -133,7 +147,7 @@ impl RetryingStore {
         let deadline = Instant::now() + self.options.deadline + transfer;
         let (mut tries, mut pause_max) = (0, pause);
         loop {
-            let turn = self.breaker.enter()?;
+            let turn = breaker.enter()?;
             tries += 1;
             calls.tries.fetch_add(1, Ordering::Relaxed);
             let try_deadline = deadline.min(Instant::now() + try_timeout + transfer);
@@ -209,7 +223,8 @@ impl Store for RetryingStore {
     fn put<'a>(&'a self, name: &'a Name, body: Bytes) -> Answer<'a, Put> {
         let bytes = body.len() as u64;
         Box::pin(async move {
-            let put = self.call(&self.counters.puts, bytes, || self.inner.put(name, body.clone())).await?;
+            let put =
+                self.call(&self.uploads, &self.counters.puts, bytes, || self.inner.put(name, body.clone())).await?;
             if put == Put::Stored {
                 *self.last_stored.lock() = Some(name.clone());
             }
@@ -220,7 +235,7 @@ impl Store for RetryingStore {
     fn get<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Bytes> {
         let Range { start, end } = range;
         let attempt = move || self.read(name, move || self.inner.get(name, start..end));
-        Box::pin(self.call(&self.counters.gets, end.saturating_sub(start), attempt))
+        Box::pin(self.call(&self.reads, &self.counters.gets, end.saturating_sub(start), attempt))
     }
 
     fn stream<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Body<'a>> {
@@ -228,7 +243,8 @@ impl Store for RetryingStore {
         let Range { start, end } = range;
         let timeout = self.options.try_timeout + self.transfer(end.saturating_sub(start));
         Box::pin(async move {
-            let body = self.call(calls, 0, || self.read(name, move || self.inner.stream(name, start..end))).await?;
+            let attempt = || self.read(name, move || self.inner.stream(name, start..end));
+            let body = self.call(&self.reads, calls, 0, attempt).await?;
             let deadline = Instant::now() + timeout;
             // A response that has begun is not retried here: the caller knows what is missing.
             let timely = stream::unfold(Some(body), move |body| async move {
@@ -247,18 +263,22 @@ impl Store for RetryingStore {
     }
 
     fn size<'a>(&'a self, name: &'a Name) -> Answer<'a, u64> {
-        Box::pin(self.call(&self.counters.sizes, 0, move || self.read(name, move || self.inner.size(name))))
+        Box::pin(
+            self.call(&self.reads, &self.counters.sizes, 0, move || self.read(name, move || self.inner.size(name))),
+        )
     }
 
     fn delete<'a>(&'a self, name: &'a Name) -> Answer<'a, ()> {
-        Box::pin(async move { self.call(&self.counters.deletes, 0, || self.inner.delete(name)).await })
+        Box::pin(async move { self.call(&self.deletions, &self.counters.deletes, 0, || self.inner.delete(name)).await })
     }
 
     fn list<'a>(&'a self, folder: &'a Name, after: Option<&'a Name>) -> Answer<'a, Vec<Listed>> {
-        Box::pin(async move { self.call(&self.counters.lists, 0, || self.inner.list(folder, after)).await })
+        Box::pin(
+            async move { self.call(&self.reads, &self.counters.lists, 0, || self.inner.list(folder, after)).await },
+        )
     }
 
     fn page<'a>(&'a self, folder: &'a Name, next: Option<&'a Next>) -> Answer<'a, Page> {
-        Box::pin(async move { self.call(&self.counters.lists, 0, || self.inner.page(folder, next)).await })
+        Box::pin(async move { self.call(&self.reads, &self.counters.lists, 0, || self.inner.page(folder, next)).await })
     }
 }

@@ -278,8 +278,13 @@ impl ObjectStore {
     }
 
     /// Whether the store is unavailable or refuses requests.
-    pub(crate) fn is_unavailable(&self) -> bool {
+    fn is_unavailable(&self) -> bool {
         *self.0.store.health().borrow() != Health::Healthy
+    }
+
+    /// Whether packs cannot be stored. The first upload follows a read of the owner.
+    pub(crate) fn refuses_packs(&self) -> bool {
+        self.0.store.refuses_uploads() || (!self.0.claimed.initialized() && self.is_unavailable())
     }
 
     /// Whether the store belongs to this cluster; see [`ObjectStore::claim`]. Asks the store until that is confirmed.

@@ -47,6 +47,9 @@ pub(super) struct Breaker {
     rest: Duration,
     rest_max: Duration,
     state: Mutex<State>,
+    /// The last error, while its calls fail.
+    error: Mutex<Option<Arc<str>>>,
+    /// Shared by the breakers of a store.
     health: watch::Sender<Health>,
 }
 
@@ -59,14 +62,14 @@ pub(super) struct Turn<'a> {
 }
 
 impl Breaker {
-    pub(super) fn new(options: &RetryOptions) -> Breaker {
+    pub(super) fn new(options: &RetryOptions, health: watch::Sender<Health>) -> Breaker {
         let RetryOptions { failures_max, rest, rest_max, .. } = *options;
-        let (state, (health, _)) = (Mutex::new(State::Closed { failures: 0 }), watch::channel(Health::Healthy));
-        Breaker { failures_max, rest, rest_max, state, health }
+        let state = Mutex::new(State::Closed { failures: 0 });
+        Breaker { failures_max, rest, rest_max, state, error: Mutex::default(), health }
     }
 
-    pub(super) fn health(&self) -> watch::Receiver<Health> {
-        self.health.subscribe()
+    pub(super) fn is_failing(&self) -> bool {
+        self.error.lock().is_some()
     }
 
     /// Permits a call.
@@ -87,11 +90,9 @@ impl Breaker {
     }
 
     fn refusal(&self) -> StoreError {
-        match &*self.health.borrow() {
-            Health::Failing { error, .. } => {
-                StoreError::Unavailable(format!("requests pause after this error: {error}"))
-            }
-            Health::Healthy => StoreError::Unavailable("requests pause after errors".to_owned()),
+        match &*self.error.lock() {
+            Some(error) => StoreError::Unavailable(format!("requests pause after this error: {error}")),
+            None => StoreError::Unavailable("requests pause after errors".to_owned()),
         }
     }
 
@@ -118,6 +119,8 @@ impl Breaker {
             StoreError::Unavailable(reason) => reason.as_str().into(),
             error => error.to_string().into(),
         };
+        *self.error.lock() = Some(error.clone());
+
         self.health.send_modify(|health| {
             let since = match health {
                 Health::Healthy => Instant::now(),
@@ -128,6 +131,7 @@ impl Breaker {
     }
 
     fn tell_healthy(&self) {
+        *self.error.lock() = None;
         self.health.send_if_modified(|health| std::mem::replace(health, Health::Healthy) != Health::Healthy);
     }
 

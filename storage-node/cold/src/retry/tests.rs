@@ -164,6 +164,33 @@ async fn a_failing_store_gets_breaks() {
     assert!(matches!(store.size(&name()).await, Err(StoreError::NotFound(_))), "it counts from the beginning");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_break_of_one_kind_of_calls_spares_the_others() {
+    let (faulty, store) = store();
+    let (object, body) = (name(), Bytes::from_static(b"body"));
+    let call = async |kind| match kind {
+        "upload" => store.put(&object, body.clone()).await.map(drop),
+        "read" => store.list(&object, None).await.map(drop),
+        _ => store.delete(&object).await,
+    };
+    let kinds = ["upload", "read", "deletion"];
+
+    for broken in kinds {
+        faulty.plan([Some(Fault::Refused); 4]);
+        call(broken).await.expect_err("three tries");
+        call(broken).await.expect_err("the fourth");
+
+        for kind in kinds {
+            assert_eq!(call(kind).await.is_err(), kind == broken, "{kind} after a failed {broken}");
+        }
+        assert_eq!(store.refuses_uploads(), broken == "upload");
+
+        advance(OPTIONS.rest).await;
+        call(broken).await.expect("a probe");
+        assert!(!store.refuses_uploads() && failing(&store).is_none());
+    }
+}
+
 /// A store that never answers, or stops in the middle.
 #[derive(Debug)]
 struct Silent;
@@ -223,7 +250,7 @@ async fn the_next_call_replaces_a_cancelled_probe() {
     store.size(&name()).await.expect_err("three tries");
     store.size(&name()).await.expect_err("the fourth");
     advance(OPTIONS.rest).await;
-    let turn = store.breaker.enter().expect("a probe");
+    let turn = store.reads.enter().expect("a probe");
     assert!(store.size(&name()).await.expect_err("one probe at a time").is_transient());
     drop(turn);
     assert!(matches!(store.size(&name()).await, Err(StoreError::NotFound(_))), "an answer");

@@ -64,7 +64,7 @@ impl Group {
         }
         let is_asked = || streams.offload_lag().is_none_or(|packing| packing.due);
         let is_unavailable =
-            self.object_store.as_ref().is_none_or(|object_store| object_store.is_unavailable() && is_asked());
+            self.object_store.as_ref().is_none_or(|object_store| object_store.refuses_packs() && is_asked());
         is_unavailable.then_some(Error::StoreUnavailable)
     }
 
