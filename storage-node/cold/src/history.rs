@@ -104,8 +104,26 @@ pub async fn read(
             found.entry(object.id.group).or_default().push(object);
         }
     }
-    let history = |found: &[Listed]| at.map_or_else(|| History::of(found), |at| History::until(found, at));
-    Ok(found.into_iter().map(|(group, found)| (group, history(&found))).collect())
+
+    let mut histories = BTreeMap::new();
+    for (group, found) in found {
+        let mut history = at.map_or_else(|| History::of(&found), |at| History::until(&found, at));
+        if !history.missing.is_empty() {
+            name_lost_objects(&mut history.missing, &pack::list_marked(&**store, group).await?, &found);
+        }
+        histories.insert(group, history);
+    }
+    Ok(histories)
+}
+
+/// The next pack names an object that may have been replaced long ago. Only a leader knows its successor, and marks it.
+fn name_lost_objects(gaps: &mut [Missing], marked: &[PackId], found: &[Listed]) {
+    let lost = marked.iter().filter(|id| found.iter().all(|object| object.id != **id));
+    for id in lost {
+        for gap in gaps.iter_mut().filter(|gap| id.first <= gap.first && gap.last <= id.last) {
+            gap.why = format!("object {id} is not there");
+        }
+    }
 }
 
 /// Whether the object belongs to the cluster. An unreadable object may.
@@ -252,7 +270,7 @@ fn missing(above: u64, wanted: Option<Link>, objects: &[&Listed], by_last: &BTre
     let last = above - 1;
     if let Some(link) = wanted.filter(|link| link.id.last == last && (1..=last).contains(&link.id.first)) {
         let damage = objects.iter().find(|found| found.id == link.id).and_then(|found| found.head.as_ref().err());
-        let what = damage.map_or("is not there".to_owned(), String::clone);
+        let what = damage.map_or("is not there, nor one that has replaced it".to_owned(), String::clone);
         return Missing { first: link.id.first, last, why: format!("object {} {what}", link.id) };
     }
     let next = by_last.range(..last).next_back().map_or(0, |(last, _)| *last);

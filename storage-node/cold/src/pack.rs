@@ -26,6 +26,9 @@ pub use build::{Builder, Packed};
 pub use read::Pack;
 pub use references::{Continuation, Reference, References, collect_references};
 
+/// The folder of the markers of missing and damaged objects.
+const MARKERS: &str = "damaged/";
+
 /// The identity of an object: its group, the packs that it contains, and a nonce. Packs of a group are numbered from
 /// 1; compaction replaces several packs by one object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,6 +59,11 @@ impl PackId {
         Name::parse(self.to_string()).expect("invariant: digits are parts of a name")
     }
 
+    /// The name of the object that marks this one as missing or damaged.
+    pub fn marker(&self) -> Name {
+        marker(&self.name())
+    }
+
     /// Parses the name of a pack.
     pub fn parse(name: &Name) -> Option<PackId> {
         let (folder, object) = name.as_str().rsplit_once('/')?;
@@ -74,6 +82,21 @@ impl PackId {
 pub async fn list(store: &dyn Store, folder: &Name) -> Result<Vec<(PackId, u64)>, StoreError> {
     let listed = list_all(store, folder).await?;
     Ok(listed.iter().filter_map(|object| Some((PackId::parse(&object.name)?, object.bytes))).collect())
+}
+
+/// The packs of a group that have a [marker](PackId::marker).
+///
+/// # Errors
+/// Those of the store.
+pub async fn list_marked(store: &dyn Store, group: GroupId) -> Result<Vec<PackId>, StoreError> {
+    let listed = list_all(store, &marker(&PackId::folder(group))).await?;
+    let id = |name: &Name| PackId::parse(&Name::parse(name.as_str().strip_prefix(MARKERS)?).ok()?);
+    Ok(listed.iter().filter_map(|marker| id(&marker.name)).collect())
+}
+
+/// The name of the marker of an object, or of the markers of a folder.
+fn marker(name: &Name) -> Name {
+    Name::parse(format!("{MARKERS}{name}")).expect("invariant: names of packs are short")
 }
 
 impl fmt::Display for PackId {

@@ -361,6 +361,21 @@ async fn reports_damaged_and_missing_packs() {
 }
 
 #[tokio::test]
+async fn names_a_lost_object_as_its_leader_has_marked_it() {
+    let old = old().await;
+    let whole = Backup::read(&old.store, OLD, None).await.expect("it is whole");
+    let pack = whole.groups[&GroupId(1)].history.objects[0].head.id;
+    let reported = async || Backup::read(&old.store, OLD, None).await.expect("it is read").damages.remove(0).what;
+
+    old.store.delete(&pack.name()).await.expect("deleted");
+    assert_eq!(reported().await, format!("object {pack} is not there, nor one that has replaced it"));
+
+    let rewritten = PackId { nonce: 99, ..pack };
+    old.store.put(&rewritten.marker(), text("\n")).await.expect("stored");
+    assert_eq!(reported().await, format!("object {rewritten} is not there"));
+}
+
+#[tokio::test]
 async fn leaves_out_forks_without_their_source() {
     let old = old().await;
     let backup = Backup::read(&old.store, OLD, None).await.expect("it is whole");

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 use tracing::{error, info};
-use ursula_cold::pack::PackId;
-use ursula_cold::store::{Name, Store, list_all};
+use ursula_cold::pack::{PackId, list_marked};
+use ursula_cold::store::Store;
 use ursula_common::ClusterId;
 use ursula_common::packs::PackRef;
 
@@ -26,8 +26,6 @@ const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(3600);
 const INTACT_TIME: Duration = Duration::from_secs(10);
 /// A new leader scrubs its first object after at most this time, so that restarts do not prevent the scrub.
 const FIRST_SCRUB_DELAY: Duration = Duration::from_secs(3600);
-/// The folder of the markers.
-const MARKERS: &str = "damaged/";
 
 /// The checks during one leadership.
 #[derive(Default)]
@@ -86,11 +84,9 @@ impl Compactor {
 
     /// Suspects the objects that earlier leaders found damaged.
     async fn read_markers(&self) -> Result<(), Failed> {
-        let folder = marker(&PackId::folder(self.group.id));
-        let listed = self.object_store.ask(|store| async move { list_all(&*store, &folder).await }).await;
-        let listed = listed.map_err(|error| self.failed(error))?;
-        let id = |name: &Name| PackId::parse(&Name::parse(name.as_str().strip_prefix(MARKERS)?).ok()?);
-        for id in listed.iter().filter_map(|marker| id(&marker.name)) {
+        let group = self.group.id;
+        let marked = self.object_store.ask(|store| async move { list_marked(&*store, group).await }).await;
+        for id in marked.map_err(|error| self.failed(error))? {
             match self.catalogue().find(id.last).filter(|object| object.nonce == id.nonce) {
                 Some(object) if self.verify(*object).await?.is_some() => self.suspect(object),
                 _ => self.delete_marker(id).await,
@@ -101,7 +97,7 @@ impl Compactor {
 
     /// A marker that stays costs the next leader one verification.
     async fn delete_marker(&self, id: PackId) {
-        let name = marker(&id.name());
+        let name = id.marker();
         drop(self.object_store.ask(|store| async move { store.delete(&name).await }).await);
     }
 
@@ -171,7 +167,7 @@ impl Compactor {
         });
         known.defect = defect;
         self.publish_damage();
-        let name = marker(&id.name());
+        let name = id.marker();
         let put = self.object_store.ask(|store| async move { store.put(&name, Bytes::from_static(b"\n")).await }).await;
         put.map(|_| true).map_err(|error| self.failed(error))
     }
@@ -242,9 +238,4 @@ impl Compactor {
         };
         self.leader.pack_health.damaged.replace(self.checks.damaged.values().map(sentence).collect());
     }
-}
-
-/// The name of the marker of an object, or of the markers of a folder.
-fn marker(name: &Name) -> Name {
-    Name::parse(format!("{MARKERS}{name}")).expect("invariant: names of packs are short")
 }
