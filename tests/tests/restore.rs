@@ -1,5 +1,6 @@
 //! All nodes are lost. A new cluster with other nodes and groups restores everything that was offloaded.
 
+mod interrupted;
 mod offsets;
 mod planned;
 mod settings;
@@ -445,35 +446,4 @@ fn acknowledged_offloads_survive_the_loss_of_all_nodes() {
     let closed = http.request("HEAD", "/safe/closed", &[], "").head;
     assert!(closed.header("stream-closed").is_some());
     assert_eq!(http.request("POST", &safe(0), &[TEXT], "more").status, 204);
-}
-
-#[test]
-#[ignore = "slow"]
-#[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
-fn a_killed_restore_can_be_repeated() {
-    let s3 = S3::start();
-    let old = start(&s3, OLD, 2, "2");
-    create_all(&old, 0..FEW);
-    old.wait_until_offloaded();
-    drop(old);
-    let new = start(&s3, NEW, 2, "3");
-    let target = ["--store".to_owned(), s3.flags(NEW)[1].clone(), "--address".to_owned(), new.node_address(1)];
-    eventually("a place of the new cluster", || s3.folder(NEW).join("cluster").exists().then_some(()));
-    // The restore reads everything, but cannot store it.
-    s3.faults().plan(&[Fault::Conflict], 1);
-    let env = S3::env();
-    let env: Vec<(&str, &str)> = env.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-    let first = Process::start("ursula", &arguments(&s3, &["restore"], &target), &env);
-    first.line_with("copied");
-    first.kill();
-    s3.faults().plan(&[], 1);
-    let mut http = connect(&new, 0);
-    let served = http.request("HEAD", &path(0), &[], "").status;
-    assert_eq!(served, 503, "a partial restore is not served");
-    let (restored, report) = command(&s3, &["restore"], &target);
-    assert!(restored && report["streams"] == FEW, "{report}");
-    shared(&new, 0..FEW, check);
-    let produced = (0..FEW).find(|number| Kind::of(*number) == Kind::Produced).expect("one");
-    assert_eq!(produce(&mut http, produced, 2), 204, "it was there before");
-    assert_eq!(produce(&mut http, produced, 3), 200);
 }

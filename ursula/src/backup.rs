@@ -17,11 +17,15 @@ use ursula_cli::output::{Output, on_runtime};
 use ursula_common::clock::{Clock as _, SystemClock};
 use ursula_common::{ClusterId, GroupId, Millis, StreamId};
 use ursula_storage_node::restore::{
-    self, Backup, Damage, LocationOptions, MissingBytes, Progress, ReadCounts, Scan, Tracker, mebibytes,
+    self, Backup, Damage, LocationOptions, MissingBytes, PatientStore, Progress, ReadCounts, Scan, Tracker,
+    duration_text, mebibytes,
 };
 
 /// The time between two lines about objects that are being opened.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long a command waits for a store or a node that fails, unless it has a flag for that.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(600);
 
 /// An object store that is only read.
 pub(crate) type Store = Arc<dyn restore::Store>;
@@ -77,8 +81,9 @@ pub(crate) struct StoreFlags {
 
 impl StoreFlags {
     /// Opens a store.
-    pub(crate) async fn open(&self, url: &str) -> Result<Store, Failure> {
-        restore::open(url, &self.location()).await.map_err(Failure::refused)
+    pub(crate) async fn open(&self, url: &str, patience: Duration) -> Result<Store, Failure> {
+        let store = restore::open(url, &self.location()).await.map_err(Failure::refused)?;
+        Ok(patient(store, patience))
     }
 
     pub(crate) fn location(&self) -> LocationOptions {
@@ -91,6 +96,11 @@ impl StoreFlags {
     }
 }
 
+/// Lets the command wait while a store fails.
+pub(crate) fn patient(store: Store, patience: Duration) -> Store {
+    PatientStore::around(store, patience, |text| Output::new(false).warning(text))
+}
+
 /// The data of a cluster in a store.
 #[derive(Debug)]
 pub(crate) struct Found {
@@ -100,8 +110,8 @@ pub(crate) struct Found {
 
 impl Source {
     /// Opens the store, and finds the cluster that it belongs to.
-    pub(crate) async fn open(&self) -> Result<(Store, ClusterId), Failure> {
-        let store = self.options.open(&self.from).await?;
+    pub(crate) async fn open(&self, patience: Duration) -> Result<(Store, ClusterId), Failure> {
+        let store = self.options.open(&self.from, patience).await?;
         let owner = restore::owner(&*store).await.map_err(failed)?;
         Ok((store, owner.ok_or_else(|| Failure::refused(self.no_data()))?))
     }
@@ -111,8 +121,8 @@ impl Source {
     }
 
     /// Reads everything except the bytes of streams.
-    pub(crate) async fn read(&self, output: &Output) -> Result<Found, Failure> {
-        let (store, cluster) = self.open().await?;
+    pub(crate) async fn read(&self, output: &Output, patience: Duration) -> Result<Found, Failure> {
+        let (store, cluster) = self.open(patience).await?;
         output.progress(&format!("reading the packs of cluster {cluster} in {}", self.from));
         let counts = ReadCounts::default();
         let mut reading = pin!(Backup::read_counting(&store, cluster, self.at, &counts));
@@ -129,6 +139,12 @@ impl Source {
                 self.from,
                 text_of(at),
                 text_of(earliest)
+            )));
+        }
+        if backup.is_unfinished_copy {
+            return Err(Failure::refused(format!(
+                "{} is no backup, because a restore into it has not finished: run that restore again, or use its source",
+                self.from
             )));
         }
         if !backup.groups.is_empty() {
@@ -176,7 +192,7 @@ pub(crate) fn run(arguments: &BackupArguments) -> ExitCode {
 }
 
 async fn verify(from: &Source, output: &Output) -> Result<ExitCode, Failure> {
-    let found = from.read(output).await?;
+    let found = from.read(output, PATIENCE).await?;
     let (damages, lost) = found.scan(output).await?;
     let mut text = groups_text(&found.backup);
     text += &damages_text(&damages, &lost);
@@ -282,15 +298,6 @@ pub(crate) fn lost_json(lost: &MissingBytes) -> Value {
 /// The age of a pack.
 fn age_seconds(made: Millis) -> u64 {
     SystemClock.now().since(made).as_secs()
-}
-
-fn duration_text(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7200 => format!("{} min", seconds / 60),
-        7200..172_800 => format!("{} h", seconds / 3600),
-        _ => format!("{} days", seconds / 86400),
-    }
 }
 
 pub(crate) fn text_of(time: Millis) -> String {

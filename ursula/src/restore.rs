@@ -1,7 +1,8 @@
 //! `ursula restore`: imports the streams of a cluster from its object store into a new cluster with another store. The old
-//! store is only read. Each step can be repeated, so an interrupted run is simply started again.
+//! store is only read. Each step can be repeated, so an interrupted run continues when it is started again.
 
 mod data_dir;
+mod guide;
 mod single_server;
 
 use std::collections::BTreeSet;
@@ -16,21 +17,27 @@ use tokio::time::{Instant, timeout};
 use ursula_cli::cluster::change::Worker;
 use ursula_cli::cluster::nodes_tls::NodesTls;
 use ursula_cli::cluster::view::{View, client};
-use ursula_cli::failure::Failure;
+use ursula_cli::failure::{End, Failure};
 use ursula_cli::format::Format;
 use ursula_cli::output::{Output, on_runtime};
 use ursula_common::clock::SystemClock;
+use ursula_common::resources::Resources;
 use ursula_common::{ClusterId, FeatureLevel, GroupId, Millis, StreamId};
 use ursula_proto::admin::v1::ConditionRequest;
 use ursula_storage_node::NodeConfig;
-use ursula_storage_node::restore::{Backup, Damage, Guide, Plan, Restore, SkippedStream, is_owner, mebibytes};
+use ursula_storage_node::restore::{Backup, Damage, Plan, Restore, SkippedStream, is_owner, mebibytes};
 
-use crate::backup::{Found, Source, Store, damage_json, damages_text, failed, groups_json, groups_text, lost_places};
+use self::guide::OutputGuide;
+use crate::backup::{
+    Found, PATIENCE, Source, Store, damage_json, damages_text, failed, groups_json, groups_text, lost_places,
+};
 
 /// How long a restore waits for a clock that is behind the backup.
 const CLOCK_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Timeout until the nodes of the new cluster use their store, or have a feature level.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(30);
+/// The memory with which a processor has an object in each stage of a copy.
+const COPY_BYTES_PER_PROCESSOR: u64 = 256 << 20;
 
 /// Flags of `ursula restore`.
 #[derive(Debug, Args)]
@@ -67,8 +74,8 @@ pub(crate) struct RestoreFlags {
     /// After `ursula cluster stop-writes`: keep the offsets of all streams. Only if no cluster has accepted writes since.
     #[arg(long, conflicts_with_all = ["at", "without_damaged"])]
     keep_offsets: bool,
-    /// Give up if nodes do not answer for this time.
-    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    /// Give up if nodes or an object store fail for this time.
+    #[arg(long, value_name = "SECONDS", default_value_t = PATIENCE.as_secs())]
     timeout: u64,
     /// Output format. With json, one object on standard output; progress goes to standard error.
     #[arg(long, value_enum, default_value_t = Format::Text)]
@@ -85,7 +92,7 @@ pub(crate) fn run(flags: &RestoreFlags) -> ExitCode {
         if let Some(dir) = &flags.from_data_dir {
             return data_dir::move_server(dir, flags, output, begun).await;
         }
-        let found = flags.from.read(output).await?;
+        let found = flags.from.read(output, flags.patience()).await?;
         let _locked = data_dir::check_around(&flags.from, &found.backup)?;
         restore(&found, flags, output, begun).await
     })
@@ -94,7 +101,11 @@ pub(crate) fn run(flags: &RestoreFlags) -> ExitCode {
 impl RestoreFlags {
     /// Its timeout begins now.
     fn worker<'a>(&self, output: &'a Output) -> Result<Worker<'a>, Failure> {
-        Ok(Worker::new(output, self.tls.dialer()?, self.dry_run, Duration::from_secs(self.timeout)))
+        Ok(Worker::new(output, self.tls.dialer()?, self.dry_run, self.patience()))
+    }
+
+    fn patience(&self) -> Duration {
+        Duration::from_secs(self.timeout)
     }
 }
 
@@ -125,20 +136,28 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
     let mut text = groups_text(&found.backup) + &damages_text(&damages, &[]) + &skipped_text(&plan);
     let (streams, groups) = (plan.streams(), plan.groups.len());
     let node = client(&worker.dialer, &flags.address).map_err(Failure::refused)?;
-    let restore =
-        Restore { guide: &WorkerGuide(&worker), node, from: &found.store, backup: &found.backup, plan: &plan };
+    let guide = OutputGuide { output, patience: flags.patience() };
+    let memory_bytes = copy_memory_bytes();
+    let restore = Restore { guide: &guide, node, from: &found.store, backup: &found.backup, plan: &plan, memory_bytes };
     if flags.dry_run {
         text += &format!("would restore {streams} streams into {groups} groups of cluster {}", view.cluster.id);
         output.result(&text, &report(found, &plan, &damages, begun));
         return Ok(ExitCode::SUCCESS);
     }
     output.progress(text.trim_end());
-    let done = restore.work(target, &SystemClock).await?;
+    let done = restore.work(target, &SystemClock).await.map_err(with_advice)?;
     let value = report(found, &plan, &damages, begun);
     let seconds = begun.elapsed().as_secs_f64();
     let verb = if done { "restored" } else { "already restored before:" };
     output.result(&format!("{verb} {streams} streams in {groups} groups, {seconds:.1} s in all"), &value);
     Ok(ExitCode::SUCCESS)
+}
+
+fn with_advice(mut failure: Failure) -> Failure {
+    if failure.end == End::Late {
+        failure.text += "; see `ursula cluster status`, and run the same command again to continue";
+    }
+    failure
 }
 
 /// The damage in the store, and the streams that it affects. Refuses damage unless the flags accept it.
@@ -204,7 +223,7 @@ async fn new_cluster(
             used.group
         )));
     }
-    let store = flags.from.options.open(&flags.store).await?;
+    let store = flags.from.options.open(&flags.store, flags.patience()).await?;
     wait_for_store(worker, view.cluster.id, &store, &flags.store).await?;
     Ok((view, store))
 }
@@ -288,27 +307,11 @@ async fn wait_for_store(worker: &Worker<'_>, cluster: ClusterId, store: &Store, 
     Ok(())
 }
 
-/// Shows the progress of a restore, and limits its waits.
-struct WorkerGuide<'a>(&'a Worker<'a>);
-
-impl Guide for WorkerGuide<'_> {
-    type Failure = Failure;
-
-    fn progress(&self, line: &str) {
-        self.0.output.progress(line);
-    }
-
-    fn warning(&self, line: &str) {
-        self.0.output.warning(line);
-    }
-
-    fn pause(&self, waits_for: &str) -> impl Future<Output = Result<(), Failure>> {
-        self.0.pause(waits_for)
-    }
-
-    fn refused(&self, why: String) -> Failure {
-        Failure::refused(why)
-    }
+/// A quarter of the memory at most, and more only for processors that can use it.
+fn copy_memory_bytes() -> u64 {
+    let resources = Resources::of_process();
+    let wanted = resources.processors.clamp(3, 16) as u64 * COPY_BYTES_PER_PROCESSOR;
+    wanted.min(resources.memory_bytes() as u64 / 4)
 }
 
 fn skipped_text(plan: &Plan) -> String {

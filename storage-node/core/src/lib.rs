@@ -67,7 +67,7 @@ pub use keep::Deletion;
 pub use loading::{Loaded, Loader, Needs};
 pub use offload::{OffloadLag, OffloadProgress, OffloadTarget, PackPlan, PlannedStream, Replaced, merge_metadata};
 pub use offload::{OffloadedStream, PackInventory};
-pub use pack_metadata::{PackMetadata, StreamMetadata, encode_stream_metadata};
+pub use pack_metadata::{PackMetadata, StreamMetadata, encode_copy_metadata, encode_stream_metadata};
 pub use purge::{GroupPurge, Purge, Purges, Requests, StorePurge};
 pub use query::{ChangedQuery, Stats, StreamRange};
 pub use quota::share::MissingAllotment;

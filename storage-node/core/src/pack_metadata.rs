@@ -35,6 +35,8 @@ pub struct PackMetadata {
     pub cluster: Option<Arc<Cluster>>,
     /// Whether the group refused the changes of clients.
     pub writes_stopped: bool,
+    /// The id of the copy, if a restore wrote the pack and had more to write.
+    pub unfinished_copy: Option<u64>,
 }
 
 /// The metadata of one stream in a pack.
@@ -60,6 +62,7 @@ pub(crate) fn decode(records: Bytes) -> Result<PackMetadata, CodecError> {
     let buckets = state.buckets.iter().map(|(name, bucket)| (name.clone(), bucket.settings)).collect();
     let removed = state.removed_streams().collect();
     let streams = state.changed_streams().map(|(key, stream)| StreamMetadata { key, stream: stream.clone() }).collect();
+    let unfinished_copy = state.import.as_ref().filter(|import| !import.ended).map(|import| import.run.import);
     let State { group, now, next_stream, cluster, writes_stopped, .. } = state;
     Ok(PackMetadata {
         group,
@@ -70,6 +73,7 @@ pub(crate) fn decode(records: Bytes) -> Result<PackMetadata, CodecError> {
         streams,
         cluster,
         writes_stopped,
+        unfinished_copy,
     })
 }
 
@@ -287,5 +291,17 @@ pub fn encode_stream_metadata(
     images: &[StreamMetadata],
 ) -> Vec<u8> {
     let streams = images.iter().map(|image| (&image.key, &*image.stream)).collect();
-    snapshot::encode_streams(group, data_groups, next_stream, &streams)
+    snapshot::encode_streams(group, data_groups, next_stream, &streams, None)
+}
+
+/// The same for a pack of an [unfinished copy](PackMetadata::unfinished_copy).
+pub fn encode_copy_metadata(
+    group: GroupId,
+    data_groups: u32,
+    next_stream: StreamId,
+    images: &[StreamMetadata],
+    copy_id: u64,
+) -> Vec<u8> {
+    let streams = images.iter().map(|image| (&image.key, &*image.stream)).collect();
+    snapshot::encode_streams(group, data_groups, next_stream, &streams, Some(copy_id))
 }

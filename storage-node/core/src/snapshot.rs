@@ -135,9 +135,11 @@ pub(crate) fn encode_streams(
     data_groups: u32,
     next_stream: StreamId,
     streams: &BTreeMap<&StreamKey, &Stream>,
+    unfinished_copy: Option<u64>,
 ) -> Vec<u8> {
     let mut bytes = vec![VERSION];
-    encode::stream_records(group, data_groups, next_stream, streams).for_each(|kind| put(&mut bytes, kind));
+    let records = encode::stream_records(group, data_groups, next_stream, streams, unfinished_copy);
+    records.for_each(|kind| put(&mut bytes, kind));
     bytes
 }
 

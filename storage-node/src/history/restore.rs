@@ -6,10 +6,15 @@ mod buffered;
 mod copy;
 mod drive;
 mod extract;
+mod fetch;
 mod future_times;
+mod new_packs;
+mod patient;
 mod place_map;
 mod plan;
 mod point;
+mod progress;
+mod resume;
 mod scan;
 mod scratch;
 mod spool;
@@ -19,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -37,10 +43,12 @@ use crate::runtime;
 pub(crate) use blocks::Blocks;
 pub use blocks::Piece;
 pub(crate) use buffered::BufferedObject;
-pub use copy::{Copier, ImportTarget};
-pub use drive::{Guide, Progress, Restore, is_owner, mebibytes};
+pub use drive::{Guide, Restore, is_owner};
 pub use extract::{ExtractError, Extraction};
+use new_packs::ImportTarget;
+pub use patient::PatientStore;
 pub use plan::{Plan, SkippedStream};
+pub use progress::{Progress, duration_text, mebibytes};
 pub use scan::{MissingBytes, Objects, Scan, Tracker};
 use streams::Catalogue;
 pub use ursula_cold::history::History;
@@ -48,6 +56,8 @@ pub use ursula_cold::store::Store;
 
 /// The most objects whose records are read concurrently.
 const READS_MAX: usize = 8;
+/// The most concurrent requests of one kind in a copy.
+const REQUESTS_MAX: usize = 32;
 
 /// The settings of a store.
 #[derive(Debug, Clone, Default)]
@@ -90,7 +100,10 @@ pub async fn open(url: &str, options: &LocationOptions) -> Result<Arc<dyn Store>
         }
         None => return Err("a store is s3://BUCKET, s3://BUCKET/PREFIX or file:///DIRECTORY".to_owned()),
     };
-    Ok(Arc::new(RetryingStore::new(store, RetryOptions::default(), runtime::random())))
+    // Many transfers share the network, and a command has nothing else to do during a break.
+    let retries =
+        RetryOptions { bytes_per_second_min: 128 << 10, rest_max: Duration::from_secs(5), ..Default::default() };
+    Ok(Arc::new(RetryingStore::new(store, retries, runtime::random())))
 }
 
 /// The id of the cluster that owns the store; `None` if it is unused.
@@ -151,6 +164,8 @@ pub struct Backup {
     pub pending_timers: usize,
     /// Missing packs and unreadable records. What only they contained is lost.
     pub damages: Vec<Damage>,
+    /// Whether the store is the destination of a restore that has not written all its packs. Then it is no backup.
+    pub is_unfinished_copy: bool,
     /// If compaction has removed the state of the wanted time: the next time that may have it.
     next_point: Option<Millis>,
     /// Its nodes, groups and feature level, according to the newest pack of the meta group.
@@ -204,6 +219,7 @@ impl Backup {
             next_stream: StreamId(1),
             pending_timers: 0,
             damages: Vec::new(),
+            is_unfinished_copy: false,
             next_point: None,
             catalogue: Arc::default(),
             layout: None,
@@ -262,6 +278,7 @@ impl Backup {
             self.buckets.clone_from(&images.buckets);
             self.layout.clone_from(&images.cluster);
         }
+        self.is_unfinished_copy |= images.unfinished_copy.is_some();
         self.groups.entry(images.group).or_default().writes_stopped = images.writes_stopped;
     }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use ursula_cold::retry::{RetryOptions, RetryingStore};
 use ursula_common::{BucketName, GroupId};
 use ursula_proto::admin::v1::DescribeRequest;
@@ -204,7 +204,7 @@ impl Guide for LogGuide {
         self.progress(line);
     }
 
-    async fn pause(&self, _: &str) -> Result<(), String> {
+    async fn pause(&self, _: &str, _: Instant) -> Result<(), String> {
         sleep(PAUSE).await;
         Ok(())
     }
@@ -255,6 +255,9 @@ impl Job {
         if backup.groups.is_empty() {
             return Err("the store is empty".to_owned());
         }
+        if backup.is_unfinished_copy {
+            return Err("the store has an unfinished copy".to_owned());
+        }
         if let Some(damage) = backup.damages.first() {
             return Err(format!("the place is damaged: {damage:?}"));
         }
@@ -270,9 +273,11 @@ impl Job {
         // Simulated segments are far smaller than real ones can be.
         plan.step_bytes = 64 << 10;
         plan.skipped.iter().for_each(|out| LogGuide.progress(&format!("left out: {out:?}")));
-        let restore = Restore { guide: &LogGuide, node, from: &from, backup: &backup, plan: &plan };
+        // With little memory there are many packs, so that a killed attempt leaves some for the next.
+        let memory_bytes = 1 << rand::random_range(16..28);
+        let restore = Restore { guide: &LogGuide, node, from: &from, backup: &backup, plan: &plan, memory_bytes };
         while !restore.owns(&*to).await? {
-            LogGuide.pause("the new cluster does not own its prefix yet").await?;
+            LogGuide.pause("the new cluster does not own its prefix yet", Instant::now()).await?;
         }
         restore.work(to, &SimulatedClock::default()).await.map(|_| ())
     }

@@ -76,7 +76,7 @@ pub(super) async fn move_server(
 ) -> Result<ExitCode, Failure> {
     let from = Source { from: store_url(dir, &flags.from)?, ..flags.from.clone() };
     let mut server = StoppedServer::read(dir).map_err(|why| unusable(why, &from))?;
-    let stored = read_store(&server, dir, &from).await?;
+    let stored = read_store(&server, dir, &from, flags.patience()).await?;
     let worker = flags.worker(output)?;
     let level_of_buckets = stored.as_ref().map_or(FeatureLevel::FIRST, |found| found.backup.level_of_buckets());
     let needs = Needs { level_of_buckets, timers: server.pending_timers };
@@ -101,7 +101,7 @@ pub(super) async fn move_server(
             output.progress(&format!("stopping the writes of {}, and offloading to {}", dir.display(), from.from));
             stop_writes(&server.into_config(&from.from, &from.options.location()), &from, &worker).await?;
             server = StoppedServer::read(dir).map_err(|why| unusable(why, &from))?;
-            let found = from.read(output).await?;
+            let found = from.read(output, flags.patience()).await?;
             if server.has_packs_beyond(&found.backup) {
                 return Err(lacks_history(dir, &from));
             }
@@ -123,10 +123,15 @@ pub(super) async fn move_server(
 }
 
 /// What the store of the server has; `None` if the server has used none yet.
-async fn read_store(server: &StoppedServer, dir: &Path, from: &Source) -> Result<Option<Found>, Failure> {
+async fn read_store(
+    server: &StoppedServer,
+    dir: &Path,
+    from: &Source,
+    patience: Duration,
+) -> Result<Option<Found>, Failure> {
     let is_absent = from.from.strip_prefix("file://").is_some_and(|folder| !Path::new(folder).exists());
     if !is_absent {
-        let store = from.options.open(&from.from).await?;
+        let store = from.options.open(&from.from, patience).await?;
         match owner(&*store).await.map_err(failed)? {
             None => {}
             Some(cluster) if cluster == server.cluster => {

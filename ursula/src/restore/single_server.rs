@@ -1,12 +1,10 @@
 //! Restores an object store into a new data directory for `ursula dev`. A node without listeners runs within the
 //! command, and imports the streams like a new cluster. Must not depend on the old directory, which may be damaged.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
@@ -18,13 +16,14 @@ use ursula_common::{FeatureLevel, GroupId, StreamId, resources};
 use ursula_storage_node::restore::{Backup, Guide, Plan, Restore, owner};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
 
-use super::{CLOCK_WAIT_MAX, RestoreFlags, accepted_damage, data_dir, newest_pack_time, report, skipped_text};
-use crate::backup::{Found, Source, damages_text, failed, groups_text, text_of};
+use super::guide::{OutputGuide, PAUSE};
+use super::{
+    CLOCK_WAIT_MAX, RestoreFlags, accepted_damage, copy_memory_bytes, data_dir, newest_pack_time, report, skipped_text,
+};
+use crate::backup::{Found, Source, damages_text, failed, groups_text, patient, text_of};
 use crate::dev::{DISK_RESERVE_BYTES, LOG_FILTER};
 use crate::unfinished_dir::UnfinishedDir;
 
-/// The time between two attempts.
-const PAUSE: Duration = Duration::from_millis(200);
 /// The smallest files of a log. The server may choose larger ones later.
 const SEGMENT_BYTES: u64 = 24 << 20;
 
@@ -42,11 +41,11 @@ pub(super) async fn restore(
         )));
     }
     UnfinishedDir::check(path)?;
-    flags.from.open().await?;
+    flags.from.open(flags.patience()).await?;
     let new_store = check_new_store(path, flags).await?;
     // Before the first long step, so that no empty server starts there after an interruption.
     let dir = if flags.dry_run { None } else { Some(UnfinishedDir::begin(path)?) };
-    let found = flags.from.read(output).await?;
+    let found = flags.from.read(output, flags.patience()).await?;
     let (damages, damaged) = accepted_damage(&found, flags, output).await?;
     output.progress((groups_text(&found.backup) + &damages_text(&damages, &[])).trim_end());
     warn_of_later_changes(&flags.from, &found.backup, output);
@@ -55,7 +54,7 @@ pub(super) async fn restore(
     if let Some(dir) = dir.as_ref().filter(|_| new_store == NewStore::Unused) {
         dir.clear()?;
     }
-    let import = Import { found: &found, flags, output, waited: Cell::default() };
+    let import = Import { found: &found, flags, guide: OutputGuide { output, patience: flags.patience() } };
     let plan = import.run(path, &damaged).await.map_err(|failure| with_next_step(failure, path, flags))?;
     if let Some(dir) = dir {
         dir.finish()?;
@@ -91,7 +90,7 @@ async fn check_new_store(path: &Path, flags: &RestoreFlags) -> Result<NewStore, 
             return Ok(NewStore::Unused);
         }
     }
-    let store = flags.from.options.open(url).await?;
+    let store = flags.from.options.open(url, flags.patience()).await?;
     match owner(&*store).await.map_err(failed)? {
         None => Ok(NewStore::Unused),
         owner if owner == StoppedServer::cluster_in(&UnfinishedDir::staging(path)) => Ok(NewStore::Claimed),
@@ -130,9 +129,7 @@ async fn wait_for_clock(backup: &Backup, output: &Output) {
 struct Import<'a> {
     found: &'a Found,
     flags: &'a RestoreFlags,
-    output: &'a Output,
-    /// The sum of all pauses. The time of the work does not count for the timeout.
-    waited: Cell<Duration>,
+    guide: OutputGuide<'a>,
 }
 
 impl Import<'_> {
@@ -157,7 +154,6 @@ impl Import<'_> {
         }
         NodeConfig {
             data_dir: Some(UnfinishedDir::staging(path)),
-            // Groups import one after the other.
             cores: Some(1),
             segment_bytes: SEGMENT_BYTES,
             disk_reserve_bytes: DISK_RESERVE_BYTES,
@@ -168,10 +164,11 @@ impl Import<'_> {
 
     async fn fill(&self, node: &Node, damaged: &BTreeSet<(GroupId, StreamId)>) -> Result<Plan, Failure> {
         let Found { store, backup } = self.found;
+        let since = Instant::now();
         let cluster = loop {
             match node.cluster().filter(|cluster| cluster.feature_level >= FeatureLevel::FIRST) {
                 Some(cluster) => break cluster,
-                None => self.pause("the new server has no feature level").await?,
+                None => self.guide.pause("the new server has no feature level", since).await?,
             }
         };
         let mut plan = Plan::new(backup, damaged, &cluster).map_err(failed)?;
@@ -180,38 +177,17 @@ impl Import<'_> {
             return Ok(plan);
         }
         let admin = ursula_proto::admin_client(node.channel());
-        let restore = Restore { guide: self, node: admin, from: store, backup, plan: &plan };
-        restore.work(node.claim_store().await.map_err(failed)?, &SystemClock).await?;
+        let memory_bytes = copy_memory_bytes();
+        let restore = Restore { guide: &self.guide, node: admin, from: store, backup, plan: &plan, memory_bytes };
+        let new_store = patient(node.claim_store().await.map_err(failed)?, self.flags.patience());
+        restore.work(new_store, &SystemClock).await?;
+
         // The new store is a whole backup only with the settings of the buckets.
+        let since = Instant::now();
         while !matches!(timeout(PAUSE, node.offload_all()).await, Ok(Ok(()))) {
-            self.pause("the new store does not have everything").await?;
+            self.guide.pause("the new store does not have everything", since).await?;
         }
         Ok(plan)
-    }
-}
-
-impl Guide for Import<'_> {
-    type Failure = Failure;
-
-    fn progress(&self, line: &str) {
-        self.output.progress(line);
-    }
-
-    fn warning(&self, line: &str) {
-        self.output.warning(line);
-    }
-
-    async fn pause(&self, waits_for: &str) -> Result<(), Failure> {
-        if self.waited.get() >= Duration::from_secs(self.flags.timeout) {
-            return Err(Failure::late(format!("not done in time: {waits_for}")));
-        }
-        self.waited.set(self.waited.get() + PAUSE);
-        sleep(PAUSE).await;
-        Ok(())
-    }
-
-    fn refused(&self, why: String) -> Failure {
-        Failure::refused(why)
     }
 }
 

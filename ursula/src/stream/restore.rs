@@ -18,7 +18,7 @@ use ursula_storage_node::restore::{ExtractError, Extraction};
 
 use self::erasures::Candidate;
 use self::target::Target;
-use crate::backup::{Found, Source, damages_text};
+use crate::backup::{Found, PATIENCE, Source, damages_text};
 
 /// Flags of `ursula stream restore`.
 #[derive(Debug, Args)]
@@ -47,7 +47,7 @@ pub(super) async fn restore(
     flags: &RestoreFlags,
     output: &Output,
 ) -> Result<(String, Value), Failure> {
-    let found = flags.from.read(output).await?;
+    let found = flags.from.read(output, PATIENCE).await?;
     if !found.backup.damages.is_empty() {
         let what = damages_text(&found.backup.damages, &[]);
         return Err(Failure::refused(format!(

@@ -47,7 +47,7 @@ impl Block {
     }
 
     /// The records in its stored bytes; `None` if these are invalid.
-    pub(crate) fn decode(&self, stored: &Bytes) -> Option<Vec<Record>> {
+    pub fn decode(&self, stored: &Bytes) -> Option<Vec<Record>> {
         if self.decoded_bytes == self.bytes {
             return self.split(stored);
         }

@@ -7,7 +7,7 @@ use ursula_common::record::end_of;
 use ursula_common::{Millis, Offset, Record, StreamId};
 
 use super::format::{MAGIC, START_BYTES, Trailer, encode_blocks, encode_root, encode_rows};
-use super::{BLOCK_BYTES, Block, Hash, Head, References, Row, Version, block, hash};
+use super::{BLOCK_BYTES, Block, Hash, Head, Link, References, Row, Version, block, hash};
 
 /// A pack under construction, in memory.
 #[derive(Debug)]
@@ -60,6 +60,12 @@ impl Builder {
     #[must_use]
     pub fn rewritten_at(self, time: Millis) -> Builder {
         Builder { rewritten: Some(time), ..self }
+    }
+
+    /// Sets the pack before this one, which may have been built meanwhile.
+    #[must_use]
+    pub fn following(self, prev: Option<Link>) -> Builder {
+        Builder { head: Head { prev, ..self.head }, ..self }
     }
 
     /// The current size.

@@ -76,6 +76,7 @@ pub(super) fn stream_records(
     data_groups: u32,
     next_stream: StreamId,
     streams: &BTreeMap<&StreamKey, &Stream>,
+    unfinished_copy: Option<u64>,
 ) -> impl Iterator<Item = Kind> {
     let head = record::Head { group: group.0, data_groups, next_stream: next_stream.0, ..record::Head::default() };
     let mut last = None;
@@ -87,6 +88,7 @@ pub(super) fn stream_records(
     std::iter::once(Kind::Head(head))
         .chain(std::iter::once(Kind::Packs(record::Packs::default())))
         .chain(records)
+        .chain(unfinished_copy.map(|import| Kind::Import(record::Import { import, ..record::Import::default() })))
         .chain(std::iter::once(end(streams.len())))
 }
 

@@ -29,6 +29,16 @@ pub struct Piece {
     pub records: Vec<Record>,
 }
 
+/// A block with a correct checksum, which is not decoded.
+pub(super) struct StoredBlock {
+    pub(super) stream: StreamId,
+    pub(super) version: Version,
+    pub(super) block: Block,
+    /// The offset after its last record.
+    pub(super) end: Offset,
+    pub(super) bytes: Bytes,
+}
+
 struct Entry {
     stream: StreamId,
     block: Block,
@@ -68,6 +78,30 @@ impl Blocks {
             }
         }
         Some(blocks)
+    }
+
+    /// The undamaged blocks of an object, and whether these are all.
+    pub(super) async fn stored(id: PackId, body: Bytes) -> (Vec<StoredBlock>, bool) {
+        let mut errors = Vec::new();
+        let Some(blocks) = Blocks::open(id, body, &mut errors).await else { return (Vec::new(), false) };
+        let has_all_tables = errors.is_empty();
+
+        let mut stored = Vec::with_capacity(blocks.count());
+        for index in 0..blocks.count() {
+            stored.extend(blocks.stored_block(index, has_all_tables).await.ok());
+        }
+
+        let is_whole = has_all_tables && stored.len() == blocks.count();
+        (stored, is_whole)
+    }
+
+    async fn stored_block(&self, index: usize, has_all_tables: bool) -> Result<StoredBlock, StoreError> {
+        let Entry { stream, block, end_max } = self.entries[index];
+        let bytes = self.pack.stored_block(&self.object, &block).await?;
+
+        // With damaged tables, the next known block may not be the next one.
+        let end = if has_all_tables { end_max } else { self.decode(index).await?.end };
+        Ok(StoredBlock { stream, version: self.pack.version(), block, end, bytes })
     }
 
     async fn add_row(&mut self, row: &Row, positions: &mut BlockPage, errors: &mut Vec<StoreError>) {

@@ -1,23 +1,28 @@
 //! Restores the streams of a backup into a new cluster, through any of its nodes. Every step can be repeated, so an
-//! interrupted run can be started again. A [`Guide`] reports progress and decides on waits.
+//! interrupted run continues when it is started again. A [`Guide`] reports progress and decides on waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::time::Instant;
 use ursula_cold::pack::Version;
 use ursula_common::verb::{Ack, BucketSettings, ConfigureBucket, EndImport, Import, ImportRun, Op, Reply};
 use ursula_common::{BucketName, Clock, ClusterId, Error, GroupId, Millis};
 use ursula_proto::AdminClient;
 use ursula_proto::admin::v1::ConditionRequest;
 
+use super::copy::{Copier, CopyOptions};
 use super::future_times::{self, FutureTimes};
-use super::{Backup, BackupError, Copier, ImportTarget, MissingBytes, Plan, Scan, Store, Tracker, owner};
+use super::{Backup, BackupError, ImportTarget, Plan, Store, owner};
 use crate::runtime;
 
 /// How often groups are asked whether they have started the rule for packs with commit times.
 const VERSION_TRIES: usize = 20;
 /// How often a step waits for a rule to start before it reports that.
 const QUIET_TRIES: usize = 20;
+/// The groups that import at the same time.
+const IMPORTS_MAX: usize = 8;
 
 /// The interface to the program that restores.
 pub trait Guide {
@@ -30,8 +35,8 @@ pub trait Guide {
     /// Reports something that the operator must know, although the restore goes on.
     fn warning(&self, line: &str);
 
-    /// Waits before a retry, or gives up.
-    fn pause(&self, waits_for: &str) -> impl Future<Output = Result<(), Self::Failure>>;
+    /// Waits before a retry, or gives up. The wait for this began at `since`.
+    fn pause(&self, waits_for: &str, since: Instant) -> impl Future<Output = Result<(), Self::Failure>>;
 
     /// Creates an error with a reason.
     fn refused(&self, why: String) -> Self::Failure;
@@ -49,6 +54,8 @@ pub struct Restore<'a, G> {
     pub backup: &'a Backup,
     /// The plan for its streams.
     pub plan: &'a Plan,
+    /// About the memory for the bytes of streams. More of it lets more objects be in flight.
+    pub memory_bytes: u64,
 }
 
 impl<G: Guide> Restore<'_, G> {
@@ -92,17 +99,15 @@ impl<G: Guide> Restore<'_, G> {
             }
         };
 
-        let mut copier = Copier::new(to, self.plan, begun.clone(), now).with_rewind(rewind);
-        copier.clear().await.map_err(|error| failed(error.into()))?;
+        // A pack that is being built has its bytes twice.
+        let options = CopyOptions { now, rewind, stage_bytes: self.memory_bytes / 4 };
+        let mut copier = Copier::begin(to, self.plan, &begun, options).await.map_err(failed)?;
         self.copy(&mut copier).await?;
         copier.finish().await.map_err(failed)?;
-        for group in begun.keys().copied() {
-            for step in copier.steps(group) {
-                let (packs, records) = step.map_err(failed)?;
-                self.step(group, Op::Import(Box::new(Import { run, packs, records }))).await?;
-            }
-            self.guide.progress(&format!("group {group} has its streams"));
-        }
+
+        let imports = stream::iter(begun.keys().copied()).map(|group| self.import(&copier, group, run));
+        imports.buffer_unordered(IMPORTS_MAX).try_collect::<()>().await?;
+
         self.configure_buckets().await?;
         for group in begun.keys() {
             let streams = self.plan.groups.get(group).copied().unwrap_or_default() as u64;
@@ -129,11 +134,12 @@ impl<G: Guide> Restore<'_, G> {
     }
 
     async fn time_of_node(&self) -> Result<Millis, G::Failure> {
+        let since = Instant::now();
         loop {
             if let Ok(condition) = self.node.clone().condition(ConditionRequest {}).await {
                 return Ok(Millis(condition.into_inner().clock_ms.unwrap_or_default()));
             }
-            self.guide.pause("the node does not tell its time").await?;
+            self.guide.pause("the node does not tell its time", since).await?;
         }
     }
 
@@ -157,12 +163,13 @@ impl<G: Guide> Restore<'_, G> {
         run: ImportRun,
         begun: &mut BTreeMap<GroupId, ImportTarget>,
     ) -> Result<(), G::Failure> {
+        let since = Instant::now();
         for _ in 0..VERSION_TRIES {
             let older = groups_of(Version::V1, begun);
             if older.is_empty() {
                 return Ok(());
             }
-            self.guide.pause("the groups do not accept commit times yet").await?;
+            self.guide.pause("the groups do not accept commit times yet", since).await?;
             for group in older {
                 begun.extend(self.begin(group, run).await?.map(|one| (group, one)));
             }
@@ -198,46 +205,41 @@ impl<G: Guide> Restore<'_, G> {
     /// Copies the bytes. Damage ends the restore, before anything is served.
     async fn copy(&self, copier: &mut Copier<'_>) -> Result<(), G::Failure> {
         let failed = |error: BackupError| self.guide.refused(error.to_string());
-        let mut objects = Scan::all(self.from, self.backup);
-        let mut tracker = Tracker::default();
-        let mut progress = Progress::new("copied", self.backup.bytes());
-        while let Some(scan) = objects.next().await {
-            let Scan { group, bytes, memory_bytes, pieces, .. } = scan.map_err(|error| failed(error.into()))?;
-            for piece in pieces {
-                if let Some(piece) = tracker.take(self.backup, group, piece).map_err(failed)? {
-                    copier.take(group, piece).map_err(failed)?;
-                }
-            }
-            copier.after_part(memory_bytes).await.map_err(failed)?;
-            progress.add(bytes, |line| self.guide.progress(line));
-        }
-        let mut lost: Vec<MissingBytes> = Vec::new();
-        for missing in tracker.finish(self.backup).map_err(failed)? {
-            let place = self.plan.place((missing.group, missing.id)).map_err(|error| failed(error.into()))?;
-            lost.extend(place.map(|_| missing));
-        }
-        match lost.first() {
+        copier.copy(self.from, |line| self.guide.progress(line)).await.map_err(failed)?;
+
+        match copier.damaged_streams().map_err(|error| failed(error.into()))? {
             None => Ok(()),
-            Some(first) => Err(self.guide.refused(format!(
-                "the store is damaged: bytes of {} streams are missing, such as of {}. The new cluster serves nothing \
+            Some((count, first)) => Err(self.guide.refused(format!(
+                "the store is damaged: bytes of {count} streams are missing, such as of {}. The new cluster serves nothing \
                  until it is restored: list the damage with `ursula backup verify`, and restore the other streams with \
                  --without-damaged",
-                lost.len(),
-                first.key.label()
+                first.label()
             ))),
         }
+    }
+
+    /// Gives a group its packs and its streams.
+    async fn import(&self, copier: &Copier<'_>, group: GroupId, run: ImportRun) -> Result<(), G::Failure> {
+        for step in copier.steps(group) {
+            let (packs, records) = step.map_err(|error| self.guide.refused(error.to_string()))?;
+            self.step(group, Op::Import(Box::new(Import { run, packs, records }))).await?;
+        }
+
+        self.guide.progress(&format!("group {group} has its streams"));
+        Ok(())
     }
 
     /// Takes a step, with retries while nodes do not answer or elect leaders.
     async fn step(&self, group: GroupId, op: Op) -> Result<Reply, G::Failure> {
         let mut quiet = QUIET_TRIES;
+        let since = Instant::now();
         loop {
             match ursula_proto::import(&mut self.node.clone(), group, &op).await {
                 Ok(reply) => return Ok(reply),
                 // The first op that needs a rule starts it, and is refused until then.
                 Err(Error::UpgradePending) if quiet > 0 => {
                     quiet -= 1;
-                    self.guide.pause(&format!("group {group} does not know the versions of its nodes")).await?;
+                    self.guide.pause(&format!("group {group} does not know the versions of its nodes"), since).await?;
                 }
                 Err(
                     error @ (Error::NotLeader { .. }
@@ -251,7 +253,7 @@ impl<G: Guide> Restore<'_, G> {
                     | Error::DiskFull),
                 ) => {
                     self.guide.progress(&format!("group {group}: {error}"));
-                    self.guide.pause(&format!("group {group} does not answer")).await?;
+                    self.guide.pause(&format!("group {group} does not answer"), since).await?;
                 }
                 Err(error) => return Err(self.guide.refused(error.to_string())),
             }
@@ -275,34 +277,4 @@ pub async fn is_owner(cluster: ClusterId, store: &dyn Store) -> Result<bool, Str
 
 fn groups_of(version: Version, begun: &BTreeMap<GroupId, ImportTarget>) -> Vec<GroupId> {
     begun.iter().filter(|(_, one)| one.version == version).map(|(group, _)| *group).collect()
-}
-
-/// Progress, reported after each tenth.
-#[derive(Debug)]
-pub struct Progress {
-    verb: &'static str,
-    all: u64,
-    done: u64,
-}
-
-impl Progress {
-    /// Starts at zero of `all` bytes.
-    pub fn new(verb: &'static str, all: u64) -> Progress {
-        Progress { verb, all, done: 0 }
-    }
-
-    /// Adds completed bytes.
-    pub fn add(&mut self, bytes: u64, tell: impl FnOnce(&str)) {
-        let tenth = |bytes: u64| bytes * 10 / self.all.max(1);
-        let before = tenth(self.done);
-        self.done += bytes;
-        if tenth(self.done) > before {
-            tell(&format!("{} {} of {}", self.verb, mebibytes(self.done), mebibytes(self.all)));
-        }
-    }
-}
-
-/// Formats a size.
-pub fn mebibytes(bytes: u64) -> String {
-    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }

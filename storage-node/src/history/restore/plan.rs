@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
+use ursula_cold::history::Object;
 use ursula_cold::pack::{Version, hash, hash_pieces};
 use ursula_common::cluster::Cluster;
 use ursula_common::placement::SlotTable;
@@ -11,6 +13,7 @@ use ursula_common::verb::ForkLink;
 use ursula_common::{BucketName, ClusterId, FeatureLevel, GroupId, Offset, StreamId, StreamKey};
 use ursula_stream_core::StreamMetadata;
 
+use super::future_times::Rewind;
 use super::place_map::PlaceMap;
 use super::scratch::{Place, Scratch, place_key, place_of};
 use super::streams::Summary;
@@ -75,6 +78,21 @@ pub struct SkippedStream {
     pub why: String,
 }
 
+/// Where the bytes of a stream go.
+pub(super) struct Route {
+    pub(super) to: Place,
+    /// The offsets in the new cluster whose bytes packs must have.
+    pub(super) offsets: Range<Offset>,
+    renumbering: Option<u64>,
+}
+
+impl Route {
+    /// What an offset of the stream becomes.
+    pub(super) fn translate(&self, offset: Offset) -> Offset {
+        translate(offset, self.renumbering)
+    }
+}
+
 impl Plan {
     /// Plans a restore without damaged streams. Offsets stay as they are: see [`Plan::renumber`].
     ///
@@ -134,6 +152,20 @@ impl Plan {
         Ok(short(hash_pieces([Ok(text)].into_iter().chain(places).chain(end))?))
     }
 
+    /// An id of the records that the new packs get. A copy continues only with packs of the same id, so it keeps nothing that
+    /// was trimmed or deleted in the meantime. Merges in the old store do not change it.
+    pub(super) fn copy_id(&self, rewind: Option<Rewind>) -> io::Result<u64> {
+        let options = format!("{} {} {:?} {rewind:?}", self.backup.cluster, self.cluster, self.renumbering);
+        let describe = |(old, new): (Place, [u64; 3])| {
+            let image = self.backup.record(&self.summary(old)?)?;
+            // Copies of a data directory have the same cluster and the same ids, but not the same times.
+            Ok(format!(" {old:?} {new:?} {:?} {:?}", image.start()..image.tail(), image.appended()))
+        };
+
+        let streams = self.new_places.scan(None).map(|entry| entry.and_then(describe));
+        hash_pieces([Ok(options)].into_iter().chain(streams)).map(short)
+    }
+
     /// The number of restored streams, including deleted ones with forks.
     pub fn streams(&self) -> usize {
         self.groups.values().sum()
@@ -156,17 +188,41 @@ impl Plan {
     }
 
     /// The new group and id of a stream of the old cluster; `None` unless it is restored.
-    pub(super) fn place(&self, old: Place) -> io::Result<Option<Place>> {
+    fn place(&self, old: Place) -> io::Result<Option<Place>> {
         Ok(self.new_places.get(old)?.map(|[group, id, _]| to_place(group, id)))
     }
 
-    /// Like [`Plan::place`], with what an offset of the stream becomes.
-    pub(super) fn translate(&self, old: Place, mut offset: Offset) -> io::Result<Option<(Place, Offset)>> {
+    /// Where the bytes of a stream of the old cluster go; `None` unless it is restored.
+    pub(super) fn route(&self, old: Place) -> io::Result<Option<Route>> {
         let Some([group, id, is_upload]) = self.new_places.get(old)? else { return Ok(None) };
-        if let Some(random) = self.renumbering.filter(|_| is_upload == 0) {
-            offset = StreamMetadata::renumbered_offset(offset, random);
-        }
-        Ok(Some((to_place(group, id), offset)))
+        let Summary { offsets, .. } = self.summary(old)?;
+
+        let renumbering = self.renumbering.filter(|_| is_upload == 0);
+        let offsets = translate(offsets.start, renumbering)..translate(offsets.end, renumbering);
+        Ok(Some(Route { to: to_place(group, id), offsets, renumbering }))
+    }
+
+    /// The old places of all restored streams.
+    pub(super) fn old_places(&self) -> impl Iterator<Item = io::Result<Place>> + use<> {
+        self.new_places.scan(None).map(|entry| entry.map(|(old, _)| old))
+    }
+
+    /// The name of a restored stream.
+    pub(super) fn key(&self, old: Place) -> io::Result<StreamKey> {
+        self.backup.key(&self.summary(old)?)
+    }
+
+    fn summary(&self, old: Place) -> io::Result<Summary> {
+        self.backup.summary(old)?.ok_or(io::ErrorKind::InvalidData.into())
+    }
+
+    /// The objects of the backup. Those of a group are in order, and the groups take turns, so that all new groups have work.
+    pub(super) fn objects(&self) -> Vec<Object> {
+        let of_groups = self.backup.groups.values().flat_map(|cut| cut.history.objects.iter().enumerate());
+        let mut objects: Vec<(usize, &Object)> = of_groups.collect();
+
+        objects.sort_by_key(|(turn, _)| *turn);
+        objects.into_iter().map(|(_, object)| *object).collect()
     }
 
     /// The streams of a new group by their ids, as packs require.
@@ -365,6 +421,10 @@ impl Plan {
         image.relocate(id, 0);
         Ok(self.renumbered(image))
     }
+}
+
+fn translate(offset: Offset, renumbering: Option<u64>) -> Offset {
+    renumbering.map_or(offset, |random| StreamMetadata::renumbered_offset(offset, random))
 }
 
 fn to_place(group: u64, id: u64) -> Place {

@@ -30,8 +30,6 @@ pub struct Scan {
     pub group: GroupId,
     /// Its share of the stored size of the object.
     pub bytes: u64,
-    /// The memory that stays in use while its records are kept.
-    pub memory_bytes: u64,
     /// Its undamaged blocks.
     pub pieces: Vec<Piece>,
     /// Its damage.
@@ -154,9 +152,7 @@ impl Cursor {
         }
         let bytes = self.bytes_left - self.bytes_left * self.blocks_left() / blocks_before.max(1);
         self.bytes_left -= bytes;
-        // A single block that did not shrink keeps the whole object in memory.
-        let memory_bytes = bytes + decoded_bytes;
-        Scan { group: self.id.group, bytes, memory_bytes, pieces, damages: std::mem::take(&mut self.damages) }
+        Scan { group: self.id.group, bytes, pieces, damages: std::mem::take(&mut self.damages) }
     }
 }
 

@@ -3,8 +3,10 @@
 mod compressed;
 mod extract;
 mod forks;
+mod patience;
 mod points;
 mod random;
+mod resume;
 mod temporary;
 mod timers;
 
@@ -24,11 +26,13 @@ use ursula_common::verb::{
 use ursula_common::{ClusterId, ContentType, GroupId, Millis, NodeId, Offset, Record, StreamId, StreamKey};
 use ursula_stream_core::{Answer, Command, Destination, Effect, State};
 
-use super::{Backup, Copier, ImportTarget, Plan, Scan, Tracker};
+use super::copy::{Copier, CopyOptions};
+use super::{Backup, ImportTarget, Plan, Scan, Tracker};
 
 const OLD: ClusterId = ClusterId(1);
 const NEW: ClusterId = ClusterId(2);
 const NOW: Millis = Millis(1_700_000_000_000);
+const STAGE_BYTES: u64 = 4 << 20;
 
 /// Two groups of streams, their bytes, and the store with their packs.
 struct Old {
@@ -252,26 +256,20 @@ async fn texts(store: &Arc<dyn Store>, backup: &Backup) -> BTreeMap<StreamKey, B
 
 /// Restores a backup into a new cluster with one group.
 async fn restored(old: &Old, backup: &Backup) -> (Arc<dyn Store>, State, Plan) {
-    restored_by(old, backup, Plan::new(backup, &BTreeSet::new(), &target()).expect("a plan")).await
+    restored_by(old, Plan::new(backup, &BTreeSet::new(), &target()).expect("a plan")).await
 }
 
-async fn restored_by(old: &Old, backup: &Backup, plan: Plan) -> (Arc<dyn Store>, State, Plan) {
+async fn restored_by(old: &Old, plan: Plan) -> (Arc<dyn Store>, State, Plan) {
     let mut group = State::new(GroupId(1), 1);
     let mut apply = |op| group.apply(Command { at: NOW, origin: None, op }, &mut Vec::new()).expect("applied");
     let run = ImportRun { import: plan.import().expect("read"), attempt: 1 };
     assert_eq!(apply(Op::BeginImport(run)), Answer::Done(Ok(Reply::ImportBegun { newest: None, pack_times: false })));
     let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
     let begun = ImportTarget { newest: None, version: plan.pack_version() };
-    let mut copier = Copier::new(store.clone(), &plan, BTreeMap::from([(GroupId(1), begun)]), old.now);
-    let (mut tracker, mut objects) = (Tracker::default(), Scan::all(&old.store, backup));
-    while let Some(scan) = objects.next().await {
-        let scan = scan.expect("it can be read");
-        for piece in scan.pieces.into_iter().filter_map(|piece| tracker.take(backup, scan.group, piece).expect("read"))
-        {
-            copier.take(scan.group, piece).expect("read");
-        }
-        copier.after_part(scan.memory_bytes).await.expect("stored");
-    }
+    let options = CopyOptions { now: old.now, rewind: None, stage_bytes: STAGE_BYTES };
+    let mut copier = Copier::begin(store.clone(), &plan, &[(GroupId(1), begun)].into(), options).await.expect("read");
+    copier.copy(&old.store, |_| ()).await.expect("copied");
+    assert_eq!(copier.damaged_streams().expect("read"), None);
     copier.finish().await.expect("stored");
     for (packs, records) in copier.steps(GroupId(1)).map(|step| step.expect("read")) {
         let done = apply(Op::Import(Box::new(Import { run, packs, records })));
@@ -280,6 +278,7 @@ async fn restored_by(old: &Old, backup: &Backup, plan: Plan) -> (Arc<dyn Store>,
     let end = EndImport { run, streams: plan.streams() as u64, next_stream: plan.next_stream };
     assert_eq!(apply(Op::EndImport(end)), Answer::Done(Ok(Reply::Done)));
     group.read(|state| state.check()).expect("read");
+    drop(copier);
     (store, group, plan)
 }
 

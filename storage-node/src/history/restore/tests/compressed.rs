@@ -4,7 +4,6 @@ use ursula_cold::pack::Pack;
 use ursula_common::FeatureLevel;
 
 use super::*;
-use crate::history::restore::copy::ROUND_BYTES;
 use crate::history::restore::scan::PART_BYTES;
 
 const RECORD_BYTES: u64 = 256 << 10;
@@ -38,28 +37,26 @@ async fn an_object_is_decoded_in_small_parts_that_each_show_progress() {
     let parts = parts(&old, &backup).await;
     for part in &parts {
         let payload: u64 = part.pieces.iter().map(|piece| piece.end.0 - piece.start.0).sum();
-        assert!(payload <= PART_BYTES + RECORD_BYTES && payload <= part.memory_bytes, "{payload} bytes");
+        assert!(payload <= PART_BYTES + RECORD_BYTES, "{payload} bytes");
         assert!(part.bytes > 0);
     }
     assert_eq!(parts.iter().map(|part| part.bytes).sum::<u64>(), backup.bytes());
 }
 
 #[tokio::test]
-async fn a_copy_has_bounded_rounds_and_the_format_of_the_new_cluster() {
+async fn a_copy_has_bounded_memory_and_the_format_of_the_new_cluster() {
     let (old, backup) = shrunk().await;
     let written = old.records.values().flatten().map(|(_, record)| record.clone()).collect::<Vec<_>>();
     for (feature_level, version) in [(FeatureLevel(2), Version::V2), (FeatureLevel::UPKEEP, Version::V3)] {
         let plan = Plan::new(&backup, &BTreeSet::new(), &Cluster { feature_level, ..target() }).expect("a plan");
         assert_eq!(plan.expanded_bytes(), (version == Version::V2).then_some(RECORDS * RECORD_BYTES));
-        let (store, ..) = restored_by(&old, &backup, plan).await;
+        let (store, ..) = restored_by(&old, plan).await;
         let copy = Backup::read(&store, NEW, None).await.expect("it is whole");
         assert!(contents(&store, &copy).await[&key("runs")] == written, "other records or times");
         for object in &copy.groups[&GroupId(1)].history.objects {
             let pack = Pack::open(&*store, object.head.id).await.expect("a pack");
-            let rows = pack.all_rows(&*store).await.expect("its rows");
-            let payload: u64 = rows.iter().map(|row| row.end.0 - row.start.0).sum();
             assert_eq!(pack.version(), version);
-            assert!(payload <= ROUND_BYTES + PART_BYTES + RECORD_BYTES, "{payload} bytes were in memory");
+            assert!(pack.bytes() <= STAGE_BYTES + 2 * RECORD_BYTES, "{} bytes were in memory", pack.bytes());
         }
     }
 }
@@ -94,6 +91,10 @@ async fn blocks_after_the_recorded_tail_are_no_gap() {
     old.pack(1 << 30).await;
     backup.groups = Backup::read(&old.store, OLD, None).await.expect("it is whole").groups;
     assert_eq!(contents(&old.store, &backup).await[&key("runs")].len() as u64, RECORDS);
+
+    let (store, ..) = restored(&old, &backup).await;
+    let copy = Backup::read(&store, NEW, None).await.expect("it is whole");
+    assert_eq!(contents(&store, &copy).await[&key("runs")].len() as u64, RECORDS);
 }
 
 #[tokio::test]

@@ -77,7 +77,7 @@ impl Walk {
         let cluster = ClusterId(self.old.cluster.0 * 1000 + u128::from(self.seed));
         let mut plan = Plan::new(&backup, &BTreeSet::new(), &Cluster { id: cluster, ..target() }).expect("a plan");
         plan.renumber();
-        let (store, state, _) = restored_by(&self.old, &backup, plan).await;
+        let (store, state, _) = restored_by(&self.old, plan).await;
         let state = State::decode(state.read(|state| state.encode()).expect("read").into()).expect("a checkpoint");
         let (groups, slots) = ([(GroupId(1), state)].into(), SlotTable::spread(1));
         self.old = Old { cluster, store, groups, records: BTreeMap::new(), slots, now: self.old.now };

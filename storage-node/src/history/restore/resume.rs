@@ -1,0 +1,120 @@
+//! Finds the packs of an earlier attempt with which a copy can continue, and deletes the others. They count in no group, because
+//! none has ended its import. There is no other record of progress.
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ursula_cold::pack::{self, Hash, Link, Pack, PackId, Row, Version, hash};
+use ursula_cold::store::{Store, StoreError};
+use ursula_common::GroupId;
+use ursula_common::packs::PackRef;
+
+use super::blocks::Blocks;
+use super::buffered::BufferedObject;
+use super::{BackupError, ImportTarget, REQUESTS_MAX, decode};
+
+/// A pack with records, which the same copy has written.
+struct Earlier {
+    id: PackId,
+    bytes: u64,
+    prev: Option<Link>,
+    rows: Vec<Row>,
+}
+
+/// What earlier attempts have stored for a group.
+pub(super) struct Leftovers {
+    /// The packs that follow those of the group without a gap.
+    pub(super) kept: Vec<PackRef>,
+    /// All others, in order.
+    pub(super) useless: Vec<PackId>,
+}
+
+/// `on_rows` gets the number and the rows of each pack that is kept, in order.
+pub(super) async fn find_leftovers(
+    store: &dyn Store,
+    group: GroupId,
+    target: ImportTarget,
+    copy_id: u64,
+    mut on_rows: impl FnMut(u64, &[Row]) -> Result<(), BackupError>,
+) -> Result<Leftovers, BackupError> {
+    let mut listed = pack::list(store, &PackId::folder(group)).await?;
+    listed.retain(|(id, _)| target.newest.is_none_or(|newest| id.first > newest.last));
+
+    let mut kept = Vec::new();
+    let mut keep = |Earlier { id, bytes, rows, .. }: Earlier, hash: Hash| {
+        kept.push(PackRef { first: id.first, last: id.last, nonce: id.nonce, bytes, hash });
+        on_rows(id.last, &rows)
+    };
+
+    // Each pack has the hash of the one before.
+    let mut last: Option<Earlier> = None;
+    let examine = |(id, bytes)| async move { unless_damaged(examine(store, id, bytes, target.version, copy_id).await) };
+    let mut examined = stream::iter(listed.clone()).map(examine).buffered(REQUESTS_MAX);
+    while let Some(found) = examined.try_next().await? {
+        let end = last.as_ref().map(|last| last.id).or(target.newest.map(|newest| PackId::of(group, &newest)));
+        let Some(next) = found.filter(|found| found.prev.map(|prev| prev.id) == end) else { continue };
+
+        let link = next.prev;
+        if let Some((before, link)) = last.replace(next).zip(link) {
+            keep(before, link.hash)?;
+        }
+    }
+    if let Some(last) = last
+        && let Some(hash) = unless_damaged(verified_hash(store, &last).await)?
+    {
+        keep(last, hash)?;
+    }
+
+    let is_kept = |id: &PackId| kept.binary_search_by_key(id, |pack| PackId::of(group, pack)).is_ok();
+    let useless = listed.into_iter().map(|(id, _)| id).filter(|id| !is_kept(id)).collect();
+    Ok(Leftovers { kept, useless })
+}
+
+/// Deletes the useless packs of all groups, the newest of each first. Otherwise a group whose copy was finished could remain
+/// beside empty ones, which looks like a backup.
+pub(super) async fn delete_useless(store: &dyn Store, mut of_groups: Vec<Vec<PackId>>) -> Result<(), StoreError> {
+    let newest: Vec<PackId> = of_groups.iter_mut().filter_map(Vec::pop).collect();
+
+    for ids in [newest, of_groups.concat()] {
+        let delete = |id: PackId| async move { store.delete(&id.name()).await };
+        stream::iter(ids).map(delete).buffer_unordered(REQUESTS_MAX).try_collect::<()>().await?;
+    }
+    Ok(())
+}
+
+/// `None` for a pack of another copy, and for one with only the metadata of streams.
+async fn examine(
+    store: &dyn Store,
+    id: PackId,
+    bytes: u64,
+    version: Version,
+    copy_id: u64,
+) -> Result<Option<Earlier>, StoreError> {
+    let pack = Pack::open_sized(store, id, bytes).await?;
+    if pack.version() != version || pack.streams() == 0 {
+        return Ok(None);
+    }
+
+    let metadata = decode(id, pack.records(store).await?)?;
+    if metadata.unfinished_copy != Some(copy_id) {
+        return Ok(None);
+    }
+    Ok(Some(Earlier { id, bytes, prev: pack.head().prev, rows: pack.all_rows(store).await? }))
+}
+
+/// The hash of a pack, if its checksums are right.
+async fn verified_hash(store: &dyn Store, pack: &Earlier) -> Result<Option<Hash>, StoreError> {
+    let name = pack.id.name();
+    let body = store.get(&name, 0..pack.bytes).await?;
+
+    let buffered = BufferedObject::new(name, body.clone());
+    Pack::open_sized(&buffered, pack.id, pack.bytes).await?.records(&buffered).await?;
+    let (_, is_whole) = Blocks::stored(pack.id, body.clone()).await;
+    Ok(is_whole.then(|| hash(&body)))
+}
+
+/// A damaged or missing pack is written again.
+fn unless_damaged<T>(result: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
+    match result {
+        Err(error) if error.defective().is_some() => Ok(None),
+        result => result,
+    }
+}
