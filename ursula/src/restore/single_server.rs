@@ -62,7 +62,8 @@ pub(super) async fn restore(
 
     let mut value = report(&found, &plan, &damages, begun);
     value["data_until"] = json!(newest_pack_time(&found.backup).map(text_of));
-    let text = skipped_text(&plan) + &time_text(&found.backup) + &result_text(&plan, path, flags, begun);
+    let node_id = import.config(path).node_id;
+    let text = skipped_text(&plan) + &time_text(&found.backup) + &result_text(&plan, node_id, path, flags, begun);
     output.result(&text, &value);
     Ok(ExitCode::SUCCESS)
 }
@@ -214,7 +215,7 @@ fn time_text(backup: &Backup) -> String {
     format!("the store has the data up to {}{exception}; later appends are missing\n", text_of(newest))
 }
 
-fn result_text(plan: &Plan, path: &Path, flags: &RestoreFlags, begun: Instant) -> String {
+fn result_text(plan: &Plan, node_id: u64, path: &Path, flags: &RestoreFlags, begun: Instant) -> String {
     let name = path.display();
     let streams = plan.streams();
     if flags.dry_run {
@@ -222,8 +223,12 @@ fn result_text(plan: &Plan, path: &Path, flags: &RestoreFlags, begun: Instant) -
     }
     let seconds = begun.elapsed().as_secs_f64();
     let store = &flags.store;
+
+    // The directory has the id of the old node, so that the old settings fit.
+    let has_default_id = node_id == NodeConfig::default().node_id;
+    let variable = if has_default_id { String::new() } else { format!("URSULA_DEV_NODE='{{node_id={node_id}}}' ") };
     format!(
         "restored {streams} streams with new offsets, {seconds:.1} s in all\n\
-         start the server with `ursula dev --data-dir {name} --store {store}` and its other settings"
+         start the server with `{variable}ursula dev --data-dir {name} --store {store}` and its other settings"
     )
 }

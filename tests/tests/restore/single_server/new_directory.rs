@@ -320,3 +320,28 @@ fn the_advice_for_a_server_without_a_store_works() {
     machine.serve(quoted(&error, "ursula dev")).stop();
     machine.follow(&error, "");
 }
+
+#[test]
+#[ignore = "slow"]
+fn the_printed_command_has_the_id_of_the_old_node() {
+    let machine = Machine::new();
+    let serve = |line: &str| {
+        let (variable, line) = line.split_once(' ').expect("a variable and a command");
+        let (name, value) = variable.split_once('=').expect("a value");
+        let listen = "--listen 127.0.0.1:0 --operations-listen 127.0.0.1:0 --node-operations-listen 127.0.0.1:0";
+        let mut command = machine.command(&format!("{line} {listen}"));
+        command.env(name, value.trim_matches('\''));
+
+        let process = Process::spawn("ursula dev", command);
+        let url = process.line_with("serves streams on ").rsplit(' ').next().expect("a URL").to_owned();
+        Dev { process, url }
+    };
+
+    let old = serve("URSULA_DEV_NODE='{node_id=4}' ursula dev --data-dir data --store local");
+    accepted(&mut old.connect(), "PUT", "/default/chat", &[TEXT], "hello");
+    old.stop();
+
+    let said = machine.run(&machine.restore_in_guide()).expect("a restore");
+    let new = serve(said.split('`').nth(1).expect("a command"));
+    assert_eq!(accepted(&mut new.connect(), "GET", "/default/chat?offset=-1", &[], "").text(), "hello");
+}
