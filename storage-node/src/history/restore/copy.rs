@@ -88,6 +88,11 @@ impl Copied {
     }
 }
 
+/// The offsets of a stream that are not copied yet.
+fn lacking(route: &Route, copied: Option<Copied>) -> Range<Offset> {
+    copied.map_or(route.offsets.start, |copied| copied.end)..route.offsets.end
+}
+
 impl<'a> Copier<'a> {
     /// Begins to copy to groups that import, after what an earlier attempt of the same copy has stored.
     pub(super) async fn begin(
@@ -167,7 +172,7 @@ impl<'a> Copier<'a> {
     fn lacks_any(&self, group: GroupId, rows: &[Row]) -> io::Result<bool> {
         for row in rows {
             let Some(route) = self.route((group, row.stream))? else { continue };
-            let lacking = self.lacking(&route)?;
+            let lacking = lacking(&route, Copied::of(&self.copied, route.to)?);
             if !lacking.is_empty() && route.translate(row.end) > lacking.start {
                 return Ok(true);
             }
@@ -180,25 +185,19 @@ impl<'a> Copier<'a> {
         Ok(self.plan.route(old)?.filter(|route| self.groups.contains_key(&route.to.0)))
     }
 
-    /// The offsets of a stream that are not copied yet.
-    fn lacking(&self, route: &Route) -> io::Result<Range<Offset>> {
-        let copied = Copied::of(&self.copied, route.to)?;
-        Ok(copied.map_or(route.offsets.start, |copied| copied.end)..route.offsets.end)
-    }
-
     /// Adds a block to the next pack of its new group, if it continues its stream.
     async fn take(&mut self, source: PackId, stored: StoredBlock) -> Result<(), BackupError> {
         let Some(route) = self.route((source.group, stored.stream))? else { return Ok(()) };
         let (group, stream) = route.to;
         let (start, end) = (route.translate(stored.block.start), route.translate(stored.end));
 
-        let lacking = self.lacking(&route)?;
+        let copied = Copied::of(&self.copied, route.to)?;
+        let lacking = lacking(&route, copied);
         if lacking.is_empty() || !(start..end).contains(&lacking.start) {
             return Ok(());
         }
 
         // A stream may be trimmed within a record, so it begins with a whole block. A pack can have records after the tail.
-        let copied = Copied::of(&self.copied, route.to)?;
         let wanted = copied.map_or(start, |copied| copied.end)..end.min(lacking.end);
         let pack = copied.map_or(0, |copied| copied.pack);
         Copied { end: wanted.end, pack }.note(&self.copied, route.to)?;
@@ -265,7 +264,7 @@ impl<'a> Copier<'a> {
             let old = old?;
             let Some(route) = self.route(old)? else { continue };
 
-            if !self.lacking(&route)?.is_empty() {
+            if !lacking(&route, Copied::of(&self.copied, route.to)?).is_empty() {
                 count += 1;
                 first = first.or(Some(old));
             }
