@@ -2275,6 +2275,9 @@ components:
       properties:
         id: { type: string }
         status: { enum: [pending, done], description: "`done`: no file of a node and no object has the data." }
+        store_keeps_versions:
+          const: true
+          description: The object store keeps versions of deleted objects, which have the data until they expire.
         requested_at: { type: string, format: date-time }
         deadline: { type: string, format: date-time }
         streams: { type: integer, description: How many streams were removed. Only in the response to the request. }

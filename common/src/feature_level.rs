@@ -18,6 +18,8 @@ impl FeatureLevel {
     pub const UPKEEP: FeatureLevel = FeatureLevel(3);
     /// Groups record how far their time is ahead of the clocks.
     pub const CLOCKS: FeatureLevel = FeatureLevel(4);
+    /// Groups have an index of garbage, and packs only the buckets that they need. The same level as [`FeatureLevel::CLOCKS`].
+    pub const GARBAGE: FeatureLevel = FeatureLevel(4);
     /// The level of this build.
     pub const LATEST: FeatureLevel = FeatureLevel::CLOCKS;
 }

@@ -19,10 +19,13 @@ use bytes::Bytes;
 
 use crate::cluster::ClusterOp;
 use crate::packs::PackRef;
-use crate::{AttributePatch, Attributes, BucketName, ContentType, Error, Millis, Offset, SagaId, StreamId, StreamKey};
+use crate::{
+    AttributePatch, Attributes, BucketName, ContentType, Error, Fingerprints, Millis, Offset, SagaId, StreamId,
+    StreamKey,
+};
 
 pub use bucket::{BucketChange, BucketLimits, BucketSettings, ConfigureBucket};
-pub use erase::{EraseUnchanged, Incarnation, PurgeStep};
+pub use erase::{EraseUnchanged, GarbageStep, Incarnation, MarkErasure, PurgeStep};
 pub use find::{ListEntry, ListOrder, ListPart, ListPosition, Sieve};
 pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
 pub use info::{ReadFrom, StreamInfo};
@@ -63,6 +66,12 @@ pub enum Op {
     RequestPurge,
     /// Records the progress of a purge. Proposed by the leader to its own group.
     Purge(PurgeStep),
+    /// Like [`Op::RequestPurge`], but the object store only has to lose the removed streams with these names.
+    RequestErasure(Fingerprints),
+    /// Like [`PurgeStep::MarkWithStore`], for the streams with some names. Proposed by the leader to its own group.
+    MarkErasure(MarkErasure),
+    /// Changes the index of garbage, and begins it if the group has none.
+    Garbage(GarbageStep),
     /// Removes the beginning of a stream.
     Trim(Trim),
     /// Makes an upload the snapshot of a stream.

@@ -31,7 +31,7 @@ pub use bucket::{
     BucketChange, BucketConfig, BucketLimits, BucketSettings, BucketStep, ConfigureBucket, Limit, decode_settings,
     encode_settings,
 };
-pub use erase::{EraseUnchanged, Incarnation, PurgeStep};
+pub use erase::{EraseUnchanged, GarbageStep, Incarnation, MarkErasure, PurgeStep, RequestErasure};
 use field::{Field, fields, message};
 pub use op::{Kind, Op};
 pub use quota::{Allotment, AskAllotment, CollectAllotment, SetAllotment, decode_quota, encode_quota};

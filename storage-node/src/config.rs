@@ -150,7 +150,7 @@ cluster_settings! {
         store_reads_max | store_gets_max: usize = 64, flag "STORE_READS_MAX";
         /// Compaction merges small objects into objects of this size, 1 MiB to 512 MiB.
         ///
-        /// One compaction runs at a time in a node. It needs twice this memory.
+        /// A merge needs twice this memory. A node runs one at a time, or up to 8 for erasures.
         store_object_bytes: u64 = limits::store_object_bytes(), default "a 32nd of the memory, 8 to 64 MiB", flag "BYTES";
         /// Grace period before a replaced object is deleted.
         ///

@@ -1,5 +1,7 @@
 //! What a node does with the object store: requests, merges and restores. Knows neither Raft nor a running group.
 
+mod blocks;
+mod buffered;
 pub(crate) mod compaction;
 pub(crate) mod garbage;
 pub(crate) mod object_store;

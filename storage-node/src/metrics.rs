@@ -158,6 +158,8 @@ ursula_common::metrics! {
             "Deleted and trimmed bytes in these objects";
         pub(crate) garbage_age_seconds: Gauge = "ursula_node_store_garbage_age_seconds",
             "Time since this leader found the oldest of these objects; limit gc_deadline_ms";
+        pub(crate) garbage_entries: Gauge = "ursula_node_store_garbage_index_entries",
+            "Entries in the indexes of garbage of all replicas; from 65536 in a group, deleted streams share entries";
         pub(crate) store_replaced: Gauge = "ursula_node_store_replaced",
             "Replaced objects that wait for deletion, of groups led here; limit 262144 per group";
     }

@@ -69,12 +69,21 @@ impl Server {
 
     /// Like [`Server::dev_with`], without waiting until it is ready.
     pub fn start_dev(flags: &[&str]) -> Server {
+        Server::spawn_dev(flags, DEV_GROUPS)
+    }
+
+    /// Like [`Server::dev_with`], with all streams in one group.
+    pub fn dev_with_one_group(flags: &[&str]) -> Server {
+        Server::spawn_dev(flags, (DEV_GROUPS.0, "{groups=1}")).wait_until_ready()
+    }
+
+    fn spawn_dev(flags: &[&str], groups: (&str, &str)) -> Server {
         let listen = ["--listen", "--operations-listen", "--node-operations-listen"];
         let mut args = vec!["dev"];
         args.extend(listen.into_iter().flat_map(|flag| [flag, "127.0.0.1:0"]));
         args.extend(unless_given(flags, "--long-poll-timeout-ms", LONG_POLL_TIMEOUT_MS));
         args.extend(flags);
-        let process = Process::start("ursula", &args, &[DEV_GROUPS]);
+        let process = Process::start("ursula", &args, &[groups]);
         let base_url = word_after(&process.line_with("serves streams on "), "serves streams on ");
         let metrics = process.line_with("Metrics: ");
         // The program prints the file that clients need.

@@ -1,5 +1,6 @@
 //! Offloading to S3 is invisible to the clients of a cluster.
 
+mod garbage;
 mod internal_streams;
 mod old_chats;
 mod unreadable;

@@ -1,5 +1,6 @@
 //! All nodes are lost. A new cluster with other nodes and groups restores everything that was offloaded.
 
+mod ahead;
 mod interrupted;
 mod offsets;
 mod planned;

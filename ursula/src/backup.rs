@@ -1,6 +1,8 @@
 //! `ursula backup verify`: reads everything that a cluster has stored in an object store, and reports what can be restored.
 //! `ursula restore` begins with the same steps.
 
+mod accept_loss;
+
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::process::ExitCode;
@@ -47,6 +49,8 @@ enum BackupCommand {
         #[arg(long, value_enum, default_value_t = Format::Text)]
         output: Format,
     },
+    /// Give up the bytes of damaged objects that cannot be repaired. Readers are told of the gaps, and all other events stay.
+    AcceptLoss(accept_loss::AcceptLossFlags),
 }
 
 /// The flags that name the data to read.
@@ -168,6 +172,11 @@ impl Source {
 impl Found {
     /// Reads the bytes of streams, too. Returns the damage, and what streams lose by it.
     pub(crate) async fn scan(&self, output: &Output) -> Result<(Vec<Damage>, Vec<MissingBytes>), Failure> {
+        let (damages, tracker) = self.track(output).await?;
+        Ok((damages, tracker.finish(&self.backup).map_err(failed)?))
+    }
+
+    async fn track(&self, output: &Output) -> Result<(Vec<Damage>, Tracker), Failure> {
         let mut objects = Scan::all(&self.store, &self.backup);
         let (mut tracker, mut damages) = (Tracker::default(), self.backup.damages.clone());
         let mut progress = Progress::new("read", self.backup.bytes());
@@ -181,20 +190,28 @@ impl Found {
             }
             progress.add(bytes, |line| output.progress(line));
         }
-        Ok((damages, tracker.finish(&self.backup).map_err(failed)?))
+        Ok((damages, tracker))
     }
 }
 
 /// Runs a command. The exit code is 0 if nothing is damaged, else 1.
 pub(crate) fn run(arguments: &BackupArguments) -> ExitCode {
-    let BackupCommand::Verify { from, output } = &arguments.command;
-    on_runtime(*output, async |output| verify(from, output).await)
+    match &arguments.command {
+        BackupCommand::Verify { from, output } => on_runtime(*output, async |output| verify(from, output).await),
+        BackupCommand::AcceptLoss(flags) => {
+            on_runtime(flags.output, async |output| accept_loss::run(flags, output).await)
+        }
+    }
 }
 
 async fn verify(from: &Source, output: &Output) -> Result<ExitCode, Failure> {
     let found = from.read(output, PATIENCE).await?;
-    let (damages, lost) = found.scan(output).await?;
+    let (damages, tracker) = found.track(output).await?;
+    let accepted = tracker.accepted(&found.backup).map_err(failed)?;
+    let lost = tracker.finish(&found.backup).map_err(failed)?;
+
     let mut text = groups_text(&found.backup);
+    text.extend(damages_text(&[], &accepted).lines().map(|line| format!("{line}, which was accepted\n")));
     text += &damages_text(&damages, &lost);
     let value = json!({
         "cluster": found.backup.cluster.to_string(),
@@ -203,6 +220,7 @@ async fn verify(from: &Source, output: &Output) -> Result<ExitCode, Failure> {
         "groups": groups_json(&found.backup),
         "damages": damages.iter().map(damage_json).collect::<Vec<_>>(),
         "lost": lost.iter().map(lost_json).collect::<Vec<_>>(),
+        "accepted_losses": accepted.iter().map(lost_json).collect::<Vec<_>>(),
     });
     let whole = damages.is_empty() && lost.is_empty();
     text += &match whole {

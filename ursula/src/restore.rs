@@ -1,6 +1,7 @@
 //! `ursula restore`: imports the streams of a cluster from its object store into a new cluster with another store. The old
 //! store is only read. Each step can be repeated, so an interrupted run continues when it is started again.
 
+mod ahead;
 mod data_dir;
 mod guide;
 mod single_server;
@@ -74,6 +75,9 @@ pub(crate) struct RestoreFlags {
     /// After `ursula cluster stop-writes`: keep the offsets of all streams. Only if no cluster has accepted writes since.
     #[arg(long, conflicts_with_all = ["at", "without_damaged"])]
     keep_offsets: bool,
+    /// Copy while the old cluster or server still runs, follow its changes, and finish when it stops its writes. Keeps all offsets.
+    #[arg(long, conflicts_with_all = ["at", "without_damaged", "to_data_dir"])]
+    ahead: bool,
     /// Give up if nodes or an object store fail for this time.
     #[arg(long, value_name = "SECONDS", default_value_t = PATIENCE.as_secs())]
     timeout: u64,
@@ -90,10 +94,13 @@ pub(crate) fn run(flags: &RestoreFlags) -> ExitCode {
             return single_server::restore(dir, flags, output, begun).await;
         }
         if let Some(dir) = &flags.from_data_dir {
-            return data_dir::move_server(dir, flags, output, begun).await;
+            return Box::pin(data_dir::move_server(dir, flags, output, begun)).await;
         }
         let found = flags.from.read(output, flags.patience()).await?;
         let _locked = data_dir::check_around(&flags.from, &found.backup)?;
+        if flags.ahead && !flags.dry_run {
+            return ahead::move_cluster(found, flags, &flags.guide(output), begun).await;
+        }
         restore(&found, flags, output, begun).await
     })
 }
@@ -104,14 +111,19 @@ impl RestoreFlags {
         Ok(Worker::new(output, self.tls.dialer()?, self.dry_run, self.patience()))
     }
 
+    fn guide<'a>(&self, output: &'a Output) -> OutputGuide<'a> {
+        OutputGuide { output, patience: self.patience() }
+    }
+
     fn patience(&self) -> Duration {
         Duration::from_secs(self.timeout)
     }
 }
 
 async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: Instant) -> Result<ExitCode, Failure> {
-    let keeps_offsets = flags.keep_offsets || flags.from_data_dir.is_some();
-    if let Some((group, _)) = found.backup.groups.iter().find(|(_, cut)| keeps_offsets && !cut.writes_stopped) {
+    let keeps_offsets = flags.keep_offsets || flags.from_data_dir.is_some() || flags.ahead;
+    let needs_stop = keeps_offsets && !flags.ahead;
+    if let Some((group, _)) = found.backup.groups.iter().find(|(_, cut)| needs_stop && !cut.writes_stopped) {
         return Err(Failure::refused(format!(
             "group {group} accepted writes when its newest pack was made, so later records may be lost: run `ursula cluster \
              stop-writes` in the old cluster, or omit --keep-offsets. --from-data-dir moves `ursula dev` with its offsets"
@@ -119,8 +131,10 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
     }
     let (damages, damaged) = accepted_damage(found, flags, output).await?;
     let worker = flags.worker(output)?;
-    let needs = Needs { level_of_buckets: found.backup.level_of_buckets(), timers: found.backup.pending_timers };
-    let (view, target) = new_cluster(&worker, flags, found.backup.cluster, needs).await?;
+    let (view, target) = new_cluster(&worker, flags, found.backup.cluster, Needs::of(&found.backup)).await?;
+    if flags.ahead {
+        ahead::check_level(&view)?;
+    }
     wait_for_clocks(&worker, &view, &found.backup).await?;
     let mut plan = Plan::new(&found.backup, &damaged, &view.cluster).map_err(failed)?;
     if !keeps_offsets {
@@ -133,24 +147,42 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
             mebibytes(bytes)
         ));
     }
-    let mut text = groups_text(&found.backup) + &damages_text(&damages, &[]) + &skipped_text(&plan);
+    let mut text = plan_text(&found.backup, &plan, &damages);
     let (streams, groups) = (plan.streams(), plan.groups.len());
     let node = client(&worker.dialer, &flags.address).map_err(Failure::refused)?;
-    let guide = OutputGuide { output, patience: flags.patience() };
+    let guide = flags.guide(output);
     let memory_bytes = copy_memory_bytes();
     let restore = Restore { guide: &guide, node, from: &found.store, backup: &found.backup, plan: &plan, memory_bytes };
     if flags.dry_run {
         text += &format!("would restore {streams} streams into {groups} groups of cluster {}", view.cluster.id);
-        output.result(&text, &report(found, &plan, &damages, begun));
+        output.result(&text, &report(&found.backup, &plan, &damages, begun));
         return Ok(ExitCode::SUCCESS);
     }
     output.progress(text.trim_end());
-    let done = restore.work(target, &SystemClock).await.map_err(with_advice)?;
-    let value = report(found, &plan, &damages, begun);
+    let is_new = restore.work(target, &SystemClock).await.map_err(with_advice)?;
+    Ok(show_result(output, &found.backup, &plan, &damages, is_new, begun))
+}
+
+fn plan_text(backup: &Backup, plan: &Plan, damages: &[Damage]) -> String {
+    groups_text(backup) + &damages_text(damages, &[]) + &skipped_text(plan)
+}
+
+/// `is_new` is false if an earlier run had completed.
+fn show_result(
+    output: &Output,
+    backup: &Backup,
+    plan: &Plan,
+    damages: &[Damage],
+    is_new: bool,
+    begun: Instant,
+) -> ExitCode {
+    let (streams, groups) = (plan.streams(), plan.groups.len());
     let seconds = begun.elapsed().as_secs_f64();
-    let verb = if done { "restored" } else { "already restored before:" };
-    output.result(&format!("{verb} {streams} streams in {groups} groups, {seconds:.1} s in all"), &value);
-    Ok(ExitCode::SUCCESS)
+    let verb = if is_new { "restored" } else { "already restored before:" };
+
+    let text = format!("{verb} {streams} streams in {groups} groups, {seconds:.1} s in all");
+    output.result(&text, &report(backup, plan, damages, begun));
+    ExitCode::SUCCESS
 }
 
 fn with_advice(mut failure: Failure) -> Failure {
@@ -188,6 +220,10 @@ struct Needs {
 }
 
 impl Needs {
+    fn of(backup: &Backup) -> Needs {
+        Needs { level_of_buckets: backup.level_of_buckets(), timers: backup.pending_timers }
+    }
+
     fn check(&self, level: FeatureLevel) -> Result<(), Failure> {
         let problem = if level < self.level_of_buckets {
             format!("the settings of a bucket need feature level {}", self.level_of_buckets.0)
@@ -280,11 +316,11 @@ async fn look_with_level(worker: &Worker<'_>, address: &str) -> Result<View, Fai
 }
 
 /// The result as JSON.
-fn report(found: &Found, plan: &Plan, damages: &[Damage], begun: Instant) -> Value {
+fn report(backup: &Backup, plan: &Plan, damages: &[Damage], begun: Instant) -> Value {
     json!({
-        "from": found.backup.cluster.to_string(),
+        "from": backup.cluster.to_string(),
         "to": plan.cluster.to_string(),
-        "groups": groups_json(&found.backup),
+        "groups": groups_json(backup),
         "damages": damages.iter().map(damage_json).collect::<Vec<_>>(),
         "streams": plan.streams(),
         "left_out": plan.skipped.iter().map(skipped_json).collect::<Vec<_>>(),

@@ -1,6 +1,6 @@
 //! Undeleting and erasing streams, and the purges that remove erased data from files and objects.
 
-use crate::{Millis, Offset, StreamId, StreamKey};
+use crate::{Fingerprints, Millis, Offset, PackSet, StreamId, StreamKey};
 
 /// One of the streams that have or had a name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +30,8 @@ pub enum PurgeStep {
     Begin,
     /// Ends this purge (meta group).
     End(Millis),
+    /// Like [`PurgeStep::End`], and the object store was seen to keep versions of deleted objects.
+    EndWithVersions(Millis),
     /// Drops the names of removed forks. The state has nothing of removed streams from here on.
     Mark(Millis),
     /// Like [`PurgeStep::Mark`], and the object store must be purged, too.
@@ -38,4 +40,29 @@ pub enum PurgeStep {
     Rewritten(Millis),
     /// These objects are deleted.
     Deleted(Millis),
+}
+
+/// The mark of a purge that erases only some names from the object store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MarkErasure {
+    /// The number of the purge.
+    pub purge: Millis,
+    /// The names.
+    pub erased: Fingerprints,
+}
+
+/// A change of the index of garbage.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum GarbageStep {
+    /// These packs may have garbage of any stream. Sent by the leader, or by `ursula restore`.
+    Suspect(PackSet),
+    /// Moves the entries of the erased names to the running purge.
+    Select,
+    /// Ends a round of garbage collection.
+    EndRound {
+        /// The number of rounds that had ended when it began.
+        round: u64,
+        /// The packs that may still have garbage from before its beginning.
+        left: PackSet,
+    },
 }

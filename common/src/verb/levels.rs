@@ -1,6 +1,6 @@
 //! The feature level that each op needs.
 
-use super::{Lifetime, Op};
+use super::{Lifetime, Op, PurgeStep};
 use crate::FeatureLevel;
 
 impl Op {
@@ -9,6 +9,8 @@ impl Op {
         match self {
             Op::Cluster(op) => op.change.feature_level(),
             Op::RecordClock(_) => FeatureLevel::CLOCKS,
+            Op::RequestErasure(_) | Op::MarkErasure(_) | Op::Garbage(_) => FeatureLevel::GARBAGE,
+            Op::Purge(PurgeStep::EndWithVersions(_)) => FeatureLevel::GARBAGE,
             Op::Upkeep(_) | Op::EraseUnchanged(_) => FeatureLevel::UPKEEP,
             Op::ChangeTimer(_) | Op::FireTimer(_) => FeatureLevel::UPKEEP,
             Op::Create(create) if create.lifetime == Lifetime::NoDefault => FeatureLevel::UPKEEP,

@@ -4,7 +4,7 @@ use prost::Message;
 
 use super::Key;
 use super::field::{fields, message};
-use crate::{Millis, StreamKind, verb};
+use crate::{Fingerprints, Millis, PackSet, StreamKind, verb};
 
 message! {
     Incarnation = verb::Incarnation {
@@ -32,8 +32,39 @@ pub struct PurgeStep {
     pub purge: u64,
 }
 
+/// The message for [`verb::Op::RequestErasure`].
+#[derive(Clone, PartialEq, Message)]
+pub struct RequestErasure {
+    /// See [`Fingerprints::encode`].
+    #[prost(uint32, repeated, tag = 1)]
+    pub erased: Vec<u32>,
+}
+
+message! {
+    MarkErasure = verb::MarkErasure {
+        purge: u64 = 1 (uint64),
+        erased: Vec<u32> = 2 (uint32, repeated),
+    }
+}
+
+/// The message for [`verb::GarbageStep`].
+#[derive(Clone, PartialEq, Message)]
+pub struct GarbageStep {
+    /// The number of the step.
+    #[prost(uint32, tag = 1)]
+    pub step: u32,
+    /// See [`PackSet::encode`].
+    #[prost(uint64, repeated, tag = 2)]
+    pub packs: Vec<u64>,
+    /// The number of a round.
+    #[prost(uint64, tag = 3)]
+    pub round: u64,
+}
+
 fields! {
     verb::PurgeStep as PurgeStep: step_into_wire, step_from_wire;
+    verb::GarbageStep as GarbageStep: garbage_into_wire, garbage_from_wire;
+    Fingerprints as Vec<u32>: |erased| erased.encode(), |numbers| Fingerprints::decode(&numbers);
 }
 
 fn step_into_wire(step: verb::PurgeStep) -> PurgeStep {
@@ -44,6 +75,7 @@ fn step_into_wire(step: verb::PurgeStep) -> PurgeStep {
         verb::PurgeStep::MarkWithStore(purge) => (4, purge),
         verb::PurgeStep::Rewritten(purge) => (5, purge),
         verb::PurgeStep::Deleted(purge) => (6, purge),
+        verb::PurgeStep::EndWithVersions(purge) => (7, purge),
     };
     PurgeStep { step, purge }
 }
@@ -56,6 +88,26 @@ fn step_from_wire(PurgeStep { step, purge }: PurgeStep) -> Option<verb::PurgeSte
         (4, purge) => verb::PurgeStep::MarkWithStore(purge),
         (5, purge) => verb::PurgeStep::Rewritten(purge),
         (6, purge) => verb::PurgeStep::Deleted(purge),
+        (7, purge) => verb::PurgeStep::EndWithVersions(purge),
+        _ => return None,
+    })
+}
+
+fn garbage_into_wire(step: verb::GarbageStep) -> GarbageStep {
+    let empty = GarbageStep::default();
+    match step {
+        verb::GarbageStep::Suspect(packs) => GarbageStep { step: 1, packs: packs.encode(), ..empty },
+        verb::GarbageStep::Select => GarbageStep { step: 2, ..empty },
+        verb::GarbageStep::EndRound { round, left } => GarbageStep { step: 3, packs: left.encode(), round },
+    }
+}
+
+fn garbage_from_wire(GarbageStep { step, packs, round }: GarbageStep) -> Option<verb::GarbageStep> {
+    let packs = PackSet::decode(&packs)?;
+    Some(match step {
+        1 => verb::GarbageStep::Suspect(packs),
+        2 => verb::GarbageStep::Select,
+        3 => verb::GarbageStep::EndRound { round, left: packs },
         _ => return None,
     })
 }

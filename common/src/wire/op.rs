@@ -5,8 +5,8 @@ use prost::{Message, Oneof};
 use super::field::Field;
 use super::{
     AcquireFork, AnyKey, Append, AskAllotment, BucketConfig, BucketStep, CollectAllotment, ConfigureBucket, Create,
-    Empty, EraseUnchanged, ForkRef, Incarnation, PatchAttributes, PurgeStep, SagaStep, SetAllotment, Trim, cluster,
-    decode_quota, encode_quota, import, packs, snapshot, timer,
+    Empty, EraseUnchanged, ForkRef, GarbageStep, Incarnation, MarkErasure, PatchAttributes, PurgeStep, RequestErasure,
+    SagaStep, SetAllotment, Trim, cluster, decode_quota, encode_quota, import, packs, snapshot, timer,
 };
 use crate::verb::{self, Ack};
 use crate::{BucketName, Error, Millis};
@@ -19,8 +19,8 @@ pub struct Op {
     /// Present in every valid op.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 32, 33, 34, 35, 36, 37, 38, 64, 65, \
-                66, 67, 68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96, 97, 98, 99"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 32, 33, 34, 35, 36, 37, 38, 64, \
+                65, 66, 67, 68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96, 97, 98, 99, 100, 101"
     )]
     pub kind: Option<Kind>,
 }
@@ -68,6 +68,8 @@ pub enum Kind {
     EraseUnchanged(EraseUnchanged),
     #[prost(message, boxed, tag = 22)]
     ChangeTimer(Box<timer::ChangeTimer>),
+    #[prost(message, tag = 23)]
+    RequestErasure(RequestErasure),
     #[prost(message, tag = 32)]
     InstallBucket(BucketStep),
     #[prost(message, tag = 33)]
@@ -133,6 +135,10 @@ pub enum Kind {
     FireTimer(timer::FireTimer),
     #[prost(uint64, tag = 99)]
     RecordClock(u64),
+    #[prost(message, tag = 100)]
+    MarkErasure(MarkErasure),
+    #[prost(message, tag = 101)]
+    Garbage(GarbageStep),
 }
 
 impl From<verb::Op> for Op {
@@ -161,6 +167,9 @@ impl From<verb::Op> for Op {
             verb::Op::Upkeep(streams) => Kind::Upkeep(streams.into()),
             verb::Op::RequestPurge => Kind::RequestPurge(Empty {}),
             verb::Op::Purge(step) => Kind::Purge(step.into_wire()),
+            verb::Op::RequestErasure(erased) => Kind::RequestErasure(RequestErasure { erased: erased.into_wire() }),
+            verb::Op::MarkErasure(mark) => Kind::MarkErasure(mark.into_wire()),
+            verb::Op::Garbage(step) => Kind::Garbage(step.into_wire()),
             verb::Op::Touch(key) => Kind::Touch(key.into_wire()),
             verb::Op::Trim(trim) => Kind::Trim(trim.into_wire()),
             verb::Op::PublishSnapshot(publish) => Kind::PublishSnapshot(publish.into_wire()),
@@ -226,6 +235,9 @@ impl TryFrom<Op> for verb::Op {
             Kind::Upkeep(streams) => verb::Op::Upkeep(streams.try_into().map_err(|_| Error::Malformed)?),
             Kind::RequestPurge(Empty {}) => verb::Op::RequestPurge,
             Kind::Purge(step) => verb::Op::Purge(Field::from_wire(step)?),
+            Kind::RequestErasure(RequestErasure { erased }) => verb::Op::RequestErasure(Field::from_wire(erased)?),
+            Kind::MarkErasure(mark) => verb::Op::MarkErasure(Field::from_wire(mark)?),
+            Kind::Garbage(step) => verb::Op::Garbage(Field::from_wire(step)?),
             Kind::Touch(key) => verb::Op::Touch(Field::from_wire(key)?),
             Kind::Trim(trim) => verb::Op::Trim(Field::from_wire(trim)?),
             Kind::PublishSnapshot(publish) => verb::Op::PublishSnapshot(Field::from_wire(publish)?),

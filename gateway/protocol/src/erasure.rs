@@ -154,10 +154,21 @@ pub struct Erased {
     pub next: Option<String>,
 }
 
+/// How far an erasure has come.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Status {
+    /// Whether no file and no current object has the data any more.
+    pub is_done: bool,
+    /// Whether the object store is known to keep versions of deleted objects.
+    pub store_keeps_versions: bool,
+}
+
 #[derive(Serialize)]
 struct Erasure {
     id: String,
     status: &'static str,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    store_keeps_versions: bool,
     requested_at: String,
     deadline: String,
     #[serde(flatten)]
@@ -165,10 +176,11 @@ struct Erasure {
 }
 
 /// The state of an erasure. The response to its request also says what was `erased`.
-pub fn described(id: ErasureId, deadline: Millis, is_done: bool, erased: Option<Erased>) -> Response<Bytes> {
+pub fn described(id: ErasureId, deadline: Millis, status: Status, erased: Option<Erased>) -> Response<Bytes> {
     let body = Erasure {
         id: id.to_string(),
-        status: if is_done { "done" } else { "pending" },
+        status: if status.is_done { "done" } else { "pending" },
+        store_keeps_versions: status.store_keeps_versions,
         requested_at: at::in_seconds(id.number),
         deadline: at::in_seconds(deadline),
         erased,

@@ -7,9 +7,10 @@ use futures_util::future::try_join_all;
 use tokio::time::Instant;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::selection::Part;
-use ursula_common::verb::{Incarnation, StreamInfo};
+use ursula_common::verb::{Incarnation, Op, OpResult, StreamInfo};
 use ursula_common::{
-    BucketName, Condition, Error, FeatureLevel, GroupId, Millis, StreamId, StreamKey, StreamKind, StreamName,
+    BucketName, Condition, Error, FeatureLevel, Fingerprints, GroupId, Millis, StreamId, StreamKey, StreamKind,
+    StreamName,
 };
 use ursula_proto::{from_status, v1};
 
@@ -64,6 +65,8 @@ pub(crate) type StoredPage = (Vec<StoredStream>, Option<StreamName>);
 
 /// How far purges have come. Requests are numbered by their times.
 pub(crate) struct PurgeStatus {
+    /// Whether the object store keeps versions of deleted objects.
+    pub(crate) keeps_versions: bool,
     pub(crate) last: Millis,
     pub(crate) done: Millis,
     pub(crate) deadline: Duration,
@@ -177,8 +180,17 @@ impl Cluster {
                 .await
                 .map_err(|status| from_status(&status))
         };
-        let v1::DescribePurgesReply { last, done, deadline_ms } = self.ask(GroupId::META, ask).await?.into_inner();
-        Ok(PurgeStatus { last: Millis(last), done: Millis(done), deadline: Duration::from_millis(deadline_ms) })
+        let v1::DescribePurgesReply { last, done, deadline_ms, keeps_versions } =
+            self.ask(GroupId::META, ask).await?.into_inner();
+        let deadline = Duration::from_millis(deadline_ms);
+        Ok(PurgeStatus { last: Millis(last), done: Millis(done), deadline, keeps_versions })
+    }
+
+    /// Asks for a purge of the removed streams with these names. Before feature level 4 it is for all names.
+    pub(crate) async fn request_purge(&self, erased: Fingerprints) -> OpResult {
+        let knows_names = self.view(self.deadline()).await?.feature_level >= FeatureLevel::GARBAGE;
+        let op = if knows_names { Op::RequestErasure(erased) } else { Op::RequestPurge };
+        self.submit(&op).await
     }
 
     pub(super) async fn await_level(&self) -> Result<(), Error> {

@@ -10,11 +10,11 @@
 //! exist, because the merged one may lack records that only the newest pack declares unused.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use ursula_common::{ClusterId, GroupId, Millis};
 
 use crate::pack::{self, Hash, Head, Link, Pack, PackId};
@@ -72,48 +72,117 @@ pub(crate) struct Listed {
     pub(crate) head: Result<Head, String>,
 }
 
-/// The chains of all groups of a cluster, optionally up to a time. Counts the objects in `opened_count`.
-///
-/// # Errors
-/// If the store fails. Damage is not an error but a gap.
-pub async fn read(
-    store: &Arc<dyn Store>,
-    cluster: ClusterId,
-    at: Option<Millis>,
-    opened_count: &AtomicU64,
-) -> Result<BTreeMap<GroupId, History>, StoreError> {
-    let folder = Name::parse("packs").expect("invariant: it is a name");
-    let listed = pack::list(&**store, &folder).await?;
-    let open = |(id, bytes): (PackId, u64)| async move {
-        let found = |head| Some(Listed { id, bytes, head });
-        match Pack::open_sized(&**store, id, bytes).await {
-            Ok(pack) => Ok(found(Ok(*pack.head()))),
-            // Deleted since it was listed.
-            Err(StoreError::NotFound(_)) => Ok(None),
-            Err(StoreError::Damaged { reason, .. }) => Ok(found(Err(format!("is damaged: {reason}")))),
-            Err(StoreError::Archived(_)) => Ok(found(Err(ARCHIVED.to_owned()))),
-            Err(StoreError::Unreadable { reason, .. }) => Ok(found(Err(format!("{UNREADABLE}: {reason}")))),
-            Err(error) => Err(error),
+/// The heads of the objects in a store. Objects never change, so each is opened once.
+#[derive(Debug, Clone, Default)]
+pub struct Heads(BTreeMap<GroupId, BTreeMap<PackId, Listed>>);
+
+impl Heads {
+    /// The chains of all groups of a cluster, optionally up to a time. Counts the objects that it opens.
+    ///
+    /// # Errors
+    /// If the store fails. Damage is not an error but a gap.
+    pub async fn read(
+        &mut self,
+        store: &Arc<dyn Store>,
+        cluster: ClusterId,
+        at: Option<Millis>,
+        opened_count: &AtomicU64,
+    ) -> Result<BTreeMap<GroupId, History>, StoreError> {
+        let folder = Name::parse("packs").expect("invariant: it is a name");
+        let listed = pack::list(&**store, &folder).await?;
+
+        let is_listed = |id: &PackId| listed.binary_search_by_key(id, |(id, _)| *id).is_ok();
+        self.0.values_mut().for_each(|known| known.retain(|id, object| object.head.is_ok() && is_listed(id)));
+        self.0.retain(|_, known| !known.is_empty());
+        for object in self.open_unknown(&**store, cluster, listed, opened_count).await? {
+            self.0.entry(object.id.group).or_default().insert(object.id, object);
         }
-    };
-    let mut found: BTreeMap<GroupId, Vec<Listed>> = BTreeMap::new();
-    let mut opened = stream::iter(listed).map(open).buffered(READS_MAX);
-    while let Some(object) = opened.next().await {
-        opened_count.fetch_add(1, Ordering::Relaxed);
-        if let Some(object) = object?.filter(|object| is_relevant(object, cluster)) {
-            found.entry(object.id.group).or_default().push(object);
+
+        let mut histories = BTreeMap::new();
+        for (group, known) in &self.0 {
+            let found = Vec::from_iter(known.values().cloned());
+            let mut history = at.map_or_else(|| History::of(&found), |at| History::until(&found, at));
+            if !history.missing.is_empty() {
+                name_lost_objects(&mut history.missing, &pack::list_marked(&**store, *group).await?, &found);
+            }
+            histories.insert(*group, history);
+        }
+        Ok(histories)
+    }
+
+    /// The chains of those groups that have new packs, which no merge has written. Lists only the newest objects, so the
+    /// chains may have older ones that are deleted. `None` if a chain has a gap.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn read_newest(
+        &mut self,
+        store: &Arc<dyn Store>,
+        cluster: ClusterId,
+        groups: Vec<GroupId>,
+    ) -> Result<Option<BTreeMap<GroupId, History>>, StoreError> {
+        let lists = stream::iter(groups).map(|group| self.list_newest(&**store, group)).buffered(READS_MAX);
+        let listed = lists.try_concat().await?;
+        let opened = self.open_unknown(&**store, cluster, listed, &AtomicU64::default()).await?;
+
+        let mut changed = BTreeSet::new();
+        for object in opened.into_iter().filter(|object| !object.head.as_ref().is_ok_and(|head| head.merged.is_some()))
+        {
+            changed.insert(object.id.group);
+            self.0.entry(object.id.group).or_default().insert(object.id, object);
+        }
+
+        let chain = |group| (group, History::of(&Vec::from_iter(self.0[&group].values().cloned())));
+        let histories: BTreeMap<GroupId, History> = changed.into_iter().map(chain).collect();
+        Ok(histories.values().all(|history| history.missing.is_empty()).then_some(histories))
+    }
+
+    /// The single packs of a group from the newest known number on.
+    async fn list_newest(&self, store: &dyn Store, group: GroupId) -> Result<Vec<(PackId, u64)>, StoreError> {
+        let newest = self.0.get(&group).and_then(|known| known.keys().map(|id| id.last).max()).unwrap_or(1);
+        let mut after = PackId { group, first: newest, last: 0, nonce: 0 }.name();
+        let mut packs = Vec::new();
+
+        loop {
+            let page = store.list(&PackId::folder(group), Some(&after)).await?;
+            let Some(last) = page.last() else { return Ok(packs) };
+            after = last.name.clone();
+
+            let ids = page.iter().filter_map(|object| Some((PackId::parse(&object.name)?, object.bytes)));
+            packs.extend(ids.filter(|(id, _)| id.first == id.last));
         }
     }
 
-    let mut histories = BTreeMap::new();
-    for (group, found) in found {
-        let mut history = at.map_or_else(|| History::of(&found), |at| History::until(&found, at));
-        if !history.missing.is_empty() {
-            name_lost_objects(&mut history.missing, &pack::list_marked(&**store, group).await?, &found);
+    /// Leaves out the objects of other clusters, and those that were deleted since they were listed.
+    async fn open_unknown(
+        &self,
+        store: &dyn Store,
+        cluster: ClusterId,
+        mut listed: Vec<(PackId, u64)>,
+        opened_count: &AtomicU64,
+    ) -> Result<Vec<Listed>, StoreError> {
+        listed.retain(|(id, _)| self.0.get(&id.group).is_none_or(|known| !known.contains_key(id)));
+
+        let mut found = Vec::new();
+        let mut opened = stream::iter(listed).map(|(id, bytes)| open(store, id, bytes)).buffered(READS_MAX);
+        while let Some(object) = opened.try_next().await? {
+            opened_count.fetch_add(1, Ordering::Relaxed);
+            found.extend(object.filter(|object| is_relevant(object, cluster)));
         }
-        histories.insert(group, history);
+        Ok(found)
     }
-    Ok(histories)
+}
+
+async fn open(store: &dyn Store, id: PackId, bytes: u64) -> Result<Option<Listed>, StoreError> {
+    let head = match Pack::open_sized(store, id, bytes).await {
+        Ok(pack) => Ok(*pack.head()),
+        Err(StoreError::NotFound(_)) => return Ok(None),
+        Err(StoreError::Damaged { reason, .. }) => Err(format!("is damaged: {reason}")),
+        Err(StoreError::Archived(_)) => Err(ARCHIVED.to_owned()),
+        Err(StoreError::Unreadable { reason, .. }) => Err(format!("{UNREADABLE}: {reason}")),
+        Err(error) => return Err(error),
+    };
+    Ok(Some(Listed { id, bytes, head }))
 }
 
 /// The next pack names an object that may have been replaced long ago. Only a leader knows its successor, and marks it.

@@ -28,6 +28,8 @@ pub use references::{Continuation, Reference, References, collect_references};
 
 /// The folder of the markers of missing and damaged objects.
 const MARKERS: &str = "damaged/";
+/// The folder of the markers of objects whose loss an operator has accepted.
+const ACCEPTANCES: &str = "accepted/";
 
 /// The identity of an object: its group, the packs that it contains, and a nonce. Packs of a group are numbered from
 /// 1; compaction replaces several packs by one object.
@@ -61,7 +63,12 @@ impl PackId {
 
     /// The name of the object that marks this one as missing or damaged.
     pub fn marker(&self) -> Name {
-        marker(&self.name())
+        marker(MARKERS, &self.name())
+    }
+
+    /// The name of the object by which an operator accepts the loss of this one.
+    pub fn acceptance(&self) -> Name {
+        marker(ACCEPTANCES, &self.name())
     }
 
     /// Parses the name of a pack.
@@ -89,14 +96,26 @@ pub async fn list(store: &dyn Store, folder: &Name) -> Result<Vec<(PackId, u64)>
 /// # Errors
 /// Those of the store.
 pub async fn list_marked(store: &dyn Store, group: GroupId) -> Result<Vec<PackId>, StoreError> {
-    let listed = list_all(store, &marker(&PackId::folder(group))).await?;
-    let id = |name: &Name| PackId::parse(&Name::parse(name.as_str().strip_prefix(MARKERS)?).ok()?);
+    list_markers(store, MARKERS, group).await
+}
+
+/// The packs of a group that have an [acceptance](PackId::acceptance).
+///
+/// # Errors
+/// Those of the store.
+pub async fn list_accepted(store: &dyn Store, group: GroupId) -> Result<Vec<PackId>, StoreError> {
+    list_markers(store, ACCEPTANCES, group).await
+}
+
+async fn list_markers(store: &dyn Store, kind: &str, group: GroupId) -> Result<Vec<PackId>, StoreError> {
+    let listed = list_all(store, &marker(kind, &PackId::folder(group))).await?;
+    let id = |name: &Name| PackId::parse(&Name::parse(name.as_str().strip_prefix(kind)?).ok()?);
     Ok(listed.iter().filter_map(|marker| id(&marker.name)).collect())
 }
 
-/// The name of the marker of an object, or of the markers of a folder.
-fn marker(name: &Name) -> Name {
-    Name::parse(format!("{MARKERS}{name}")).expect("invariant: names of packs are short")
+/// The name of a marker of an object, or of the markers of a folder.
+fn marker(kind: &str, name: &Name) -> Name {
+    Name::parse(format!("{kind}{name}")).expect("invariant: names of packs are short")
 }
 
 impl fmt::Display for PackId {
@@ -202,3 +221,6 @@ pub struct Block {
 /// The payload after which the next record begins a new block. In memory most blocks then fit into 64 KiB. A longer
 /// record has its own block.
 const BLOCK_BYTES: usize = 55 << 10;
+
+/// In the place of the checksum of a gap. That of no bytes would be 0.
+const GAP_CRC: u32 = u32::MAX;

@@ -112,7 +112,7 @@ impl ReadError {
 }
 
 fn is_permanent(error: &StoreError) -> bool {
-    matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. })
+    matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. } | StoreError::Lost(_))
 }
 
 impl From<StoreError> for ReadError {

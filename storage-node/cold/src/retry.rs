@@ -272,6 +272,10 @@ impl Store for RetryingStore {
         Box::pin(async move { self.call(&self.deletions, &self.counters.deletes, 0, || self.inner.delete(name)).await })
     }
 
+    fn keeps_versions(&self) -> bool {
+        self.inner.keeps_versions()
+    }
+
     fn list<'a>(&'a self, folder: &'a Name, after: Option<&'a Name>) -> Answer<'a, Vec<Listed>> {
         Box::pin(
             async move { self.call(&self.reads, &self.counters.lists, 0, || self.inner.list(folder, after)).await },

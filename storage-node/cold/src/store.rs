@@ -71,6 +71,11 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// [`StoreError::Unavailable`] leaves open whether the object is there.
     fn delete<'a>(&'a self, name: &'a Name) -> Answer<'a, ()>;
 
+    /// Whether a deletion has shown that the store keeps versions of deleted objects.
+    fn keeps_versions(&self) -> bool {
+        false
+    }
+
     /// Up to 1,000 objects below a folder with names after `after`, sorted by name. An empty result is the end.
     /// Recent writes can be missing and recent deletions still listed. Not every store sorts; there [`list_all`] is
     /// cheaper.
@@ -264,6 +269,9 @@ pub enum StoreError {
         /// The damage.
         reason: String,
     },
+    /// The object is intact, and has a gap in place of these bytes.
+    #[error("object {0} has a gap, because an operator has accepted the loss of these bytes")]
+    Lost(Name),
 }
 
 impl StoreError {
@@ -283,7 +291,8 @@ impl StoreError {
             | StoreError::Denied(_)
             | StoreError::NoPlace(_)
             | StoreError::Foreign(_)
-            | StoreError::Retained { .. } => None,
+            | StoreError::Retained { .. }
+            | StoreError::Lost(_) => None,
         }
     }
 }

@@ -236,6 +236,9 @@ pub(crate) fn drop(state: &mut State, step: BucketStep, effects: &mut Vec<Effect
         }
         state.buckets.remove(&name);
     }
+    if let Some(index) = state.garbage_index_mut() {
+        index.note_deleted_bucket(&name);
+    }
     state.dropped_buckets.insert(order, name);
     if state.dropped_buckets.len() > DROPPED_MAX {
         state.dropped_buckets.pop_first();

@@ -179,7 +179,7 @@ impl State {
             );
             assert_eq!(offload.turn == 0, offload.changed == 0, "a changed stream is in the queue");
             assert!(
-                offload.turn > 0 || (offload.recorded && offload.end == stream.tail),
+                offload.turn > 0 || (stream.is_recorded() && offload.end == stream.tail),
                 "a stream outside the queue is offloaded"
             );
             if offload.turn > 0 {

@@ -94,8 +94,13 @@ pub(crate) fn release(state: &mut State, fork_ref: ForkRef, effects: &mut Vec<Ef
     let ForkRef { source, fork, fork_id } = fork_ref;
     let id = (fork, fork_id);
     let source = state.source_of(&id, &source);
-    if state.stream(&source).is_some_and(|stream| stream.has_fork(&id)) {
+    if let Some(floor) = state.stream(&source).filter(|stream| stream.has_fork(&id)).map(|stream| stream.floor()) {
         trim::change(state, &source, effects, |stream| stream.remove_fork(&id));
+
+        let is_unneeded = |stream: &Stream| stream.presence != Presence::Live && !stream.has_forks();
+        if state.stream(&source).is_some_and(|stream| stream.floor() > floor || is_unneeded(&stream)) {
+            state.note_release(&source);
+        }
     }
     state.kept.sources.remove(&id);
     if !was_released(state, &id) {

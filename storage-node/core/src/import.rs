@@ -149,7 +149,7 @@ pub(crate) fn import(state: &mut State, more: More) -> Result<Reply, Error> {
 fn fits(state: &State, image: &StreamMetadata, last: u64) -> bool {
     let StreamMetadata { key, stream } = image;
     let is_whole = stream.offload.as_ref().is_some_and(|offload| {
-        let is_offloaded = offload.end == stream.tail && offload.turn == 0 && offload.recorded;
+        let is_offloaded = offload.end == stream.tail && offload.turn == 0 && stream.is_recorded();
         let has_bytes = if offload.pack > 0 { stream.own_start() < offload.end } else { offload.end <= stream.floor() };
         is_offloaded && offload.pack <= last && has_bytes
     });
@@ -180,6 +180,10 @@ pub(crate) fn end(state: &mut State, end: EndImport) -> Result<Reply, Error> {
         let catalogue = Arc::make_mut(&mut packs.catalogue);
         for pack in new {
             catalogue.push(pack);
+        }
+        // A restore gives streams no footprint if it has seen a lower feature level.
+        if let Some(index) = &mut packs.garbage {
+            index.untracked = catalogue.next();
         }
     }
     state.next_stream = state.next_stream.max(next_stream.0);

@@ -12,15 +12,15 @@ use std::sync::Arc;
 
 use ursula_common::packs::{Catalogue, OffloadWatermark};
 use ursula_common::verb::{Ack, CommitPack, PackedStream, Reply};
-use ursula_common::{Error, Offset, StreamId, StreamKey};
+use ursula_common::{Error, InternalKind, Offset, PackSet, StreamId, StreamKey};
 
 use crate::stream::Stream;
-use crate::{Effect, SharedMap, State, publish};
+use crate::{Effect, GarbageIndex, SharedMap, State, publish};
 pub(crate) use compaction::{REPLACED_MAX, REPLACED_MORE_MAX, confirm_deleted, merge};
 pub use compaction::{Replaced, merge_metadata};
-pub use plan::{PackPlan, PlannedStream};
+pub use plan::{BucketList, PackPlan, PlannedStream};
 pub use progress::{OffloadProgress, OffloadTarget};
-pub use rebuild::{OffloadedStream, PackInventory};
+pub use rebuild::{OffloadedStream, PackInventory, StreamNames};
 
 /// The packs of a group, and the queue of what they do not have.
 #[derive(Debug, Clone, Default)]
@@ -41,6 +41,7 @@ pub(crate) struct Packs {
     /// Whether new packs contain commit times. Versions that do not know
     /// [`Op::EnablePackTimes`](ursula_common::verb::Op::EnablePackTimes) cannot read such packs.
     pub(crate) have_times: bool,
+    pub(crate) garbage: Option<GarbageIndex>,
 }
 
 /// What waits for a pack.
@@ -63,8 +64,9 @@ pub(crate) struct StreamOffload {
     pub(crate) turn: u64,
     /// The number of its last change; 0 if packs have its current state.
     pub(crate) changed: u64,
-    /// Packs may have its metadata, and so must learn of its removal.
-    pub(crate) recorded: bool,
+    /// The packs that have or had its bytes, its metadata or its earlier snapshots. `None` before the first; empty if the group had
+    /// no index of garbage then. Streams that began in the same pack share it.
+    pub(crate) footprint: Option<Arc<PackSet>>,
 }
 
 impl StreamOffload {
@@ -72,6 +74,21 @@ impl StreamOffload {
     pub(crate) fn end(&self) -> Option<OffloadWatermark> {
         (self.pack > 0).then_some(OffloadWatermark { end: self.end, pack: self.pack })
     }
+}
+
+impl Stream {
+    /// Whether packs may have its metadata, and so must learn of its removal.
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.offload.as_ref().is_some_and(|offload| offload.footprint.is_some())
+    }
+}
+
+/// A pack that is being committed.
+struct Committed {
+    pack: u64,
+    as_of: u64,
+    /// The footprint of a stream that is in no other pack.
+    footprint: Arc<PackSet>,
 }
 
 /// What is not offloaded yet. No number is 0 while streams from before the store still have to join the queue.
@@ -104,7 +121,7 @@ impl Packs {
     /// Puts a new stream into the queue.
     pub(crate) fn add(&mut self, key: &StreamKey, stream: &mut Stream) {
         let end = stream.own_start();
-        stream.offload = Some(Box::new(StreamOffload { end, pack: 0, turn: 0, changed: 0, recorded: false }));
+        stream.offload = Some(Box::new(StreamOffload { end, pack: 0, turn: 0, changed: 0, footprint: None }));
         self.mark_changed(key, stream, stream.not_offloaded_bytes());
     }
 
@@ -135,17 +152,19 @@ impl Packs {
         let Some(offload) = &stream.offload else { return };
         self.bytes -= stream.not_offloaded_bytes();
         self.queue.remove(&offload.turn);
-        if offload.recorded || ack == Ack::Offloaded {
+        if stream.is_recorded() || ack == Ack::Offloaded {
             self.enqueue(Queued::Removed(stream.id));
         }
     }
 
     /// Applies what a committed pack has of a stream: bytes and metadata, or metadata alone.
-    fn commit_stream(&mut self, key: StreamKey, stream: &mut Stream, packed: PackedStream, pack: u64, as_of: u64) {
+    fn commit_stream(&mut self, key: StreamKey, stream: &mut Stream, packed: PackedStream, committed: &Committed) {
+        let Committed { pack, as_of, .. } = *committed;
         let left = stream.not_offloaded_bytes();
+        self.track(&key, stream, packed.floor, committed);
+
         let Some(offload) = &mut stream.offload else { return };
         offload.end = Offset(offload.end.0 + packed.skipped + packed.bytes);
-        offload.recorded = true;
         if let Some(retained) = stream.rare.as_mut().and_then(|rare| rare.retained.as_mut()) {
             retained.packed_floor = retained.packed_floor.max(packed.floor);
         }
@@ -165,6 +184,21 @@ impl Packs {
         }
         self.bytes -= left - stream.not_offloaded_bytes();
     }
+
+    /// Adds a pack to the footprint of a stream. The bytes before the floor that it records become garbage.
+    fn track(&mut self, key: &StreamKey, stream: &mut Stream, floor: Offset, committed: &Committed) {
+        let index = self.garbage.as_mut().filter(|_| stream.is_recorded());
+        let grown = index.as_ref().map(|index| index.footprint_with(stream, &committed.footprint));
+        let is_trimmed = floor > stream.bounds().packed_floor.max(stream.own_start());
+
+        let Some(offload) = &mut stream.offload else { return };
+        offload.footprint = Some(grown.unwrap_or_else(|| committed.footprint.clone()));
+        let end = offload.end;
+
+        if let Some(index) = self.garbage.as_mut().filter(|_| is_trimmed) {
+            index.note_trim(key, stream, floor, (end, committed.pack));
+        }
+    }
 }
 
 impl State {
@@ -178,6 +212,15 @@ impl State {
             next: packs.catalogue.next(),
             due: has_more || self.queue_len() > 0 || packs.group_changed > 0,
         })
+    }
+
+    /// Whether the next pack would have nothing but renewals of the lease of the gateways. A restore needs none of them.
+    pub fn lags_only_by_lease(&self) -> bool {
+        let packs = self.packs.as_ref().filter(|packs| packs.group_changed == 0 && self.queue_len() == 1);
+        let Some((_, Queued::Stream(key))) = packs.and_then(|packs| packs.queue.first()) else { return false };
+
+        let is_lease = InternalKind::of(&key.name) == Some(InternalKind::Waker) && self.upkeep.offload_from.is_none();
+        is_lease && self.stream(key).is_some_and(|lease| lease.is_recorded())
     }
 
     /// The committed packs; `None` until offload is enabled.
@@ -247,6 +290,11 @@ pub(crate) fn commit(state: &mut State, commit: CommitPack, effects: &mut Vec<Ef
         return Err(Error::Malformed);
     }
     Arc::make_mut(&mut packs.catalogue).push(pack);
+
+    let own = PackSet::of(pack.last..=pack.last);
+    let footprint = Arc::new(if packs.garbage.is_some() { own.clone() } else { PackSet::default() });
+    let committed = Committed { pack: pack.last, as_of, footprint };
+    let mut has_removals = false;
     let mut published = Vec::new();
     for packed in streams {
         match packs.queue.remove(&packed.turn) {
@@ -255,14 +303,18 @@ pub(crate) fn commit(state: &mut State, commit: CommitPack, effects: &mut Vec<Ef
                     if stream.snapshots().is_some() || key.name.is_companion() {
                         published.push(key.owner());
                     }
-                    packs.commit_stream(key, stream, packed, pack.last, as_of);
+                    packs.commit_stream(key, stream, packed, &committed);
                 }
             }
-            Some(Queued::Removed(_)) => {}
+            Some(Queued::Removed(_)) => has_removals = true,
             // The stream was removed while the pack was made, and the pack has it as if it existed. Packs may
             // record a removal twice.
             None => drop(packs.enqueue(Queued::Removed(packed.stream))),
         }
+    }
+    // The record of a removal becomes garbage, too.
+    if let Some(index) = packs.garbage.as_mut().filter(|_| has_removals) {
+        index.note_nameless(&own);
     }
     if packs.group_changed <= as_of {
         packs.group_changed = 0;

@@ -8,13 +8,15 @@ use bytes::Bytes;
 use ursula_common::cluster::Cluster;
 use ursula_common::packs::OffloadWatermark;
 use ursula_common::verb::{BucketSettings, ForkLink, Incarnation, ListedTimer, Retention, SnapshotInfo};
-use ursula_common::{Attributes, BucketName, ContentType, GroupId, Millis, Offset, Stamp, StreamId, StreamKey};
+use ursula_common::{
+    Attributes, BucketName, ContentType, GroupId, InternalKind, Millis, Offset, PackSet, Stamp, StreamId, StreamKey,
+};
 
 use crate::offload::StreamOffload;
 use crate::retained::Retained;
 use crate::stream::{ForkStart, Presence, Stream};
 use crate::stream_snapshots::{PublishedSnapshot, StreamSnapshots};
-use crate::{CodecError, State, entries, snapshot, timer_order};
+use crate::{CodecError, FOOTPRINT_RANGES_MAX, State, entries, snapshot, timer_order};
 
 /// The metadata in one pack.
 #[derive(Debug, Clone)]
@@ -25,8 +27,11 @@ pub struct PackMetadata {
     pub now: Millis,
     /// The id of the group's next stream.
     pub next_stream: StreamId,
-    /// The buckets of the group. Groups other than the meta group know only the acknowledgement.
+    /// In the meta group all buckets, unless it [omits](PackMetadata::omits_buckets) them. In other groups at least those of its
+    /// streams, without their limits and public access.
     pub buckets: BTreeMap<BucketName, BucketSettings>,
+    /// Whether the buckets are those of the pack before.
+    pub omits_buckets: bool,
     /// Streams that were removed.
     pub removed: Vec<StreamId>,
     /// Streams that packs have completely.
@@ -35,8 +40,17 @@ pub struct PackMetadata {
     pub cluster: Option<Arc<Cluster>>,
     /// Whether the group refused the changes of clients.
     pub writes_stopped: bool,
+    /// Whether packs have everything that the group had acknowledged before that stop. Earlier versions never say so.
+    pub is_final: bool,
     /// The id of the copy, if a restore wrote the pack and had more to write.
     pub unfinished_copy: Option<u64>,
+}
+
+/// What only the metadata of a pack says: see the fields of [`PackMetadata`].
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct PackNotes {
+    pub(crate) omits_buckets: bool,
+    pub(crate) is_final: bool,
 }
 
 /// The metadata of one stream in a pack.
@@ -63,7 +77,7 @@ pub(crate) fn decode(records: Bytes) -> Result<PackMetadata, CodecError> {
     let removed = state.removed_streams().collect();
     let streams = state.changed_streams().map(|(key, stream)| StreamMetadata { key, stream: stream.clone() }).collect();
     let unfinished_copy = state.import.as_ref().filter(|import| !import.ended).map(|import| import.run.import);
-    let State { group, now, next_stream, cluster, writes_stopped, .. } = state;
+    let State { group, now, next_stream, cluster, writes_stopped, pack_notes, .. } = state;
     Ok(PackMetadata {
         group,
         now,
@@ -73,6 +87,8 @@ pub(crate) fn decode(records: Bytes) -> Result<PackMetadata, CodecError> {
         streams,
         cluster,
         writes_stopped,
+        omits_buckets: pack_notes.omits_buckets,
+        is_final: pack_notes.is_final,
         unfinished_copy,
     })
 }
@@ -176,6 +192,16 @@ impl StreamMetadata {
         self.stream.snapshots().into_iter().flat_map(StreamSnapshots::iter).map(|known| &known.info)
     }
 
+    /// Whether it is the log of a subscription, whose records have the names of other streams.
+    pub fn is_subscription_log(&self) -> bool {
+        InternalKind::of(&self.key.name) == Some(InternalKind::Subscription)
+    }
+
+    /// Whether forks read from it.
+    pub fn has_forks(&self) -> bool {
+        self.stream.has_forks()
+    }
+
     /// Whether it refuses appends.
     pub fn is_closed(&self) -> bool {
         self.stream.closed
@@ -239,7 +265,22 @@ impl StreamMetadata {
         }
         let stream = Arc::make_mut(&mut self.stream);
         stream.id = id;
-        stream.offload = Some(Box::new(StreamOffload { end: stream.tail, pack, turn: 0, changed: 0, recorded: true }));
+
+        let footprint = Some(Arc::default());
+        stream.offload = Some(Box::new(StreamOffload { end: stream.tail, pack, turn: 0, changed: 0, footprint }));
+
+        let floor = stream.floor();
+        if let Some(retained) = stream.rare.as_mut().and_then(|rare| rare.retained.as_mut()) {
+            retained.packed_floor = floor;
+            retained.trim_bound = Default::default();
+        }
+    }
+
+    /// Names all packs that have it, after [`StreamMetadata::relocate`]. Needs feature level 4.
+    pub fn set_footprint(&mut self, footprint: PackSet) {
+        if let Some(offload) = &mut Arc::make_mut(&mut self.stream).offload {
+            offload.footprint = Some(Arc::new(footprint.limited(FOOTPRINT_RANGES_MAX)));
+        }
     }
 
     /// Sets the incarnation of the source.
@@ -283,25 +324,14 @@ fn split_encoded(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((&bytes[..end], &bytes[end + 1..]))
 }
 
-/// The metadata of a pack with only these streams.
+/// The metadata of a pack with only these streams, which may be of an [unfinished copy](PackMetadata::unfinished_copy).
 pub fn encode_stream_metadata(
     group: GroupId,
     data_groups: u32,
     next_stream: StreamId,
     images: &[StreamMetadata],
+    unfinished_copy: Option<u64>,
 ) -> Vec<u8> {
     let streams = images.iter().map(|image| (&image.key, &*image.stream)).collect();
-    snapshot::encode_streams(group, data_groups, next_stream, &streams, None)
-}
-
-/// The same for a pack of an [unfinished copy](PackMetadata::unfinished_copy).
-pub fn encode_copy_metadata(
-    group: GroupId,
-    data_groups: u32,
-    next_stream: StreamId,
-    images: &[StreamMetadata],
-    copy_id: u64,
-) -> Vec<u8> {
-    let streams = images.iter().map(|image| (&image.key, &*image.stream)).collect();
-    snapshot::encode_streams(group, data_groups, next_stream, &streams, Some(copy_id))
+    snapshot::encode_streams(group, data_groups, next_stream, &streams, unfinished_copy)
 }

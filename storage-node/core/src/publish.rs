@@ -63,7 +63,7 @@ pub(crate) fn remove(state: &mut State, remove: RemoveSnapshot, effects: &mut Ve
     let gone = snapshots.take();
     state.mark_changed(&key);
     let uploads = gone.iter().flat_map(|all| all.iter()).map(|known| known.info.upload);
-    uploads.for_each(|upload| state.remove_stream(&key.companion(upload), effects));
+    uploads.for_each(|upload| state.remove_companion(&key, &key.companion(upload), effects));
     Ok(Reply::Done)
 }
 
@@ -131,7 +131,7 @@ fn settle(state: &mut State, key: &StreamKey, effects: &mut Vec<Effect>) {
         && let Some(snapshots) = state.stream_mut(key).and_then(|stream| stream.rare_mut().snapshots.as_mut())
     {
         snapshots.forget(&gone);
-        gone.iter().for_each(|upload| state.remove_stream(&key.companion(*upload), effects));
+        gone.iter().for_each(|upload| state.remove_companion(key, &key.companion(*upload), effects));
     }
     if let Some(at) = retained_from(state, key) {
         trim::change(state, key, effects, |stream| stream.trim(at));
@@ -176,14 +176,14 @@ impl State {
             Life::Ttl(_) | Life::DefaultTtl(_) | Life::Until => !key.name.is_kept(),
         };
         for companion in self.companions(key, is_own) {
-            self.remove_stream(&companion, effects);
+            self.remove_companion(key, &companion, effects);
         }
     }
 
     /// Removes the uploads of a stream that are no snapshots yet.
     pub(crate) fn remove_unpublished_uploads(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) {
         for companion in self.companions(key, |_, companion| companion.life != Life::Forever) {
-            self.remove_stream(&companion, effects);
+            self.remove_companion(key, &companion, effects);
         }
     }
 

@@ -1,15 +1,15 @@
 //! The replicated part of purges, which remove the data of erased and deleted streams from files and objects. The meta group
 //! numbers requests and purges; each other group remembers how far it has come. Must not store the name of a stream. See
-//! `docs/adr/0045-purges-rewrite-everything.md`.
+//! `docs/adr/0045-purges-know-no-names.md`.
 
 use std::sync::Arc;
 
-use ursula_common::verb::{PurgeStep, Reply};
-use ursula_common::{Error, FeatureLevel, GroupId, Millis, SagaId};
+use ursula_common::verb::{MarkErasure, PurgeStep, Reply};
+use ursula_common::{Error, FeatureLevel, Fingerprints, GroupId, Millis, SagaId};
 
 use crate::saga::Saga;
 use crate::stream::{ForkId, Stream};
-use crate::{State, fork, upkeep};
+use crate::{GarbageIndex, State, fork, upkeep};
 
 /// The purges of a cluster. Requests and purges are numbered by their times, made unique.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -22,6 +22,15 @@ pub struct Purges {
     pub running: Option<Purge>,
     /// Requests for the next one.
     pub waiting: Requests,
+    /// Whether a purge has found that the object store keeps versions of deleted objects.
+    pub store_keeps_versions: bool,
+}
+
+/// The names that requests want to erase; `None` stands for all.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct ErasedNames {
+    pub(crate) running: Option<Fingerprints>,
+    pub(crate) waiting: Option<Fingerprints>,
 }
 
 /// One purge. It covers all requests with lower numbers.
@@ -84,6 +93,11 @@ impl State {
         self.purges
     }
 
+    /// The names that the running purge erases from the object store; `None` for all.
+    pub fn erased_names(&self) -> Option<&Fingerprints> {
+        self.erased_names.running.as_ref()
+    }
+
     /// How far this group has come.
     pub fn purge(&self) -> GroupPurge {
         self.purge
@@ -128,8 +142,14 @@ pub(crate) fn enable(state: &mut State, level: FeatureLevel) {
     }
 }
 
-/// Adds a request (meta group).
-pub(crate) fn request(state: &mut State) -> Reply {
+/// Adds a request for some names, or for all (meta group).
+pub(crate) fn request(state: &mut State, erased: Option<Fingerprints>) -> Reply {
+    let is_first = state.purges.waiting.count == 0;
+    match (&mut state.erased_names.waiting, erased) {
+        (Some(names), Some(more)) => names.extend(more.iter()),
+        (names, erased) => *names = erased.filter(|erased| is_first && *erased != Fingerprints::default()),
+    }
+
     let number = state.purges.next_number(state.now);
     let waiting = &mut state.purges.waiting;
     *waiting = Requests { count: waiting.count + 1, oldest: if waiting.count == 0 { number } else { waiting.oldest } };
@@ -138,7 +158,9 @@ pub(crate) fn request(state: &mut State) -> Reply {
 
 /// Records progress.
 pub(crate) fn step(state: &mut State, step: PurgeStep) -> Result<Reply, Error> {
-    if (state.group == GroupId::META) != matches!(step, PurgeStep::Begin | PurgeStep::End(_)) {
+    if (state.group == GroupId::META)
+        != matches!(step, PurgeStep::Begin | PurgeStep::End(_) | PurgeStep::EndWithVersions(_))
+    {
         return Err(Error::Malformed);
     }
     let (now, purges, own) = (state.now, &mut state.purges, &mut state.purge);
@@ -146,28 +168,52 @@ pub(crate) fn step(state: &mut State, step: PurgeStep) -> Result<Reply, Error> {
         PurgeStep::Begin if purges.running.is_none() => {
             let requests = std::mem::take(&mut purges.waiting);
             purges.running = Some(Purge { number: purges.next_number(now), requests });
+            state.erased_names.running = state.erased_names.waiting.take();
         }
-        PurgeStep::End(number) if purges.running.is_some_and(|purge| purge.number == number) => {
+        PurgeStep::End(number) | PurgeStep::EndWithVersions(number)
+            if purges.running.is_some_and(|purge| purge.number == number) =>
+        {
             (purges.done, purges.running) = (number, None);
+            purges.store_keeps_versions |= step == PurgeStep::EndWithVersions(number);
+            state.erased_names.running = None;
         }
-        PurgeStep::Mark(number) | PurgeStep::MarkWithStore(number) if number > own.number => {
-            let has_objects = step == PurgeStep::MarkWithStore(number) && state.packs.is_some();
-            *own = GroupPurge { number, store: if has_objects { StorePurge::Rewrite } else { StorePurge::Done } };
-            Arc::make_mut(&mut state.released_forks).iter_mut().for_each(|id| *id = fork::anonymous(id));
-            upkeep::forget_removed_names(state);
-        }
+        PurgeStep::Mark(number) => mark(state, number, None),
+        PurgeStep::MarkWithStore(number) => mark(state, number, Some(Fingerprints::everything())),
         PurgeStep::Rewritten(number) if *own == (GroupPurge { number, store: StorePurge::Rewrite }) => {
             own.store = StorePurge::Delete(now);
+            state.garbage_index_mut().into_iter().for_each(GarbageIndex::end_purge);
         }
         PurgeStep::Deleted(number) if number == own.number && own.store != StorePurge::Rewrite => {
             own.store = StorePurge::Done;
         }
         PurgeStep::Begin
         | PurgeStep::End(_)
-        | PurgeStep::Mark(_)
-        | PurgeStep::MarkWithStore(_)
+        | PurgeStep::EndWithVersions(_)
         | PurgeStep::Rewritten(_)
         | PurgeStep::Deleted(_) => {}
     }
     Ok(Reply::Done)
+}
+
+/// Marks the log for a purge that erases some names from the object store.
+pub(crate) fn mark_erasure(state: &mut State, MarkErasure { purge, erased }: MarkErasure) -> Reply {
+    state.begun_garbage_index();
+    mark(state, purge, Some(erased));
+    Reply::Done
+}
+
+/// Without names, the purge leaves the object store to garbage collection.
+fn mark(state: &mut State, number: Millis, erased: Option<Fingerprints>) {
+    if number <= state.purge.number {
+        return;
+    }
+
+    let has_objects = erased.is_some() && state.packs.is_some();
+    state.purge = GroupPurge { number, store: if has_objects { StorePurge::Rewrite } else { StorePurge::Done } };
+    if let Some((index, erased)) = state.garbage_index_mut().zip(erased) {
+        index.erased.extend(erased.iter());
+    }
+
+    Arc::make_mut(&mut state.released_forks).iter_mut().for_each(|id| *id = fork::anonymous(id));
+    upkeep::forget_removed_names(state);
 }

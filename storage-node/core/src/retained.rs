@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, VecDeque};
 use ursula_common::verb::Retention;
 use ursula_common::{Millis, Offset};
 
+use crate::garbage::TrimBound;
+
 /// Each limit is divided into this many parts, and a mark covers one part.
 const PARTS: u64 = 32;
 /// Largest number of marks: for both limits one for each part, and those that have just begun or just expired.
@@ -28,6 +30,7 @@ pub(crate) struct Retained {
     pub(crate) run: Mark,
     /// The floor that the newest metadata of the stream in packs has.
     pub(crate) packed_floor: Offset,
+    pub(crate) trim_bound: TrimBound,
     /// Number of forks that need the stream from each offset on. Derived from the forks.
     needed: BTreeMap<Offset, usize>,
 }
@@ -48,6 +51,7 @@ impl Retained {
             marks: VecDeque::new(),
             run: Mark::default(),
             packed_floor: Offset::ZERO,
+            trim_bound: TrimBound::default(),
             needed: BTreeMap::new(),
         };
         retained.set_needs(needed);

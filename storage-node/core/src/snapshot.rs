@@ -7,6 +7,7 @@
 
 mod decode;
 mod encode;
+mod garbage;
 mod purge;
 mod quota;
 mod record;
@@ -123,9 +124,9 @@ fn chunks(mut records: impl Iterator<Item = Kind>) -> impl Iterator<Item = Vec<u
 
 /// The metadata of a pack: a snapshot with only those streams that are whole in the pack. It describes them as
 /// they are once the pack is committed.
-pub(crate) fn encode_pack(state: &State, plan: &PackPlan) -> Vec<u8> {
+pub(crate) fn encode_pack(state: &State, plan: &PackPlan, omits_buckets: bool) -> Vec<u8> {
     let mut bytes = vec![VERSION];
-    encode::pack_records(state, plan).for_each(|kind| put(&mut bytes, kind));
+    encode::pack_records(state, plan, omits_buckets).for_each(|kind| put(&mut bytes, kind));
     bytes
 }
 

@@ -19,8 +19,9 @@ use crate::import::{self, Import};
 use crate::indexes::StoredOrders;
 use crate::keep::{self, KeptIndex};
 use crate::offload::{self, Packs};
+use crate::pack_metadata::PackNotes;
 use crate::producers::{self, Eviction};
-use crate::purge::{self, GroupPurge, Purges};
+use crate::purge::{self, ErasedNames, GroupPurge, Purges};
 use crate::quota::pool::{self, Pools};
 use crate::quota::share::{self, Counting, Shares};
 use crate::quota::usage::Usage;
@@ -33,7 +34,7 @@ use crate::timer_order::TimerOrder;
 use crate::upkeep::{self, Upkeep};
 use crate::{
     Answer, Command, Effect, SharedMap, StreamEvent, append, attributes, bucket, cluster, create, expire, fork,
-    publish, timer, trim, writes,
+    garbage, publish, timer, trim, writes,
 };
 
 /// Largest number of data groups in a cluster.
@@ -88,8 +89,12 @@ pub struct State {
     pub(crate) kept: KeptIndex,
     /// Only in the meta group.
     pub(crate) purges: Purges,
+    /// Only in the meta group.
+    pub(crate) erased_names: ErasedNames,
     /// Only outside the meta group.
     pub(crate) purge: GroupPurge,
+    /// Only in the decoded metadata of a pack.
+    pub(crate) pack_notes: PackNotes,
     pub(crate) upkeep: Upkeep,
     /// See [`State::with_page_streams`]. Not replicated.
     pub(crate) page_streams: usize,
@@ -150,7 +155,9 @@ impl State {
             writes_stopped: false,
             kept: KeptIndex::default(),
             purges: Purges::default(),
+            erased_names: ErasedNames::default(),
             purge: GroupPurge::default(),
+            pack_notes: PackNotes::default(),
             upkeep: Upkeep::default(),
             page_streams: SEARCHED_STREAMS_MAX,
         }
@@ -201,7 +208,10 @@ impl State {
             Op::EnableMaxSnapshots if meta => publish::enable_max_snapshots(self),
             Op::DeleteBucket(name) if meta => return bucket::delete(self, name, caller, effects),
             Op::Cluster(op) if meta => cluster::apply(self, *op),
-            Op::RequestPurge if meta => Ok(purge::request(self)),
+            Op::RequestPurge if meta => Ok(purge::request(self, None)),
+            Op::RequestErasure(erased) if meta => Ok(purge::request(self, Some(erased))),
+            Op::MarkErasure(mark) if !meta => Ok(purge::mark_erasure(self, mark)),
+            Op::Garbage(step) => garbage::step(self, step),
             Op::Purge(step) => purge::step(self, step),
             Op::RecordClock(clock) => Ok(skew::record(self, clock)),
             Op::Upkeep(streams) => upkeep::step(self, streams),
@@ -251,6 +261,8 @@ impl State {
             | Op::AskAllotment(_)
             | Op::DeleteBucket(_)
             | Op::RequestPurge
+            | Op::RequestErasure(_)
+            | Op::MarkErasure(_)
             | Op::Cluster(_) => Err(Error::Malformed),
         };
         Answer::Done(outcome)
@@ -348,6 +360,15 @@ impl State {
 
     /// Removes a stream that no fork needs. A removed fork releases its source.
     pub(crate) fn remove_stream(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) {
+        self.remove_with_heir(key, None, effects);
+    }
+
+    /// Removes a companion of the stream that is stored under `owner`.
+    pub(crate) fn remove_companion(&mut self, owner: &StreamKey, companion: &StreamKey, effects: &mut Vec<Effect>) {
+        self.remove_with_heir(companion, Some(owner), effects);
+    }
+
+    fn remove_with_heir(&mut self, key: &StreamKey, heir: Option<&StreamKey>, effects: &mut Vec<Effect>) {
         self.pull(key);
         let Some(bucket) = self.buckets.get_mut(&key.bucket) else { return };
         let Some(stream) = self.streams.take(key) else { return };
@@ -361,6 +382,7 @@ impl State {
         if let Some(packs) = &mut self.packs {
             packs.remove(&stream, bucket.settings.ack);
         }
+        self.note_removal(key, &stream, heir);
         effects.push(Effect::Removed { stream: stream.id });
         if let Some(link) = stream.fork() {
             let fork_ref = ForkRef { source: link.source.clone(), fork: key.owner(), fork_id: stream.id };

@@ -160,5 +160,8 @@ fn weight(name: &StreamName, stream: Option<&Stream>) -> usize {
         let producers: usize = rare.producers.iter().map(|producer| PRODUCER_BYTES + producer.id.len()).sum();
         320 + producers + FORK_BYTES * rare.forks.len() + stream.timers().map_or(0, StreamTimers::weight)
     });
-    320 + rare + attributes + name.as_str().len() * (1 + ATTRIBUTE_TERMS_MAX.min(attributes / 32))
+    let footprint = stream.offload.as_ref().and_then(|offload| offload.footprint.as_deref());
+    let later_ranges = footprint.map_or(0, |footprint| footprint.ranges().len().saturating_sub(1));
+
+    320 + rare + 16 * later_ranges + attributes + name.as_str().len() * (1 + ATTRIBUTE_TERMS_MAX.min(attributes / 32))
 }

@@ -4,8 +4,8 @@
 use ursula_common::Error;
 use ursula_common::verb::{BucketChange, ConfigureBucket, Op, Reply};
 
-use crate::State;
 use crate::saga::{Phase, Saga};
+use crate::{PackPlan, State};
 
 impl State {
     /// Whether the group refuses the changes of clients.
@@ -17,6 +17,18 @@ impl State {
     pub fn accepts_writes(&self) -> bool {
         !self.writes_stopped && !self.is_importing()
     }
+
+    /// Whether writes are stopped, and packs have everything that was acknowledged once they have this one.
+    pub(crate) fn is_final_pack(&self, plan: &PackPlan) -> bool {
+        let whole = plan.streams.iter().filter(|planned| planned.whole).count();
+        self.writes_stopped && !self.is_busy() && whole + plan.removed.len() == self.queue_len()
+    }
+
+    /// The saga of a bucket would be acknowledged after the next pack, and a job would change streams after it.
+    fn is_busy(&self) -> bool {
+        let is_busy = |saga: &Saga| matches!(saga, Saga::Bucket(saga) if saga.phase != Phase::Change);
+        self.sagas.running.values().any(is_busy) || self.upkeep.jobs() > 0
+    }
 }
 
 /// Whether an op is refused while writes are stopped. The end of public access is not: it must never wait.
@@ -24,7 +36,8 @@ pub(crate) fn is_write(op: &Op) -> bool {
     let private = BucketChange { is_public: Some(false), ..BucketChange::default() };
     match op {
         Op::ConfigureBucket(ConfigureBucket { create, change, .. }) => create.is_some() || *change != private,
-        Op::CreateBucket(..) | Op::DeleteBucket(_) | Op::RequestPurge | Op::FireTimer(_) => true,
+        Op::CreateBucket(..) | Op::DeleteBucket(_) | Op::FireTimer(_) => true,
+        Op::RequestPurge | Op::RequestErasure(_) => true,
         op => op.stream_key().is_some(),
     }
 }
@@ -42,9 +55,7 @@ pub(crate) fn offload_all(state: &mut State) -> Result<Reply, Error> {
         let reason = format!("writes to group {} were resumed meanwhile: stop them again", state.group);
         return Err(Error::ClusterRefused { reason: reason.into() });
     }
-    // The saga of a bucket would be acknowledged after the pack, and a job would change streams after it.
-    let is_busy = |saga: &Saga| matches!(saga, Saga::Bucket(saga) if saga.phase != Phase::Change);
-    if state.sagas.running.values().any(is_busy) || state.upkeep.jobs() > 0 {
+    if state.is_busy() {
         return Err(Error::BucketBusy);
     }
     if state.packs.is_none() {

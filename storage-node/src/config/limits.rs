@@ -8,6 +8,7 @@ use super::{CACHE_BYTES_MIN, NodeConfig};
 const CORE_BYTES_MIN: usize = 128 << 20;
 /// The most memory for the bodies of the queued ops of a core.
 const CORE_QUEUE_BYTES_MAX: usize = 256 << 20;
+const ERASURE_OBJECTS_MAX: u64 = 8;
 
 pub(super) fn usable_cores() -> usize {
     let resources = Resources::of_process();
@@ -48,10 +49,16 @@ impl NodeConfig {
             budgets.extend([
                 ("cache_bytes", self.cache_bytes),
                 ("offload_memory_bytes", self.offload_memory_bytes),
-                ("store_object_bytes", 2 * self.store_object_bytes as usize),
+                ("store_object_bytes", 2 * self.store_object_bytes as usize * self.erasure_objects() as usize),
             ]);
         }
         budgets
+    }
+
+    /// The objects that erasures rewrite at a time. Each is in memory twice.
+    pub(crate) fn erasure_objects(&self) -> u32 {
+        let fitting = Resources::of_process().tier_memory_bytes() as u64 / 32 / self.store_object_bytes.max(1);
+        fitting.clamp(1, ERASURE_OBJECTS_MAX) as u32
     }
 
     /// Memory for the bodies of the queued ops of one core.

@@ -1,8 +1,9 @@
 //! Merges several objects into one. Must not decide when, or whether the result counts.
 //!
-//! The objects and the result are in memory meanwhile: twice the size of an object, once for each node. Records are
+//! The objects and the result are in memory meanwhile: twice the size of an object, once for each merge. Records are
 //! decompressed one block at a time.
 
+mod findings;
 mod input;
 mod part;
 mod plan;
@@ -12,25 +13,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tracing::debug;
-use ursula_cold::pack::{Builder, Head, Link, PackId, Packed, Row, Version, collect_references};
+use ursula_cold::pack::{Builder, Head, Link, PackId, Packed, Version, collect_references};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::packs::{Catalogue, PackRef};
-use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId};
+use ursula_common::{ClusterId, Millis, Offset, StreamId};
 use ursula_stream_core::{PackInventory, State, merge_metadata};
 
-use crate::history::garbage::Usage;
 use crate::runtime::{Runtime, Work};
+pub(crate) use findings::Findings;
 use input::Input;
 use part::Part;
 pub(crate) use plan::{Facts, Planner, RUN_MAX};
-use rebuild::Tables;
 
 /// Finds which of some streams exist, and the offset from which packs must keep their bytes. Streams that were offloaded later are
 /// missing. An outdated answer only keeps more bytes.
-pub(crate) struct Kept(Box<dyn Fn(BTreeSet<StreamId>) -> BoxFuture<'static, io::Result<Floors>> + Send + Sync>);
+pub(crate) struct Kept {
+    find: Box<dyn Fn(BTreeSet<StreamId>) -> BoxFuture<'static, io::Result<Floors>> + Send + Sync>,
+    /// Removed streams that count as existing, because packs do not record their removal yet.
+    pending_removals: BTreeSet<StreamId>,
+}
 
 /// The first offset to keep of each stream that exists.
 pub(crate) type Floors = BTreeMap<StreamId, Offset>;
@@ -45,6 +50,8 @@ pub(crate) struct Merge<'a> {
     /// All objects of the group, for the references to earlier ones.
     pub(crate) packs: &'a Catalogue,
     pub(crate) kept: &'a Kept,
+    /// Removed streams that no earlier object has, so that their removal needs no record.
+    pub(crate) outdated_removals: &'a BTreeSet<StreamId>,
     /// A time before `kept` was collected.
     pub(crate) now: Millis,
 }
@@ -66,59 +73,34 @@ pub(crate) enum MergeError {
 impl Kept {
     /// The streams of a copy of the state. Blocks.
     pub(crate) fn of(state: &State, runtime: Runtime) -> Kept {
-        // Packs may still have these as if they existed.
-        let removed: BTreeSet<StreamId> = state.removed_streams().collect();
-        let known = Arc::new((Mutex::new(state.by_id()), removed));
-        Kept(Box::new(move |wanted| {
-            let (known, runtime) = (known.clone(), runtime.clone());
+        let streams = Arc::new(Mutex::new(state.by_id()));
+        let find = move |wanted: BTreeSet<StreamId>| {
+            let (streams, runtime) = (streams.clone(), runtime.clone());
             let find = move || {
-                let (mut streams, removed) = (known.0.lock(), &known.1);
-                let floor = |stream| match removed.contains(&stream) {
-                    true => Some(Ok((stream, Offset::ZERO))),
-                    false => streams.get(stream).map(|bounds| Some((stream, bounds?.packed_floor))).transpose(),
-                };
+                let mut streams = streams.lock();
+                let floor = |stream| streams.get(stream).map(|bounds| Some((stream, bounds?.packed_floor))).transpose();
                 wanted.into_iter().filter_map(floor).collect()
             };
-            Box::pin(async move { runtime.blocking_as(Work::Read, find).await })
-        }))
+            async move { runtime.blocking_as(Work::Read, find).await }.boxed()
+        };
+
+        Kept { find: Box::new(find), pending_removals: state.removed_streams().collect() }
     }
 
     /// These streams.
-    #[cfg(test)]
     pub(crate) fn new(floors: Floors) -> Kept {
-        Kept(Box::new(move |_| Box::pin(std::future::ready(Ok(floors.clone())))))
+        let find = move |_| std::future::ready(Ok(floors.clone())).boxed();
+        Kept { find: Box::new(find), pending_removals: BTreeSet::new() }
     }
 
     async fn floors(&self, wanted: BTreeSet<StreamId>) -> Result<Floors, StoreError> {
-        self.0(wanted)
-            .await
-            .map_err(|error| StoreError::Unavailable(format!("a table of streams cannot be read: {error}")))
-    }
+        let pending: Floors =
+            wanted.intersection(&self.pending_removals).map(|stream| (*stream, Offset::ZERO)).collect();
+        let unreadable = |error| StoreError::Unavailable(format!("a table of streams cannot be read: {error}"));
 
-    /// What an object contains that need not be kept.
-    ///
-    /// # Errors
-    /// If the store cannot give its tables, or they are damaged.
-    pub(crate) async fn usage(&self, store: &dyn Store, group: GroupId, object: &PackRef) -> Result<Usage, StoreError> {
-        let Tables { pack, rows, inventory } = Tables::read(store, group, object).await?;
-        let floors =
-            self.floors(rows.iter().map(|row| row.stream).chain(inventory.streams.iter().copied()).collect()).await?;
-        let mut bytes = 0;
-        let mut garbage_bytes = 0;
-        let mut before = None;
-        for row in &rows {
-            let stored = row.stored_bytes(before);
-            bytes += stored;
-            garbage_bytes += garbage_of(row, stored, floors.get(&row.stream).copied());
-            before = Some(row);
-        }
-        let has_removed = inventory.streams.iter().any(|stream| !floors.contains_key(stream));
-        Ok(Usage {
-            bytes,
-            garbage_bytes,
-            has_deleted_names: has_removed || inventory.has_fork_names,
-            written: pack.written(),
-        })
+        let mut floors = (self.find)(wanted).await.map_err(unreadable)?;
+        floors.extend(pending);
+        Ok(floors)
     }
 }
 
@@ -128,6 +110,10 @@ impl Merge<'_> {
     /// # Errors
     /// See [`MergeError`].
     pub(crate) async fn make(&self, store: &dyn Store) -> Result<Packed, MergeError> {
+        self.build(store, true).await
+    }
+
+    async fn build(&self, store: &dyn Store, adds_references: bool) -> Result<Packed, MergeError> {
         let mut inputs = Vec::new();
         let mut floors = Floors::new();
         for object in self.run {
@@ -150,14 +136,19 @@ impl Merge<'_> {
             merged: Some(last.pack.head().merged.unwrap_or(own)),
         };
         let metadata = inputs.iter().map(|input| input.metadata.clone()).collect();
-        let metadata = merge_metadata(metadata, |stream| floors.contains_key(&stream), self.id.first > 1)
+        let needs_removal = |stream| self.id.first > 1 && !self.outdated_removals.contains(&stream);
+        let metadata = merge_metadata(metadata, |stream| floors.contains_key(&stream), needs_removal)
             .map_err(|error| damaged(&last.object, format!("records of streams in packs of {}: {error}", self.id)))?;
         let version = self.version_for(&inputs);
         let mut parts = Part::all(&inputs, &floors, self.id.first)?;
-        if version >= Version::V3 {
+        let mut builder = Builder::new(version, head);
+        if adds_references {
+            builder = builder.rewritten_at(self.now);
+        }
+        if adds_references && version >= Version::V3 {
             self.add_references(store, &mut parts).await?;
         }
-        let mut builder = Builder::new(version, head).rewritten_at(self.now);
+
         for part in parts {
             part.write(&mut builder).await?;
         }
@@ -188,11 +179,30 @@ impl Merge<'_> {
     }
 }
 
-/// Estimates how many of the `stored` bytes of a row lie before the floor of its stream; 0 only if none does.
-fn garbage_of(row: &Row, stored: u64, floor: Option<Offset>) -> u64 {
-    let kept_from = floor.map_or(row.end, |floor| floor.clamp(row.start, row.end));
-    let unneeded = u128::from(kept_from.0 - row.start.0);
-    (u128::from(stored) * unneeded).div_ceil(u128::from(row.end.0 - row.start.0)) as u64
+/// A pack of a restore with only what must be kept, as the object `id`. Its cluster gives it references later.
+///
+/// # Errors
+/// See [`MergeError`].
+pub(crate) async fn without_garbage(
+    store: &dyn Store,
+    cluster: ClusterId,
+    id: PackId,
+    pack: PackRef,
+    kept: &Kept,
+) -> Result<Packed, MergeError> {
+    let (packs, outdated_removals, now) = (&Catalogue::default(), &BTreeSet::new(), Millis(0));
+    let merge = Merge { cluster, version: Version::V3, id, run: &[pack], packs, kept, outdated_removals, now };
+    merge.build(store, false).await
+}
+
+impl MergeError {
+    /// The same as an error of the store about an object.
+    pub(crate) fn about(self, id: PackId) -> StoreError {
+        match self {
+            MergeError::Store(error) => error,
+            error => StoreError::Damaged { name: id.name(), reason: error.to_string() },
+        }
+    }
 }
 
 fn damaged(object: &PackRef, reason: String) -> MergeError {

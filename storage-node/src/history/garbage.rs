@@ -4,9 +4,13 @@
 //! its own age approaches the deadline. That needs no record of deletions, survives changes of the leader, and
 //! rewrites an object at most once in that time.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ursula_common::Millis;
+use ursula_common::{Millis, StreamId};
+
+/// Streams whose ids differ by a multiple of this share a bit in [`RemovedStreams`].
+const STREAM_BITS: u64 = 1 << 24;
 
 /// What an object contains that is not needed any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,6 +27,36 @@ impl Usage {
     pub(crate) fn has_garbage(&self) -> bool {
         self.garbage_bytes > 0 || self.has_deleted_names
     }
+}
+
+/// The removed streams that some objects still have, in at most 2 MiB. It may have more streams than were added.
+#[derive(Debug, Default)]
+pub(crate) struct RemovedStreams {
+    words: Vec<u64>,
+    has_all: bool,
+}
+
+impl RemovedStreams {
+    pub(crate) fn add(&mut self, streams: &BTreeSet<StreamId>) {
+        for (word, bit) in streams.iter().copied().map(place) {
+            self.words.resize(self.words.len().max(word + 1), 0);
+            self.words[word] |= bit;
+        }
+    }
+
+    /// For an object that cannot be read.
+    pub(crate) fn add_all(&mut self) {
+        self.has_all = true;
+    }
+
+    pub(crate) fn may_have(&self, stream: StreamId) -> bool {
+        let (word, bit) = place(stream);
+        self.has_all || self.words.get(word).is_some_and(|word| word & bit != 0)
+    }
+}
+
+fn place(stream: StreamId) -> (usize, u64) {
+    ((stream.0 % STREAM_BITS / 64) as usize, 1 << (stream.0 % 64))
 }
 
 /// The timing that meets a deadline.

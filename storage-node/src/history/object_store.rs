@@ -7,13 +7,14 @@ mod reach;
 mod timed;
 
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
+use tracing::warn;
 use ursula_cold::pack::PackId;
 use ursula_cold::reader::{Found, ReadError, Reader, ReaderOptions, Wanted};
 use ursula_cold::retry::{Health, RetryOptions, RetryingStore};
@@ -53,7 +54,7 @@ struct Inner {
     memory_bytes: usize,
     pack: PackSizes,
     compaction: CompactionOptions,
-    /// Held by the group that compacts: one at a time, because objects are large.
+    /// A permit for each object that an erasure rewrites. All other compaction takes all of them, so that it disturbs reads little.
     compacting: Arc<Semaphore>,
     /// When the scrub may read the next object.
     next_scrub: Mutex<Option<Instant>>,
@@ -61,6 +62,7 @@ struct Inner {
     /// Set once the store is known to belong to this cluster.
     claimed: OnceCell<()>,
     outage_log: OutageLog,
+    versions_warning: Once,
 }
 
 /// When a group offloads.
@@ -77,6 +79,8 @@ pub(crate) struct PackSizes {
 pub(crate) struct CompactionOptions {
     /// The size that compaction aims at.
     pub(crate) object_bytes: u64,
+    /// The objects that the erasures of a node rewrite at a time.
+    pub(crate) erasure_objects: u32,
     /// The grace period of replaced objects.
     pub(crate) grace: Duration,
     /// The same during a purge for erasures.
@@ -111,6 +115,7 @@ impl ObjectStore {
             },
             compaction: CompactionOptions {
                 object_bytes: config.store_object_bytes,
+                erasure_objects: config.erasure_objects(),
                 may_share_disk: config.has_directory_store(),
                 scrub: (config.scrub_interval_ms > 0).then(|| Duration::from_millis(config.scrub_interval_ms)),
                 grace: Duration::from_millis(config.gc_grace_ms()),
@@ -121,11 +126,12 @@ impl ObjectStore {
                     Duration::from_millis(config.gc_interval_ms),
                 ),
             },
-            compacting: Arc::new(Semaphore::new(1)),
+            compacting: Arc::new(Semaphore::new(config.erasure_objects() as usize)),
             next_scrub: Mutex::new(None),
             log_bytes: config.log_retain_bytes(),
             claimed: OnceCell::new(),
             outage_log: OutageLog::default(),
+            versions_warning: Once::new(),
         }))
     }
 
@@ -149,7 +155,36 @@ impl ObjectStore {
 
     /// Waits until no other group of the node compacts.
     pub(crate) async fn compaction_permit(&self) -> OwnedSemaphorePermit {
+        let all = self.0.compacting.clone().acquire_many_owned(self.0.compaction.erasure_objects);
+        all.await.expect("invariant: the semaphore is never closed")
+    }
+
+    /// Waits until an erasure may rewrite one more object.
+    pub(crate) async fn erasure_permit(&self) -> OwnedSemaphorePermit {
         self.0.compacting.clone().acquire_owned().await.expect("invariant: the semaphore is never closed")
+    }
+
+    /// See [`Store::keeps_versions`].
+    pub(crate) fn keeps_versions(&self) -> bool {
+        self.0.store.keeps_versions()
+    }
+
+    /// Deletes an object. Warns once if the store keeps its content.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub(crate) async fn delete(&self, name: Name) -> Result<(), StoreError> {
+        self.ask(|store| async move { store.delete(&name).await }).await?;
+
+        if self.keeps_versions() {
+            self.0.versions_warning.call_once(|| {
+                warn!(
+                    "the object store keeps versions of deleted objects, so deleted and erased data stays there: add a \
+                     lifecycle rule that expires noncurrent versions"
+                );
+            });
+        }
+        Ok(())
     }
 
     /// Whether the scrub may read an object of this size now. If so, it counts for the rate limit of the node.

@@ -1,13 +1,16 @@
 //! Reads the packs of a cluster from an object store, for `ursula backup verify` and `ursula restore`. Must not
-//! change the store. What it knows about each stream is in temporary files, so its memory does not grow with their number.
+//! change those packs. What it knows about each stream is in temporary files, so its memory does not grow with their number.
 
-mod blocks;
-mod buffered;
+mod ahead;
+mod copied;
 mod copy;
 mod drive;
 mod extract;
 mod fetch;
+mod follow;
 mod future_times;
+mod ids;
+mod loss;
 mod new_packs;
 mod patient;
 mod place_map;
@@ -28,7 +31,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use ursula_cold::history::{self, Object};
+use ursula_cold::history::{Heads, Object};
 use ursula_cold::pack::{Pack, PackId, Version};
 use ursula_cold::retry::{RetryOptions, RetryingStore};
 use ursula_cold::store::{DirectoryStore, StoreError};
@@ -38,19 +41,19 @@ use ursula_common::{BucketName, ClusterId, FeatureLevel, GroupId, Millis, Stream
 use ursula_stream_core::PackMetadata;
 
 use crate::config::{NodeConfig, StoreLocation};
+pub use crate::history::blocks::Piece;
 use crate::history::object_store;
 use crate::runtime;
-pub(crate) use blocks::Blocks;
-pub use blocks::Piece;
-pub(crate) use buffered::BufferedObject;
+pub use ahead::{CopyAhead, Ends, Pass};
 pub use drive::{Guide, Restore, is_owner};
 pub use extract::{ExtractError, Extraction};
+pub use loss::LostObject;
 use new_packs::ImportTarget;
 pub use patient::PatientStore;
 pub use plan::{Plan, SkippedStream};
 pub use progress::{Progress, duration_text, mebibytes};
 pub use scan::{MissingBytes, Objects, Scan, Tracker};
-use streams::Catalogue;
+use streams::{Catalogue, Shrunk, Source};
 pub use ursula_cold::history::History;
 pub use ursula_cold::store::Store;
 
@@ -123,6 +126,12 @@ pub enum BackupError {
     /// The disk of this machine fails.
     #[error("cannot use a temporary file: {0}; name another TMPDIR")]
     Temporary(#[from] io::Error),
+    /// The source of a copy that is made ahead is damaged.
+    #[error(
+        "the old store is damaged: {0}. Run the same command again when `ursula cluster status` shows no damage in the old \
+         cluster; the copy continues then"
+    )]
+    SourceDamaged(String),
 }
 
 /// Damage in a store.
@@ -145,6 +154,8 @@ pub struct GroupCut {
     pub streams: usize,
     /// Whether its writes were stopped when its newest pack was made.
     pub writes_stopped: bool,
+    /// Whether its packs have everything that was acknowledged before that stop.
+    is_final: bool,
 }
 
 /// The packs of a cluster.
@@ -154,10 +165,12 @@ pub struct Backup {
     pub cluster: ClusterId,
     /// Its groups, including the meta group if it has packs.
     pub groups: BTreeMap<GroupId, GroupCut>,
-    /// Its buckets, according to the newest pack of the meta group.
+    /// Its buckets, according to the newest pack of the meta group that has them.
     pub buckets: BTreeMap<BucketName, BucketSettings>,
-    /// Buckets with `Bucket-Ack: offloaded`, according to the newest pack of any group.
-    pub offloaded: BTreeSet<BucketName>,
+    /// The number of that pack.
+    buckets_pack: u64,
+    /// Buckets with `Bucket-Ack: offloaded` in any pack of another group.
+    offloaded: BTreeSet<BucketName>,
     /// All stream ids in packs are lower.
     pub next_stream: StreamId,
     /// The number of pending timers in the newest records of its streams.
@@ -174,6 +187,9 @@ pub struct Backup {
     is_compressed: bool,
     /// Its streams: see `restore/streams.rs`.
     catalogue: Arc<Catalogue>,
+    heads: Heads,
+    /// The objects whose metadata the catalogue has.
+    read_objects: BTreeMap<(GroupId, Source), PackId>,
 }
 
 /// How far [`Backup::read_counting`] has come.
@@ -215,6 +231,7 @@ impl Backup {
             cluster,
             groups: BTreeMap::new(),
             buckets: BTreeMap::new(),
+            buckets_pack: 0,
             offloaded: BTreeSet::new(),
             next_stream: StreamId(1),
             pending_timers: 0,
@@ -224,43 +241,14 @@ impl Backup {
             catalogue: Arc::default(),
             layout: None,
             is_compressed: false,
+            heads: Heads::default(),
+            read_objects: BTreeMap::new(),
         };
-        for (group, history) in history::read(store, cluster, at, &counts.opened).await? {
-            let missing = history.missing.iter();
-            backup.damages.extend(missing.map(|missing| Damage {
-                group,
-                packs: (missing.first, missing.last),
-                what: missing.why.clone(),
-            }));
-            // The streams with lower ids existed when the newest pack was made, or before.
-            let mut next_stream = None;
-            let read = |object: Object| async move { (object.head.id, metadata(&**store, &object).await) };
-            let newest_first: Vec<Object> = history.objects.iter().rev().copied().collect();
-            let mut all = stream::iter(newest_first).map(read).buffered(READS_MAX);
-            while let Some((id, images)) = all.next().await {
-                counts.metadata.fetch_add(1, Ordering::Relaxed);
-                match images.and_then(|(version, records)| Ok((version, decode(id, records)?))) {
-                    Ok((version, images)) => {
-                        backup.is_compressed |= version >= Version::V3;
-                        backup.next_stream = backup.next_stream.max(images.next_stream);
-                        if next_stream.is_none() {
-                            backup.take_newest(&images);
-                        }
-                        next_stream = next_stream.max(Some(images.next_stream));
-                        backup.add_streams(images)?;
-                    }
-                    Err(
-                        error @ (StoreError::Unavailable(_)
-                        | StoreError::Denied(_)
-                        | StoreError::NoPlace(_)
-                        | StoreError::Foreign(_)),
-                    ) => return Err(error.into()),
-                    Err(error) => backup.damages.push(damage(id, error.to_string())),
-                }
-            }
+
+        for (group, history) in backup.heads.read(store, cluster, at, &counts.opened).await? {
+            let next_stream = backup.read_group(&**store, group, &history, counts, &mut |_| Ok(())).await?;
             if let Some(at) = at {
-                let next =
-                    backup.next_point(&**store, (group, next_stream.unwrap_or(StreamId(0))), &history, at).await?;
+                let next = backup.next_point(&**store, (group, next_stream), &history, at).await?;
                 backup.next_point = backup.next_point.max(next);
             }
             if at.is_none() || !history.objects.is_empty() || !history.missing.is_empty() {
@@ -270,16 +258,82 @@ impl Backup {
         Ok(backup)
     }
 
+    /// Reads the metadata of a chain, as far as that is not known. The streams with ids below the result existed when its newest
+    /// pack was made, or before.
+    async fn read_group(
+        &mut self,
+        store: &dyn Store,
+        group: GroupId,
+        history: &History,
+        counts: &ReadCounts,
+        shrunk: Shrunk<'_>,
+    ) -> Result<StreamId, BackupError> {
+        for missing in &history.missing {
+            self.damages.push(Damage { group, packs: (missing.first, missing.last), what: missing.why.clone() });
+        }
+
+        self.forget_replaced(group, history);
+        let is_unread = |object: &&Object| !self.has_read(group, Source::of(object.head.id));
+        let newest_first: Vec<Object> = history.objects.iter().rev().filter(is_unread).copied().collect();
+        // Otherwise all of them are older than what is known.
+        let mut is_newest = newest_first.first() == history.objects.last();
+
+        let read = |object: Object| async move { (object.head.id, metadata(store, &object).await) };
+        let mut all = stream::iter(newest_first).map(read).buffered(READS_MAX);
+        let mut next_stream = StreamId(0);
+        while let Some((id, images)) = all.next().await {
+            counts.metadata.fetch_add(1, Ordering::Relaxed);
+
+            match images.and_then(|(version, records)| Ok((version, decode(id, records)?))) {
+                Ok((version, images)) => {
+                    self.is_compressed |= version >= Version::V3;
+                    next_stream = next_stream.max(images.next_stream);
+                    if std::mem::take(&mut is_newest) {
+                        self.take_newest(&images);
+                    }
+                    self.add_buckets(id, &images);
+                    self.add_streams(id, images, &mut *shrunk)?;
+                    self.read_objects.insert((group, Source::of(id)), id);
+                }
+                Err(
+                    error @ (StoreError::Unavailable(_)
+                    | StoreError::Denied(_)
+                    | StoreError::NoPlace(_)
+                    | StoreError::Foreign(_)),
+                ) => return Err(error.into()),
+                Err(error) => self.damages.push(damage(id, error.to_string())),
+            }
+        }
+
+        self.next_stream = self.next_stream.max(next_stream);
+        Ok(next_stream)
+    }
+
     /// Takes what only the newest pack of a group says.
     fn take_newest(&mut self, images: &PackMetadata) {
-        let offloaded = images.buckets.iter().filter(|(_, settings)| settings.ack == Ack::Offloaded);
-        self.offloaded.extend(offloaded.map(|(bucket, _)| bucket.clone()));
         if images.group == GroupId::META {
-            self.buckets.clone_from(&images.buckets);
             self.layout.clone_from(&images.cluster);
         }
         self.is_unfinished_copy |= images.unfinished_copy.is_some();
-        self.groups.entry(images.group).or_default().writes_stopped = images.writes_stopped;
+
+        let cut = self.groups.entry(images.group).or_default();
+        (cut.writes_stopped, cut.is_final) = (images.writes_stopped, images.is_final);
+    }
+
+    fn add_buckets(&mut self, id: PackId, images: &PackMetadata) {
+        if id.group != GroupId::META {
+            let offloaded = images.buckets.iter().filter(|(_, settings)| settings.ack == Ack::Offloaded);
+            self.offloaded.extend(offloaded.map(|(bucket, _)| bucket.clone()));
+        } else if !images.omits_buckets && id.last >= self.buckets_pack {
+            self.buckets.clone_from(&images.buckets);
+            self.buckets_pack = id.last;
+        }
+    }
+
+    /// When the ops of a bucket are acknowledged. The packs of the meta group may not know it yet.
+    pub fn ack(&self, bucket: &BucketName) -> Ack {
+        let of_other_groups = if self.offloaded.contains(bucket) { Ack::Offloaded } else { Ack::Quorum };
+        self.buckets.get(bucket).map_or(of_other_groups, |settings| settings.ack)
     }
 
     /// The settings of a single server with the store at `url` that takes these streams. What a data directory

@@ -70,6 +70,11 @@ impl StoppedServer {
         Ok(StoppedServer { cluster, pending_erasures, pending_timers, groups, path: path.to_owned(), dir })
     }
 
+    /// Whether a process uses a data directory.
+    pub fn is_running(path: &Path) -> bool {
+        ReadOnlyDir::is_in_use(path)
+    }
+
     /// The cluster that a data directory belongs to, if that can be read.
     pub fn cluster_in(path: &Path) -> Option<ClusterId> {
         stored_cluster(path).ok().flatten()

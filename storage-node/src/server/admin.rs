@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use tonic::{Request, Response, Status};
 use ursula_common::cluster::ClusterOp;
-use ursula_common::verb::{Op, Reply};
+use ursula_common::verb::{GarbageStep, Op, Reply};
 use ursula_common::{ClusterId, Error, GroupId, NodeId, wire};
 use ursula_proto::admin::v1;
 use ursula_proto::{PROTOCOL, PROTOCOL_MIN, cluster_id, cluster_id_bytes, to_status};
@@ -168,6 +168,8 @@ impl v1::admin_server::Admin for AdminService {
             | Op::StopWrites
             | Op::ResumeWrites
             | Op::OffloadAll
+            | Op::RequestPurge
+            | Op::Garbage(GarbageStep::Suspect(_))
             | Op::CreateBucket(..)
             | Op::ConfigureBucket(_)) => op,
             _ => return Err(to_status(Error::Malformed)),

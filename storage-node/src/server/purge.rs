@@ -1,6 +1,7 @@
 //! Purges: they remove erased and deleted streams from every file of every node and from the object store. This is the part of
-//! one node. The leader of the meta group takes all nodes through the stages (`purge/rounds.rs`). A purge knows no names: it
-//! removes everything that was not needed when it began. See `docs/adr/0045-purges-rewrite-everything.md`.
+//! one node. The leader of the meta group takes all nodes through the stages (`purge/rounds.rs`). A purge knows no names. From the
+//! disks it removes everything that was not needed when it began, and from the store what has the fingerprints of its requests.
+//! See `docs/adr/0045-purges-know-no-names.md`.
 
 mod disk;
 mod rounds;
@@ -14,7 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use ursula_common::task::spawn;
-use ursula_common::{GroupId, Millis};
+use ursula_common::{Fingerprints, GroupId, Millis};
 use ursula_proto::admin::v1::{PendingErasures, PurgeReply, PurgeRequest, PurgeStage};
 use ursula_stream_core::{Purges, StorePurge};
 
@@ -65,8 +66,8 @@ struct Progress {
     now: Millis,
     /// At the leader of the meta group: what the running purge waits for.
     waiting_for: Vec<String>,
-    /// The last request of the leader, and when it first arrived.
-    stage: Option<(PurgeRequest, Instant)>,
+    /// The purge and the stage of the last request of the leader, and when it first arrived.
+    stage: Option<((u64, PurgeStage), Instant)>,
 }
 
 /// How far a replica is.
@@ -111,11 +112,15 @@ impl Purger {
 
     /// Starts the work of this node for a stage, and says how far it is.
     pub(crate) async fn work(&self, request: PurgeRequest) -> PurgeReply {
-        if self.progress().stage.is_none_or(|(last, _)| last != request) {
-            self.progress().stage = Some((request, Instant::now()));
+        let stage = (request.purge, request.stage());
+        if self.progress().stage.is_none_or(|(last, _)| last != stage) {
+            self.progress().stage = Some((stage, Instant::now()));
         }
         let (PurgerParts { controller, directory, object_store, .. }, purge) = (&self.0.parts, Millis(request.purge));
-        let report = |group| directory.on(group, async move |group| report(&group, request));
+        let report = |group| {
+            let request = request.clone();
+            directory.on(group, async move |group| report(&group, &request))
+        };
         let reports = join_all(controller.hosting().hosted().into_iter().map(report)).await;
         let reports: Vec<ReplicaReport> = reports.into_iter().filter_map(|report| report.ok().flatten()).collect();
         let finished = reports.iter().filter(|report| report.is_finished).map(|report| report.group.0).collect();
@@ -131,7 +136,7 @@ impl Purger {
         if is_last && std::mem::replace(&mut self.progress().uncached, purge) != purge {
             object_store.iter().for_each(ObjectStore::clear_cache);
         }
-        PurgeReply { finished, pending }
+        PurgeReply { finished, pending, keeps_versions: object_store.as_ref().is_some_and(ObjectStore::keeps_versions) }
     }
 
     /// Starts to clean the disk unless that is done or running. Returns what remains.
@@ -153,13 +158,14 @@ impl Purger {
     }
 }
 
-fn report(replica: &Rc<Group>, request: PurgeRequest) -> ReplicaReport {
+fn report(replica: &Rc<Group>, request: &PurgeRequest) -> ReplicaReport {
     let (group, purge) = (replica.id, Millis(request.purge));
     let (store, obstacle) = replica.store_purge();
     let pending = match (request.stage(), store) {
         (PurgeStage::Settle, _) => None,
         _ if !replica.is_marked(purge) => {
-            replica.mark(purge, request.with_store);
+            let erased = Fingerprints::decode(&request.erased).filter(|_| !request.erased.is_empty());
+            replica.mark(purge, request.with_store, erased);
             Some(format!("its replica of group {group} has not caught up"))
         }
         (PurgeStage::Mark, _) | (PurgeStage::Clean, StorePurge::Delete(_)) | (_, StorePurge::Done) => None,

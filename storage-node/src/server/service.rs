@@ -239,7 +239,8 @@ impl v1::node_server::Node for NodeService {
     ) -> Result<Response<v1::DescribePurgesReply>, Status> {
         let purges = self.ask(GroupId::META, async |meta| reads::purges(&meta).await).await?;
         let deadline_ms = u64::try_from(self.erase_deadline.as_millis()).unwrap_or(u64::MAX);
-        Ok(Response::new(v1::DescribePurgesReply { last: purges.last.0, done: purges.done.0, deadline_ms }))
+        let (last, done, keeps_versions) = (purges.last.0, purges.done.0, purges.store_keeps_versions);
+        Ok(Response::new(v1::DescribePurgesReply { last, done, deadline_ms, keeps_versions }))
     }
 
     async fn describe_bucket(

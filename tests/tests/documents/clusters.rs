@@ -176,7 +176,13 @@ fn a_planned_move_keeps_offsets_and_times() {
     let site = Site::new(50);
     let _clusters = [site.cluster_with_store(2, "old"), site.cluster_with_store(1, "new")];
     site.run(2, WRITE);
-    site.run(1, &example(STORE, "--keep-offsets"));
+    site.wait_for(2, "ursula backup verify --from s3://streams/old");
+
+    let copy = Process::spawn("ursula restore", site.shell(1, &example(STORE, "--ahead")));
+    copy.line_with("caught up");
+    site.run(2, &example(STORE, "cluster stop-writes"));
+    assert!(copy.wait().success(), "{}", copy.output());
+
     let [old, new] = [2, 1].map(|machine| site.run(machine, "curl -sSf $URSULA_URL/v1/stream/orders?format=records"));
     assert!(old.contains("kept"), "{old}");
     assert_eq!(new, old);

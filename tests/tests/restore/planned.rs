@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicUsize;
 use super::*;
 
 /// Appends until writes are stopped. Returns the number of acknowledged records.
-fn write_until_stopped(mut http: Http, stream: usize, total: &AtomicUsize) -> usize {
+pub(super) fn write_until_stopped(mut http: Http, stream: usize, total: &AtomicUsize) -> usize {
     let mut count = 0;
     loop {
         let response = http.request("POST", &busy(stream), &[TEXT], format!("{stream}:{count};"));
@@ -19,7 +19,7 @@ fn write_until_stopped(mut http: Http, stream: usize, total: &AtomicUsize) -> us
     }
 }
 
-fn tail(http: &mut Http, stream: usize) -> String {
+pub(super) fn tail(http: &mut Http, stream: usize) -> String {
     http.request("HEAD", &busy(stream), &[], "").header("stream-next-offset").expect("a tail").to_owned()
 }
 

@@ -1,5 +1,6 @@
 //! Moves `ursula dev` to a cluster with the commands of the manual. The cluster must answer as the server did.
 
+mod ahead;
 mod clocks;
 mod new_directory;
 mod timers;

@@ -18,6 +18,7 @@ use ursula_common::{Error, FeatureLevel, resources};
 use ursula_storage_node::restore::{Backup, owner};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
 
+use super::ahead::Ahead;
 use super::{Needs, RestoreFlags, new_cluster, restore};
 use crate::backup::{Found, Source, failed};
 use crate::dev::LOG_FILTER;
@@ -75,8 +76,20 @@ pub(super) async fn move_server(
     begun: Instant,
 ) -> Result<ExitCode, Failure> {
     let from = Source { from: store_url(dir, &flags.from)?, ..flags.from.clone() };
+    let guide = flags.guide(output);
+    let mut ahead = None;
+    if flags.ahead && StoppedServer::is_running(dir) {
+        let found = read_running(dir, &from, output, flags.patience()).await?;
+        if flags.dry_run {
+            return restore(&found, flags, output, begun).await;
+        }
+
+        let ahead = ahead.insert(Ahead::new(found, &from.from, flags, &guide).await?);
+        ahead.follow("stop the old server", || !StoppedServer::is_running(dir)).await?;
+    }
+
     let mut server = StoppedServer::read(dir).map_err(|why| unusable(why, &from))?;
-    let stored = read_store(&server, dir, &from, flags.patience()).await?;
+    let stored = read_store(&server, dir, &from, flags.patience(), ahead.as_mut()).await?;
     let worker = flags.worker(output)?;
     let level_of_buckets = stored.as_ref().map_or(FeatureLevel::FIRST, |found| found.backup.level_of_buckets());
     let needs = Needs { level_of_buckets, timers: server.pending_timers };
@@ -101,7 +114,10 @@ pub(super) async fn move_server(
             output.progress(&format!("stopping the writes of {}, and offloading to {}", dir.display(), from.from));
             stop_writes(&server.into_config(&from.from, &from.options.location()), &from, &worker).await?;
             server = StoppedServer::read(dir).map_err(|why| unusable(why, &from))?;
-            let found = from.read(output, flags.patience()).await?;
+            let found = match &mut ahead {
+                Some(ahead) => ahead.read_source().await?,
+                None => from.read(output, flags.patience()).await?,
+            };
             if server.has_packs_beyond(&found.backup) {
                 return Err(lacks_history(dir, &from));
             }
@@ -116,10 +132,27 @@ pub(super) async fn move_server(
             dir.display()
         ));
     }
-    restore(&found, flags, output, begun).await.map_err(|failure| {
+
+    let restored = match ahead {
+        Some(ahead) => ahead.finish(flags, begun).await,
+        None if flags.ahead && !flags.dry_run => {
+            async { Ahead::new(found, &from.from, flags, &guide).await?.finish(flags, begun).await }.await
+        }
+        None => restore(&found, flags, output, begun).await,
+    };
+    restored.map_err(|failure| {
         let undo = format!("{} refuses writes until `ursula dev --resume-writes` gives the move up", dir.display());
         Failure { text: format!("{}; {undo}", failure.text), ..failure }
     })
+}
+
+/// What the store of a running server has.
+async fn read_running(dir: &Path, from: &Source, output: &Output, patience: Duration) -> Result<Found, Failure> {
+    let found = from.read(output, patience).await?;
+    if StoppedServer::cluster_in(dir) != Some(found.backup.cluster) {
+        return Err(of_other_server(dir, from));
+    }
+    Ok(found)
 }
 
 /// What the store of the server has; `None` if the server has used none yet.
@@ -128,6 +161,7 @@ async fn read_store(
     dir: &Path,
     from: &Source,
     patience: Duration,
+    ahead: Option<&mut Ahead<'_>>,
 ) -> Result<Option<Found>, Failure> {
     let is_absent = from.from.strip_prefix("file://").is_some_and(|folder| !Path::new(folder).exists());
     if !is_absent {
@@ -135,7 +169,10 @@ async fn read_store(
         match owner(&*store).await.map_err(failed)? {
             None => {}
             Some(cluster) if cluster == server.cluster => {
-                let backup = Backup::read(&store, cluster, None).await.map_err(failed)?;
+                let backup = match ahead {
+                    Some(ahead) => ahead.read_source().await?.backup,
+                    None => Backup::read(&store, cluster, None).await.map_err(failed)?,
+                };
                 if server.is_behind(&backup) {
                     return Err(Failure::refused(format!(
                         "{} is an outdated copy, because {} has later changes: move the newest directory, or restore the \
@@ -149,16 +186,18 @@ async fn read_store(
                     false => Ok(Some(Found { store, backup })),
                 };
             }
-            Some(_) => {
-                return Err(Failure::refused(format!(
-                    "{} belongs to another server than {}: name the `store` of that server with --from",
-                    from.from,
-                    dir.display()
-                )));
-            }
+            Some(_) => return Err(of_other_server(dir, from)),
         }
     }
     if server.has_packs() { Err(lacks_history(dir, from)) } else { Ok(None) }
+}
+
+fn of_other_server(dir: &Path, from: &Source) -> Failure {
+    Failure::refused(format!(
+        "{} belongs to another server than {}: name the `store` of that server with --from",
+        from.from,
+        dir.display()
+    ))
 }
 
 fn lacks_history(dir: &Path, from: &Source) -> Failure {

@@ -60,7 +60,7 @@ pub(super) async fn restore(
         dir.finish()?;
     }
 
-    let mut value = report(&found, &plan, &damages, begun);
+    let mut value = report(&found.backup, &plan, &damages, begun);
     value["data_until"] = json!(newest_pack_time(&found.backup).map(text_of));
     let node_id = import.config(path).node_id;
     let text = skipped_text(&plan) + &time_text(&found.backup) + &result_text(&plan, node_id, path, flags, begun);

@@ -1,7 +1,8 @@
 //! Ops about kept streams, erasures and purges.
 
 use super::*;
-use crate::verb::{BucketChange, ConfigureBucket, EraseUnchanged, Incarnation, PurgeStep};
+use crate::verb::{BucketChange, ConfigureBucket, EraseUnchanged, GarbageStep, Incarnation, MarkErasure, PurgeStep};
+use crate::{Fingerprints, PackSet};
 
 pub(super) fn ops() -> impl Iterator<Item = Op> {
     let stream = Incarnation { key: key("a"), id: StreamId(9) };
@@ -26,6 +27,25 @@ pub(super) fn ops() -> impl Iterator<Item = Op> {
     ];
     let steps = [PurgeStep::End, PurgeStep::Mark, PurgeStep::MarkWithStore, PurgeStep::Rewritten, PurgeStep::Deleted];
     ops.into_iter().chain(steps.map(|step| Op::Purge(step(Millis(5)))))
+}
+
+#[test]
+fn ops_of_the_index_of_garbage_have_stable_bytes_and_need_level_4() {
+    let erased = Fingerprints::decode(&[7, 8, 0]).expect("a fingerprint");
+    let ops: [(Op, &[u8]); 6] = [
+        (Op::RequestErasure(erased.clone()), &[0xba, 1, 5, 10, 3, 7, 8, 0]),
+        (Op::MarkErasure(MarkErasure { purge: Millis(5), erased }), &[0xa2, 6, 7, 8, 5, 18, 3, 7, 8, 0]),
+        (Op::Garbage(GarbageStep::Suspect(PackSet::of(2..=3))), &[0xaa, 6, 6, 8, 1, 18, 2, 2, 1]),
+        (Op::Garbage(GarbageStep::Select), &[0xaa, 6, 2, 8, 2]),
+        (Op::Garbage(GarbageStep::EndRound { round: 9, left: PackSet::default() }), &[0xaa, 6, 4, 8, 3, 24, 9]),
+        (Op::Purge(PurgeStep::EndWithVersions(Millis(5))), &[0x82, 6, 4, 8, 7, 16, 5]),
+    ];
+
+    for (op, bytes) in ops {
+        assert_eq!(encode_op(&op), bytes, "{op:?}");
+        assert_eq!(op.feature_level(), crate::FeatureLevel(4));
+        assert_eq!(decode_op(bytes.to_vec().into()), Ok(op));
+    }
 }
 
 #[test]

@@ -38,7 +38,9 @@ fn the_id_of_an_erasure_has_one_form() {
     assert_eq!(["ab-1900000000000", "000000ab-+1", "000000ab", ""].map(ErasureId::parse), [None; 4]);
     // No time is too late for a response.
     assert!(
-        described(ErasureId::new(ClusterId(1), Millis(u64::MAX)), Millis(u64::MAX), false, None).status().is_success()
+        described(ErasureId::new(ClusterId(1), Millis(u64::MAX)), Millis(u64::MAX), Default::default(), None)
+            .status()
+            .is_success()
     );
 }
 

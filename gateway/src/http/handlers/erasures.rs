@@ -35,7 +35,8 @@ pub(super) async fn erase(gateway: &Arc<App>, parts: EraseParts, caller: &Caller
     };
     let number = last.purge.unwrap_or(purges.last);
     let erased = Erased { streams, next: last.next.map(|next| next.text(parts.id(Some(cluster)))) };
-    Ok(erasure::described(ErasureId::new(cluster, number), number.after(purges.deadline), false, Some(erased)))
+    let status = erasure::Status { is_done: false, store_keeps_versions: purges.keeps_versions };
+    Ok(erasure::described(ErasureId::new(cluster, number), number.after(purges.deadline), status, Some(erased)))
 }
 
 async fn erase_piece(
@@ -64,7 +65,9 @@ pub(super) async fn describe(gateway: &App, id: ErasureId) -> Answer {
     if !is_known || id.number > purges.last {
         return Err(ProtocolError::ErasureNotFound.into());
     }
-    Ok(erasure::described(id, id.number.after(purges.deadline), id.number <= purges.done, None))
+
+    let status = erasure::Status { is_done: id.number <= purges.done, store_keeps_versions: purges.keeps_versions };
+    Ok(erasure::described(id, id.number.after(purges.deadline), status, None))
 }
 
 /// Checks a request that has these phases, and returns where it begins.

@@ -10,8 +10,9 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 use ursula_common::backoff::Backoff;
 use ursula_common::error::Outcome;
+use ursula_common::selection::Part;
 use ursula_common::verb::{Ack, Incarnation, Op, Reply};
-use ursula_common::{BucketName, Error, Millis};
+use ursula_common::{BucketName, Error, Fingerprint, Fingerprints, InternalKind, Millis};
 use ursula_protocol::erasure::{PIECE_STREAMS_MAX, Position};
 
 use super::selector::{ErasureError, Found, Role, Selector};
@@ -73,7 +74,7 @@ impl<'a> Removal<'a> {
             removed => removed,
         };
         let forgotten = self.forget_names(matches!(removed, Ok(None))).await;
-        let requested = self.selector.cluster.submit(&Op::RequestPurge).await.map_err(ErasureError::from);
+        let requested = self.selector.cluster.request_purge(self.erased_names()).await.map_err(ErasureError::from);
         match (removed, forgotten.and(requested)) {
             (Ok(next), Ok(Reply::PurgeRequested(number))) => {
                 Ok(Piece { erased: self.erased, purge: Some(number), next })
@@ -179,6 +180,22 @@ impl<'a> Removal<'a> {
             self.subscriptions.erase(bucket, names, cleanup).await?;
         }
         Ok(())
+    }
+
+    /// What the purge must remove from the object store. Earlier streams of these names count, and so do forks of them.
+    fn erased_names(&self) -> Fingerprints {
+        let parts = self.selector.parts;
+        let mut erased = vec![Fingerprint::of_part(&parts.bucket, &parts.part)];
+
+        // The trimmed records of these logs may have the names.
+        let logs = Part::prefix(InternalKind::Subscription.prefix());
+        erased.extend(self.names.keys().map(|bucket| Fingerprint::of_part(bucket, &logs)));
+
+        for (bucket, names) in &self.names {
+            let others = names.iter().filter(|name| *bucket != parts.bucket || !parts.part.contains(name));
+            erased.extend(others.map(|name| Fingerprint::of_part(bucket, &Part::name(&**name))));
+        }
+        erased.into_iter().collect()
     }
 
     fn room(&self) -> usize {

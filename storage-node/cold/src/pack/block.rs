@@ -7,7 +7,7 @@ use ursula_common::compression::decompress;
 use ursula_common::times::{ascend, put_gaps, put_number, take_number, take_times};
 use ursula_common::{Millis, Record};
 
-use super::{BLOCK_BYTES, Block, Version};
+use super::{BLOCK_BYTES, Block, GAP_CRC, Version};
 
 /// Appends an uncompressed block of a pack that is made at `made`. Returns its time for the table of blocks.
 pub(super) fn put(version: Version, records: &[Record], made: Millis, out: &mut Vec<u8>) -> Millis {
@@ -41,9 +41,14 @@ impl Block {
         self.decoded_bytes as usize
     }
 
+    /// Whether it has no bytes, and stands for records whose loss an operator has accepted.
+    pub fn is_gap(&self) -> bool {
+        self.bytes == 0 && self.crc == GAP_CRC
+    }
+
     /// Whether it would compress clearly better together with its neighbours.
     pub fn is_small(&self) -> bool {
-        self.decoded_bytes() < BLOCK_BYTES / 2
+        !self.is_gap() && self.decoded_bytes() < BLOCK_BYTES / 2
     }
 
     /// The records in its stored bytes; `None` if these are invalid.

@@ -7,7 +7,7 @@ use ursula_common::record::end_of;
 use ursula_common::{Millis, Offset, Record, StreamId};
 
 use super::format::{MAGIC, START_BYTES, Trailer, encode_blocks, encode_root, encode_rows};
-use super::{BLOCK_BYTES, Block, Hash, Head, Link, References, Row, Version, block, hash};
+use super::{BLOCK_BYTES, Block, GAP_CRC, Hash, Head, Link, References, Row, Version, block, hash};
 
 /// A pack under construction, in memory.
 #[derive(Debug)]
@@ -116,6 +116,14 @@ impl Builder {
         let at = self.body.len() as u32;
         self.body.extend_from_slice(stored);
         self.list_block(Block { at, ..*block }, end);
+    }
+
+    /// Adds a [gap](Block::is_gap) up to `end` to the row. No lost record is later than `time`. Needs feature level 4.
+    pub fn add_gap(&mut self, end: Offset, time: Millis) {
+        self.end_block();
+
+        let (start, at) = (self.row().end, self.body.len() as u32);
+        self.list_block(Block { start, time, at, bytes: 0, decoded_bytes: 0, records: None, crc: GAP_CRC }, end);
     }
 
     /// Ends the row.

@@ -269,6 +269,10 @@ impl Pack {
     /// # Errors
     /// If the store cannot give them, or they are damaged.
     pub async fn stored_block(&self, store: &dyn Store, block: &Block) -> Result<Bytes, StoreError> {
+        if block.is_gap() {
+            return Ok(Bytes::new());
+        }
+
         let Range { start, end } = block.range();
         let bytes = self.get(store, start..end).await?;
         if !block.is(&bytes) {
@@ -342,7 +346,12 @@ impl Row {
         self.last_block
     }
 
-    /// The same, unless it has other blocks.
+    /// The commit time of its last record, if the row itself has that.
+    pub fn last_time(&self) -> Option<Millis> {
+        self.last_block.map(|block| block.time)
+    }
+
+    /// Its block, unless it has other blocks.
     pub(crate) fn only_block(&self) -> Option<Block> {
         self.last_block.filter(|_| self.blocks == 1)
     }

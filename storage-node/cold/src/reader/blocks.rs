@@ -78,6 +78,10 @@ impl Incoming<'_> {
     }
 }
 
+fn before_gap(blocks: &[Block]) -> &[Block] {
+    &blocks[..blocks.iter().position(Block::is_gap).unwrap_or(blocks.len())]
+}
+
 /// Whether a block is adjacent to others and fits into one GET with them.
 fn follows(before: &[Block], start: u64, end: u64) -> bool {
     let (first, last) = (before[0].range(), before[before.len() - 1].range());
@@ -99,6 +103,11 @@ impl Inner {
         if within.first().is_none_or(|first| first.start > range.start) {
             return Err(step.damaged(wanted, &format!("no block contains {}", range.start)));
         }
+        let within = before_gap(within);
+        if within.is_empty() {
+            return Err(StoreError::Lost(pack.head().id.name()));
+        }
+
         let parts = match self.blocks_of_region(wanted, &pack, within).await {
             Some(bytes) => vec![Got { bytes, rest: Rest::Nothing }],
             // All parts at the same time, so that a wait for one delays no other.
@@ -140,10 +149,10 @@ impl Inner {
             let places = self.places(wanted, &pack, &step.row, page).await?;
             let own = Block::from_offset(&places, range.start);
             let begun = own.partition_point(|block| block.start < range.end);
-            let within = &own[..begun];
+            let within = before_gap(&own[..begun]);
             let parts = self.parts(&pack, within).into_iter().filter(|part| !part.turns.is_empty());
             let fetched = join_all(parts.map(|part| self.fetch(wanted, &pack, part, Some(reader)))).await;
-            if begun < own.len() || !fetched.iter().all(|got| matches!(got.rest, Rest::Nothing)) {
+            if within.len() < own.len() || !fetched.iter().all(|got| matches!(got.rest, Rest::Nothing)) {
                 break;
             }
         }

@@ -130,7 +130,7 @@ impl Inner {
         }
         let own = self.places(wanted, &pack, &step.row, low).await?;
         let Some(block) = own.get(own.partition_point(|block| block.time < time)) else { return Ok(step.row.end) };
-        if !block.has_times() {
+        if !block.has_times() || block.is_gap() {
             return Ok(block.start);
         }
         let fetched = self.blocks(wanted, step, block.start..Offset(block.start.0 + 1)).await?;

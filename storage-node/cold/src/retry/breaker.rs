@@ -149,6 +149,7 @@ impl Turn<'_> {
             | Some(
                 StoreError::NotFound(_)
                 | StoreError::Damaged { .. }
+                | StoreError::Lost(_)
                 | StoreError::Archived(_)
                 | StoreError::Unreadable { .. }
                 | StoreError::Retained { .. },

@@ -44,6 +44,8 @@ pub struct S3Store {
     options: S3Options,
     /// Whether the server has refused `If-None-Match`.
     unconditional: AtomicBool,
+    /// Whether a deletion has only added a delete marker.
+    keeps_versions: AtomicBool,
 }
 
 impl fmt::Debug for S3Store {
@@ -211,10 +213,18 @@ impl Store for S3Store {
             let delete = self.client().delete_object().bucket(&self.options.bucket).key(self.key(name));
             let delete = delete.customize().interceptor(Complete::Delete);
             match delete.send().await.map_err(|error| self.explain_delete(name, error)) {
-                Ok(_) | Err(StoreError::NotFound(_)) => Ok(()),
+                Ok(answer) => {
+                    self.keeps_versions.fetch_or(answer.delete_marker() == Some(true), Ordering::Relaxed);
+                    Ok(())
+                }
+                Err(StoreError::NotFound(_)) => Ok(()),
                 Err(error) => Err(error),
             }
         })
+    }
+
+    fn keeps_versions(&self) -> bool {
+        self.keeps_versions.load(Ordering::Relaxed)
     }
 
     fn list<'a>(&'a self, folder: &'a Name, after: Option<&'a Name>) -> Answer<'a, Vec<Listed>> {

@@ -13,6 +13,7 @@ use ursula_common::verb::{MergePacks, Op, Reply};
 use ursula_common::{Error, FeatureLevel, Millis, StreamId, StreamKey};
 
 use super::Queued;
+use crate::state::Bucket;
 use crate::stream::Stream;
 use crate::{CodecError, SharedMap, State, View};
 
@@ -84,54 +85,64 @@ impl State {
 }
 
 /// The metadata of an object that replaces others: the newest state of the group, the newest metadata of each
-/// wanted stream, and the removed streams. Removals are needed only if there are packs `before` these, which
-/// may have the streams.
+/// wanted stream, and the removals that are needed because earlier packs may have their streams.
 ///
 /// # Errors
 /// If the metadata of an object is damaged, or there are no objects.
 pub fn merge_metadata(
     oldest_first: Vec<Bytes>,
     is_wanted: impl Fn(StreamId) -> bool,
-    before: bool,
+    needs_removal: impl Fn(StreamId) -> bool,
 ) -> Result<Vec<u8>, CodecError> {
     let mut merged: Option<State> = None;
     let (mut streams, mut known) = (BTreeMap::<StreamKey, Arc<Stream>>::new(), BTreeSet::new());
     let mut removed = SharedMap::default();
+
     for records in oldest_first.into_iter().rev() {
         let mut state = State::decode(records)?;
         let waiting = state.packs.as_mut().map(|packs| std::mem::take(&mut packs.queue)).unwrap_or_default();
+
         // A pack may have a stream that a later one records as removed. No pack has both.
         for (&turn, gone) in waiting.iter() {
             let Queued::Removed(id) = *gone else { return Err(CodecError::Damaged) };
             known.insert(id);
-            removed.insert(turn, Queued::Removed(id));
+            removed.extend(needs_removal(id).then_some((turn, Queued::Removed(id))));
         }
+
         for (key, stream) in state.changed_streams() {
-            let has_bucket =
-                merged.as_ref().is_none_or(|merged| merged.buckets.contains_key(&key.bucket) || is_of_restore(merged));
-            if known.insert(stream.id) && is_wanted(stream.id) && has_bucket {
-                // A name that was used again belongs to the stream in the later pack. The other stream has changed since.
-                streams.entry(key).or_insert_with(|| stream.clone());
+            if !known.insert(stream.id) || !is_wanted(stream.id) {
+                continue;
             }
+            if let Some((merged, bucket)) = merged.as_mut().zip(state.buckets.get(&key.bucket)) {
+                let settings = bucket.settings;
+                merged.buckets.get_or_insert_with(&key.bucket, || Bucket { settings, ..Bucket::default() });
+            }
+            // A name that was used again belongs to the stream in the later pack. The other stream has changed since.
+            streams.entry(key).or_insert_with(|| stream.clone());
         }
+
         state.forget_streams();
         state.stream_count = 0;
-        merged.get_or_insert(state);
+        match &mut merged {
+            None => merged = Some(state),
+            Some(merged) if merged.pack_notes.omits_buckets => {
+                merged.buckets = state.buckets;
+                merged.pack_notes.omits_buckets = state.pack_notes.omits_buckets;
+            }
+            Some(_) => {}
+        }
     }
+
     let mut merged = merged.ok_or(CodecError::Damaged)?;
-    if let Some(packs) = merged.packs.as_mut().filter(|_| before) {
+    if let Some(packs) = &mut merged.packs {
         packs.queue = removed;
     }
     for (key, stream) in streams {
-        merged.buckets.get_or_insert_with(&key.bucket, Default::default);
         merged.insert_unchanged(&key, Arc::unwrap_or_clone(stream));
     }
     merged.drop_fork_names();
+    merged.pack_notes.is_final = false;
+
     // A decoded state has no tables, so no read can fail.
     Ok(View(&merged).encode())
-}
-
-/// Whether a restore wrote this metadata. It has no time, and names only the buckets of its own streams.
-fn is_of_restore(metadata: &State) -> bool {
-    metadata.now == Millis(0)
 }

@@ -3,8 +3,8 @@
 
 use ursula_common::limits::{APPEND_BYTES_MAX, PACK_STREAMS_MAX};
 use ursula_common::packs::PackRef;
-use ursula_common::verb::{CommitPack, PackedStream};
-use ursula_common::{Offset, StreamId, StreamKey};
+use ursula_common::verb::{BucketSettings, CommitPack, PackedStream};
+use ursula_common::{BucketName, GroupId, Offset, StreamId, StreamKey};
 
 use super::{Packs, Queued};
 use crate::{State, View, snapshot};
@@ -26,6 +26,10 @@ pub struct PackPlan {
     /// [`State::decode`] reads it.
     pub metadata: Vec<u8>,
 }
+
+/// All buckets with their settings.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BucketList(Vec<(BucketName, BucketSettings)>);
 
 /// What a pack takes of one stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +93,18 @@ impl View<'_> {
     pub fn plan_pack(&self, bytes_max: u64, streams_max: usize) -> Option<PackPlan> {
         self.plan_pack_of(bytes_max, streams_max.min(PACK_STREAMS_MAX), APPEND_BYTES_MAX as u64)
     }
+
+    /// Takes the buckets out of a plan of the meta group if the pack before it stands for the same ones: `listed`. Returns those that
+    /// the new pack stands for; `None` in other groups, and without an index of garbage.
+    pub fn omit_unchanged_buckets(&self, plan: &mut PackPlan, listed: Option<&BucketList>) -> Option<BucketList> {
+        self.garbage_index().filter(|_| self.group == GroupId::META)?;
+
+        let current = BucketList(self.buckets.iter().map(|(name, bucket)| (name.clone(), bucket.settings)).collect());
+        if listed == Some(&current) {
+            plan.metadata = snapshot::encode_pack(self, plan, true);
+        }
+        Some(current)
+    }
 }
 
 impl State {
@@ -101,7 +117,7 @@ impl State {
     pub(crate) fn plan_pack_of(&self, bytes_max: u64, streams_max: usize, append_bytes_max: u64) -> Option<PackPlan> {
         let mut plan = self.packs.as_ref().filter(|_| self.can_plan_pack())?.empty_plan();
         self.choose(&mut plan, bytes_max, streams_max, append_bytes_max);
-        plan.metadata = snapshot::encode_pack(self, &plan);
+        plan.metadata = snapshot::encode_pack(self, &plan, false);
         Some(plan)
     }
 

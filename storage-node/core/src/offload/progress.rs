@@ -16,7 +16,7 @@ pub enum OffloadTarget {
     Stream(StreamId, u64),
     /// Everything that waits under turns up to this one. The removal of a stream of the name may be among it.
     QueueUpTo(u64),
-    /// The buckets as of this change or a later one. Every pack has them.
+    /// The buckets as of this change or a later one. Every pack takes their changes.
     Buckets(u64),
     /// Everything as of this change or a later one.
     All(u64),

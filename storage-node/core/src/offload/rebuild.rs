@@ -1,16 +1,16 @@
 //! What the state knows about the content of packs, so that a lost object can be rebuilt. Only reads.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ursula_common::packs::OffloadWatermark;
 use ursula_common::verb::PackedStream;
-use ursula_common::{Offset, StreamId, StreamKey};
+use ursula_common::{Fingerprint, Fingerprints, Millis, Offset, PackSet, StreamId, StreamKey};
 
 use super::{PackPlan, PlannedStream, Queued};
 use crate::stream::Stream;
-use crate::{CodecError, State, View, snapshot};
+use crate::{CodecError, State, View, garbage, snapshot};
 
 /// The streams that the metadata of an object mentions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,6 +22,32 @@ pub struct PackInventory {
     pub has_fork_names: bool,
     /// Streams whose removal it records, each with its turn.
     pub removed: Vec<(u64, StreamId)>,
+    /// The names in the metadata of each stream.
+    pub names: BTreeMap<StreamId, StreamNames>,
+}
+
+/// The names by which an erasure can mean a stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StreamNames {
+    key: StreamKey,
+    /// See [`garbage::source_fingerprint`].
+    source: Option<Fingerprint>,
+}
+
+impl StreamNames {
+    /// Whether an erasure of these names must remove what is left of the stream.
+    pub fn is_erased(&self, erased: &Fingerprints) -> bool {
+        // A snapshot does not say whether its stream was a fork.
+        if self.key.name.is_companion() {
+            return true;
+        }
+
+        erased.overlaps(Fingerprint::of(&self.key)) || self.source.is_some_and(|source| erased.overlaps(source))
+    }
+
+    fn of(key: StreamKey, stream: &Stream) -> StreamNames {
+        StreamNames { key, source: garbage::source_fingerprint(stream) }
+    }
 }
 
 /// An existing stream that packs know.
@@ -37,6 +63,10 @@ pub struct OffloadedStream {
     pub watermark: Option<OffloadWatermark>,
     /// Whether its newest metadata in packs is its current state.
     pub is_current: bool,
+    /// The packs that may have it; `None` if any may.
+    pub footprint: Option<PackSet>,
+    /// The time of its last record.
+    pub appended: Millis,
 }
 
 impl PackInventory {
@@ -52,7 +82,9 @@ impl PackInventory {
                 Queued::Stream(_) => None,
             });
         let streams = state.all_streams().map(|(_, stream)| stream.id).collect();
-        Ok(PackInventory { streams, has_fork_names: state.has_fork_names(), removed: removed.collect() })
+        let names = state.all_streams().map(|(key, stream)| (stream.id, StreamNames::of(key, &stream))).collect();
+
+        Ok(PackInventory { streams, has_fork_names: state.has_fork_names(), removed: removed.collect(), names })
     }
 }
 
@@ -60,10 +92,13 @@ impl View<'_> {
     /// The streams that packs know.
     pub fn offloaded_streams(&self) -> impl Iterator<Item = OffloadedStream> {
         self.all_streams().filter_map(|(key, stream)| {
-            let offload = stream.offload.as_ref().filter(|offload| offload.recorded)?;
+            let offload = stream.offload.as_ref().filter(|_| stream.is_recorded())?;
             let is_current = offload.turn == 0;
             let floor = if is_current { stream.floor() } else { stream.bounds().packed_floor.max(stream.own_start()) };
-            Some(OffloadedStream { key, id: stream.id, floor, watermark: offload.end(), is_current })
+            let footprint = self.garbage_index().map(|index| index.footprint(&stream));
+            let (id, watermark, appended) = (stream.id, offload.end(), stream.appended.time());
+
+            Some(OffloadedStream { key, id, floor, watermark, is_current, footprint, appended })
         })
     }
 
@@ -86,7 +121,7 @@ impl View<'_> {
         };
         plan.streams = self.all_streams().filter(|(_, stream)| wanted.contains(&stream.id)).map(planned).collect();
         plan.removed = inventory.removed.iter().map(|(turn, stream)| PackedStream::removed(*turn, *stream)).collect();
-        Some(snapshot::encode_pack(self, &plan))
+        Some(snapshot::encode_pack(self, &plan, false))
     }
 }
 
@@ -104,7 +139,7 @@ impl State {
     /// Plans a pack without streams, which gives the newest object a successor. `None` if no pack may be made.
     pub fn plan_empty_pack(&self) -> Option<PackPlan> {
         let mut plan = self.packs.as_ref().filter(|_| !self.is_importing())?.empty_plan();
-        plan.metadata = snapshot::encode_pack(self, &plan);
+        plan.metadata = snapshot::encode_pack(self, &plan, false);
         Some(plan)
     }
 }

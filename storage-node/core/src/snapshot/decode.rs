@@ -9,12 +9,13 @@ use ursula_common::verb::{
     Ack, BucketLimits, BucketSettings, ClusterQuota, ForkLink, ImportRun, Lifetime, Producer, Retention, SnapshotInfo,
 };
 use ursula_common::{
-    Attributes, BucketName, ContentType, FeatureLevel, Former, GroupId, Millis, Offset, SagaId, SessionId, Stamp,
-    StreamId, StreamKey, StreamName, wire,
+    Attributes, BucketName, ContentType, FeatureLevel, Former, GroupId, Millis, Offset, PackSet, SagaId, SessionId,
+    Stamp, StreamId, StreamKey, StreamName, wire,
 };
 
 use super::quota;
 use super::record::{self, Kind};
+use crate::garbage::TrimBound;
 use crate::import::Import;
 use crate::offload::{Packs, Queued, StreamOffload};
 use crate::retained::{MARKS_MAX, Mark, Retained};
@@ -50,6 +51,7 @@ impl Decoder {
         state.max_snapshots_enabled = head.max_snapshots_enabled;
         state.counting.exempts_internal = head.exempts_internal_streams;
         state.writes_stopped = head.writes_stopped;
+        state.pack_notes.is_final = head.is_final_pack;
         Ok(Decoder { state, bucket: None })
     }
 
@@ -71,6 +73,9 @@ impl Decoder {
             Kind::Dropped(step) => drop(state.dropped_buckets.insert(step.order, bucket_name(&step.bucket)?)),
             Kind::Cluster(cluster) | Kind::ClusterWithLevel(cluster) => self.add_cluster(cluster)?,
             Kind::Purges(purges) => purges.add_to(state)?,
+            Kind::GarbageIndex(index) => index.add_to(state)?,
+            Kind::Garbage(entry) => entry.add_to(state)?,
+            Kind::SameBuckets(wire::Empty {}) => state.pack_notes.omits_buckets = true,
             Kind::Summary(summary) => summary.add_to(state)?,
             Kind::Upkeep(upkeep) => {
                 check(self.bucket.is_none())?;
@@ -250,8 +255,10 @@ pub(super) fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
         add_retained(&mut stream, retained)?;
     }
     add_snapshots(&mut stream, record.snapshots)?;
-    if let Some(record::StreamOffload { end, pack, turn, changed, recorded }) = record.offload {
-        stream.offload = Some(Box::new(StreamOffload { end: offset(end)?, pack, turn, changed, recorded }));
+    if let Some(record::StreamOffload { end, pack, turn, changed, recorded, footprint }) = record.offload {
+        let footprint = PackSet::decode(&footprint).ok_or(CodecError::Damaged)?;
+        let footprint = recorded.then(|| Arc::new(footprint));
+        stream.offload = Some(Box::new(StreamOffload { end: offset(end)?, pack, turn, changed, footprint }));
     }
     Ok(stream)
 }
@@ -279,7 +286,7 @@ fn add_snapshots(stream: &mut Stream, records: Vec<record::Snapshot>) -> Result<
 
 /// The forks of the stream are already decoded.
 fn add_retained(stream: &mut Stream, record: record::Retained) -> Result<(), CodecError> {
-    let record::Retained { earliest, retention, run_at, run_time, ends, mut times, packed_floor } = record;
+    let record::Retained { earliest, retention, run_at, run_time, ends, mut times, packed_floor, .. } = record;
     let retention: Retention = retention.unwrap_or_default().try_into()?;
     let earliest = offset(earliest)?;
     check(earliest.first() == stream.tail.first() && earliest <= stream.tail)?;
@@ -296,6 +303,8 @@ fn add_retained(stream: &mut Stream, record: record::Retained) -> Result<(), Cod
     retained.marks =
         ends.into_iter().zip(times).map(|(at, time)| Mark { at: Offset(at), time: Millis(time) }).collect();
     retained.packed_floor = offset(packed_floor)?;
+    retained.trim_bound =
+        TrimBound { pack: record.bound_pack, next: (offset(record.next_bound_at)?, record.next_bound_pack) };
     stream.rare_mut().retained = Some(Box::new(retained));
     check(stream.retained().is_none_or(|retained| retained.packed_floor <= stream.floor()))
 }

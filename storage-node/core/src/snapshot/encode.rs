@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use ursula_common::verb::{BucketLimits, BucketSettings, Lifetime, Producer, Retention, SnapshotInfo};
-use ursula_common::{BucketName, FeatureLevel, GroupId, StreamId, StreamKey, wire};
+use ursula_common::{BucketName, FeatureLevel, GroupId, PackSet, StreamId, StreamKey, wire};
 
 use super::purge::PurgeRecord;
-use super::quota;
 use super::record::{self, Kind};
 use super::summary::Summary;
 use super::timers::TimersRecord;
 use super::upkeep::UpkeepRecord;
+use super::{garbage, quota};
 use crate::import::Import;
 use crate::offload::{Packs, Queued};
 use crate::retained::Retained;
@@ -39,9 +39,11 @@ pub(super) fn head_records(state: &State) -> impl Iterator<Item = Kind> {
 }
 
 fn around(state: &State, buckets: impl Iterator<Item = Kind>) -> impl Iterator<Item = Kind> {
-    std::iter::once(head(state))
+    std::iter::once(head(state, state.pack_notes.is_final))
         .chain(UpkeepRecord::of(&state.upkeep).map(Kind::Upkeep))
         .chain(state.packs.iter().flat_map(|known| packs(known)))
+        .chain(state.garbage_index().into_iter().flat_map(garbage::records))
+        .chain(state.pack_notes.omits_buckets.then_some(Kind::SameBuckets(wire::Empty {})))
         .chain(buckets)
         .chain(others(state, true))
         .chain(PurgeRecord::of(state).map(Kind::Purges))
@@ -51,20 +53,36 @@ fn around(state: &State, buckets: impl Iterator<Item = Kind>) -> impl Iterator<I
 
 /// The records of a pack's metadata: only the streams that are whole in the pack, as they are once it is
 /// committed.
-pub(super) fn pack_records<'a>(state: &'a State, plan: &'a PackPlan) -> impl Iterator<Item = Kind> + 'a {
+pub(super) fn pack_records<'a>(
+    state: &'a State,
+    plan: &'a PackPlan,
+    omits_buckets: bool,
+) -> impl Iterator<Item = Kind> + 'a {
     let mut whole: Vec<_> = plan.streams.iter().filter(|planned| planned.whole).collect();
     whole.sort_unstable_by(|a, b| a.key.cmp(&b.key));
     let count = whole.len();
+
+    // Before feature level 4, a merge drops the streams of buckets that its last pack lacks.
+    let has_all = state.garbage_index().is_none() || (state.group == GroupId::META && !omits_buckets);
+    let mut names: Vec<&BucketName> = match has_all {
+        true => state.buckets.keys().collect(),
+        false => whole.iter().map(|planned| &planned.key.bucket).collect(),
+    };
+    names.dedup();
+
     let mut whole = whole.into_iter().peekable();
-    let buckets = state.buckets.iter().flat_map(move |(name, known)| {
+    let listed = names.into_iter().filter_map(|name| Some((name, state.buckets.get(name)?)));
+    let buckets = listed.flat_map(move |(name, known)| {
         let here = std::iter::from_fn(|| whole.next_if(|planned| planned.key.bucket == *name));
         let streams = here.filter_map(|planned| packed(state, planned, plan.pack));
         std::iter::once(bucket(name, known)).chain(streams).collect::<Vec<_>>()
     });
     let removed = plan.removed.iter().map(|gone| removed(gone.turn, gone.stream));
-    std::iter::once(head(state))
+
+    std::iter::once(head(state, state.is_final_pack(plan)))
         .chain(std::iter::once(Kind::Packs(record::Packs { changes: plan.as_of, ..record::Packs::default() })))
         .chain(removed)
+        .chain(omits_buckets.then_some(Kind::SameBuckets(wire::Empty {})))
         .chain(buckets)
         .chain(others(state, false))
         .chain(std::iter::once(end(count)))
@@ -101,7 +119,7 @@ fn import(import: &Import) -> Kind {
     })
 }
 
-fn head(state: &State) -> Kind {
+fn head(state: &State, is_final_pack: bool) -> Kind {
     Kind::Head(record::Head {
         group: state.group.0,
         data_groups: state.data_groups,
@@ -116,6 +134,7 @@ fn head(state: &State) -> Kind {
         last_stamp: state.last_stamp.0,
         skew_ms: state.skew.ms,
         skew_since: state.skew.since.0,
+        is_final_pack,
     })
 }
 
@@ -160,7 +179,10 @@ fn bucket(name: &BucketName, bucket: &Bucket) -> Kind {
 
 /// Records that do not belong to one stream. Packs get none about forks: see [`State::drop_fork_names`].
 fn others(state: &State, with_forks: bool) -> impl Iterator<Item = Kind> {
-    let sessions = state.sessions.known.iter().map(|(id, known)| Kind::Session(session(id.0, known)));
+    // No restore continues a session. Packs keep them only for as long as they keep all buckets.
+    let with_sessions = with_forks || state.garbage_index().is_none();
+    let sessions = state.sessions.known.iter().filter(move |_| with_sessions);
+    let sessions = sessions.map(|(id, known)| Kind::Session(session(id.0, known)));
     let is_wanted = move |running: &Saga| with_forks || matches!(running, Saga::Bucket(_) | Saga::Collect(_));
     let sagas = state.sagas.running.iter().filter(move |(_, running)| is_wanted(running));
     let sagas = sagas.map(|(id, running)| Kind::Saga(saga(id.0, running)));
@@ -220,7 +242,8 @@ pub(super) fn stream(name: &str, stream: &Stream) -> record::Stream {
             pack: offload.pack,
             turn: offload.turn,
             changed: offload.changed,
-            recorded: offload.recorded,
+            recorded: offload.footprint.is_some(),
+            footprint: offload.footprint.as_deref().map(PackSet::encode).unwrap_or_default(),
         }),
         ..record::Stream::default()
     };
@@ -270,6 +293,9 @@ fn retained(retained: &Retained) -> record::Retained {
         ends: retained.marks.iter().map(|mark| mark.at.0).collect(),
         times: retained.marks.iter().map(|mark| mark.time.0).collect(),
         packed_floor: retained.packed_floor.0,
+        bound_pack: retained.trim_bound.pack,
+        next_bound_at: retained.trim_bound.next.0.0,
+        next_bound_pack: retained.trim_bound.next.1,
     }
 }
 

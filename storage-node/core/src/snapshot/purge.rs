@@ -1,12 +1,13 @@
 //! The record of purges. Persisted: field numbers are never reused or changed.
 
 use prost::Message;
-use ursula_common::Millis;
+use ursula_common::{Fingerprints, Millis};
 
+use crate::purge::ErasedNames;
 use crate::{CodecError, GroupPurge, Purge, Purges, Requests, State, StorePurge};
 
 /// The purges of the cluster in the meta group, and the progress of any other group.
-#[derive(Clone, Copy, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message)]
 pub(super) struct PurgeRecord {
     #[prost(uint64, tag = "1")]
     last: u64,
@@ -28,12 +29,21 @@ pub(super) struct PurgeRecord {
     must_rewrite: bool,
     #[prost(uint64, optional, tag = "10")]
     must_delete_until: Option<u64>,
+    /// Empty for all names.
+    #[prost(uint32, repeated, tag = "11")]
+    running_names: Vec<u32>,
+    #[prost(uint32, repeated, tag = "12")]
+    waiting_names: Vec<u32>,
+    #[prost(bool, tag = "13")]
+    store_keeps_versions: bool,
 }
 
 impl PurgeRecord {
     /// `None` for a state that knows of no purge.
     pub(super) fn of(state: &State) -> Option<PurgeRecord> {
-        let (Purges { last, done, running, waiting }, GroupPurge { number, store }) = (state.purges, state.purge);
+        let Purges { last, done, running, waiting, store_keeps_versions } = state.purges;
+        let GroupPurge { number, store } = state.purge;
+        let encode = |names: &Option<Fingerprints>| names.as_ref().map(Fingerprints::encode).unwrap_or_default();
         let requests = running.map(|purge| purge.requests).unwrap_or_default();
         let record = PurgeRecord {
             last: last.0,
@@ -49,6 +59,9 @@ impl PurgeRecord {
                 StorePurge::Delete(until) => Some(until.0),
                 StorePurge::Rewrite | StorePurge::Done => None,
             },
+            running_names: encode(&state.erased_names.running),
+            waiting_names: encode(&state.erased_names.waiting),
+            store_keeps_versions,
         };
         (record != PurgeRecord::default()).then_some(record)
     }
@@ -63,7 +76,16 @@ impl PurgeRecord {
             done: Millis(self.done),
             running: self.running.map(|number| Purge { number: Millis(number), requests }),
             waiting: Requests { count: self.waiting_count, oldest: Millis(self.waiting_oldest) },
+            store_keeps_versions: self.store_keeps_versions,
         };
+
+        let decode = |names: &[u32]| match names {
+            [] => Ok(None),
+            names => Fingerprints::decode(names).map(Some).ok_or(CodecError::Damaged),
+        };
+        state.erased_names =
+            ErasedNames { running: decode(&self.running_names)?, waiting: decode(&self.waiting_names)? };
+
         let store = match (self.must_rewrite, self.must_delete_until) {
             (true, None) => StorePurge::Rewrite,
             (false, Some(until)) => StorePurge::Delete(Millis(until)),

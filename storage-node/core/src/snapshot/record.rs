@@ -6,7 +6,7 @@ use ursula_common::wire;
 /// One record.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Record {
-    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16, 17, 18, 19")]
+    #[prost(oneof = "Kind", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 14, 15, 16, 17, 18, 19, 20, 21, 22")]
     pub(super) kind: Option<Kind>,
 }
 
@@ -50,6 +50,12 @@ pub(super) enum Kind {
     Summary(super::summary::Summary),
     #[prost(message, tag = "19")]
     Upkeep(super::upkeep::UpkeepRecord),
+    #[prost(message, tag = "20")]
+    GarbageIndex(super::garbage::IndexRecord),
+    #[prost(message, tag = "21")]
+    Garbage(super::garbage::EntryRecord),
+    #[prost(message, tag = "22")]
+    SameBuckets(wire::Empty),
 }
 
 /// The first record.
@@ -81,6 +87,8 @@ pub(super) struct Head {
     pub(super) skew_ms: u64,
     #[prost(uint64, tag = "14")]
     pub(super) skew_since: u64,
+    #[prost(bool, tag = "15")]
+    pub(super) is_final_pack: bool,
 }
 
 /// A bucket; its streams follow.
@@ -256,6 +264,12 @@ pub(super) struct Retained {
     pub(super) times: Vec<u64>,
     #[prost(uint64, tag = "7")]
     pub(super) packed_floor: u64,
+    #[prost(uint64, tag = "8")]
+    pub(super) bound_pack: u64,
+    #[prost(uint64, tag = "9")]
+    pub(super) next_bound_at: u64,
+    #[prost(uint64, tag = "10")]
+    pub(super) next_bound_pack: u64,
 }
 
 /// A replaced object that may still be in the store.
@@ -282,6 +296,8 @@ pub(super) struct StreamOffload {
     pub(super) changed: u64,
     #[prost(bool, tag = "5")]
     pub(super) recorded: bool,
+    #[prost(uint64, repeated, tag = "6")]
+    pub(super) footprint: Vec<u64>,
 }
 
 /// An idempotent producer.

@@ -135,17 +135,21 @@ fn keeps_the_newest_metadata_of_each_stream() {
     let all = |_| true;
     let (a1, a2) = (("a1".to_owned(), 1, 7), ("a2".to_owned(), 2, 5));
     let a3 = ("a3".to_owned(), 4, world.info("a3").expect("the stream exists").tail.0);
-    let merged = |records: &[Bytes], before| said(merge_metadata(records.to_vec(), all, before).expect("records"));
+    let merged = |records: &[Bytes], before| said(merge_metadata(records.to_vec(), all, |_| before).expect("records"));
     assert_eq!(merged(&records, false), (vec![a1.clone(), a2.clone(), a3.clone()], vec![]));
     assert_eq!(merged(&records, true).1, [3], "an object before may have it");
     assert_eq!(merged(&records[..4], false), (vec![a1, a2], vec![]));
     assert_eq!(merged(&records[2..3], true).0[0].1, 3);
     let gone = BTreeSet::from([StreamId(2)]);
-    let some = merge_metadata(records.clone(), |stream| !gone.contains(&stream), true).expect("records");
+    let some = merge_metadata(records.clone(), |stream| !gone.contains(&stream), |_| true).expect("records");
     assert_eq!(said(some).0.iter().map(|(_, stream, _)| *stream).collect::<Vec<_>>(), [1, 4]);
-    assert_eq!(merge_metadata(records[4..].to_vec(), all, true).expect("records"), records[4], "of one it is the same");
-    assert!(merge_metadata(vec![], all, true).is_err());
-    assert!(merge_metadata(vec![records[0].clone(), Bytes::from_static(b"no")], all, true).is_err());
+    assert_eq!(
+        merge_metadata(records[4..].to_vec(), all, |_| true).expect("records"),
+        records[4],
+        "of one it is the same"
+    );
+    assert!(merge_metadata(vec![], all, |_| true).is_err());
+    assert!(merge_metadata(vec![records[0].clone(), Bytes::from_static(b"no")], all, |_| true).is_err());
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn placed(pack: u64) -> Vec<StreamMetadata> {
 }
 
 fn more(images: &[StreamMetadata], packs: Vec<PackRef>, run: ImportRun) -> Op {
-    let records = encode_stream_metadata(GROUP, 2, StreamId(200), images).into();
+    let records = encode_stream_metadata(GROUP, 2, StreamId(200), images, None).into();
     Op::Import(Box::new(Import { run, packs, records }))
 }
 
@@ -145,8 +145,8 @@ fn reads_a_snapshot_whose_marks_go_back_in_time() {
 fn a_merge_of_restored_packs_keeps_the_streams_of_all_buckets() {
     let mut images = placed(1);
     images[0].key.bucket = bucket("other");
-    let packs = images.chunks(2).map(|some| encode_stream_metadata(GROUP, 2, StreamId(200), some).into());
-    let merged = merge_metadata(packs.collect(), |_| true, false).expect("metadata");
+    let packs = images.chunks(2).map(|some| encode_stream_metadata(GROUP, 2, StreamId(200), some, None).into());
+    let merged = merge_metadata(packs.collect(), |_| true, |_| false).expect("metadata");
     let mut streams = PackMetadata::decode(merged.into()).expect("records").streams;
     streams.sort_by_key(StreamMetadata::id);
     assert_eq!(streams, images);

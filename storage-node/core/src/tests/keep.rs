@@ -213,7 +213,7 @@ impl Walk {
         let first = self.dice.below(objects.len() as u64 + 1) as usize;
         let run = first..objects.len().min(first + 1 + self.dice.below(4) as usize);
         if !run.is_empty() {
-            let merged = merge_metadata(objects[run.clone()].to_vec(), |_| true, first > 0).expect("metadata");
+            let merged = merge_metadata(objects[run.clone()].to_vec(), |_| true, |_| first > 0).expect("metadata");
             drop(objects.splice(run, [merged.into()]));
         }
     }
@@ -221,7 +221,7 @@ impl Walk {
     /// Once nothing waits, the objects have each stream under its stored name.
     fn compare_objects(&mut self, group: GroupId) {
         while self.pack(group) {}
-        let stored = merge_metadata(self.objects[&group].clone(), |_| true, false).expect("metadata");
+        let stored = merge_metadata(self.objects[&group].clone(), |_| true, |_| false).expect("metadata");
         let names = |state: &State| -> Vec<(StreamKey, StreamId)> {
             state.all_streams().map(|(key, stream)| (key, stream.id)).collect()
         };
@@ -309,7 +309,7 @@ impl Walk {
         for group in GROUPS {
             self.world.apply(group, Op::Purge(PurgeStep::Mark(START)), None);
             self.compare_objects(group);
-            let merged = merge_metadata(self.objects[&group].clone(), |_| true, false).expect("metadata");
+            let merged = merge_metadata(self.objects[&group].clone(), |_| true, |_| false).expect("metadata");
             for bytes in [self.world.state(group).view().encode(), merged] {
                 assert!(!String::from_utf8_lossy(&bytes).contains("-name"));
             }

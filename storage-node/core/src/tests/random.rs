@@ -4,6 +4,7 @@
 
 mod buckets;
 mod compare;
+mod garbage;
 mod held;
 mod import;
 mod packs;
@@ -42,6 +43,7 @@ struct Walk {
     seq: u64,
     acked: u64,
     store: packs::Store,
+    contents: garbage::Contents,
     uploads: snapshots::Uploads,
     held: held::Held,
 }
@@ -67,6 +69,7 @@ impl Walk {
             seq: 0,
             acked: 0,
             store: packs::Store::default(),
+            contents: garbage::Contents::default(),
             uploads: snapshots::Uploads::default(),
             held: held::Held::default(),
         }
@@ -432,6 +435,7 @@ impl Walk {
         assert_eq!((left, self.world.buffers.len()), (0, 0), "a reference that is never released");
         (0..3).for_each(|group| self.settle(GroupId(group)));
         self.assert_no_reply_waits();
+        (0..3).for_each(|group| self.drain_garbage(GroupId(group)));
     }
 
     fn outbox(&self, from: GroupId) -> Vec<InFlight> {

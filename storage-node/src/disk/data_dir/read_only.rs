@@ -29,6 +29,12 @@ pub(crate) struct ReadOnlyDir {
 }
 
 impl ReadOnlyDir {
+    /// Whether a process has locked a directory.
+    pub(crate) fn is_in_use(path: &Path) -> bool {
+        fs::File::open(path.join(LOCK))
+            .is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+
     /// # Errors
     /// A sentence, if a process uses the directory, or a single server could not start in it.
     pub(crate) fn open(path: &Path) -> Result<ReadOnlyDir, String> {

@@ -151,8 +151,9 @@ impl Core {
         gauges.writes_stopped.set(sum(|group| group.state.borrow().streams().are_writes_stopped().into()));
         gauges.sessions.set(sum(|group| group.state.borrow().streams().stats().sessions));
         let led = hosted.iter().filter(|hosted| hosted.group.replica.leads());
+        let lagging = led.clone().filter(|hosted| !hosted.group.state.borrow().streams().lags_only_by_lease());
         let packing: Vec<OffloadLag> =
-            led.clone().filter_map(|hosted| hosted.group.state.borrow().streams().offload_lag()).collect();
+            lagging.filter_map(|hosted| hosted.group.state.borrow().streams().offload_lag()).collect();
         gauges.unpacked_bytes.set(packing.iter().map(|packing| packing.bytes).sum::<u64>() as f64);
         gauges.unpacked_streams.set(packing.iter().map(|packing| packing.streams).sum::<usize>() as f64);
         let catalogues: Vec<_> =
@@ -162,6 +163,9 @@ impl Core {
         gauges.garbage_objects.set(garbage.clone().map(|garbage| garbage.objects).sum::<usize>() as f64);
         gauges.garbage_bytes.set(garbage.clone().map(|garbage| garbage.bytes).sum::<u64>() as f64);
         gauges.garbage_age_seconds.set(garbage.map(|garbage| garbage.age()).max().unwrap_or_default().as_secs_f64());
+        gauges.garbage_entries.set(sum(|group| {
+            group.state.borrow().streams().garbage_index().map_or(0, ursula_stream_core::GarbageIndex::entries)
+        }));
         gauges.store_damaged.set(sum_of_leaders(|leader| leader.pack_health.damaged_len()));
         gauges.store_bytes.set(catalogues.iter().map(|packs| packs.bytes()).sum::<u64>() as f64);
         gauges

@@ -9,37 +9,37 @@
 mod check;
 mod grace;
 mod listing;
+mod merge;
 mod planning;
 mod purge;
 mod repair;
+mod round;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tracing::{error, warn};
-use ursula_cold::pack::{PackId, Packed};
-use ursula_cold::retry::RetryingStore;
-use ursula_cold::store::{Store, StoreError};
+use tracing::warn;
+use ursula_cold::pack::PackId;
+use ursula_cold::store::StoreError;
 use ursula_common::ClusterId;
 use ursula_common::packs::{Catalogue, PackRef};
-use ursula_common::verb::{MergePacks, Op};
+use ursula_common::verb::Op;
+use ursula_stream_core::GarbageIndex;
 
-use super::leader::upload;
 use super::{Group, Leader};
-use crate::history::compaction::{Kept, Merge, MergeError};
-use crate::history::garbage::Usage;
+use crate::history::compaction::{Findings, Kept};
 use crate::history::object_store::ObjectStore;
-use crate::runtime;
 use check::Checks;
 use grace::Sighting;
 use listing::Listing;
+use merge::Rewrite;
 use planning::Planning;
 use purge::PurgeWork;
+use round::Round;
 
 /// Interval between checks for work.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -66,8 +66,7 @@ pub(super) struct Compactor {
     /// Nonces of objects that cannot be merged, until the next round.
     refused: BTreeSet<u64>,
     planning: Planning,
-    /// The packs whose objects this round still has to check.
-    left: Range<u64>,
+    round: Option<Round>,
     /// Orphans, and when each was first seen.
     orphans: BTreeMap<PackId, Instant>,
     sighting: Sighting,
@@ -96,7 +95,7 @@ impl Compactor {
             object_store,
             refused: BTreeSet::new(),
             planning: Planning::new(),
-            left: 0..0,
+            round: None,
             orphans: BTreeMap::new(),
             sighting: Sighting::default(),
             is_kept_told: Cell::new(false),
@@ -131,13 +130,22 @@ impl Compactor {
         self.remove_replaced(newest).await?;
         let has_merged = self.merge_small(cluster, newest).await?;
         self.look_around(newest).await?;
-        self.renew(cluster).await?;
-        self.purge(cluster).await.and(checked)?;
-        Ok(if has_merged { Duration::ZERO } else { LOOK_INTERVAL })
+        self.collect(cluster).await?;
+        let has_purged = self.purge(cluster).await?;
+        checked?;
+        Ok(if has_merged || has_purged { Duration::ZERO } else { LOOK_INTERVAL })
     }
 
     fn catalogue(&self) -> Arc<Catalogue> {
         self.group.state.borrow().streams().catalogue().cloned().unwrap_or_default()
+    }
+
+    fn garbage_index(&self) -> Option<GarbageIndex> {
+        self.group.state.borrow().streams().garbage_index().cloned()
+    }
+
+    async fn propose(&self, op: Op) -> Result<(), Failed> {
+        self.leader.propose(op).await.then_some(()).ok_or(Failed)
     }
 
     /// Number of the newest pack; `None` if there is none.
@@ -181,8 +189,7 @@ impl Compactor {
     }
 
     async fn delete(&self, id: PackId) -> Removal {
-        let name = id.name();
-        match self.object_store.ask(|store| async move { store.delete(&name).await }).await {
+        match self.object_store.delete(id.name()).await {
             Err(error @ StoreError::Retained { .. }) => {
                 if !self.is_kept_told.replace(true) {
                     warn!("{error}; replaced objects are deleted as soon as the store allows it");
@@ -207,67 +214,8 @@ impl Compactor {
         }
         let Some(run) = self.next_run(newest).await? else { return Ok(false) };
         let first = run[0];
-        self.merge(cluster, run, 0).await?;
+        self.merge(cluster, Rewrite::of(run, 0)).await?;
         Ok(!self.counts(&first))
-    }
-
-    /// Merges these objects into one, which is smaller by `garbage_bytes`. Does nothing if there is no room for it.
-    async fn merge(&mut self, cluster: ClusterId, run: Vec<PackRef>, garbage_bytes: u64) -> Result<(), Failed> {
-        let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
-        // At the limit of replaced objects the merge would be refused, and leave an orphan.
-        let op = self.group.state.borrow().streams().merge_op(run.len(), self.group.feature_level());
-        let Some(op) = op else { return Ok(()) };
-        let id = PackId { group: self.group.id, first: first.first, last: last.last, nonce: runtime::random() };
-        let one = self.object_store.compaction_permit().await;
-        let run_bytes: u64 = run.iter().map(|object| object.bytes).sum();
-        if !self.has_room(run_bytes.saturating_sub(garbage_bytes)).await {
-            return Ok(());
-        }
-        let now = self.group.now();
-        let kept = self.kept().await?;
-        let version = self.group.pack_version();
-        let packs = self.catalogue();
-        let made = {
-            let run = run.clone();
-            let make = |store: Arc<RetryingStore>| async move {
-                Merge { cluster, version, id, run: &run, packs: &packs, kept: &kept, now }.make(&*store).await
-            };
-            self.object_store.ask(make).await
-        };
-        let Packed { body, hash, .. } = match made {
-            Ok(made) => made,
-            Err(MergeError::Store(error)) => return Err(self.failed(error)),
-            Err(MergeError::NotYet) => {
-                self.refused.extend(run.iter().map(|object| object.nonce));
-                return Ok(());
-            }
-            Err(MergeError::Object { nonce, reason }) => {
-                error!(group = %self.group.id, "{reason}; the object is not merged");
-                run.iter().filter(|object| object.nonce == nonce).for_each(|object| self.suspect(object));
-                self.refused.insert(nonce);
-                return Ok(());
-            }
-        };
-        let bytes = body.len() as u64;
-        if !self.object_store.record_result(upload(&self.object_store, id, body, one).await) {
-            return Err(Failed);
-        }
-        let PackId { first, last, nonce, .. } = id;
-        let object = PackRef { first, last, nonce, bytes, hash };
-        let count = run.len() as u64;
-        let merge = MergePacks { replaced: run.clone(), object };
-        if !self.leader.propose(op(Box::new(merge))).await {
-            // No state refers to the new object: it is an orphan.
-            return Err(Failed);
-        }
-        self.group.metrics.object_store.merged.increment(count);
-        if garbage_bytes > 0 {
-            // The object may fit to its neighbours now.
-            self.planning.revisit(first - 1);
-        }
-        // An operator may have put a damaged object back.
-        self.forget_damage(&run).await;
-        Ok(())
     }
 
     /// Ranges that packs must retain, for streams that were in packs before this call.
@@ -276,27 +224,32 @@ impl Compactor {
         self.group.inspect(|state| Kept::of(state, runtime)).await.map_err(|_| Failed)
     }
 
-    /// Begins a round: deletes orphans, and schedules a check of all objects.
+    async fn findings(&self, kept: &Arc<Kept>, id: PackId, bytes: u64) -> Result<Findings, StoreError> {
+        let kept = kept.clone();
+        self.object_store.ask(|store| async move { kept.examine(&*store, id, bytes).await }).await
+    }
+
+    /// Deletes orphans and begins a round, if that is due.
     async fn look_around(&mut self, newest: u64) -> Result<(), Failed> {
         let now = Instant::now();
         let compaction = self.object_store.compaction();
         let next_round = &self.leader.shared.next_round;
         let due = next_round.get().unwrap_or(now + compaction.purge.interval.min(compaction.grace));
         next_round.set(Some(if self.is_on_full_disk() { due.min(now + FULL_DISK_INTERVAL) } else { due }));
-        if now < due || !self.left.is_empty() {
+        if now < due || self.round.is_some() {
             return Ok(());
         }
         let listed = self.list().await?;
         self.compare_listing(&listed.differing).await?;
         // An object that was replaced, and that the listing lacks, is gone: its deletion may have had no answer.
         self.leader.pack_health.forget_garbage(|nonce| !listed.nonces.contains(&nonce));
-        self.remove_orphans(listed.others, newest).await?;
+        self.remove_orphans(&listed, newest).await?;
         self.refused.clear();
         if self.orphans.is_empty() {
             self.is_kept_told.set(false);
         }
         self.planning.revisit(1);
-        self.left = 1..newest;
+        self.begin_round(listed.others).await?;
         let wait = if self.orphans.is_empty() {
             compaction.purge.interval
         } else {
@@ -313,7 +266,7 @@ impl Compactor {
         listed.map_err(|error| self.failed(error))
     }
 
-    async fn remove_orphans(&mut self, listed: Vec<PackId>, newest: u64) -> Result<(), Failed> {
+    async fn remove_orphans(&mut self, listed: &Listing, newest: u64) -> Result<(), Failed> {
         let group = self.group.id;
         // A confirmed leader knows all objects that count. No merge of this term is in flight, because this task would run it.
         if !self.group.state.borrow().leadership_is_confirmed() {
@@ -326,7 +279,7 @@ impl Compactor {
             let state = self.group.state.borrow();
             let packs = state.streams().catalogue().cloned().unwrap_or_default();
             let replaced: BTreeSet<u64> = state.streams().replaced_objects().map(|known| known.object.nonce).collect();
-            for id in listed.into_iter().filter(|id| id.last < newest) {
+            for id in listed.others.keys().copied().filter(|id| id.last < newest) {
                 let counts = packs.find(id.last).is_some_and(|object| PackId::of(group, object) == id);
                 if counts || replaced.contains(&id.nonce) {
                     continue;
@@ -353,38 +306,6 @@ impl Compactor {
             }
         }
         Ok(())
-    }
-
-    /// Checks some objects of this round, and rewrites those whose garbage is due.
-    async fn renew(&mut self, cluster: ClusterId) -> Result<(), Failed> {
-        if self.left.is_empty() {
-            return Ok(());
-        }
-        let kept = Arc::new(self.kept().await?);
-        for _ in 0..OBJECTS_AT_ONCE {
-            let Some(object) = self.left.next().and_then(|pack| self.catalogue().find(pack).copied()) else { break };
-            self.left.start = object.last + 1;
-            let (group, kept) = (self.group.id, kept.clone());
-            match self.object_store.ask(|store| async move { kept.usage(&*store, group, &object).await }).await {
-                // The next round checks an object that replaced this one.
-                Ok(usage) if usage.has_garbage() && self.counts(&object) => {
-                    self.leader.pack_health.found_garbage(object.nonce, usage.garbage_bytes);
-                    let is_due = self.is_rewrite_due(&usage);
-                    if is_due && !self.refused.contains(&object.nonce) {
-                        self.merge(cluster, vec![object], usage.garbage_bytes).await?;
-                    }
-                }
-                Ok(_) => {}
-                Err(error) if error.defective().is_some() => self.suspect(&object),
-                Err(error) => return Err(self.failed(error)),
-            }
-        }
-        Ok(())
-    }
-
-    fn is_rewrite_due(&self, usage: &Usage) -> bool {
-        let frees_disk = self.is_on_full_disk() && usage.garbage_bytes * FULL_DISK_GARBAGE_PART > usage.bytes;
-        frees_disk || self.object_store.compaction().purge.is_due(usage, self.group.now())
     }
 
     /// Whether a new object leaves room for packs and checkpoints. Replaced objects are deleted only after another

@@ -6,7 +6,7 @@
 //! only the store is left (`cold/src/history.rs`).
 
 use std::borrow::Cow;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
@@ -17,9 +17,10 @@ use tracing::error;
 use ursula_cold::pack::{Builder, Head, Link, PackId, Packed, Version};
 use ursula_common::packs::PackRef;
 use ursula_common::record::end_of;
-use ursula_common::verb::Op;
-use ursula_common::{ClusterId, Offset, Record, StreamId};
-use ursula_stream_core::{OffloadLag, PackPlan, PlannedStream, StreamRange, merge_metadata};
+use ursula_common::verb::{GarbageStep, Op};
+use ursula_common::{ClusterId, FeatureLevel, Offset, PackSet, Record, StreamId};
+use ursula_stream_core::{BucketList, OffloadLag, PackPlan, PlannedStream, StreamRange, View, merge_metadata};
+use ursula_wal::SegmentId;
 
 use super::leader::upload;
 use super::{Group, Leader};
@@ -52,6 +53,10 @@ pub(super) struct Offloader {
     object_store: ObjectStore,
     /// Nonce of the newest pack that was seen in this node's store.
     seen: Cell<Option<u64>>,
+    /// In the meta group: the buckets that the last pack of this term stands for.
+    buckets: RefCell<Option<BucketList>>,
+    /// The segment of the log when the last pack of this term was planned.
+    segment: Cell<Option<SegmentId>>,
 }
 
 /// Records of a stream for a pack.
@@ -63,7 +68,8 @@ struct Part {
 
 impl Offloader {
     pub(super) fn new(leader: Rc<Leader>, object_store: ObjectStore) -> Offloader {
-        Offloader { group: leader.group.clone(), leader, object_store, seen: Cell::new(None) }
+        let (seen, buckets, segment) = Default::default();
+        Offloader { group: leader.group.clone(), leader, object_store, seen, buckets, segment }
     }
 
     /// Stores packs until the term ends.
@@ -82,6 +88,7 @@ impl Offloader {
             // A node without a replica of the meta group may still lead and offload other groups.
             let Some(cluster) = self.object_store.cluster().filter(|_| has_applied_earlier_terms) else { continue };
             self.enable_times().await;
+            self.begin_garbage_index().await;
             if !self.is_due(last_pack.get()) {
                 continue;
             }
@@ -105,6 +112,17 @@ impl Offloader {
         }
     }
 
+    /// Packs from before the index count as if they had any garbage, so it begins as early as it can.
+    async fn begin_garbage_index(&self) {
+        let is_wanted = {
+            let state = self.group.state.borrow();
+            state.streams().offload_lag().is_some() && state.streams().garbage_index().is_none()
+        };
+        if is_wanted && self.group.feature_level() >= FeatureLevel::GARBAGE {
+            self.leader.propose(Op::Garbage(GarbageStep::Suspect(PackSet::default()))).await;
+        }
+    }
+
     /// Whether a pack is due. A group without packs first has to enable the offload.
     fn is_due(&self, last: Instant) -> bool {
         let sizes = self.object_store.pack_sizes();
@@ -114,9 +132,18 @@ impl Offloader {
             Some(packing) => {
                 packing.bytes >= sizes.bytes
                     || self.has_many_streams()
-                    || packing.due && last.elapsed() >= sizes.interval
+                    || packing.due && last.elapsed() >= sizes.interval && !self.can_wait()
             }
         }
+    }
+
+    /// Renewals of the lease of the gateways wait for another pack, unless they keep an old segment of the log.
+    fn can_wait(&self) -> bool {
+        self.group.state.borrow().streams().lags_only_by_lease() && self.segment.get() == self.current_segment()
+    }
+
+    fn current_segment(&self) -> Option<SegmentId> {
+        self.group.state.borrow().record_index().map(|index| index.journal().current_segment())
     }
 
     fn has_many_streams(&self) -> bool {
@@ -148,8 +175,14 @@ impl Offloader {
         // Memory for the records and for the object that is built from them.
         let memory = self.object_store.memory(2 * (bytes + streams * RECORD_BYTES) as usize).await;
         let is_wanted = self.leader.pack_health.wants_pack.take();
+        let (listed, segment) = (self.buckets.take(), self.current_segment());
         let plan = if self.group.state.borrow().streams().can_plan_pack() {
-            match self.group.inspect(move |state| state.plan_pack(bytes, streams as usize)).await {
+            let plan = move |state: &View<'_>| {
+                let mut plan = state.plan_pack(bytes, streams as usize)?;
+                let buckets = state.omit_unchanged_buckets(&mut plan, listed.as_ref());
+                Some((plan, buckets))
+            };
+            match self.group.inspect(plan).await {
                 Ok(plan) => plan,
                 Err(error) => {
                     error!(group = %self.group.id, %error, "cannot plan a pack; retrying");
@@ -157,9 +190,9 @@ impl Offloader {
                 }
             }
         } else {
-            is_wanted.then(|| self.group.state.borrow().streams().plan_empty_pack()).flatten()
+            is_wanted.then(|| self.group.state.borrow().streams().plan_empty_pack()).flatten().map(|plan| (plan, None))
         };
-        let Some(plan) = plan else {
+        let Some((plan, buckets)) = plan else {
             self.leader.release_all_held();
             return true;
         };
@@ -184,6 +217,8 @@ impl Offloader {
         let committed = self.leader.propose(Op::CommitPack(Box::new(plan.commit(pack, &ends)))).await;
         if committed {
             self.seen.set(Some(id.nonce));
+            self.buckets.replace(buckets);
+            self.segment.set(segment);
             self.group.metrics.object_store.packs.increment(1);
             self.group.metrics.object_store.pack_bytes.record(bytes as f64);
             let offloaded = self.group.state.borrow().streams().offload_progress(&plan, &ends);
@@ -311,6 +346,6 @@ pub(super) fn metadata_of_read_streams<'a>(plan: &'a PackPlan, ends: &[Offset]) 
         return Cow::Borrowed(&plan.metadata);
     }
 
-    let rest = merge_metadata(vec![plan.metadata.clone().into()], |stream| !unread.contains(&stream), true);
+    let rest = merge_metadata(vec![plan.metadata.clone().into()], |stream| !unread.contains(&stream), |_| true);
     Cow::Owned(rest.expect("invariant: the metadata of a plan can be decoded"))
 }

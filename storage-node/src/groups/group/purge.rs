@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::debug;
-use ursula_common::verb::{Op, PurgeStep};
-use ursula_common::{GroupId, Millis, SagaId};
+use ursula_common::verb::{MarkErasure, Op, PurgeStep};
+use ursula_common::{Fingerprints, GroupId, Millis, SagaId};
 use ursula_stream_core::StorePurge;
 use ursula_wal::{Needed, NeededBytes, SegmentId};
 
@@ -56,11 +56,15 @@ impl Group {
         rounds == SETTLE_ROUNDS
     }
 
-    /// Proposes the mark of a purge, if this replica leads.
-    pub(crate) fn mark(&self, purge: Millis, with_store: bool) {
+    /// Proposes the mark of a purge, if this replica leads. Without names, a purge of the store is for all streams.
+    pub(crate) fn mark(&self, purge: Millis, with_store: bool, erased: Option<Fingerprints>) {
         let Some(leader) = self.leader().filter(|_| !self.is_marked(purge)) else { return };
-        let step = if with_store { PurgeStep::MarkWithStore(purge) } else { PurgeStep::Mark(purge) };
-        leader.enqueue(Op::Purge(step));
+
+        leader.enqueue(match erased {
+            Some(erased) => Op::MarkErasure(MarkErasure { purge, erased }),
+            None if with_store => Op::Purge(PurgeStep::MarkWithStore(purge)),
+            None => Op::Purge(PurgeStep::Mark(purge)),
+        });
     }
 
     /// What the group still has to do in the object store after the mark, and what its leader waits for.

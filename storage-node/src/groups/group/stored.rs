@@ -242,6 +242,11 @@ impl Group {
                 }
                 Err(error) => error,
             };
+            let next_readable = resumes.map_or(until, |resumes| resumes.min(until));
+            if let StoreError::Lost(_) = error {
+                return Err(Error::HistoryDamaged { from, until: next_readable });
+            }
+
             let is_lost = matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. });
             // A replica that lags lists objects that the leader has replaced. Readers must not skip bytes on its word.
             if is_lost && self.replica.confirm_leadership().await.is_err() {
@@ -270,7 +275,7 @@ impl Group {
                 return Err(Error::StoreUnavailable);
             }
             error!(group = %self.id, stream = stream.0, offset = from.0, %error, "cannot read offloaded bytes");
-            return Err(Error::HistoryDamaged { from, until: resumes.map_or(until, |resumes| resumes.min(until)) });
+            return Err(Error::HistoryDamaged { from, until: next_readable });
         }
     }
 }

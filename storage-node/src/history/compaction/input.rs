@@ -7,7 +7,7 @@ use ursula_common::packs::PackRef;
 use ursula_common::{ClusterId, GroupId, Offset, Record};
 
 use super::{MergeError, damaged};
-use crate::history::restore::BufferedObject;
+use crate::history::buffered::BufferedObject;
 
 pub(super) struct Input {
     pub(super) object: PackRef,

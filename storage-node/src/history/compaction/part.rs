@@ -76,6 +76,10 @@ impl<'a> Part<'a> {
                 if end <= start {
                     continue;
                 }
+                if block.is_gap() {
+                    builder.add_gap(end, block.time);
+                    continue;
+                }
                 let joins_others = block.is_small() && self.rows.len() > 1;
                 if input.pack.version() >= Version::V3 && block.start >= start && !joins_others {
                     builder.copy_block(block, &input.stored(block).await?, end);
@@ -104,6 +108,10 @@ impl<'a> Part<'a> {
         }
         let blocks = input.blocks(row)?;
         let (block, end) = blocks[blocks.partition_point(|(_, end)| *end <= self.floor)];
+        if block.is_gap() {
+            return Ok(self.floor);
+        }
+
         let mut start = block.start;
         for record in input.records(block, end).await? {
             let next = Offset(start.0 + record.data.len() as u64);

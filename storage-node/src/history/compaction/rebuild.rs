@@ -24,6 +24,8 @@ pub(crate) struct Defect {
     pub(crate) reason: String,
     /// Whether its rows and metadata can still be read.
     pub(crate) has_tables: bool,
+    /// Whether the store does not have it at all.
+    pub(crate) is_missing: bool,
 }
 
 /// Compares an object with its hash and size in the catalogue.
@@ -35,9 +37,12 @@ pub(crate) async fn verify(store: &dyn Store, group: GroupId, object: &PackRef) 
     if defect_in(compare(store, group, object).await)?.is_ok() {
         return Ok(None);
     }
-    let Err(reason) = defect_in(compare(store, group, object).await)? else { return Ok(None) };
-    let has_tables = defect_in(Tables::read(store, group, object).await)?.is_ok();
-    Ok(Some(Defect { reason, has_tables }))
+    let compared = compare(store, group, object).await;
+    let is_missing = matches!(compared, Err(StoreError::NotFound(_)));
+    let Err(reason) = defect_in(compared)? else { return Ok(None) };
+
+    let has_tables = defect_in(Tables::read(store, PackId::of(group, object), object.bytes).await)?.is_ok();
+    Ok(Some(Defect { reason, has_tables, is_missing }))
 }
 
 async fn compare(store: &dyn Store, group: GroupId, object: &PackRef) -> Result<(), StoreError> {
@@ -66,9 +71,8 @@ pub(super) struct Tables {
 }
 
 impl Tables {
-    pub(super) async fn read(store: &dyn Store, group: GroupId, object: &PackRef) -> Result<Tables, StoreError> {
-        let id = PackId::of(group, object);
-        let pack = Pack::open_sized(store, id, object.bytes).await?;
+    pub(super) async fn read(store: &dyn Store, id: PackId, bytes: u64) -> Result<Tables, StoreError> {
+        let pack = Pack::open_sized(store, id, bytes).await?;
         let rows = pack.all_rows(store).await?;
         let inventory = PackInventory::decode(pack.records(store).await?)
             .map_err(|error| StoreError::Damaged { name: id.name(), reason: format!("its metadata: {error}") })?;
@@ -85,6 +89,9 @@ pub(crate) struct Rebuild {
     pub(crate) now: Millis,
     /// The objects after packs have taken the queue of a state in which the replaced objects count.
     pub(crate) packs: Arc<Catalogue>,
+    /// `Some` if an operator has accepted the loss, with the nonces of earlier objects that are lost, too. The new object then has
+    /// gaps for the bytes that no source has.
+    pub(crate) lost: Option<BTreeSet<u64>>,
 }
 
 /// Why an object cannot be rebuilt now.
@@ -114,6 +121,7 @@ pub(crate) struct Layout {
     /// In the order of their streams.
     gaps: Vec<Gap>,
     metadata: Vec<u8>,
+    accepts_loss: bool,
 }
 
 /// Needed bytes of a stream that no other object has.
@@ -123,6 +131,8 @@ struct Gap {
     start: Offset,
     end: Offset,
     prev: Option<u64>,
+    /// No record of it is later.
+    time_max: Millis,
 }
 
 /// What the objects before and after the replaced ones contain.
@@ -130,8 +140,8 @@ struct Gap {
 pub(crate) struct Survey {
     /// The end of the last earlier row of each stream, and the last pack of its object.
     ends: BTreeMap<StreamId, (Offset, u64)>,
-    /// The start of the first later row of each stream, and the pack before that row.
-    next_rows: BTreeMap<StreamId, (Offset, Option<u64>)>,
+    /// The start of the first later row of each stream, the pack before that row, and the time of its last record.
+    next_rows: BTreeMap<StreamId, (Offset, Option<u64>, Option<Millis>)>,
     /// Streams with metadata in an earlier object.
     earlier: BTreeSet<StreamId>,
     /// Streams with metadata in a later object.
@@ -158,7 +168,9 @@ impl Rebuild {
         let (mut inventory, mut removed) = (PackInventory::default(), survey.earlier.clone());
         for stream in state.offloaded_streams() {
             removed.remove(&stream.id);
-            if survey.removed.contains(&stream.id) {
+            // An erasure looks for a stream only in its footprint.
+            let was_here = stream.footprint.as_ref().is_none_or(|packs| packs.overlaps(self.id.first..=self.id.last));
+            if !was_here || survey.removed.contains(&stream.id) {
                 continue;
             }
             if !survey.later.contains(&stream.id) {
@@ -168,7 +180,7 @@ impl Rebuild {
                 }
                 inventory.streams.push(stream.id);
             }
-            gaps.extend(self.gap(stream, survey));
+            gaps.extend(self.gap(stream, survey, next.made));
         }
         gaps.sort_unstable_by_key(|gap| gap.stream);
         // A merge keeps removals by their turns, so these must differ from all others. The lowest free ones are not
@@ -182,7 +194,7 @@ impl Rebuild {
         // object. In version 1 its time is also that of its records, which must not be after the following ones.
         let made = if version == Version::V1 { next.made } else { self.now.max(next.made) };
         let head = Head { cluster: self.cluster, id: self.id, made, as_of: 0, prev: survey.prev, merged: next.prev };
-        Ok(Layout { version, head, gaps, metadata })
+        Ok(Layout { version, head, gaps, metadata, accepts_loss: self.lost.is_some() })
     }
 
     /// Reads the tables of all other objects of the group.
@@ -193,10 +205,11 @@ impl Rebuild {
         let mut survey = Survey::default();
         let PackId { group, first, last, .. } = self.id;
         for object in self.packs.iter() {
-            if (first..=last).contains(&object.last) {
+            let is_lost = self.lost.as_ref().is_some_and(|lost| lost.contains(&object.nonce));
+            if is_lost || (first..=last).contains(&object.last) {
                 continue;
             }
-            let tables = defect_in(Tables::read(store, group, object).await)?;
+            let tables = defect_in(Tables::read(store, PackId::of(group, object), object.bytes).await)?;
             let Tables { pack, rows, inventory } = tables.map_err(|reason| RebuildError::Other(*object, reason))?;
             survey.version = survey.version.max(Some(pack.version()));
             if object.last < first {
@@ -206,7 +219,7 @@ impl Rebuild {
                 survey.prev = Some(pack.head().merged.unwrap_or(own));
             } else {
                 for row in rows {
-                    survey.next_rows.entry(row.stream).or_insert((row.start, row.prev));
+                    survey.next_rows.entry(row.stream).or_insert((row.start, row.prev, row.last_time()));
                 }
                 survey.later.extend(inventory.streams);
                 survey.next.get_or_insert(*pack.head());
@@ -218,15 +231,18 @@ impl Rebuild {
     }
 
     /// The bytes of a stream that the replaced objects had: its watermark or its next row refers to them.
-    fn gap(&self, stream: OffloadedStream, survey: &Survey) -> Option<Gap> {
-        let OffloadedStream { key, id, floor, watermark, .. } = stream;
+    fn gap(&self, stream: OffloadedStream, survey: &Survey, next_made: Millis) -> Option<Gap> {
+        let OffloadedStream { key, id, floor, watermark, appended, .. } = stream;
         let is_replaced = |pack: u64| (self.id.first..=self.id.last).contains(&pack);
         let end = match watermark.filter(|watermark| is_replaced(watermark.pack)) {
             Some(watermark) => watermark.end,
-            None => survey.next_rows.get(&id).filter(|(_, prev)| prev.is_some_and(is_replaced))?.0,
+            None => survey.next_rows.get(&id).filter(|(_, prev, _)| prev.is_some_and(is_replaced))?.0,
         };
         let earlier = survey.ends.get(&id).filter(|(end, _)| *end >= floor);
         let (start, prev) = earlier.map_or((floor, None), |(end, pack)| (*end, Some(*pack)));
-        (start < end).then_some(Gap { key, stream: id, start, end, prev })
+        let later = survey.next_rows.get(&id).and_then(|(_, _, time)| *time);
+        let time_max = later.unwrap_or(appended).min(next_made);
+
+        (start < end).then_some(Gap { key, stream: id, start, end, prev, time_max })
     }
 }

@@ -53,7 +53,7 @@ impl World {
             let records: Vec<Record> = (0..).zip(*records).map(record).collect();
             builder.add(StreamId(*stream), Offset(*start), *prev, &records);
         }
-        let packed = builder.finish(&encode_stream_metadata(GROUP, 1, StreamId(100), &[]));
+        let packed = builder.finish(&encode_stream_metadata(GROUP, 1, StreamId(100), &[], None));
         let bytes = packed.body.len() as u64;
         self.store.put(&id.name(), packed.body).await.expect("stored");
         self.packs.push(PackRef { first: number, last: number, nonce: id.nonce, bytes, hash: packed.hash });
@@ -75,6 +75,7 @@ impl World {
             run,
             packs: &packs,
             kept: &Kept::new(kept),
+            outdated_removals: &Default::default(),
             now: Millis(0x0102_0304_0506),
         };
         let packed = merge.make(&*self.store).await?;
@@ -197,7 +198,11 @@ async fn computes_the_used_share_from_rows() {
     let world = three().await;
     for (kept, share) in [(vec![], (6, 0)), (vec![(1, 0), (2, 0)], (6, 6)), (vec![(1, 2), (2, 9)], (6, 1))] {
         let kept = Kept::new(kept.into_iter().map(|(stream, from)| (StreamId(stream), Offset(from))).collect());
-        let usage = kept.usage(&*world.store, GROUP, &world.packs[0]).await.expect("rows");
+        let usage = kept
+            .examine(&*world.store, PackId::of(GROUP, &world.packs[0]), world.packs[0].bytes)
+            .await
+            .expect("rows")
+            .usage;
         assert_eq!((usage.bytes, usage.bytes - usage.garbage_bytes), share);
     }
 }
@@ -247,7 +252,7 @@ async fn counts_garbage_by_its_stored_size_and_never_expands_compressed_packs() 
     world.add(1, &[(1, 0, None, &["b", &text]), (2, 0, None, &[&text])]).await;
     let usage = async |floors: &[(u64, u64)]| {
         let kept = Kept::new(floors.iter().map(|(stream, from)| (StreamId(*stream), Offset(*from))).collect());
-        kept.usage(&*world.store, GROUP, &world.packs[0]).await.expect("rows")
+        kept.examine(&*world.store, PackId::of(GROUP, &world.packs[0]), world.packs[0].bytes).await.expect("rows").usage
     };
     let deleted = usage(&[(1, 0)]).await;
     assert!(deleted.bytes < world.packs[0].bytes && (1..deleted.bytes).contains(&deleted.garbage_bytes), "{deleted:?}");

@@ -80,6 +80,10 @@ impl Store for TimedStore {
         timed(&self.latencies.head, self.store.size(name))
     }
 
+    fn keeps_versions(&self) -> bool {
+        self.store.keeps_versions()
+    }
+
     fn delete<'a>(&'a self, name: &'a Name) -> Answer<'a, ()> {
         timed(&self.latencies.delete, self.store.delete(name))
     }

@@ -1,9 +1,12 @@
 //! Copies the bytes of a backup into packs of a new cluster. Each stream is copied in order and without gaps, so the first packs
 //! of a group are always a valid beginning for another attempt. Memory is bounded.
 
-use std::collections::BTreeMap;
+mod finish;
+mod scrub;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,32 +15,28 @@ use ursula_cold::history::Object;
 use ursula_cold::pack::{Pack, PackId, Row, Version};
 use ursula_cold::store::Store;
 use ursula_common::limits::PACK_STREAMS_MAX;
-use ursula_common::packs::PackRef;
-use ursula_common::{GroupId, Millis, Offset, StreamId, StreamKey};
-use ursula_stream_core::{StreamMetadata, encode_copy_metadata, encode_stream_metadata};
+use ursula_common::{FeatureLevel, GroupId, Millis, Offset, PackSet, StreamId, StreamKey};
+use ursula_stream_core::encode_stream_metadata;
 
-use super::blocks::StoredBlock;
-use super::fetch::Fetcher;
+use super::copied::{Copied, CopiedStreams};
+use super::fetch::{Condition, Fetcher};
 use super::future_times::Rewind;
 use super::new_packs::{ImportTarget, NewPacks, NewRow, Part, Treatment};
-use super::place_map::PlaceMap;
 use super::plan::Route;
 use super::resume::{delete_useless, find_leftovers};
 use super::scratch::Place;
 use super::spool::Spool;
 use super::{BackupError, Plan, Progress, REQUESTS_MAX, mebibytes};
+use crate::history::blocks::StoredBlock;
 
 /// The size at which a pack is begun, unless memory is full before.
 const PACK_BYTES: u64 = 64 << 20;
-/// The stream records in one step of an import. A node copies most of its memtable for each step, so small steps are
-/// expensive.
-const STEP_STREAMS: usize = 4096;
-/// The stream records in a pack.
-const PACK_STREAMS: usize = 16 << 10;
+/// A later pass over fewer bytes tells no progress.
+const QUIET_BYTES: u64 = 1 << 30;
 
 /// Copies the streams of a plan.
-pub(super) struct Copier<'a> {
-    plan: &'a Plan,
+pub(super) struct Copier {
+    plan: Plan,
     options: CopyOptions,
     /// See [`Plan::copy_id`].
     id: u64,
@@ -45,8 +44,10 @@ pub(super) struct Copier<'a> {
     groups: BTreeMap<GroupId, NewGroup>,
     /// The memory of the rows that wait in all groups.
     waiting_bytes: u64,
-    /// A [`Copied`] for each new place.
-    copied: Arc<PlaceMap<2>>,
+    copied: CopiedStreams,
+    /// Packs that may have bytes of removed streams: see `copy/scrub.rs`.
+    unscrubbed: BTreeSet<(GroupId, u64)>,
+    is_first_pass: bool,
     /// The stream records of all import steps.
     steps: Spool,
 }
@@ -67,86 +68,160 @@ struct NewGroup {
     waiting_bytes: u64,
     /// Where its import steps are.
     steps: Vec<Range<u64>>,
+    /// Its packs with bytes that were trimmed after their copy.
+    trimmed: PackSet,
 }
 
-/// How far a stream has come.
-#[derive(Clone, Copy)]
-struct Copied {
-    /// The end of its records in packs and in waiting rows.
-    end: Offset,
-    /// Its newest pack; 0 before the first.
-    pack: u64,
+/// What a pass leaves to the next one.
+#[derive(Default)]
+pub(super) struct Left {
+    /// The packs of each old group with bytes that could not be copied yet.
+    pub(super) packs: BTreeMap<GroupId, Vec<RangeInclusive<u64>>>,
+    /// Whether the pass has ended at an object that was deleted meanwhile.
+    pub(super) lacks_object: bool,
 }
 
-impl Copied {
-    fn of(all: &PlaceMap<2>, place: Place) -> io::Result<Option<Copied>> {
-        Ok(all.get(place)?.map(|[end, pack]| Copied { end: Offset(end), pack }))
+impl CopyOptions {
+    pub(super) fn new(now: Millis, rewind: Option<Rewind>, memory_bytes: u64) -> CopyOptions {
+        // A pack that is being built has its bytes twice.
+        CopyOptions { now, rewind, stage_bytes: memory_bytes / 4 }
     }
+}
 
-    fn note(self, all: &PlaceMap<2>, place: Place) -> io::Result<()> {
-        all.put(place, [self.end.0, self.pack])
+impl Left {
+    fn add(&mut self, id: PackId) {
+        self.packs.entry(id.group).or_default().push(id.first..=id.last);
     }
 }
 
 /// The offsets of a stream that are not copied yet.
-fn lacking(route: &Route, copied: Option<Copied>) -> Range<Offset> {
-    copied.map_or(route.offsets.start, |copied| copied.end)..route.offsets.end
+fn lacking(route: &Route, copied: Option<&Copied>) -> Range<Offset> {
+    copied.map_or(Offset::ZERO, |copied| copied.offsets.end).max(route.offsets.start)..route.offsets.end
 }
 
-impl<'a> Copier<'a> {
+impl Copier {
     /// Begins to copy to groups that import, after what an earlier attempt of the same copy has stored.
     pub(super) async fn begin(
         store: Arc<dyn Store>,
-        plan: &'a Plan,
+        plan: &Plan,
         begun: &BTreeMap<GroupId, ImportTarget>,
         options: CopyOptions,
-    ) -> Result<Copier<'a>, BackupError> {
-        let id = plan.copy_id(options.rewind)?;
-        let mut packs = NewPacks::new(store.clone(), plan.cluster, options.now, options.stage_bytes);
-        let copied = Arc::<PlaceMap<2>>::default();
-        let mut groups = BTreeMap::new();
-        let mut useless = Vec::new();
+    ) -> Result<Copier, BackupError> {
+        let mut copier = Copier {
+            plan: plan.clone(),
+            options,
+            id: plan.copy_id(options.rewind)?,
+            packs: NewPacks::new(store.clone(), plan.cluster, options.now, options.stage_bytes),
+            groups: BTreeMap::new(),
+            waiting_bytes: 0,
+            copied: CopiedStreams::default(),
+            unscrubbed: BTreeSet::new(),
+            is_first_pass: true,
+            steps: Spool::default(),
+        };
 
+        let mut useless = Vec::new();
         for (&group, &target) in begun {
-            let note_rows = |pack, rows: &[Row]| {
-                let note = |row: &Row| Copied { end: row.end, pack }.note(&copied, (group, row.stream));
-                Ok(rows.iter().try_for_each(note)?)
-            };
+            let id = copier.id;
+            let note_rows = |pack, rows: &[Row]| Ok(copier.note_earlier_rows((group, pack), rows)?);
             let leftovers = find_leftovers(&*store, group, target, id, note_rows).await?;
-            packs.add_group(group, target, &leftovers.kept);
+            copier.packs.add_group(group, target, &leftovers);
             useless.push(leftovers.useless);
 
-            let (waiting, steps) = Default::default();
-            groups.insert(group, NewGroup { version: target.version, waiting, waiting_bytes: 0, steps });
+            let (waiting, steps, trimmed) = Default::default();
+            copier
+                .groups
+                .insert(group, NewGroup { version: target.version, waiting, waiting_bytes: 0, steps, trimmed });
         }
 
         delete_useless(&*store, useless).await?;
-        Ok(Copier { plan, options, id, packs, groups, waiting_bytes: 0, copied, steps: Spool::default() })
+        Ok(copier)
+    }
+
+    fn note_earlier_rows(&mut self, pack: (GroupId, u64), rows: &[Row]) -> io::Result<()> {
+        for row in rows {
+            let Some(old) = self.plan.old_place((pack.0, row.stream))? else { continue };
+            self.copied.add_row(old, pack, row.start..row.end)?;
+
+            if self.plan.is_provisional() && self.plan.must_scrub(old, row.start)? {
+                self.unscrubbed.insert(pack);
+            }
+        }
+        Ok(())
+    }
+
+    /// Continues with a later plan of the same copy.
+    pub(super) fn set_plan(&mut self, plan: Plan) {
+        self.plan = plan;
+    }
+
+    /// Sets the time of the next packs. `rewind` cannot change the commit times of what is copied already.
+    pub(super) fn set_times(&mut self, now: Millis, rewind: Option<Rewind>) {
+        self.packs.now = now;
+        self.options.rewind = rewind;
     }
 
     /// Copies the bytes that the new packs lack, as far as the backup has them. `tell` gets lines about the progress.
     pub(super) async fn copy(&mut self, from: &Arc<dyn Store>, tell: impl Fn(&str)) -> Result<(), BackupError> {
-        let mut objects = self.plan.objects();
-        let earlier = self.groups.keys().flat_map(|group| self.packs.stored(*group));
-        let earlier_bytes: u64 = earlier.map(|pack| pack.bytes).sum();
-        if earlier_bytes > 0 {
-            tell(&format!("continuing after the {} that an earlier run has stored", mebibytes(earlier_bytes)));
+        self.copy_objects(from, self.plan.objects(), tell).await.map(drop)
+    }
+
+    /// The same for some objects.
+    pub(super) async fn copy_objects(
+        &mut self,
+        from: &Arc<dyn Store>,
+        mut objects: Vec<Object>,
+        tell: impl Fn(&str),
+    ) -> Result<Left, BackupError> {
+        // An earlier run has restored all groups.
+        if self.groups.is_empty() {
+            return Ok(Left::default());
+        }
+
+        let is_first_pass = std::mem::take(&mut self.is_first_pass);
+        if is_first_pass && self.stored_bytes() > 0 {
+            tell(&format!("continuing after the {} that an earlier run has stored", mebibytes(self.stored_bytes())));
             objects = self.still_needed(&**from, objects).await?;
         }
 
-        let mut progress = Progress::new("copied", objects.iter().map(|object| object.bytes).sum());
+        let bytes = objects.iter().map(|object| object.bytes).sum();
+        let mut progress = (is_first_pass || bytes > QUIET_BYTES).then(|| Progress::new("copied", bytes));
+        let mut left = Left::default();
+        let mut ids = Vec::from_iter(objects.iter().map(|object| object.head.id)).into_iter();
         let mut fetcher = Fetcher::new(from.clone(), objects, self.options.stage_bytes);
-        while let Some((object, blocks)) = fetcher.next().await? {
-            for block in blocks {
-                self.take(object.head.id, block).await?;
+
+        while let Some((object, fetched)) = fetcher.next().await? {
+            let id = object.head.id;
+            match fetched.condition {
+                // Later objects would only meet the gap. The next pass knows the object that has replaced this one.
+                Condition::Missing if self.plan.is_provisional() => break,
+                Condition::Damaged if self.plan.is_provisional() => {
+                    return Err(BackupError::SourceDamaged(format!("object {id} cannot be read completely")));
+                }
+                Condition::Whole | Condition::Damaged | Condition::Missing => ids.next(),
+            };
+
+            let mut is_done = true;
+            for block in fetched.blocks {
+                is_done &= self.take(id, block).await?;
             }
-            progress.add(object.bytes, &tell);
+            if !is_done {
+                left.add(id);
+            }
+            progress.iter_mut().for_each(|progress| progress.add(object.bytes, &tell));
         }
+        left.lacks_object = ids.len() > 0;
+        ids.for_each(|id| left.add(id));
 
         for group in Vec::from_iter(self.groups.keys().copied()) {
             self.flush(group).await?;
         }
-        Ok(self.packs.complete().await?)
+        self.packs.complete().await?;
+        Ok(left)
+    }
+
+    fn stored_bytes(&self) -> u64 {
+        self.groups.keys().flat_map(|group| self.packs.stored(*group)).map(|pack| pack.bytes).sum()
     }
 
     /// Leaves out the objects that have nothing to add. Reads only their rows.
@@ -171,13 +246,27 @@ impl<'a> Copier<'a> {
 
     fn lacks_any(&self, group: GroupId, rows: &[Row]) -> io::Result<bool> {
         for row in rows {
-            let Some(route) = self.route((group, row.stream))? else { continue };
-            let lacking = lacking(&route, Copied::of(&self.copied, route.to)?);
-            if !lacking.is_empty() && route.translate(row.end) > lacking.start {
+            let old = (group, row.stream);
+            let is_lacking = match self.route(old)? {
+                Some(route) => self.may_lack(&route, self.copied.get(old)?.as_ref(), route.translate(row.end)),
+                None => self.may_return(old)?,
+            };
+            if is_lacking {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// Whether a stream may need bytes before `end` that are not copied. The tail of a provisional plan can still grow.
+    fn may_lack(&self, route: &Route, copied: Option<&Copied>, end: Offset) -> bool {
+        let lacking = lacking(route, copied);
+        end > lacking.start && (self.plan.is_provisional() || !lacking.is_empty())
+    }
+
+    /// Whether a stream without a route may get one.
+    fn may_return(&self, old: Place) -> io::Result<bool> {
+        Ok(self.plan.may_return(old)? && self.plan.route(old)?.is_none())
     }
 
     /// `None` also for a stream whose group an earlier attempt has restored.
@@ -185,29 +274,40 @@ impl<'a> Copier<'a> {
         Ok(self.plan.route(old)?.filter(|route| self.groups.contains_key(&route.to.0)))
     }
 
-    /// Adds a block to the next pack of its new group, if it continues its stream.
-    async fn take(&mut self, source: PackId, stored: StoredBlock) -> Result<(), BackupError> {
-        let Some(route) = self.route((source.group, stored.stream))? else { return Ok(()) };
+    /// Adds a block to the next pack of its new group, if it continues its stream. Returns whether no later pass needs it.
+    async fn take(&mut self, source: PackId, stored: StoredBlock) -> Result<bool, BackupError> {
+        let old = (source.group, stored.stream);
+        let Some(route) = self.route(old)? else { return Ok(!self.may_return(old)?) };
         let (group, stream) = route.to;
         let (start, end) = (route.translate(stored.block.start), route.translate(stored.end));
 
-        let copied = Copied::of(&self.copied, route.to)?;
-        let lacking = lacking(&route, copied);
-        if lacking.is_empty() || !(start..end).contains(&lacking.start) {
-            return Ok(());
+        let copied = self.copied.get(old)?;
+        let lacking = lacking(&route, copied.as_ref());
+        let is_storable = !stored.block.is_gap() || self.plan.feature_level() >= FeatureLevel::GARBAGE;
+        if lacking.is_empty() || !(start..end).contains(&lacking.start) || !is_storable {
+            return Ok(!self.may_lack(&route, copied.as_ref(), end));
         }
 
-        // A stream may be trimmed within a record, so it begins with a whole block. A pack can have records after the tail.
-        let wanted = copied.map_or(start, |copied| copied.end)..end.min(lacking.end);
-        let pack = copied.map_or(0, |copied| copied.pack);
-        Copied { end: wanted.end, pack }.note(&self.copied, route.to)?;
+        // A stream may be trimmed within a record, and a pack can have records after the tail.
+        let mut copied = copied.unwrap_or_else(|| Copied::before(group, lacking.start));
+        let mut wanted = lacking.start..end.min(lacking.end);
+        if copied.offsets.end <= route.offsets.start {
+            wanted.start = Offset(start.0 + stored.record_start(lacking.start.0 - start.0));
+            copied.pack = 0;
+        }
+        copied.offsets.end = wanted.end;
+        self.copied.put(old, &copied)?;
 
+        let is_done = wanted.end == end;
         let treatment = self.treatment(group, &stored, wanted == (start..end));
         let mut block = stored.block;
         block.start = start;
         // A slice would keep the whole object in memory.
         let part = Part { source, block, stored: Bytes::copy_from_slice(&stored.bytes), wanted, treatment };
-        self.add_part(group, stream, pack, part).await
+        let row = NewRow { old, prev: (copied.pack > 0).then_some(copied.pack), parts: Vec::new() };
+
+        self.add_part((group, stream), row, part).await?;
+        Ok(is_done)
     }
 
     fn treatment(&self, group: GroupId, stored: &StoredBlock, is_whole: bool) -> Treatment {
@@ -222,13 +322,15 @@ impl<'a> Copier<'a> {
         Treatment::Recode { latest }
     }
 
-    async fn add_part(&mut self, group: GroupId, stream: StreamId, pack: u64, part: Part) -> Result<(), BackupError> {
+    /// `row` is for a stream that has no waiting one.
+    async fn add_part(&mut self, (group, stream): Place, row: NewRow, part: Part) -> Result<(), BackupError> {
         let new = self.groups.get_mut(&group).expect("invariant: a route leads to a group that imports");
         new.waiting_bytes += part.memory_bytes();
         self.waiting_bytes += part.memory_bytes();
 
-        let prev = (pack > 0).then_some(pack);
-        new.waiting.entry(stream).or_insert_with(|| NewRow { prev, parts: Vec::with_capacity(1) }).parts.push(part);
+        let parts = &mut new.waiting.entry(stream).or_insert(row).parts;
+        parts.reserve_exact(usize::from(parts.is_empty()));
+        parts.push(part);
 
         if new.waiting_bytes >= PACK_BYTES || new.waiting.len() >= PACK_STREAMS_MAX {
             return self.flush(group).await;
@@ -246,14 +348,13 @@ impl<'a> Copier<'a> {
         let rows = std::mem::take(&mut new.waiting);
         self.waiting_bytes -= std::mem::take(&mut new.waiting_bytes);
 
-        let end_of = |(stream, row): (&StreamId, &NewRow)| Some((*stream, row.parts.last()?.wanted.end));
-        let ends: Vec<(StreamId, Offset)> = rows.iter().filter_map(end_of).collect();
-        let metadata = encode_copy_metadata(group, self.plan.data_groups, StreamId(1), &[], self.id);
-        let pack = self.packs.begin(group, rows, metadata).await?;
-
-        for (stream, end) in ends {
-            Copied { end, pack }.note(&self.copied, (group, stream))?;
+        let pack = (group, self.packs.next(group));
+        for NewRow { old, parts, .. } in rows.values() {
+            self.copied.add_row(*old, pack, parts[0].wanted.start..parts[parts.len() - 1].wanted.end)?;
         }
+
+        let metadata = encode_stream_metadata(group, self.plan.data_groups, StreamId(1), &[], Some(self.id));
+        self.packs.begin(group, rows, metadata).await?;
         Ok(())
     }
 
@@ -264,83 +365,13 @@ impl<'a> Copier<'a> {
             let old = old?;
             let Some(route) = self.route(old)? else { continue };
 
-            if !lacking(&route, Copied::of(&self.copied, route.to)?).is_empty() {
+            // A copy with more bytes than its source is of another one.
+            let lacking = lacking(&route, self.copied.get(old)?.as_ref());
+            if lacking.start != lacking.end {
                 count += 1;
                 first = first.or(Some(old));
             }
         }
         first.map(|old| Ok((count, self.plan.key(old)?))).transpose()
     }
-
-    /// Stores the records of all streams, so that the new store is restorable itself.
-    ///
-    /// All packs so far say that the copy is unfinished. Only when the store has them in all groups, each group gets a last
-    /// one that does not.
-    pub(super) async fn finish(&mut self) -> Result<(), BackupError> {
-        let Plan { data_groups, next_stream, .. } = *self.plan;
-        for (group, new) in &mut self.groups {
-            for some in images(self.plan, *group, self.copied.clone(), self.options.rewind) {
-                let some = some?;
-                for step in some.chunks(STEP_STREAMS).flat_map(|step| encode_steps(self.plan, *group, step)) {
-                    new.steps.push(self.steps.push(&step)?);
-                }
-
-                let metadata = encode_copy_metadata(*group, data_groups, next_stream, &some, self.id);
-                self.packs.begin(*group, BTreeMap::new(), metadata).await?;
-            }
-        }
-        self.packs.complete().await?;
-
-        for (group, _) in self.groups.iter().filter(|(_, new)| !new.steps.is_empty()) {
-            let metadata = encode_stream_metadata(*group, data_groups, next_stream, &[]);
-            self.packs.begin(*group, BTreeMap::new(), metadata).await?;
-        }
-        self.packs.complete().await?;
-        Ok(self.packs.confirm().await?)
-    }
-
-    /// The import steps of a group, after [`Copier::finish`]: its packs, and then its streams.
-    pub(super) fn steps(&self, group: GroupId) -> impl Iterator<Item = Result<(Vec<PackRef>, Bytes), BackupError>> {
-        let packs: Vec<Vec<PackRef>> = self.packs.stored(group).chunks(STEP_STREAMS).map(<[_]>::to_vec).collect();
-        let steps = self.groups.get(&group).into_iter().flat_map(|new| &new.steps);
-
-        let streams = steps.map(|step| Ok((Vec::new(), self.steps.get(step)?)));
-        packs.into_iter().map(|packs| Ok((packs, Bytes::new()))).chain(streams)
-    }
-}
-
-/// Splits stream records into steps of limited size.
-fn encode_steps(plan: &Plan, group: GroupId, images: &[StreamMetadata]) -> Vec<Bytes> {
-    let next = images.last().map_or(StreamId(1), |last| StreamId(last.id().0 + 1));
-    let records = encode_stream_metadata(group, plan.data_groups, next, images);
-    if records.len() <= plan.step_bytes || images.len() == 1 {
-        return vec![records.into()];
-    }
-    let (first, second) = images.split_at(images.len() / 2);
-    [encode_steps(plan, group, first), encode_steps(plan, group, second)].concat()
-}
-
-/// The streams of a new group with their newest packs, as many at a time as fit into a pack.
-fn images(
-    plan: &Plan,
-    group: GroupId,
-    copied: Arc<PlaceMap<2>>,
-    rewind: Option<Rewind>,
-) -> impl Iterator<Item = io::Result<Vec<StreamMetadata>>> {
-    let mut all = plan.images(group).map(move |image| {
-        let mut image = image?;
-        let pack = Copied::of(&copied, (group, image.id()))?.map_or(0, |copied| copied.pack);
-        image.relocate(image.id(), pack);
-        if let Some(Rewind { to, has_commit_times }) = rewind {
-            image.rewind_durations(to);
-            if has_commit_times {
-                image.rewind_commit_times(to);
-            }
-        }
-        Ok(image)
-    });
-    std::iter::from_fn(move || {
-        Some(all.by_ref().take(PACK_STREAMS).collect::<io::Result<Vec<_>>>())
-            .filter(|some| !some.as_ref().is_ok_and(Vec::is_empty))
-    })
 }

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 use ursula_cold::pack::Version;
-use ursula_common::verb::{Ack, BucketSettings, ConfigureBucket, EndImport, Import, ImportRun, Op, Reply};
+use ursula_common::verb::{BucketSettings, ConfigureBucket, EndImport, GarbageStep, Import, ImportRun, Op, Reply};
 use ursula_common::{BucketName, Clock, ClusterId, Error, GroupId, Millis};
 use ursula_proto::AdminClient;
 use ursula_proto::admin::v1::ConditionRequest;
 
 use super::copy::{Copier, CopyOptions};
-use super::future_times::{self, FutureTimes};
+use super::future_times::{self, FutureTimes, Rewind};
 use super::{Backup, BackupError, ImportTarget, Plan, Store, owner};
 use crate::runtime;
 
@@ -23,6 +23,8 @@ const VERSION_TRIES: usize = 20;
 const QUIET_TRIES: usize = 20;
 /// The groups that import at the same time.
 const IMPORTS_MAX: usize = 8;
+/// The buckets that are created or configured at the same time.
+const BUCKETS_MAX: usize = 32;
 
 /// The interface to the program that restores.
 pub trait Guide {
@@ -73,37 +75,71 @@ impl<G: Guide> Restore<'_, G> {
     /// Errors of the guide. The new cluster then serves no streams yet.
     pub async fn work(&self, to: Arc<dyn Store>, clock: &dyn Clock) -> Result<bool, G::Failure> {
         let failed = |error: BackupError| self.guide.refused(error.to_string());
-        let run = ImportRun { import: self.plan.import().map_err(failed)?, attempt: runtime::random() };
-        self.create_buckets().await?;
-        let mut begun: BTreeMap<GroupId, ImportTarget> = BTreeMap::new();
-        for group in self.plan.groups.keys() {
-            match self.begin(*group, run).await? {
-                Some(one) => drop(begun.insert(*group, one)),
-                // An earlier run completed this group.
-                None => self.guide.progress(&format!("group {group} had been restored before")),
-            }
-        }
+        let (run, mut begun) = self.begin_run().await?;
         if begun.is_empty() {
             return Ok(false);
         }
         self.wait_for_versions(run, &mut begun).await?;
 
-        let (now, rewind) = match self.future_times(clock).await? {
-            None => (clock.now(), None),
-            Some(FutureTimes::Rewind(rewind)) => (clock.now(), Some(rewind)),
-            Some(FutureTimes::Continue(time)) => {
-                for group in begun.keys() {
-                    self.step(*group, Op::RecordClock(time)).await?;
-                }
-                (time, None)
-            }
-        };
-
-        // A pack that is being built has its bytes twice.
-        let options = CopyOptions { now, rewind, stage_bytes: self.memory_bytes / 4 };
+        let (now, rewind) = self.settle_times(clock, &begun).await?;
+        let options = CopyOptions::new(now, rewind, self.memory_bytes);
         let mut copier = Copier::begin(to, self.plan, &begun, options).await.map_err(failed)?;
-        self.copy(&mut copier).await?;
-        copier.finish().await.map_err(failed)?;
+        copier.copy(self.from, |line| self.guide.progress(line)).await.map_err(failed)?;
+
+        self.complete(copier, run, &begun).await?;
+        Ok(true)
+    }
+
+    /// Like [`Restore::work`], with the bytes that were copied ahead.
+    pub(super) async fn work_with(&self, mut copier: Copier, clock: &dyn Clock) -> Result<bool, G::Failure> {
+        let failed = |error: BackupError| self.guide.refused(error.to_string());
+        let (run, begun) = self.begin_run().await?;
+        if begun.is_empty() {
+            return Ok(false);
+        }
+
+        let (now, rewind) = self.settle_times(clock, &begun).await?;
+        copier.set_times(now, rewind);
+        copier.set_plan(self.plan.clone());
+        copier.suspect_unrestored().map_err(|error| failed(error.into()))?;
+        copier.scrub().await.map_err(failed)?;
+
+        self.complete(copier, run, &begun).await?;
+        Ok(true)
+    }
+
+    /// Begins a new attempt. Returns the groups that are not restored yet.
+    async fn begin_run(&self) -> Result<(ImportRun, BTreeMap<GroupId, ImportTarget>), G::Failure> {
+        let import = self.plan.import().map_err(|error| self.guide.refused(error.to_string()))?;
+        let run = ImportRun { import, attempt: runtime::random() };
+
+        self.create_buckets().await?;
+        let begun = self.begin_all(run).await?;
+        for group in self.plan.groups.keys().filter(|group| !begun.contains_key(group)) {
+            self.guide.progress(&format!("group {group} had been restored before"));
+        }
+        Ok((run, begun))
+    }
+
+    /// Lets all groups import, unless an earlier run has completed them.
+    pub(super) async fn begin_all(&self, run: ImportRun) -> Result<BTreeMap<GroupId, ImportTarget>, G::Failure> {
+        let mut begun = BTreeMap::new();
+        for &group in self.plan.groups.keys() {
+            begun.extend(self.begin(group, run).await?.map(|target| (group, target)));
+        }
+        Ok(begun)
+    }
+
+    /// Gives the groups their streams, once the copy has all bytes. Damage ends the restore, before anything is served.
+    async fn complete(
+        &self,
+        mut copier: Copier,
+        run: ImportRun,
+        begun: &BTreeMap<GroupId, ImportTarget>,
+    ) -> Result<(), G::Failure> {
+        self.check_bytes(&copier)?;
+        copier.finish().await.map_err(|error| self.guide.refused(error.to_string()))?;
+        self.hand_over_garbage(&copier, begun).await?;
 
         let imports = stream::iter(begun.keys().copied()).map(|group| self.import(&copier, group, run));
         imports.buffer_unordered(IMPORTS_MAX).try_collect::<()>().await?;
@@ -114,7 +150,48 @@ impl<G: Guide> Restore<'_, G> {
             let end = EndImport { run, streams, next_stream: self.plan.next_stream };
             self.step(*group, Op::EndImport(end)).await?;
         }
-        Ok(true)
+        Ok(())
+    }
+
+    /// The new cluster removes garbage while it serves. It learns of it before that, because a later run may find nothing to do.
+    async fn hand_over_garbage(
+        &self,
+        copier: &Copier,
+        begun: &BTreeMap<GroupId, ImportTarget>,
+    ) -> Result<(), G::Failure> {
+        for &group in begun.keys() {
+            let packs = copier.garbage(group);
+            if !packs.is_empty() {
+                self.step(group, Op::Garbage(GarbageStep::Suspect(packs))).await?;
+            }
+        }
+
+        if copier.needs_scrub() {
+            self.step(GroupId::META, Op::RequestPurge).await?;
+            self.guide.warning(
+                "the new store still has streams that were deleted or erased during the copy: the new cluster erases them, \
+                 and `ursula cluster status` shows that erasure until it is done",
+            );
+        }
+        Ok(())
+    }
+
+    /// The time of the new packs, and what times of streams go back to.
+    async fn settle_times(
+        &self,
+        clock: &dyn Clock,
+        begun: &BTreeMap<GroupId, ImportTarget>,
+    ) -> Result<(Millis, Option<Rewind>), G::Failure> {
+        match self.future_times(clock).await? {
+            None => Ok((clock.now(), None)),
+            Some(FutureTimes::Rewind(rewind)) => Ok((clock.now(), Some(rewind))),
+            Some(FutureTimes::Continue(time)) => {
+                for group in begun.keys() {
+                    self.step(*group, Op::RecordClock(time)).await?;
+                }
+                Ok((time, None))
+            }
+        }
     }
 
     /// Decides about the times of the backup that are in the future, and tells the operator.
@@ -128,7 +205,7 @@ impl<G: Guide> Restore<'_, G> {
         let decided =
             FutureTimes::of(self.backup, self.plan, now).map_err(|error| self.guide.refused(error.to_string()))?;
         if let Some(decided) = decided {
-            self.guide.warning(decided.warning());
+            self.guide.warning(decided.warning(self.plan));
         }
         Ok(decided)
     }
@@ -184,30 +261,27 @@ impl<G: Guide> Restore<'_, G> {
     async fn create_buckets(&self) -> Result<(), G::Failure> {
         let mut buckets: BTreeSet<&BucketName> = self.plan.buckets.iter().chain(self.backup.buckets.keys()).collect();
         buckets.remove(&BucketName::default_bucket());
-        for bucket in buckets {
-            let ack = if self.backup.offloaded.contains(bucket) { Ack::Offloaded } else { Ack::Quorum };
-            self.step(GroupId::META, Op::CreateBucket(bucket.clone(), ack)).await?;
-        }
-        Ok(())
+
+        let create = |bucket: &BucketName| Op::CreateBucket(bucket.clone(), self.backup.ack(bucket));
+        self.change_buckets(buckets.into_iter().map(create).collect()).await
     }
 
     /// Gives the buckets their settings before clients can use them.
     async fn configure_buckets(&self) -> Result<(), G::Failure> {
-        for (bucket, settings) in &self.backup.buckets {
-            if *settings != BucketSettings::new(settings.ack) {
-                let configure = ConfigureBucket { bucket: bucket.clone(), create: None, change: (*settings).into() };
-                self.step(GroupId::META, Op::ConfigureBucket(configure)).await?;
-            }
-        }
-        Ok(())
+        let configure = |(bucket, settings): (&BucketName, &BucketSettings)| {
+            let configure = ConfigureBucket { bucket: bucket.clone(), create: None, change: (*settings).into() };
+            (*settings != BucketSettings::new(settings.ack)).then_some(Op::ConfigureBucket(configure))
+        };
+        self.change_buckets(self.backup.buckets.iter().filter_map(configure).collect()).await
     }
 
-    /// Copies the bytes. Damage ends the restore, before anything is served.
-    async fn copy(&self, copier: &mut Copier<'_>) -> Result<(), G::Failure> {
-        let failed = |error: BackupError| self.guide.refused(error.to_string());
-        copier.copy(self.from, |line| self.guide.progress(line)).await.map_err(failed)?;
+    async fn change_buckets(&self, ops: Vec<Op>) -> Result<(), G::Failure> {
+        let steps = stream::iter(ops).map(|op| self.step(GroupId::META, op));
+        steps.buffer_unordered(BUCKETS_MAX).try_for_each(|_| std::future::ready(Ok(()))).await
+    }
 
-        match copier.damaged_streams().map_err(|error| failed(error.into()))? {
+    fn check_bytes(&self, copier: &Copier) -> Result<(), G::Failure> {
+        match copier.damaged_streams().map_err(|error| self.guide.refused(BackupError::from(error).to_string()))? {
             None => Ok(()),
             Some((count, first)) => Err(self.guide.refused(format!(
                 "the store is damaged: bytes of {count} streams are missing, such as of {}. The new cluster serves nothing \
@@ -219,7 +293,7 @@ impl<G: Guide> Restore<'_, G> {
     }
 
     /// Gives a group its packs and its streams.
-    async fn import(&self, copier: &Copier<'_>, group: GroupId, run: ImportRun) -> Result<(), G::Failure> {
+    async fn import(&self, copier: &Copier, group: GroupId, run: ImportRun) -> Result<(), G::Failure> {
         for step in copier.steps(group) {
             let (packs, records) = step.map_err(|error| self.guide.refused(error.to_string()))?;
             self.step(group, Op::Import(Box::new(Import { run, packs, records }))).await?;

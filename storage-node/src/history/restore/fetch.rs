@@ -10,9 +10,23 @@ use ursula_cold::store::{Store, StoreError};
 use ursula_common::task::spawn;
 
 use super::REQUESTS_MAX;
-use super::blocks::{Blocks, StoredBlock};
+use crate::history::blocks::{Blocks, StoredBlock};
 
-type Read = JoinHandle<Result<Vec<StoredBlock>, StoreError>>;
+type Read = JoinHandle<Result<Fetched, StoreError>>;
+
+/// What the store has of an object.
+pub(super) struct Fetched {
+    /// Its intact blocks, in the order of streams and offsets.
+    pub(super) blocks: Vec<StoredBlock>,
+    pub(super) condition: Condition,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Condition {
+    Whole,
+    Damaged,
+    Missing,
+}
 
 /// Objects in a given order.
 pub(super) struct Fetcher {
@@ -29,14 +43,14 @@ impl Fetcher {
         Fetcher { store, waiting: objects.into(), in_flight: VecDeque::new(), in_flight_bytes: 0, in_flight_bytes_max }
     }
 
-    /// The next object with its blocks, in the order of streams and offsets.
-    pub(super) async fn next(&mut self) -> Result<Option<(Object, Vec<StoredBlock>)>, StoreError> {
+    /// The next object.
+    pub(super) async fn next(&mut self) -> Result<Option<(Object, Fetched)>, StoreError> {
         self.begin_reads();
 
         let Some((object, read)) = self.in_flight.pop_front() else { return Ok(None) };
-        let blocks = read.await.map_err(|error| StoreError::Unavailable(error.to_string()))??;
+        let fetched = read.await.map_err(|error| StoreError::Unavailable(error.to_string()))??;
         self.in_flight_bytes -= object.bytes;
-        Ok(Some((object, blocks)))
+        Ok(Some((object, fetched)))
     }
 
     fn begin_reads(&mut self) {
@@ -63,19 +77,23 @@ impl Drop for Fetcher {
 }
 
 /// Reads a damaged object twice, because the damage may have happened in transit.
-async fn intact_blocks(store: &dyn Store, object: &Object) -> Result<Vec<StoredBlock>, StoreError> {
+async fn intact_blocks(store: &dyn Store, object: &Object) -> Result<Fetched, StoreError> {
     match read(store, object).await? {
-        (blocks, true) => Ok(blocks),
-        (_, false) => Ok(read(store, object).await?.0),
+        fetched @ Fetched { condition: Condition::Whole, .. } => Ok(fetched),
+        _ => read(store, object).await,
     }
 }
 
-/// Also returns whether these are all blocks.
-async fn read(store: &dyn Store, object: &Object) -> Result<(Vec<StoredBlock>, bool), StoreError> {
+async fn read(store: &dyn Store, object: &Object) -> Result<Fetched, StoreError> {
     let id = object.head.id;
-    match store.get(&id.name(), 0..object.bytes).await {
-        Ok(body) => Ok(Blocks::stored(id, body).await),
-        Err(error) if error.defective().is_some() => Ok((Vec::new(), false)),
-        Err(error) => Err(error),
-    }
+    let (blocks, condition) = match store.get(&id.name(), 0..object.bytes).await {
+        Ok(body) => match Blocks::stored(id, body).await {
+            (blocks, true) => (blocks, Condition::Whole),
+            (blocks, false) => (blocks, Condition::Damaged),
+        },
+        Err(StoreError::NotFound(_)) => (Vec::new(), Condition::Missing),
+        Err(error) if error.defective().is_some() => (Vec::new(), Condition::Damaged),
+        Err(error) => return Err(error),
+    };
+    Ok(Fetched { blocks, condition })
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ursula_common::{FeatureLevel, GroupId, InternalKind, Millis};
+use ursula_common::{FeatureLevel, GroupId, Millis};
 
 use super::{Backup, BackupError, Plan};
 
@@ -33,7 +33,7 @@ impl FutureTimes {
         if !is_ahead(backup, now) {
             return Ok(None);
         }
-        if !has_subscriptions(plan)? {
+        if !plan.is_copied_ahead() && !has_subscriptions(plan)? {
             return Ok(Some(FutureTimes::Rewind(Rewind { to: now, has_commit_times: true })));
         }
 
@@ -50,8 +50,12 @@ impl FutureTimes {
     }
 
     /// A warning for the operator.
-    pub(super) fn warning(self) -> &'static str {
+    pub(super) fn warning(self, plan: &Plan) -> &'static str {
         match self {
+            _ if plan.is_copied_ahead() => {
+                "the old cluster has commit times in the future, and the copy keeps them. Correct the clocks before clients \
+                 write, or create subscriptions again: they may skip events until then"
+            }
             FutureTimes::Rewind(Rewind { has_commit_times: true, .. }) => {
                 "commit times in the future become the time of the restore"
             }
@@ -77,7 +81,7 @@ fn newest_time(backup: &Backup) -> Millis {
 
 fn has_subscriptions(plan: &Plan) -> Result<bool, BackupError> {
     for image in plan.groups.keys().flat_map(|group| plan.images(*group)) {
-        if InternalKind::of(&image?.key().name) == Some(InternalKind::Subscription) {
+        if image?.1.is_subscription_log() {
             return Ok(true);
         }
     }

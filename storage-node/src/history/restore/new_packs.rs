@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use ursula_cold::pack::{self, Block, Builder, Head, Link, PackId, Packed, References, Version};
@@ -16,6 +17,8 @@ use ursula_common::packs::PackRef;
 use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId};
 
 use super::REQUESTS_MAX;
+use super::resume::Leftovers;
+use super::scratch::Place;
 use crate::runtime;
 
 /// What a part counts beside its bytes.
@@ -34,7 +37,8 @@ pub(super) struct ImportTarget {
 pub(super) struct NewPacks {
     store: Arc<dyn Store>,
     cluster: ClusterId,
-    now: Millis,
+    /// The time of the next packs.
+    pub(super) now: Millis,
     chains: BTreeMap<GroupId, Chain>,
     in_flight: JoinSet<Result<Upload, StoreError>>,
     in_flight_bytes: u64,
@@ -60,6 +64,8 @@ struct Upload {
 
 /// Consecutive records of a stream in a new pack.
 pub(super) struct NewRow {
+    /// The place of the stream in the old cluster.
+    pub(super) old: Place,
     /// The previous pack of the stream.
     pub(super) prev: Option<u64>,
     /// At least one.
@@ -90,17 +96,18 @@ impl NewPacks {
     }
 
     /// Adds a group, with the packs that an earlier attempt has stored for it.
-    pub(super) fn add_group(&mut self, group: GroupId, target: ImportTarget, earlier: &[PackRef]) {
-        let newest = earlier.last().or(target.newest.as_ref());
+    pub(super) fn add_group(&mut self, group: GroupId, target: ImportTarget, earlier: &Leftovers) {
+        let own = target.newest.map(|pack| Link { id: PackId::of(group, &pack), hash: pack.hash });
+        let newest = earlier.last_link.or(own);
         let (built, last) = oneshot::channel();
-        let _ = built.send(newest.map(|pack| Link { id: PackId::of(group, pack), hash: pack.hash }));
+        let _ = built.send(newest);
 
-        let next = newest.map_or(1, |pack| pack.last + 1);
-        let stored = earlier.iter().map(|pack| (pack.last, *pack)).collect();
+        let next = newest.map_or(1, |link| link.id.last + 1);
+        let stored = earlier.kept.iter().map(|pack| (pack.last, *pack)).collect();
         self.chains.insert(group, Chain { version: target.version, next, last, stored });
     }
 
-    /// Begins the next pack of a group as soon as there is memory for it, and returns its number.
+    /// Begins the next pack of a group as soon as there is memory for it.
     ///
     /// # Errors
     /// Those of earlier packs.
@@ -109,7 +116,7 @@ impl NewPacks {
         group: GroupId,
         rows: BTreeMap<StreamId, NewRow>,
         metadata: Vec<u8>,
-    ) -> Result<u64, StoreError> {
+    ) -> Result<(), StoreError> {
         let parts = rows.values().flat_map(|row| &row.parts);
         let memory_bytes = parts.map(Part::memory_bytes).sum::<u64>() + metadata.len() as u64;
         while !self.has_room_for(memory_bytes) {
@@ -136,7 +143,7 @@ impl NewPacks {
             store.put(&id.name(), body).await?;
             Ok(Upload { group, memory_bytes, pack: Some(pack) })
         });
-        Ok(id.last)
+        Ok(())
     }
 
     fn has_room_for(&self, memory_bytes: u64) -> bool {
@@ -166,16 +173,39 @@ impl NewPacks {
     /// Checks that the store still has all packs. Another attempt of the restore deletes those that it cannot use, and its
     /// requests may arrive late.
     pub(super) async fn confirm(&self) -> Result<(), StoreError> {
-        for group in self.chains.keys().copied() {
-            let listed = pack::list(&*self.store, &PackId::folder(group)).await?;
-            let ids = self.stored(group).into_iter().map(|pack| PackId::of(group, &pack));
+        let groups = stream::iter(self.chains.keys().copied()).map(|group| self.confirm_group(group));
+        groups.buffer_unordered(REQUESTS_MAX).try_collect().await
+    }
 
-            // A listing can be stale.
-            for unlisted in ids.filter(|id| listed.binary_search_by_key(id, |(listed, _)| *listed).is_err()) {
-                self.store.size(&unlisted.name()).await?;
-            }
+    async fn confirm_group(&self, group: GroupId) -> Result<(), StoreError> {
+        let listed = pack::list(&*self.store, &PackId::folder(group)).await?;
+        let ids = self.stored(group).into_iter().map(|pack| PackId::of(group, &pack));
+
+        // A listing can be stale.
+        for unlisted in ids.filter(|id| listed.binary_search_by_key(id, |(listed, _)| *listed).is_err()) {
+            self.store.size(&unlisted.name()).await?;
         }
         Ok(())
+    }
+
+    pub(super) fn store(&self) -> Arc<dyn Store> {
+        self.store.clone()
+    }
+
+    /// The number of the next pack of a group.
+    pub(super) fn next(&self, group: GroupId) -> u64 {
+        self.chains[&group].next
+    }
+
+    /// A pack that the store has.
+    pub(super) fn find(&self, group: GroupId, number: u64) -> Option<PackRef> {
+        self.chains.get(&group)?.stored.get(&number).copied()
+    }
+
+    /// Notes an object that has replaced the pack with its number.
+    pub(super) fn replace(&mut self, group: GroupId, pack: PackRef) {
+        let chain = self.chains.get_mut(&group).expect("invariant: the group was added");
+        chain.stored.insert(pack.last, pack);
     }
 
     /// The packs of a group that the store has, in order.
@@ -195,6 +225,11 @@ impl Part {
     }
 
     fn add_to(&self, builder: &mut Builder) -> Result<(), StoreError> {
+        if self.block.is_gap() {
+            builder.add_gap(self.wanted.end, self.block.time);
+            return Ok(());
+        }
+
         let Treatment::Recode { latest } = self.treatment else {
             builder.copy_block(&self.block, &self.stored, self.wanted.end);
             return Ok(());
@@ -220,7 +255,7 @@ impl Part {
 }
 
 fn fill(mut builder: Builder, rows: BTreeMap<StreamId, NewRow>) -> Result<Builder, StoreError> {
-    for (stream, NewRow { prev, parts }) in rows {
+    for (stream, NewRow { prev, parts, .. }) in rows {
         builder.begin_row(stream, parts[0].wanted.start, prev, References::default());
         for part in parts {
             part.add_to(&mut builder)?;

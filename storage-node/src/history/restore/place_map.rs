@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
 
-use bytes::Buf;
+use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
 use ursula_common::{GroupId, StreamId};
 
@@ -90,28 +90,29 @@ impl<const N: usize> PlaceMap<N> {
 }
 
 impl<const N: usize> Page<N> {
-    const ENTRY_BYTES: usize = (1 + N) * size_of::<u64>();
-
     fn position(&self, id: StreamId) -> Result<usize, usize> {
         self.entries.binary_search_by_key(&id, |(id, _)| *id)
     }
 
+    /// Leaves out the zeros at the end of each entry.
     fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(self.entries.len() * Self::ENTRY_BYTES);
+        let mut bytes = Vec::new();
         for (id, numbers) in &self.entries {
-            bytes.extend_from_slice(&id.0.to_le_bytes());
-            for number in numbers {
-                bytes.extend_from_slice(&number.to_le_bytes());
-            }
+            let count = numbers.iter().rposition(|number| *number > 0).map_or(0, |last| last + 1);
+            bytes.put_u64_le(id.0);
+            bytes.put_u8(count as u8);
+            numbers[..count].iter().for_each(|number| bytes.put_u64_le(*number));
         }
         bytes
     }
 
-    fn decode(bytes: &[u8]) -> Page<N> {
-        let entry = |mut rest: &[u8]| {
-            let id = StreamId(rest.get_u64_le());
-            (id, std::array::from_fn(|_| rest.get_u64_le()))
-        };
-        Page { entries: bytes.chunks_exact(Self::ENTRY_BYTES).map(entry).collect(), is_dirty: false }
+    fn decode(mut bytes: &[u8]) -> Page<N> {
+        let mut entries = Vec::new();
+        while bytes.has_remaining() {
+            let id = StreamId(bytes.get_u64_le());
+            let count = usize::from(bytes.get_u8());
+            entries.push((id, std::array::from_fn(|index| if index < count { bytes.get_u64_le() } else { 0 })));
+        }
+        Page { entries, is_dirty: false }
     }
 }

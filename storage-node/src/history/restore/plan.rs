@@ -1,5 +1,7 @@
 //! Assigns the streams of a backup to the groups of a new cluster, and finds those that cannot be restored.
 
+mod choice;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
@@ -9,11 +11,11 @@ use ursula_cold::history::Object;
 use ursula_cold::pack::{Version, hash, hash_pieces};
 use ursula_common::cluster::Cluster;
 use ursula_common::placement::SlotTable;
-use ursula_common::verb::ForkLink;
-use ursula_common::{BucketName, ClusterId, FeatureLevel, GroupId, Offset, StreamId, StreamKey};
+use ursula_common::{BucketName, ClusterId, FeatureLevel, GroupId, Offset, Slot, StreamId, StreamKey};
 use ursula_stream_core::StreamMetadata;
 
 use super::future_times::Rewind;
+use super::ids::Ids;
 use super::place_map::PlaceMap;
 use super::scratch::{Place, Scratch, place_key, place_of};
 use super::streams::Summary;
@@ -65,6 +67,10 @@ pub struct Plan {
     level: FeatureLevel,
     /// The random number of [`Plan::renumber`].
     renumbering: Option<u64>,
+    ids: Ids,
+    slots: SlotTable,
+    /// Whether it only routes bytes, those of all known streams: see [`Plan::provisional`].
+    is_provisional: bool,
 }
 
 /// A stream that cannot be restored, or not completely.
@@ -103,7 +109,25 @@ impl Plan {
         damaged: &BTreeSet<(GroupId, StreamId)>,
         target: &Cluster,
     ) -> Result<Plan, BackupError> {
-        let mut plan = Plan {
+        Plan::with_ids(backup, damaged, target, Ids::Consecutive)
+    }
+
+    pub(super) fn with_ids(
+        backup: &Backup,
+        damaged: &BTreeSet<Place>,
+        target: &Cluster,
+        ids: Ids,
+    ) -> Result<Plan, BackupError> {
+        let mut plan =
+            Plan { damaged: damaged.clone(), is_provisional: false, ..Plan::provisional(backup, target, ids) };
+        plan.choose()?;
+        plan.give_places()?;
+        Ok(plan)
+    }
+
+    /// The plan for a pass over a backup that still changes. It needs fixed ids, and reads no stream.
+    pub(super) fn provisional(backup: &Backup, target: &Cluster, ids: Ids) -> Plan {
+        Plan {
             cluster: target.id,
             data_groups: target.data_groups(),
             groups: (1..=target.data_groups()).map(|group| (GroupId(group), 0)).collect(),
@@ -114,16 +138,24 @@ impl Plan {
             buckets: BTreeSet::new(),
             payload_bytes: 0,
             backup: backup.clone(),
-            damaged: damaged.clone(),
+            damaged: BTreeSet::new(),
             scratch: Arc::default(),
             new_places: Arc::default(),
             old_places: Arc::default(),
             level: target.feature_level,
             renumbering: None,
-        };
-        plan.choose()?;
-        plan.give_places(&target.slots)?;
-        Ok(plan)
+            ids,
+            slots: target.slots.clone(),
+            is_provisional: true,
+        }
+    }
+
+    pub(super) fn is_copied_ahead(&self) -> bool {
+        matches!(self.ids, Ids::Fixed { .. })
+    }
+
+    pub(super) fn is_provisional(&self) -> bool {
+        self.is_provisional
     }
 
     /// Gives the offsets of all streams other incarnation numbers, so that those of lost records are refused. The same
@@ -153,9 +185,14 @@ impl Plan {
     }
 
     /// An id of the records that the new packs get. A copy continues only with packs of the same id, so it keeps nothing that
-    /// was trimmed or deleted in the meantime. Merges in the old store do not change it.
+    /// was trimmed or deleted in the meantime. Merges in the old store do not change it. A copy with fixed ids follows its
+    /// source, so only another source does.
     pub(super) fn copy_id(&self, rewind: Option<Rewind>) -> io::Result<u64> {
         let options = format!("{} {} {:?} {rewind:?}", self.backup.cluster, self.cluster, self.renumbering);
+        if let Ids::Fixed { stride, source } = &self.ids {
+            return Ok(short(hash(format!("{options} {stride} {source}").as_bytes())));
+        }
+
         let describe = |(old, new): (Place, [u64; 3])| {
             let image = self.backup.record(&self.summary(old)?)?;
             // Copies of a data directory have the same cluster and the same ids, but not the same times.
@@ -194,12 +231,39 @@ impl Plan {
 
     /// Where the bytes of a stream of the old cluster go; `None` unless it is restored.
     pub(super) fn route(&self, old: Place) -> io::Result<Option<Route>> {
+        if let Some(id) = self.ids.of(old).filter(|_| self.is_provisional) {
+            let group = |slot: Slot| self.slots.groups()[slot.0 as usize];
+            let route = |Summary { slot, offsets, .. }| Route { to: (group(slot), id), offsets, renumbering: None };
+            return Ok(self.backup.summary(old)?.map(route));
+        }
+
         let Some([group, id, is_upload]) = self.new_places.get(old)? else { return Ok(None) };
         let Summary { offsets, .. } = self.summary(old)?;
 
         let renumbering = self.renumbering.filter(|_| is_upload == 0);
         let offsets = translate(offsets.start, renumbering)..translate(offsets.end, renumbering);
         Ok(Some(Route { to: to_place(group, id), offsets, renumbering }))
+    }
+
+    /// Whether a stream without a route may get one in a later pass.
+    pub(super) fn may_return(&self, old: Place) -> io::Result<bool> {
+        Ok(self.is_provisional && !self.backup.is_removed(old)?)
+    }
+
+    /// Whether a copy of a stream from an offset on has bytes that an erasure may concern.
+    pub(super) fn must_scrub(&self, old: Place, copied_from: Offset) -> io::Result<bool> {
+        match self.backup.summary(old)? {
+            Some(summary) => Ok(summary.offsets.start > copied_from),
+            None => self.backup.is_removed(old),
+        }
+    }
+
+    /// The place that a stream of the new cluster has in the old one.
+    pub(super) fn old_place(&self, new: Place) -> io::Result<Option<Place>> {
+        match self.ids.old_place(new.1) {
+            Some(old) => Ok(Some(old)),
+            None => Ok(self.old_places.get(new)?.map(|[group, id]| to_place(group, id))),
+        }
     }
 
     /// The old places of all restored streams.
@@ -225,11 +289,13 @@ impl Plan {
         objects.into_iter().map(|(_, object)| *object).collect()
     }
 
-    /// The streams of a new group by their ids, as packs require.
-    pub(super) fn images(&self, group: GroupId) -> impl Iterator<Item = io::Result<StreamMetadata>> {
-        self.old_places.scan(Some(group)).map(|entry| {
+    /// The streams of a new group by their ids, as packs require, with their old places.
+    pub(super) fn images(&self, group: GroupId) -> impl Iterator<Item = io::Result<(Place, StreamMetadata)>> + use<> {
+        let plan = self.clone();
+        self.old_places.scan(Some(group)).map(move |entry| {
             let ((_, id), [old_group, old_id]) = entry?;
-            self.connected(to_place(old_group, old_id), id)
+            let old = to_place(old_group, old_id);
+            Ok((old, plan.connected(old, id)?))
         })
     }
 
@@ -241,133 +307,22 @@ impl Plan {
         image
     }
 
-    /// Notes what the live streams need, and which of them cannot be restored. Only forks could read a hidden one.
-    fn choose(&mut self) -> io::Result<()> {
-        let mut skipped = Vec::new();
-        for stream in self.backup.summaries() {
-            let (place @ (group, _), summary) = stream?;
-            if summary.is_independent && !self.damaged.contains(&place) {
-                continue;
-            }
-            let image = self.backup.record(&summary)?;
-            match self.obstacle(group, &image)? {
-                _ if !image.is_live() => {}
-                Some(why) => {
-                    let order = (!self.damaged.contains(&(group, image.id()))).then(|| depth(&image));
-                    skipped.push((order, SkippedStream { group, key: image.key().clone(), why }));
-                }
-                None => {
-                    self.shorten(group, &image)?;
-                    self.note_needs((group, image))?;
-                }
-            }
-        }
-        // The causes come before their consequences.
-        skipped.sort_by_key(|(order, _)| *order);
-        self.skipped = skipped.into_iter().map(|(_, skipped)| skipped).collect();
-        Ok(())
-    }
-
-    /// Why a stream cannot be restored. Forks need their source.
-    fn obstacle(&self, group: GroupId, image: &StreamMetadata) -> io::Result<Option<String>> {
-        if self.damaged.contains(&(group, image.id())) {
-            return Ok(Some("bytes of it are damaged or missing".to_owned()));
-        }
-        let Some(link @ ForkLink { at, source: name, .. }) = image.fork() else { return Ok(None) };
-        let source = self.backup.source(link)?.filter(|(_, source)| depth(source) < link.depth);
-        Ok(match source {
-            Some((group, source)) if self.is_restorable(group, &source)? => (source.tail() < *at)
-                .then(|| format!("it is a fork of {name} at {at}, which is restored up to {}", source.tail())),
-            Some(_) | None => Some(format!("it is a fork of {name}, which is not restored")),
-        })
-    }
-
-    /// Remembers the answer for forks, so that a chain is followed once.
-    fn is_restorable(&self, group: GroupId, image: &StreamMetadata) -> io::Result<bool> {
-        let key = place_key((group, image.id()));
-        if image.fork().is_none() {
-            return Ok(self.obstacle(group, image)?.is_none());
-        }
-        if let Some(known) = self.scratch.get(IS_RESTORABLE, &key)? {
-            return Ok(known == [1]);
-        }
-        let is_restorable = self.obstacle(group, image)?.is_none();
-        self.scratch.put(IS_RESTORABLE, &key, &[is_restorable.into()]).map(|()| is_restorable)
-    }
-
-    /// Notes where a restorable fork must begin, if its sources lack what it has inherited. Groups offload at different moments,
-    /// so packs can have a fork whose deletion has already released its source. Restores up to 0.4.0 left such forks, too.
-    fn shorten(&mut self, group: GroupId, image: &StreamMetadata) -> io::Result<()> {
-        let (mut begin, mut end) = (image.earliest(), image.tail());
-        let mut next = image.fork().cloned();
-        while let Some(link) = next.filter(|link| begin < link.at) {
-            let (_, source) = self.backup.source(&link)?.ok_or(io::ErrorKind::InvalidData)?;
-            end = end.min(link.at);
-            begin = begin.max(source.first_needed().min(end));
-            next = source.fork().cloned();
-        }
-        if begin == image.earliest() {
-            return Ok(());
-        }
-
-        let why =
-            format!("it is a fork, and its sources no longer have its first {} bytes", begin.0 - image.earliest().0);
-        self.shortened.push(SkippedStream { group, key: image.key().clone(), why });
-        self.scratch.put(BEGINNING, &place_key((group, image.id())), &begin.0.to_be_bytes())
-    }
-
-    /// Notes the snapshots of a restored stream, and its sources as far as they are not noted yet.
-    fn note_needs(&self, (mut group, mut image): (GroupId, StreamMetadata)) -> io::Result<()> {
-        for (_, upload) in self.snapshots(&image)? {
-            self.scratch.put(SNAPSHOT, &place_key(upload), &[])?;
-        }
-        while let Some((source_group, source)) =
-            image.fork().map(|link| self.backup.source(link)).transpose()?.flatten()
-        {
-            let source_key = place_key((source_group, source.id()));
-            self.scratch.put(FORK, &[&source_key[..], &place_key((group, image.id()))].concat(), &[])?;
-            if self.scratch.has(SOURCE, &source_key)? {
-                break;
-            }
-            self.scratch.put(SOURCE, &source_key, &[])?;
-            (group, image) = (source_group, source);
-        }
-        Ok(())
-    }
-
-    /// The complete snapshots of a stream, with the places of their uploads: both were offloaded at different moments.
-    fn snapshots(&self, image: &StreamMetadata) -> io::Result<Vec<(u64, Place)>> {
-        let mut whole = self.backup.whole_uploads(image)?;
-        whole.retain(|_, (group, upload)| !self.damaged.contains(&(*group, upload.id())));
-        let chosen = image.restorable_snapshots(|upload, _| whole.contains_key(&upload));
-        Ok(chosen.into_iter().map(|upload| (upload, (whole[&upload].0, whole[&upload].1.id()))).collect())
-    }
-
-    /// Leaves out deleted streams without restored forks, and uploads that are no snapshot.
-    fn is_restored(&self, old: Place, summary: &Summary) -> io::Result<bool> {
-        if summary.is_independent {
-            return Ok(!self.damaged.contains(&old));
-        }
-        let image = self.backup.record(summary)?;
-        match image.key().name.is_companion() {
-            true => self.scratch.has(SNAPSHOT, &place_key(old)),
-            false if image.is_live() => self.is_restorable(old.0, &image),
-            false => self.scratch.has(SOURCE, &place_key(old)),
-        }
-    }
-
-    fn give_places(&mut self, slots: &SlotTable) -> io::Result<()> {
+    fn give_places(&mut self) -> io::Result<()> {
         let first = self.next_stream.0;
+        let after_groups = (GroupId(self.backup.data_groups() + 1), StreamId(0));
+        let mut next = self.ids.of(after_groups).map_or(first, |id| id.0);
+
         for stream in self.backup.summaries() {
             let (old @ (old_group, old_id), summary) = stream?;
             if !self.is_restored(old, &summary)? {
                 continue;
             }
             let key = self.backup.key(&summary)?;
-            let group = slots.group_of(&key);
+            let group = self.slots.group_of(&key);
             let count = self.groups.entry(group).or_default();
-            let id = StreamId(first + *count as u64);
+            let id = self.ids.of(old).unwrap_or(StreamId(first + *count as u64));
             *count += 1;
+            next = next.max(id.0 + 1);
             self.payload_bytes += summary.offsets.end.0.saturating_sub(summary.offsets.start.0);
             self.new_places.put(old, [group.0.into(), id.0, key.name.is_companion().into()])?;
             self.old_places.put((group, id), [old_group.0.into(), old_id.0])?;
@@ -375,7 +330,6 @@ impl Plan {
         }
         // The new incarnation numbers begin half a round after those of the old cluster, so the first new streams
         // share none with recent or lost streams.
-        let next = first + self.groups.values().copied().max().unwrap_or_default() as u64;
         let half = first - LOST_IDS + ROUND / 2;
         self.next_stream = StreamId(next + (half + ROUND - next % ROUND) % ROUND);
         Ok(())
@@ -429,10 +383,6 @@ fn translate(offset: Offset, renumbering: Option<u64>) -> Offset {
 
 fn to_place(group: u64, id: u64) -> Place {
     (GroupId(group as u32), StreamId(id))
-}
-
-fn depth(image: &StreamMetadata) -> u32 {
-    image.fork().map_or(0, |link| link.depth)
 }
 
 fn short(hash: [u8; 32]) -> u64 {

@@ -2,27 +2,37 @@
 //! none has ended its import. There is no other record of progress.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use ursula_cold::pack::{self, Hash, Link, Pack, PackId, Row, Version, hash};
+use ursula_cold::pack::{self, Hash, Head, Link, Pack, PackId, Row, Version, hash};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::GroupId;
 use ursula_common::packs::PackRef;
 
-use super::blocks::Blocks;
-use super::buffered::BufferedObject;
 use super::{BackupError, ImportTarget, REQUESTS_MAX, decode};
+use crate::history::blocks::Blocks;
+use crate::history::buffered::BufferedObject;
 
 /// A pack with records, which the same copy has written.
 struct Earlier {
     id: PackId,
     bytes: u64,
     prev: Option<Link>,
+    /// If a scrub has written it: the pack that it replaces, which the next one names.
+    replaces: Option<Link>,
     rows: Vec<Row>,
+}
+
+impl Earlier {
+    fn original(&self) -> PackId {
+        self.replaces.map_or(self.id, |link| link.id)
+    }
 }
 
 /// What earlier attempts have stored for a group.
 pub(super) struct Leftovers {
     /// The packs that follow those of the group without a gap.
     pub(super) kept: Vec<PackRef>,
+    /// How the next pack names the last of them.
+    pub(super) last_link: Option<Link>,
     /// All others, in order.
     pub(super) useless: Vec<PackId>,
 }
@@ -39,33 +49,50 @@ pub(super) async fn find_leftovers(
     listed.retain(|(id, _)| target.newest.is_none_or(|newest| id.first > newest.last));
 
     let mut kept = Vec::new();
-    let mut keep = |Earlier { id, bytes, rows, .. }: Earlier, hash: Hash| {
+    let mut last_link = None;
+    let mut keep = |Earlier { id, bytes, rows, replaces, .. }: Earlier, hash: Hash| {
         kept.push(PackRef { first: id.first, last: id.last, nonce: id.nonce, bytes, hash });
+        last_link = replaces.or(Some(Link { id, hash }));
         on_rows(id.last, &rows)
     };
 
-    // Each pack has the hash of the one before.
     let mut last: Option<Earlier> = None;
     let examine = |(id, bytes)| async move { unless_damaged(examine(store, id, bytes, target.version, copy_id).await) };
     let mut examined = stream::iter(listed.clone()).map(examine).buffered(REQUESTS_MAX);
     while let Some(found) = examined.try_next().await? {
-        let end = last.as_ref().map(|last| last.id).or(target.newest.map(|newest| PackId::of(group, &newest)));
-        let Some(next) = found.filter(|found| found.prev.map(|prev| prev.id) == end) else { continue };
+        let Some(next) = found else { continue };
+        let end = last.as_ref().map(Earlier::original).or(target.newest.map(|newest| PackId::of(group, &newest)));
 
+        // An attempt has ended between storing a scrubbed pack and deleting the other one.
+        if end == Some(next.original()) {
+            last = last.into_iter().chain([next]).min_by_key(|pack| pack.bytes);
+            continue;
+        }
+        if next.prev.map(|prev| prev.id) != end {
+            continue;
+        }
+
+        // Each pack has the hash of the one before, as that was first written.
         let link = next.prev;
-        if let Some((before, link)) = last.replace(next).zip(link) {
-            keep(before, link.hash)?;
+        let Some((before, link)) = last.replace(next).zip(link) else { continue };
+        let hash = if before.id == link.id { Some(link.hash) } else { verified_hash(store, &before).await? };
+        match hash {
+            Some(hash) => keep(before, hash)?,
+            None => {
+                last = None;
+                break;
+            }
         }
     }
     if let Some(last) = last
-        && let Some(hash) = unless_damaged(verified_hash(store, &last).await)?
+        && let Some(hash) = verified_hash(store, &last).await?
     {
         keep(last, hash)?;
     }
 
     let is_kept = |id: &PackId| kept.binary_search_by_key(id, |pack| PackId::of(group, pack)).is_ok();
     let useless = listed.into_iter().map(|(id, _)| id).filter(|id| !is_kept(id)).collect();
-    Ok(Leftovers { kept, useless })
+    Ok(Leftovers { kept, last_link, useless })
 }
 
 /// Deletes the useless packs of all groups, the newest of each first. Otherwise a group whose copy was finished could remain
@@ -89,7 +116,8 @@ async fn examine(
     copy_id: u64,
 ) -> Result<Option<Earlier>, StoreError> {
     let pack = Pack::open_sized(store, id, bytes).await?;
-    if pack.version() != version || pack.streams() == 0 {
+    let Head { prev, merged: replaces, .. } = *pack.head();
+    if pack.version() != version || (pack.streams() == 0 && replaces.is_none()) {
         return Ok(None);
     }
 
@@ -97,11 +125,15 @@ async fn examine(
     if metadata.unfinished_copy != Some(copy_id) {
         return Ok(None);
     }
-    Ok(Some(Earlier { id, bytes, prev: pack.head().prev, rows: pack.all_rows(store).await? }))
+    Ok(Some(Earlier { id, bytes, prev, replaces, rows: pack.all_rows(store).await? }))
 }
 
 /// The hash of a pack, if its checksums are right.
 async fn verified_hash(store: &dyn Store, pack: &Earlier) -> Result<Option<Hash>, StoreError> {
+    unless_damaged(read_hash(store, pack).await)
+}
+
+async fn read_hash(store: &dyn Store, pack: &Earlier) -> Result<Option<Hash>, StoreError> {
     let name = pack.id.name();
     let body = store.get(&name, 0..pack.bytes).await?;
 

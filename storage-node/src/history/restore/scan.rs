@@ -11,10 +11,10 @@ use ursula_cold::pack::{PackId, hash};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::{GroupId, Offset, StreamId, StreamKey};
 
-use super::blocks::{Blocks, Piece};
 use super::place_map::PlaceMap;
 use super::scratch::Place;
 use super::{Backup, BackupError, Damage, damage};
+use crate::history::blocks::{Blocks, Piece};
 
 /// The most objects that are read concurrently; each is in memory as it is stored.
 const READS_MAX: usize = 4;
@@ -162,6 +162,8 @@ pub struct Tracker {
     /// The end of the last piece of each stream.
     reached: PlaceMap<1>,
     lost: BTreeMap<(GroupId, StreamId), Vec<Range<Offset>>>,
+    /// Ranges whose loss an operator has accepted.
+    accepted: BTreeMap<(GroupId, StreamId), Vec<Range<Offset>>>,
 }
 
 impl Tracker {
@@ -173,12 +175,17 @@ impl Tracker {
         let place = (group, piece.stream);
         let Some(summary) = backup.summary(place)? else { return Ok(None) };
         let reached = self.reached.get(place)?.map_or(summary.offsets.start, |[end]| Offset(end));
+        let is_accepted_gap = piece.records.is_empty();
+        if is_accepted_gap && piece.end > reached {
+            self.accepted.entry(place).or_default().push(piece.start.max(reached)..piece.end);
+        }
+
         // A pack can have records after the tail of the newest stream record, and before a trim.
         while piece.end > summary.offsets.end.max(piece.start) {
             let Some(last) = piece.records.pop() else { return Ok(None) };
             piece.end = Offset(piece.end.0 - last.data.len() as u64);
         }
-        if piece.records.is_empty() || piece.end <= reached {
+        if (piece.records.is_empty() && !is_accepted_gap) || piece.end <= reached {
             return Ok(None);
         }
         if piece.start > reached {
@@ -188,7 +195,20 @@ impl Tracker {
         Ok(Some(piece))
     }
 
-    /// Returns all gaps, also those after the last pieces.
+    /// The gaps that are no damage, because an operator has accepted their loss.
+    ///
+    /// # Errors
+    /// If a temporary file fails.
+    pub fn accepted(&self, backup: &Backup) -> Result<Vec<MissingBytes>, BackupError> {
+        let mut all = Vec::new();
+        for (&(group, id), ranges) in &self.accepted {
+            let Some(summary) = backup.summary((group, id))? else { continue };
+            all.push(MissingBytes { group, key: backup.key(&summary)?, id, ranges: ranges.clone() });
+        }
+        Ok(all)
+    }
+
+    /// Returns all other gaps, also those after the last pieces.
     ///
     /// # Errors
     /// If a temporary file fails.

@@ -1,11 +1,14 @@
-//! The streams of a backup, each with its newest record, by place and by name. They are collected from packs, the newest first.
+//! The streams of a backup, each with its newest record, by place and by name. They are collected from packs in any order, but
+//! most cheaply from the newest first.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
+use ursula_cold::pack::PackId;
+use ursula_common::placement::slot_of;
 use ursula_common::verb::{ForkLink, SnapshotInfo};
-use ursula_common::{GroupId, Offset, StreamKey};
+use ursula_common::{GroupId, Offset, Slot, StreamKey};
 use ursula_stream_core::{PackMetadata, StreamMetadata};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -16,13 +19,18 @@ use super::spool::Spool;
 
 /// The only kind of keys.
 const NAME: u8 = 0;
-/// In the place of a [`Summary`]: the stream was removed, or its name was used again.
-const GONE: [u64; 5] = [0; 5];
+/// The numbers of a [`Summary`].
+const NUMBERS: usize = 7;
+/// In the place of the summary of a removed stream.
+const REMOVED: [u64; NUMBERS] = hidden(Source { pack: u64::MAX, nonce: 0 });
+
+/// Gets the places of streams that may have lost erased text: removed ones, and trimmed sources of forks and logs of subscriptions.
+pub(super) type Shrunk<'a> = &'a mut (dyn FnMut(Place) -> io::Result<()> + Send);
 
 /// The temporary files with the streams of a backup.
 #[derive(Debug, Default)]
 pub(super) struct Catalogue {
-    summaries: PlaceMap<5>,
+    summaries: PlaceMap<NUMBERS>,
     records: Spool,
     /// The place of each name.
     names: Scratch,
@@ -37,62 +45,147 @@ pub(super) struct Summary {
     pub(super) offsets: Range<Offset>,
     /// Whether it is live, is neither a fork nor an upload, and has no snapshots.
     pub(super) is_independent: bool,
+    /// That of its name.
+    pub(super) slot: Slot,
+    pending_timers: u16,
+    has_forks: bool,
+    pub(super) source: Source,
+}
+
+/// The object with the record of a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Source {
+    /// Its last pack.
+    pack: u64,
+    nonce: u64,
+}
+
+impl Source {
+    pub(super) fn of(object: PackId) -> Source {
+        Source { pack: object.last, nonce: object.nonce }
+    }
 }
 
 impl Summary {
-    fn encode(&self) -> [u64; 5] {
-        let Summary { record, offsets, is_independent } = self;
-        [record.start, record.end, offsets.start.0, offsets.end.0, u64::from(*is_independent)]
+    fn encode(&self) -> [u64; NUMBERS] {
+        let Summary { record, offsets, is_independent, slot, pending_timers, has_forks, source } = self;
+        let flags = u64::from(*has_forks) << 1 | u64::from(*is_independent);
+        let small = u64::from(slot.0) << 32 | u64::from(*pending_timers) << 2 | flags;
+        [source.pack, source.nonce, record.start, record.end, offsets.start.0, offsets.end.0, small]
     }
 
-    fn decode(numbers: [u64; 5]) -> Option<Summary> {
-        let [at, end, start, tail, is_independent] = numbers;
-        let offsets = Offset(start)..Offset(tail);
-        (numbers != GONE).then_some(Summary { record: at..end, offsets, is_independent: is_independent == 1 })
+    fn decode(numbers: [u64; NUMBERS]) -> Option<Summary> {
+        let [pack, nonce, at, end, start, tail, small] = numbers;
+        (end > 0).then_some(Summary {
+            record: at..end,
+            offsets: Offset(start)..Offset(tail),
+            is_independent: small & 1 == 1,
+            slot: Slot((small >> 32) as _),
+            pending_timers: (small >> 2) as u16,
+            has_forks: small & 2 == 2,
+            source: Source { pack, nonce },
+        })
     }
 }
 
-impl Catalogue {
-    fn put(&self, place: Place, image: &StreamMetadata) -> io::Result<()> {
-        let needs_others = image.fork().is_some() || image.snapshots().next().is_some();
-        let summary = Summary {
-            record: self.records.push(&image.encode())?,
-            offsets: image.start()..image.tail(),
-            is_independent: image.is_live() && !needs_others && !image.key().name.is_companion(),
-        };
-        self.summaries.put(place, summary.encode())
-    }
+/// In the place of the summary of a stream whose newest record is outdated. A later pack has its removal or another record.
+const fn hidden(source: Source) -> [u64; NUMBERS] {
+    [source.pack, source.nonce, 0, 0, 0, 0, 0]
 }
 
 impl Backup {
-    /// Adds the streams of a pack that no later one has.
-    pub(super) fn add_streams(&mut self, mut images: PackMetadata) -> io::Result<()> {
-        let group = images.group;
+    /// Adds the streams of an object, unless a later one has them.
+    pub(super) fn add_streams(
+        &mut self,
+        object: PackId,
+        mut images: PackMetadata,
+        shrunk: Shrunk<'_>,
+    ) -> io::Result<()> {
         // A stream and its deletion are never in the same pack.
-        for id in images.removed {
-            if !self.knows((group, id))? {
-                self.catalogue.summaries.put((group, id), GONE)?;
+        for place in images.removed.into_iter().map(|id| (object.group, id)) {
+            if let Some(summary) = self.summary(place)? {
+                self.hide(place, &summary)?;
             }
+            self.catalogue.summaries.put(place, REMOVED)?;
+            shrunk(place)?;
         }
+
         // Later steps read the records in this order.
         images.streams.sort_by_cached_key(StreamMetadata::id);
+        let source = Source::of(object);
         for image in images.streams {
-            let place = (group, image.id());
-            if self.knows(place)? {
+            let place = (object.group, image.id());
+            let known = self.catalogue.summaries.get(place)?;
+            let is_later =
+                |[pack, nonce, ..]: [u64; NUMBERS]| self.is_later(object.group, Source { pack, nonce }, source);
+            if known == Some(REMOVED) || known.is_some_and(is_later) {
                 continue;
             }
-            let name = name_key(image.key());
-            // A reused name belongs to the stream in the later pack. The deletion of the other one is in no pack yet.
-            if self.catalogue.names.has(NAME, &name)? {
-                self.catalogue.summaries.put(place, GONE)?;
-                continue;
+
+            if let Some(earlier) = known.and_then(Summary::decode) {
+                self.hide(place, &earlier)?;
+                let may_be_erased = image.is_subscription_log() || image.has_forks() || earlier.has_forks;
+                if may_be_erased && image.start() > earlier.offsets.start {
+                    shrunk(place)?;
+                }
             }
-            self.catalogue.put(place, &image)?;
-            self.catalogue.names.put(NAME, &name, &place_key(place))?;
-            self.groups.entry(group).or_default().streams += 1;
-            self.pending_timers += image.timers().len();
+            self.add_stream(place, &image, source)?;
         }
         Ok(())
+    }
+
+    /// Whether a known record is later than one from `new`. That of a replaced object may be from any of its packs.
+    fn is_later(&self, group: GroupId, known: Source, new: Source) -> bool {
+        known.pack > new.pack && self.has_read(group, known)
+    }
+
+    /// A reused name belongs to the stream in the later pack. The change of the other one is in no known pack yet.
+    fn add_stream(&mut self, place: Place, image: &StreamMetadata, source: Source) -> io::Result<()> {
+        match self.holder(image.key())? {
+            Some((_, other)) if self.is_later(place.0, other.source, source) => {
+                return self.catalogue.summaries.put(place, hidden(source));
+            }
+            Some((other_place, other)) => self.hide(other_place, &other)?,
+            None => {}
+        }
+
+        let needs_others = image.fork().is_some() || image.snapshots().next().is_some();
+        let summary = Summary {
+            record: self.catalogue.records.push(&image.encode())?,
+            offsets: image.start()..image.tail(),
+            is_independent: image.is_live() && !needs_others && !image.key().name.is_companion(),
+            slot: slot_of(image.key()),
+            pending_timers: image.timers().len() as u16,
+            has_forks: image.has_forks(),
+            source,
+        };
+        self.catalogue.summaries.put(place, summary.encode())?;
+        self.catalogue.names.put(NAME, &name_key(image.key()), &place_key(place))?;
+
+        self.groups.entry(place.0).or_default().streams += 1;
+        self.pending_timers += usize::from(summary.pending_timers);
+        Ok(())
+    }
+
+    /// Leaves out a stream, unless a later record of it comes.
+    pub(super) fn hide(&mut self, place: Place, summary: &Summary) -> io::Result<()> {
+        self.groups.entry(place.0).or_default().streams -= 1;
+        self.pending_timers -= usize::from(summary.pending_timers);
+        self.catalogue.summaries.put(place, hidden(summary.source))
+    }
+
+    /// The stream that has a stored name now.
+    fn holder(&self, key: &StreamKey) -> io::Result<Option<(Place, Summary)>> {
+        let Some(place) = self.catalogue.names.get(NAME, &name_key(key))? else { return Ok(None) };
+        let place = place_of(&place)?;
+        let Some(summary) = self.summary(place)? else { return Ok(None) };
+
+        Ok((self.key(&summary)? == *key).then_some((place, summary)))
+    }
+
+    /// Whether packs record the removal of a stream.
+    pub(super) fn is_removed(&self, place: Place) -> io::Result<bool> {
+        Ok(self.catalogue.summaries.get(place)? == Some(REMOVED))
     }
 
     /// Whether packs have a record or the deletion of a stream.
@@ -133,9 +226,8 @@ impl Backup {
 
     /// The stream with a stored name, and its group.
     pub(super) fn named(&self, key: &StreamKey) -> io::Result<Option<(GroupId, StreamMetadata)>> {
-        let Some(place) = self.catalogue.names.get(NAME, &name_key(key))? else { return Ok(None) };
-        let place = place_of(&place)?;
-        Ok(self.stream(place)?.map(|image| (place.0, image)))
+        let Some(((group, _), summary)) = self.holder(key)? else { return Ok(None) };
+        Ok(Some((group, self.record(&summary)?)))
     }
 
     /// The source of a fork, which may be kept.
@@ -166,7 +258,7 @@ impl Backup {
     #[cfg(test)]
     pub(super) fn forget(&self, key: &StreamKey) {
         let (group, image) = self.named(key).expect("read").expect("a stream");
-        self.catalogue.summaries.put((group, image.id()), GONE).expect("written");
+        self.catalogue.summaries.put((group, image.id()), REMOVED).expect("written");
     }
 }
 

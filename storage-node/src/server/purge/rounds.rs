@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 use ursula_common::backoff::Backoff;
 use ursula_common::verb::{Op, PurgeStep};
-use ursula_common::{GroupId, NodeId};
+use ursula_common::{FeatureLevel, Fingerprints, GroupId, NodeId};
 use ursula_proto::admin::v1::{PurgeReply, PurgeRequest, PurgeStage};
 use ursula_proto::admin_client;
 use ursula_stream_core::{Purge, Purges};
@@ -80,28 +80,43 @@ async fn lead(purger: &Purger, purge: Purge) -> Option<Duration> {
     finish(purger, purge, PurgeStage::Clean).await?;
     let work = began.elapsed();
     // Twice, because a node that has answered can get an old snapshot from one that answers later.
+    let mut keeps_versions = false;
     for _ in 0..2 {
-        finish(purger, purge, PurgeStage::Delete).await?;
+        keeps_versions |= finish(purger, purge, PurgeStage::Delete).await?;
     }
-    propose(purger, PurgeStep::End(purge.number)).await.then(|| {
+
+    let can_record = purger.0.parts.controller.cluster()?.feature_level >= FeatureLevel::GARBAGE;
+    let end = if keeps_versions && can_record { PurgeStep::EndWithVersions } else { PurgeStep::End };
+    propose(purger, end(purge.number)).await.then(|| {
         info!(erasures = purge.requests.count, "a purge has removed deleted and erased data");
         work
     })
 }
 
-/// Asks all nodes until they have finished a stage. `None` if this node no longer leads that purge.
-async fn finish(purger: &Purger, purge: Purge, stage: PurgeStage) -> Option<()> {
-    let request = PurgeRequest { purge: purge.number.0, stage: stage.into(), with_store: purge.requests.count > 0 };
+/// Asks all nodes until they have finished a stage. Returns whether the object store keeps versions; `None` if this node no longer
+/// leads that purge.
+async fn finish(purger: &Purger, purge: Purge, stage: PurgeStage) -> Option<bool> {
+    let read = async move |meta: Rc<Group>| {
+        let state = meta.state.borrow();
+        let erased = state.streams().erased_names().map(Fingerprints::encode).unwrap_or_default();
+        (state.streams().purges().running == Some(purge)).then_some(erased)
+    };
+    let erased = purger.0.parts.directory.on(GroupId::META, read).await.ok().flatten().flatten()?;
+
+    let with_store = purge.requests.count > 0;
+    let request = &PurgeRequest { purge: purge.number.0, stage: stage.into(), with_store, erased };
     let mut backoff = POLL;
     loop {
         read_purges(purger).await.filter(|purges| purges.running == Some(purge))?;
         let cluster = purger.0.parts.controller.cluster()?;
         let replies =
-            join_all(cluster.members().map(|node| async move { (node, ask(purger, node, request).await) })).await;
+            join_all(cluster.members().map(|node| async move { (node, ask(purger, node, request.clone()).await) }))
+                .await;
         let groups = cluster.groups.keys().copied().filter(|group| *group != GroupId::META);
+        let keeps_versions = replies.iter().any(|(_, reply)| reply.as_ref().is_some_and(|reply| reply.keeps_versions));
         let waiting_for = waiting_for(stage, groups, replies);
         if waiting_for.is_empty() {
-            return Some(());
+            return Some(keeps_versions);
         }
         purger.progress().waiting_for = waiting_for;
         sleep(backoff.next_limit()).await;

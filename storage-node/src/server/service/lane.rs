@@ -169,6 +169,7 @@ fn client_op(decoder: &mut OpDecoder, bytes: Bytes) -> Result<(Op, Option<Bytes>
         | Op::Erase(_)
         | Op::EraseUnchanged(_)
         | Op::RequestPurge
+        | Op::RequestErasure(_)
         | Op::Trim(_)
         | Op::PublishSnapshot(_)
         | Op::RemoveSnapshot(_) => Ok((op, whole.then_some(bytes))),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{info, warn};
-use ursula_common::verb::Op;
+use ursula_common::verb::{GarbageStep, Op};
 use ursula_common::{Error, GroupId, NodeId, Offset, StreamId, StreamKey, wire};
 use ursula_proto::in_process::Messages;
 use ursula_proto::peer::v1;
@@ -126,6 +126,7 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
             Ok(op)
         }
         op @ (Op::RecordClock(_) | Op::StopWrites | Op::ResumeWrites | Op::OffloadAll) => Ok(op),
+        op @ (Op::RequestPurge | Op::Garbage(GarbageStep::Suspect(_))) => Ok(op),
         Op::Create(_)
         | Op::Append(_)
         | Op::Delete(_)
@@ -136,7 +137,9 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         | Op::Erase(_)
         | Op::EraseUnchanged(_)
         | Op::Upkeep(_)
-        | Op::RequestPurge
+        | Op::RequestErasure(_)
+        | Op::MarkErasure(_)
+        | Op::Garbage(_)
         | Op::Purge(_)
         | Op::Trim(_)
         | Op::PublishSnapshot(_)

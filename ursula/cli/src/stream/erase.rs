@@ -201,7 +201,7 @@ async fn finish(
             output.progress(&text(&erasure));
             wait(client, &erasure.id, flags.timeout.map_or(Duration::MAX, Duration::from_secs)).await
         };
-        until_stopped(waiting, async || "interrupted".to_owned()).await.map_err(|mut stopped| {
+        let done = until_stopped(waiting, async || "interrupted".to_owned()).await.map_err(|mut stopped| {
             if matches!(stopped.end, End::Late | End::Interrupted) {
                 stopped.text += &format!("; the erasure continues: `ursula stream erasure {} --wait`", erasure.id);
                 stopped.text += ", with the same --url and --bucket";
@@ -209,6 +209,7 @@ async fn finish(
             stopped
         })?;
         erasure.is_done = true;
+        erasure.store_keeps_versions = done.store_keeps_versions;
     }
     let mut value = json!({
         "id": erasure.id,
@@ -218,6 +219,11 @@ async fn finish(
     });
     if let Some(streams) = erasure.streams {
         value["streams"] = json!(streams);
+    }
+    if erasure.store_keeps_versions {
+        value["store_keeps_versions"] = json!(true);
+        output
+            .warning("the object store keeps versions of deleted objects: they have the erased data until they expire");
     }
     Ok((text(&erasure), value))
 }

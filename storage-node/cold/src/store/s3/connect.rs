@@ -67,7 +67,13 @@ impl S3Store {
         let (changed, changes) = watch::channel(());
         files.keep_fresh("the AWS profile", move |()| changed.send_replace(()));
         spawn(renew_credentials(loader, Arc::downgrade(&client), changes));
-        Ok(S3Store { client, _profile_files: files, options, unconditional: false.into() })
+        Ok(S3Store {
+            client,
+            _profile_files: files,
+            options,
+            unconditional: false.into(),
+            keeps_versions: false.into(),
+        })
     }
 }
 

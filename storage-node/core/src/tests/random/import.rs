@@ -151,8 +151,13 @@ impl Walk {
         let mut stream = self.world.state(home(key)).stream(key).expect("it is still there").into_owned();
         stream.id = image.id();
         let found = image.offload_watermark().map_or(0, |offloaded| offloaded.pack);
-        stream.offload =
-            Some(Box::new(StreamOffload { end: stream.tail, pack: found, turn: 0, changed: 0, recorded: true }));
+        stream.offload = Some(Box::new(StreamOffload {
+            end: stream.tail,
+            pack: found,
+            turn: 0,
+            changed: 0,
+            footprint: Some(Default::default()),
+        }));
         let Some(rare) = &mut stream.rare else { return stream };
         if let Some(link) = &mut rare.fork {
             link.source_id = ids[&(link.source.clone(), link.source_id)];
@@ -220,9 +225,13 @@ impl Target {
         let Piece { packs, images } = piece;
         let records = match images.last() {
             None => Vec::new(),
-            Some(last) => {
-                encode_stream_metadata(self.state.group, self.state.data_groups, StreamId(last.id().0 + 1), images)
-            }
+            Some(last) => encode_stream_metadata(
+                self.state.group,
+                self.state.data_groups,
+                StreamId(last.id().0 + 1),
+                images,
+                None,
+            ),
         };
         Op::Import(Box::new(Import { run, packs: packs.clone(), records: records.into() }))
     }

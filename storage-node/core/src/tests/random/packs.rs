@@ -48,8 +48,9 @@ impl Walk {
             return;
         }
         match self.dice.below(100) {
-            0..40 => self.plan(group),
-            40..93 => self.commit(),
+            0..35 => self.plan(group),
+            35..50 => self.garbage(group),
+            50..93 => self.commit(),
             93..96 => self.settle(group),
             _ => {
                 let before = self.once_time_has_passed(group);
@@ -75,6 +76,7 @@ impl Walk {
         assert_eq!(plan.is_some(), state.offload_lag().is_some_and(|packing| packing.due));
         let Some(plan) = plan else { return };
         assert!(plan.streams.len() + plan.removed.len() <= streams_max);
+        self.contents.planned(state, &plan);
         if self.store.stored.len() >= STORED_MAX {
             self.store.stored.remove(0);
         }
@@ -110,6 +112,7 @@ impl Walk {
         }
         assert_eq!(self.apply(group, op, None), Answer::Done(Ok(Reply::Done)));
         let progress = self.world.state(group).offload_progress(&stored.plan, &stored.ends);
+        self.contents.committed(group, &stored.plan, &stored.ends);
         self.store.committed.entry(group).or_default().take(stored);
         self.release_replies(group, &progress);
         self.compare_packs(group);
@@ -160,7 +163,9 @@ impl Walk {
             let all = state.buckets.iter();
             all.map(|(name, bucket)| (name.clone(), bucket.order, bucket.busy, bucket.settings)).collect()
         };
-        assert_eq!(buckets(last), buckets(state));
+        if group == GroupId::META || state.garbage_index().is_none() {
+            assert_eq!(buckets(last), buckets(state));
+        }
         assert_eq!((&last.dropped_buckets, &last.released_forks), (&state.dropped_buckets, &unnamed.released_forks));
         assert_eq!((&last.sagas.running, &last.cluster), (&unnamed.sagas.running, &state.cluster));
     }
@@ -228,9 +233,12 @@ pub(super) fn plain(stream: &Stream) -> Stream {
     let mut rare = stream.rare.clone();
     if let Some(retained) = rare.as_mut().and_then(|rare| rare.retained.as_mut()) {
         retained.packed_floor = Offset::ZERO;
+        retained.trim_bound = Default::default();
     }
+    let mut offload = stream.offload.clone();
+    offload.iter_mut().flat_map(|offload| &mut offload.footprint).for_each(|footprint| *footprint = Arc::default());
     let rare = rare.filter(|rare| **rare != RareState::default());
-    Stream { touched: START, indexed: START, rare, ..stream.clone() }
+    Stream { touched: START, indexed: START, rare, offload, ..stream.clone() }
 }
 
 fn by_id(state: &State) -> impl Iterator<Item = (StreamId, (StreamKey, Arc<Stream>))> {

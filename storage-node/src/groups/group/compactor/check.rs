@@ -4,16 +4,16 @@
 //! differs from the catalogue of a confirmed leader, or when a working store does not give it. A marker in the store
 //! then tells the next leader to verify it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
-use tracing::{error, info};
-use ursula_cold::pack::{PackId, list_marked};
+use tracing::{error, info, warn};
+use ursula_cold::pack::{PackId, list_accepted, list_marked};
 use ursula_cold::store::Store;
-use ursula_common::ClusterId;
 use ursula_common::packs::PackRef;
+use ursula_common::{ClusterId, FeatureLevel};
 
 use super::{Compactor, Failed, OBJECTS_AT_ONCE};
 use crate::history::compaction::rebuild::{Defect, RebuildError, verify};
@@ -24,6 +24,8 @@ const REPAIR_PAUSE_MIN: Duration = Duration::from_secs(2);
 const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(3600);
 /// A suspect that was intact is not verified again for this time.
 const INTACT_TIME: Duration = Duration::from_secs(10);
+/// While objects are damaged, the store is asked this often whether their loss is accepted.
+const ACCEPTANCES_INTERVAL: Duration = Duration::from_secs(5);
 /// A new leader scrubs its first object after at most this time, so that restarts do not prevent the scrub.
 const FIRST_SCRUB_DELAY: Duration = Duration::from_secs(3600);
 
@@ -34,6 +36,9 @@ pub(super) struct Checks {
     pub(super) damaged: BTreeMap<u64, Damaged>,
     /// When each recent suspect was found intact, by its last pack.
     intact: BTreeMap<u64, Instant>,
+    /// The nonces of those whose loss an operator has accepted, and when that was read.
+    pub(super) accepted: BTreeSet<u64>,
+    acceptances_read: Option<Instant>,
     /// When this leader read the markers.
     began: Option<Instant>,
     /// The first pack of the object that was scrubbed last, and when.
@@ -62,6 +67,7 @@ impl Compactor {
         }
         self.verify_suspects().await?;
         self.scrub().await?;
+        self.read_acceptances().await?;
         self.repair_next(cluster).await
     }
 
@@ -97,8 +103,9 @@ impl Compactor {
 
     /// A marker that stays costs the next leader one verification.
     async fn delete_marker(&self, id: PackId) {
-        let name = id.marker();
-        drop(self.object_store.ask(|store| async move { store.delete(&name).await }).await);
+        for name in [id.acceptance(), id.marker()] {
+            drop(self.object_store.delete(name).await);
+        }
     }
 
     async fn verify_suspects(&mut self) -> Result<(), Failed> {
@@ -195,6 +202,11 @@ impl Compactor {
         }
         let id = PackId::of(self.group.id, &object);
         let obstacle = match self.repair(cluster, object).await {
+            Ok(replaced) if self.checks.accepted.contains(&object.nonce) => {
+                warn!(group = %id.group, "object {id} is replaced without the bytes whose loss an operator has accepted");
+                self.forget_damage(&replaced).await;
+                return Ok(());
+            }
             Ok(replaced) => {
                 info!(group = %id.group, "the content of object {id} is stored again");
                 let count = self.forget_damage(&replaced).await;
@@ -209,7 +221,8 @@ impl Compactor {
         };
         let Some(damaged) = self.checks.damaged.get_mut(&object.last) else { return Ok(()) };
         if damaged.obstacle.as_ref() != Some(&obstacle) {
-            error!(group = %id.group, "cannot store object {id} again: {obstacle}; `ursula backup verify` lists what is lost");
+            error!(group = %id.group, "cannot store object {id} again: {obstacle}; `ursula backup verify` lists what is lost, and \
+                `ursula backup accept-loss` gives it up");
         }
         damaged.obstacle = Some(obstacle);
         damaged.next_repair = Instant::now() + damaged.pause;
@@ -218,11 +231,36 @@ impl Compactor {
         Ok(())
     }
 
+    /// Looks which losses an operator has accepted. That can end the obstacle of any repair.
+    async fn read_acceptances(&mut self) -> Result<(), Failed> {
+        let is_due = self.checks.acceptances_read.is_none_or(|read| read.elapsed() >= ACCEPTANCES_INTERVAL);
+        if !is_due || self.checks.damaged.is_empty() || self.group.feature_level() < FeatureLevel::GARBAGE {
+            return Ok(());
+        }
+
+        let group = self.group.id;
+        let listed = self.object_store.ask(|store| async move { list_accepted(&*store, group).await }).await;
+        self.checks.acceptances_read = Some(Instant::now());
+
+        let is_damaged = |id: &PackId| self.checks.damaged.get(&id.last).is_some_and(|it| it.object.nonce == id.nonce);
+        let listed = listed.map_err(|error| self.failed(error))?;
+        let accepted: BTreeSet<u64> = listed.into_iter().filter(is_damaged).map(|id| id.nonce).collect();
+
+        if !accepted.is_subset(&self.checks.accepted) {
+            for damaged in self.checks.damaged.values_mut() {
+                (damaged.next_repair, damaged.pause) = (Instant::now(), REPAIR_PAUSE_MIN);
+            }
+        }
+        self.checks.accepted = accepted;
+        Ok(())
+    }
+
     /// Ends the reports about these objects. Returns how many of them were damaged.
     pub(super) async fn forget_damage(&mut self, objects: &[PackRef]) -> u64 {
         let mut count = 0;
         for object in objects {
             if self.checks.damaged.remove(&object.last).is_some() {
+                self.checks.accepted.remove(&object.nonce);
                 self.publish_damage();
                 self.delete_marker(PackId::of(self.group.id, object)).await;
                 count += 1;

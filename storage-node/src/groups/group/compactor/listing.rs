@@ -11,8 +11,8 @@ use ursula_common::packs::{Catalogue, PackRef};
 pub(super) struct Listing {
     /// Objects of the catalogue that the listing lacks, or has with another size.
     pub(super) differing: Vec<PackRef>,
-    /// Listed objects that the catalogue lacks: new ones, replaced ones and orphans.
-    pub(super) others: Vec<PackId>,
+    /// Listed objects that the catalogue lacks: new ones, replaced ones and orphans, with their sizes.
+    pub(super) others: BTreeMap<PackId, u64>,
     /// The nonces of all objects of both.
     pub(super) nonces: BTreeSet<u64>,
 }
@@ -28,6 +28,6 @@ impl Listing {
                 nonces.insert(object.nonce);
             }
         }
-        Ok(Listing { differing, others: listed.into_keys().collect(), nonces })
+        Ok(Listing { differing, others: listed, nonces })
     }
 }

@@ -1,16 +1,20 @@
-//! The part of a purge in the object store: rewrites every object with removed data, then waits until the replaced objects
+//! The part of a purge in the object store: rewrites the objects with erased data, then waits until the replaced objects
 //! and all orphans are deleted. The state of the group says which of the two remains; a new leader begins that part again.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::Instant;
+use tracing::debug;
 use ursula_cold::pack::PackId;
+use ursula_cold::store::StoreError;
 use ursula_common::packs::PackRef;
-use ursula_common::verb::{Op, PurgeStep};
-use ursula_common::{ClusterId, Millis};
+use ursula_common::verb::{GarbageStep, Op, PurgeStep};
+use ursula_common::{ClusterId, Fingerprints, Millis, PackSet};
 use ursula_stream_core::{GroupPurge, StorePurge};
 
+use super::merge::{Rewrite, Rewritten};
 use super::{Compactor, Failed, OBJECTS_AT_ONCE};
 use crate::history::compaction::Kept;
 
@@ -32,6 +36,23 @@ pub(super) struct PurgeWork {
     paused_until: Option<Instant>,
 }
 
+/// What tells erased data from other garbage.
+struct Sieve {
+    kept: Arc<Kept>,
+    erased: Fingerprints,
+    /// The packs that must lose all garbage.
+    doubtful: PackSet,
+}
+
+/// What has become of an object.
+enum Checked {
+    /// It has no erased data.
+    Clean,
+    Missing,
+    Damaged,
+    Rewritten(Rewrite, Rewritten),
+}
+
 impl Compactor {
     /// The grace period of replaced objects and orphans. The deadline of erasures may shorten it.
     pub(super) fn grace(&self) -> Duration {
@@ -42,18 +63,18 @@ impl Compactor {
         }
     }
 
-    /// Takes the next step of a purge, if there is one.
-    pub(super) async fn purge(&mut self, cluster: ClusterId) -> Result<(), Failed> {
+    /// Takes the next step of a purge, if there is one. Returns whether another one can follow at once.
+    pub(super) async fn purge(&mut self, cluster: ClusterId) -> Result<bool, Failed> {
         let part = self.group.state.borrow().streams().purge();
         if part != self.purge.part {
             self.purge = PurgeWork { part, ..PurgeWork::default() };
             self.leader.purge_obstacle.replace(None);
         }
         match part.store {
-            _ if self.purge.paused_until.is_some_and(|until| Instant::now() < until) => Ok(()),
-            StorePurge::Rewrite => self.rewrite(cluster, part.number).await,
-            StorePurge::Delete(until) => self.await_deletions(part.number, until).await,
-            StorePurge::Done => Ok(()),
+            _ if self.purge.paused_until.is_some_and(|until| Instant::now() < until) => Ok(false),
+            StorePurge::Rewrite => self.rewrite(cluster, part.number).await.map(|()| true),
+            StorePurge::Delete(until) => self.await_deletions(part.number, until).await.map(|()| false),
+            StorePurge::Done => Ok(false),
         }
     }
 
@@ -62,51 +83,141 @@ impl Compactor {
             Some(left) => left,
             None => self.objects_to_check().await?,
         };
-        let kept = Arc::new(self.kept().await?);
-        for _ in 0..OBJECTS_AT_ONCE {
-            let Some(object) = left.pop() else { break };
-            if !self.rewrite_one(cluster, object, kept.clone()).await? {
-                self.purge.stuck.push(object);
-            }
+
+        // The oldest are taken first, so that converted rows find references in the rows before them.
+        let objects: Vec<PackRef> = left.iter().rev().take(OBJECTS_AT_ONCE).copied().collect();
+        let checked = self.rewrite_some(cluster, &objects).await;
+        if checked.is_ok() {
+            left.truncate(left.len() - objects.len());
         }
-        if left.is_empty() {
-            left = std::mem::take(&mut self.purge.stuck);
-            let Some(first) = left.first() else {
-                return self.leader.propose(Op::Purge(PurgeStep::Rewritten(purge))).await.then_some(()).ok_or(Failed);
-            };
-            let id = PackId::of(self.group.id, first);
-            self.pause_purge(format!(
-                "object {id} cannot be rewritten: it is damaged or cannot be read, or compaction pauses or lacks room"
-            ));
-        }
+        let is_last = left.is_empty();
         self.purge.left = Some(left);
+        self.purge.stuck.extend(checked?);
+        if !is_last {
+            return Ok(());
+        }
+
+        let stuck = std::mem::take(&mut self.purge.stuck);
+        let Some(first) = stuck.first() else { return self.propose(Op::Purge(PurgeStep::Rewritten(purge))).await };
+
+        let id = PackId::of(self.group.id, first);
+        self.pause_purge(format!(
+            "object {id} cannot be rewritten: it is damaged or cannot be read, or compaction pauses or lacks room"
+        ));
+        self.purge.left = Some(stuck);
         Ok(())
     }
 
-    /// Waits until packs record every removal before the mark, and the newest object has nothing of it.
+    /// The objects that may have erased data, the newest first.
     async fn objects_to_check(&self) -> Result<Vec<PackRef>, Failed> {
-        // A pack that was planned before the mark adds its removed streams to the queue when it is committed.
+        // The index learns of a trim when a pack records it.
+        self.await_removals().await?;
+
+        let packs = if self.garbage_index().is_some() {
+            self.propose(Op::Garbage(GarbageStep::Select)).await?;
+            let index = self.garbage_index().ok_or(Failed)?;
+            let packs = self.object_store.build(move || index.packs_of(index.erased())).await.map_err(|_| Failed)?;
+
+            // The selection has streams that were removed a moment ago.
+            if !packs.is_empty() {
+                self.await_removals().await?;
+            }
+            packs
+        } else {
+            PackSet::of(1..=PackSet::END)
+        };
+
+        let catalogue = self.catalogue();
+        let objects = move || {
+            let replaceable = catalogue.iter().rev().skip(1);
+            replaceable.filter(|object| packs.overlaps(object.first..=object.last)).copied().collect()
+        };
+        self.object_store.build(objects).await.map_err(|_| Failed)
+    }
+
+    /// Waits until packs record every removal so far, and the newest object has nothing of these streams.
+    async fn await_removals(&self) -> Result<(), Failed> {
+        // A pack that was planned earlier adds its removed streams to the queue when it is committed.
         for _ in 0..2 {
             let turn = self.group.state.borrow().streams().last_turn();
             self.await_offload(turn, self.newest().unwrap_or_default()).await.map_err(|_| Failed)?;
         }
-        // The oldest is taken first, so that converted rows find references in the rows before them.
-        let packs = self.catalogue();
-        self.object_store.build(move || packs.iter().rev().skip(1).copied().collect()).await.map_err(|_| Failed)
+        Ok(())
     }
 
-    /// Returns whether the packs of an object are free of removed data. Any later merge makes them so.
-    async fn rewrite_one(&mut self, cluster: ClusterId, object: PackRef, kept: Arc<Kept>) -> Result<bool, Failed> {
-        let group = self.group.id;
-        if self.counts(&object) {
-            match self.object_store.ask(|store| async move { kept.usage(&*store, group, &object).await }).await {
-                Ok(usage) if !usage.has_garbage() => return Ok(true),
-                Ok(usage) => self.merge(cluster, vec![object], usage.garbage_bytes).await?,
-                Err(error) if error.defective().is_some() => self.suspect(&object),
-                Err(error) => return Err(self.failed(error)),
+    /// Returns the objects that may still have erased data. Any later merge removes that, too.
+    async fn rewrite_some(&mut self, cluster: ClusterId, objects: &[PackRef]) -> Result<Vec<PackRef>, Failed> {
+        let sieve = Sieve {
+            kept: Arc::new(self.kept().await?),
+            erased: self.garbage_index().map_or_else(Fingerprints::everything, |index| index.erased().clone()),
+            doubtful: self.garbage_index().map(|index| index.doubtful().clone()).unwrap_or_default(),
+        };
+        let options = self.object_store.compaction();
+        let has_room_for_all = self.has_room(u64::from(options.erasure_objects) * options.object_bytes).await;
+
+        // No rewrite is cancelled, because its upload would go on.
+        let check = |object: &PackRef| self.rewrite_one(cluster, *object, &sieve, has_room_for_all);
+        let results = join_all(objects.iter().map(check)).await;
+
+        let mut stuck = Vec::new();
+        for (object, checked) in objects.iter().zip(results) {
+            match checked? {
+                Checked::Clean => continue,
+                Checked::Missing if self.skip_if_missing(object).await? => continue,
+                Checked::Missing | Checked::Damaged => self.suspect(object),
+                Checked::Rewritten(rewrite, result) => self.note_rewrite(&rewrite, result).await,
+            }
+            if self.counts(object) {
+                stuck.push(*object);
             }
         }
-        Ok(!self.counts(&object))
+        Ok(stuck)
+    }
+
+    async fn rewrite_one(
+        &self,
+        cluster: ClusterId,
+        object: PackRef,
+        sieve: &Sieve,
+        may_run_beside_others: bool,
+    ) -> Result<Checked, Failed> {
+        if !self.counts(&object) {
+            return Ok(Checked::Clean);
+        }
+        let permit = match may_run_beside_others {
+            true => self.object_store.erasure_permit().await,
+            false => self.object_store.compaction_permit().await,
+        };
+
+        let findings = match self.findings(&sieve.kept, PackId::of(self.group.id, &object), object.bytes).await {
+            Ok(findings) => findings,
+            Err(StoreError::NotFound(_)) => return Ok(Checked::Missing),
+            Err(error) if error.defective().is_some() => return Ok(Checked::Damaged),
+            Err(error) => return Err(self.failed(error)),
+        };
+
+        let everything = Fingerprints::everything();
+        let is_doubtful = sieve.doubtful.overlaps(object.first..=object.last);
+        if !findings.has_erased(if is_doubtful { &everything } else { &sieve.erased }) {
+            if findings.usage.has_garbage() {
+                debug!(situation = "spared_objects", group = %self.group.id, "an erasure leaves other garbage");
+            }
+            return Ok(Checked::Clean);
+        }
+
+        let rewrite = Rewrite::of(vec![object], findings.usage.garbage_bytes);
+        let result = self.write_merged(cluster, rewrite.clone(), permit).await?;
+        Ok(Checked::Rewritten(rewrite, result))
+    }
+
+    /// An object that is missing has no erased data. If an operator puts it back, the next purge removes its garbage.
+    async fn skip_if_missing(&self, object: &PackRef) -> Result<bool, Failed> {
+        let is_missing = self.checks.damaged.get(&object.last).is_some_and(|damaged| damaged.defect.is_missing);
+
+        if is_missing && self.garbage_index().is_some() {
+            self.propose(Op::Garbage(GarbageStep::Suspect(PackSet::of(object.first..=object.last)))).await?;
+        }
+        Ok(is_missing)
     }
 
     async fn await_deletions(&mut self, purge: Millis, until: Millis) -> Result<(), Failed> {
@@ -119,13 +230,13 @@ impl Compactor {
             return Ok(());
         }
         let listed = self.list().await?;
-        self.remove_orphans(listed.others, self.newest().unwrap_or_default()).await?;
+        self.remove_orphans(&listed, self.newest().unwrap_or_default()).await?;
         self.purge.has_listed = true;
         if has_replaced {
             return Ok(());
         }
         let Some(orphan) = self.orphans.keys().next() else {
-            return self.leader.propose(Op::Purge(PurgeStep::Deleted(purge))).await.then_some(()).ok_or(Failed);
+            return self.propose(Op::Purge(PurgeStep::Deleted(purge))).await;
         };
         match self.is_kept_told.get() {
             true => self.pause_purge(format!("the store refuses to delete objects, such as {orphan}")),

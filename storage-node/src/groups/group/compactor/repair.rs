@@ -1,6 +1,8 @@
 //! Stores the content of a missing or damaged object again, under a new name. The new object replaces the old one as
-//! a merged object does, and only if it has every byte that streams still need.
+//! a merged object does, and only if it has every byte that streams still need, or an operator has accepted the loss.
 
+use std::collections::BTreeSet;
+use std::iter::successors;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -11,6 +13,7 @@ use ursula_common::packs::PackRef;
 use ursula_common::verb::MergePacks;
 
 use super::Compactor;
+use super::check::Damaged;
 use crate::groups::group::leader::upload;
 use crate::history::compaction::rebuild::{Assembly, Need, Rebuild, RebuildError, Salvage};
 use crate::runtime;
@@ -24,18 +27,17 @@ const OFFLOAD_POLL: Duration = Duration::from_millis(50);
 impl Compactor {
     /// Returns the objects that were replaced.
     pub(super) async fn repair(&self, cluster: ClusterId, object: PackRef) -> Result<Vec<PackRef>, RebuildError> {
-        // The content of an object follows from the tables of all others, so those without tables are rebuilt together.
-        let unreadable =
-            self.checks.damaged.values().filter(|damaged| !damaged.defect.has_tables && self.counts(&damaged.object));
-        let (first, last) = unreadable.fold((object.first, object.last), |(first, last), damaged| {
-            (first.min(damaged.object.first), last.max(damaged.object.last))
-        });
-        let run: Vec<PackRef> =
-            self.catalogue().iter().filter(|object| (first..=last).contains(&object.last)).copied().collect();
-        let bytes: u64 = run.iter().map(|object| object.bytes).sum();
-        if run.len() > 1 && bytes > self.span_bytes_max() {
-            return Err(RebuildError::TooLarge(bytes));
-        }
+        let lost = &self.checks.accepted;
+        let is_accepted = lost.contains(&object.nonce);
+        let run = if is_accepted { self.lost_run(object, lost) } else { self.unreadable_run(object)? };
+        let (first, last) = (run[0].first, run[run.len() - 1].last);
+        let bytes = run.iter().map(|object| object.bytes).sum::<u64>().min(self.span_bytes_max().max(object.bytes));
+
+        // The gaps of the new object reach back over earlier objects that are lost, too.
+        let is_earlier = |damaged: &&Damaged| !damaged.defect.has_tables && damaged.object.last < first;
+        let earlier = self.checks.damaged.values().filter(is_earlier).map(|damaged| damaged.object.nonce);
+        let lost = is_accepted.then(|| earlier.filter(|nonce| lost.contains(nonce)).collect());
+
         let state = self.group.state.borrow().streams().clone();
         // At the limit of replaced objects the new one would be an orphan.
         let op = state.merge_op(run.len(), self.group.feature_level()).ok_or(RebuildError::NotCommitted)?;
@@ -43,7 +45,7 @@ impl Compactor {
 
         let (group, version, now) = (self.group.id, self.group.pack_version(), self.group.now());
         let id = PackId { group, first, last, nonce: runtime::random() };
-        let rebuild = Rebuild { cluster, version, id, now, packs: self.catalogue() };
+        let rebuild = Rebuild { cluster, version, id, now, packs: self.catalogue(), lost };
         let (survey, rebuild) = self
             .object_store
             .ask(|store| async move { rebuild.survey(&*store).await.map(|survey| (survey, rebuild)) })
@@ -62,6 +64,34 @@ impl Compactor {
         upload(&self.object_store, id, body, one).await?;
         let merge = MergePacks { replaced: run.clone(), object };
         self.leader.propose(op(Box::new(merge))).await.then_some(run).ok_or(RebuildError::NotCommitted)
+    }
+
+    /// An object, and its neighbours as far as they are lost, too.
+    fn lost_run(&self, object: PackRef, lost: &BTreeSet<u64>) -> Vec<PackRef> {
+        let packs = self.catalogue();
+        let lost_at = |pack: u64| packs.find(pack).copied().filter(|object| lost.contains(&object.nonce));
+
+        let mut run: Vec<PackRef> = successors(Some(object), |later| lost_at(later.first - 1)).collect();
+        run.reverse();
+        run.extend(successors(lost_at(object.last + 1), |earlier| lost_at(earlier.last + 1)));
+        run
+    }
+
+    /// The content of an object follows from the tables of all others, so those without tables are rebuilt together.
+    fn unreadable_run(&self, object: PackRef) -> Result<Vec<PackRef>, RebuildError> {
+        let unreadable =
+            self.checks.damaged.values().filter(|damaged| !damaged.defect.has_tables && self.counts(&damaged.object));
+        let (first, last) = unreadable.fold((object.first, object.last), |(first, last), damaged| {
+            (first.min(damaged.object.first), last.max(damaged.object.last))
+        });
+
+        let run: Vec<PackRef> =
+            self.catalogue().iter().filter(|object| (first..=last).contains(&object.last)).copied().collect();
+        let bytes: u64 = run.iter().map(|object| object.bytes).sum();
+        if run.len() > 1 && bytes > self.span_bytes_max() {
+            return Err(RebuildError::TooLarge(bytes));
+        }
+        Ok(run)
     }
 
     fn span_bytes_max(&self) -> u64 {
@@ -91,7 +121,9 @@ impl Compactor {
             bytes += object.bytes;
             bytes <= self.span_bytes_max()
         });
-        run.iter().copied().chain(newest).collect()
+        let is_missing =
+            |object: &PackRef| self.checks.damaged.get(&object.last).is_some_and(|it| it.defect.is_missing);
+        run.iter().copied().filter(|object| !is_missing(object)).chain(newest).collect()
     }
 
     /// Adds the records of all gaps, from objects or else from memory and the log. Compresses outside of the core.

@@ -180,7 +180,7 @@ async fn while_the_store_is_purged() {
         world.level.send_replace(FeatureLevel::FIRST);
         world.commit(create(Lifetime::Forever)).await;
         world.work_until(|op| matches!(op, Op::CommitPack(_))).await;
-        world.group.mark(Millis(1000), true);
+        world.group.mark(Millis(1000), true, None);
 
         world.work_until(|op| matches!(op, Op::Purge(PurgeStep::Rewritten(_)))).await;
         world.depose().await;

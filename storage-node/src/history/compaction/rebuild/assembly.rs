@@ -8,10 +8,10 @@ use ursula_cold::pack::{Builder, PackId, Packed, References};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::packs::PackRef;
 use ursula_common::record::end_of;
-use ursula_common::{GroupId, Offset, Record, StreamId};
+use ursula_common::{GroupId, Millis, Offset, Record, StreamId};
 
 use super::{Gap, Layout, RebuildError, defect_in};
-use crate::history::restore::Blocks;
+use crate::history::blocks::Blocks;
 
 /// The payload that a step takes from the log, and that after which it takes no further block.
 const STEP_BYTES: u64 = 1 << 20;
@@ -25,6 +25,8 @@ pub(crate) struct Assembly {
     filled_bytes: u64,
     metadata: Vec<u8>,
     salvage: Salvage,
+    /// Whether the object gets gaps for the bytes that no source has.
+    accepts_loss: bool,
 }
 
 /// What an [`Assembly`] needs next.
@@ -40,8 +42,9 @@ pub(crate) enum Need {
 
 impl Assembly {
     pub(crate) fn new(layout: Layout, salvage: Salvage) -> Assembly {
-        let Layout { version, head, gaps, metadata } = layout;
-        Assembly { builder: Builder::new(version, head), gaps: gaps.into(), filled_bytes: 0, metadata, salvage }
+        let Layout { version, head, gaps, metadata, accepts_loss } = layout;
+        let builder = Builder::new(version, head);
+        Assembly { builder, gaps: gaps.into(), filled_bytes: 0, metadata, salvage, accepts_loss }
     }
 
     /// Adds the answer to [`Need::Log`], and then some salvaged blocks.
@@ -49,9 +52,12 @@ impl Assembly {
     /// # Errors
     /// [`RebuildError::Lost`].
     pub(crate) async fn step(&mut self, logged: Option<Vec<Record>>) -> Result<Need, RebuildError> {
-        if let Some(records) = logged {
-            self.add(records)?;
+        match logged {
+            Some(records) if records.is_empty() && self.accepts_loss => self.skip_lost().await,
+            Some(records) => self.add(records)?,
+            None => {}
         }
+
         let mut bytes = 0;
         while let Some(gap) = self.gaps.front() {
             if bytes >= STEP_BYTES {
@@ -76,19 +82,36 @@ impl Assembly {
         if end == at || end > gap.end {
             return Err(RebuildError::Lost(gap.key.owner(), at));
         }
-        if at == gap.start {
+
+        self.continue_row(end, |builder| records.into_iter().for_each(|record| builder.push(record)));
+        Ok(())
+    }
+
+    /// Marks the bytes up to the next intact block as lost.
+    async fn skip_lost(&mut self) {
+        let gap = self.gaps.front().expect("invariant: records are for a gap");
+        let at = Offset(gap.start.0 + self.filled_bytes);
+
+        let next = self.salvage.next_intact(gap.stream, at..gap.end).await;
+        let (end, time) = next.unwrap_or((gap.end, gap.time_max));
+        self.continue_row(end, |builder| builder.add_gap(end, time));
+    }
+
+    /// Lets `fill` add what the first gap has up to `end`.
+    fn continue_row(&mut self, end: Offset, fill: impl FnOnce(&mut Builder)) {
+        let gap = self.gaps.front().expect("invariant: records are for a gap");
+        if self.filled_bytes == 0 {
             self.builder.begin_row(gap.stream, gap.start, gap.prev, References::default());
         }
-        for record in records {
-            self.builder.push(record);
-        }
+
+        fill(&mut self.builder);
         self.filled_bytes = end.0 - gap.start.0;
+
         if end == gap.end {
             self.builder.end_row();
             self.gaps.pop_front();
             self.filled_bytes = 0;
         }
-        Ok(())
     }
 
     /// The current size of the object.
@@ -120,6 +143,22 @@ impl Salvage {
             sources.extend(Blocks::open(id, body, &mut Vec::new()).await);
         }
         Ok(Salvage(sources))
+    }
+
+    /// The start and the time of the first intact record that begins after the start of a range, and before its end.
+    async fn next_intact(&self, stream: StreamId, range: Range<Offset>) -> Option<(Offset, Millis)> {
+        let mut found = Vec::new();
+
+        for source in &self.0 {
+            for index in source.beginning_within(stream, range.clone()) {
+                let Ok(piece) = source.decode(index).await else { continue };
+                let Some(first) = piece.records.first() else { continue };
+
+                found.push((piece.start, first.time));
+                break;
+            }
+        }
+        found.into_iter().min()
     }
 
     /// The records of one block from the start of a range on, if they begin before its end. Empty if no undamaged block

@@ -29,6 +29,7 @@ async fn compacted() -> (Old, Vec<PackRef>) {
         run: &run,
         packs: &Default::default(),
         kept: &kept,
+        outdated_removals: &Default::default(),
         now: Millis(0),
     };
     let Ok(merged) = merge.make(&*old.store).await else { panic!("the objects can be merged") };

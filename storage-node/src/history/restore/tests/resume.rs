@@ -270,6 +270,6 @@ async fn merge_all_but_the_newest(old: &Old, group: GroupId, objects: &[ursula_c
         builder.add(stream, all[0].0, None, &records);
     }
 
-    let metadata = ursula_stream_core::merge_metadata(metadata, |_| true, false).expect("merged");
+    let metadata = ursula_stream_core::merge_metadata(metadata, |_| true, |_| false).expect("merged");
     store.put(&id.name(), builder.finish(&metadata).body).await.expect("stored");
 }

@@ -62,7 +62,7 @@ async fn only_a_cluster_with_timers_gets_their_keys() {
     let backup = Backup::read(&old.store, OLD, None).await.expect("it is read");
     for (feature_level, has_keys) in [(FeatureLevel::TABLES, false), (FeatureLevel::UPKEEP, true)] {
         let plan = Plan::new(&backup, &BTreeSet::new(), &Cluster { feature_level, ..target() }).expect("a plan");
-        let image = plan.images(GROUP).next().expect("a stream").expect("it is read");
+        let (_, image) = plan.images(GROUP).next().expect("a stream").expect("it is read");
         let mut without = image.clone();
         without.forget_timers();
         assert_eq!(image != without, has_keys);

@@ -10,7 +10,7 @@ const DEADLINES: Deadlines =
 const DONE: Millis = Millis(1_000);
 
 fn with_requests(count: u64) -> Purges {
-    Purges { last: DONE, done: DONE, running: None, waiting: Requests { count, oldest: DONE } }
+    Purges { last: DONE, done: DONE, running: None, waiting: Requests { count, oldest: DONE }, ..Purges::default() }
 }
 
 #[test]

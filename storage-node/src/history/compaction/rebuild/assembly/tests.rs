@@ -40,8 +40,8 @@ async fn assembly(start: Offset, damaged_at: &[usize]) -> Assembly {
         sources.push(PackRef { first: 1, last: 1, nonce, bytes: body.len() as u64, hash });
     }
     let key = StreamKey::parse("default", "stream").expect("a name");
-    let gaps = vec![Gap { key, stream: STREAM, start, end: END, prev: None }];
-    let layout = Layout { version: Version::V3, head: head(0), gaps, metadata: Vec::new() };
+    let gaps = vec![Gap { key, stream: STREAM, start, end: END, prev: None, time_max: Default::default() }];
+    let layout = Layout { version: Version::V3, head: head(0), gaps, metadata: Vec::new(), accepts_loss: false };
     Assembly::new(layout, Salvage::read(&store, GROUP, &sources).await.expect("read"))
 }
 

@@ -1,12 +1,14 @@
 //! The blocks of an object in memory, for readers that continue after damage. Must not keep decoded records: they can
 //! be a thousand times as large as the object.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use ursula_cold::pack::{Block, Pack, PackId, Row, Version};
 use ursula_cold::store::StoreError;
 use ursula_common::{Offset, Record, StreamId};
 
-use super::buffered::BufferedObject;
+use crate::history::buffered::BufferedObject;
 
 /// An object, and the blocks that its undamaged tables name.
 pub(crate) struct Blocks {
@@ -25,18 +27,34 @@ pub struct Piece {
     pub start: Offset,
     /// The offset after the last record.
     pub end: Offset,
-    /// The records.
+    /// The records; none if an operator has accepted their loss.
     pub records: Vec<Record>,
 }
 
 /// A block with a correct checksum, which is not decoded.
-pub(super) struct StoredBlock {
-    pub(super) stream: StreamId,
-    pub(super) version: Version,
-    pub(super) block: Block,
+pub(crate) struct StoredBlock {
+    pub(crate) stream: StreamId,
+    pub(crate) version: Version,
+    pub(crate) block: Block,
     /// The offset after its last record.
-    pub(super) end: Offset,
-    pub(super) bytes: Bytes,
+    pub(crate) end: Offset,
+    pub(crate) bytes: Bytes,
+}
+
+impl StoredBlock {
+    /// The position in the block of the record with a byte of it.
+    pub(crate) fn record_start(&self, at: u64) -> u64 {
+        if at == 0 || self.block.is_gap() {
+            return at;
+        }
+
+        let records = self.block.decode(&self.bytes).unwrap_or_default();
+        let ends = records.iter().scan(0, |end, record| {
+            *end += record.data.len() as u64;
+            Some(*end)
+        });
+        ends.take_while(|end| *end <= at).last().unwrap_or(0)
+    }
 }
 
 struct Entry {
@@ -81,7 +99,7 @@ impl Blocks {
     }
 
     /// The undamaged blocks of an object, and whether these are all.
-    pub(super) async fn stored(id: PackId, body: Bytes) -> (Vec<StoredBlock>, bool) {
+    pub(crate) async fn stored(id: PackId, body: Bytes) -> (Vec<StoredBlock>, bool) {
         let mut errors = Vec::new();
         let Some(blocks) = Blocks::open(id, body, &mut errors).await else { return (Vec::new(), false) };
         let has_all_tables = errors.is_empty();
@@ -130,17 +148,17 @@ impl Blocks {
         }
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.entries.len()
     }
 
     /// Whether records can have buffers of their own. Otherwise they share that of the object.
-    pub(super) fn is_compressed(&self) -> bool {
+    pub(crate) fn is_compressed(&self) -> bool {
         self.pack.version() >= Version::V3
     }
 
     /// Forgets the blocks of other streams.
-    pub(super) fn retain(&mut self, is_wanted: impl Fn(StreamId) -> bool) {
+    pub(crate) fn retain(&mut self, is_wanted: impl Fn(StreamId) -> bool) {
         self.entries.retain(|entry| is_wanted(entry.stream));
     }
 
@@ -152,12 +170,22 @@ impl Blocks {
         (entry.stream == stream && at < entry.end_max).then_some(index)
     }
 
+    /// The indexes of the blocks that begin after the start of a range, and before its end.
+    pub(crate) fn beginning_within(&self, stream: StreamId, range: Range<Offset>) -> Range<usize> {
+        let first = self.entries.partition_point(|entry| (entry.stream, entry.block.start) <= (stream, range.start));
+        first..self.entries.partition_point(|entry| (entry.stream, entry.block.start) < (stream, range.end))
+    }
+
     /// The records of a block.
     ///
     /// # Errors
     /// If it is damaged.
     pub(crate) async fn decode(&self, index: usize) -> Result<Piece, StoreError> {
         let Entry { stream, block, end_max } = &self.entries[index];
+        if block.is_gap() {
+            return Ok(Piece { stream: *stream, start: block.start, end: *end_max, records: Vec::new() });
+        }
+
         let records = self.pack.block(&self.object, block).await?;
         let bytes = records.iter().map(|record| record.data.len() as u64).sum();
         let end = block.start.checked_add(bytes).filter(|end| end <= end_max).ok_or_else(|| self.inconsistent())?;

@@ -1,0 +1,251 @@
+//! Erasures and garbage collection touch only the objects that they must, and a lost object stops neither.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use ursula_tests::{Matches, Response, Server, eventually, example, noise, run};
+
+const BINARY: (&str, &str) = ("Content-Type", "application/octet-stream");
+/// More than half of `store_object_bytes`, so that no merge takes the pack with it.
+const LARGE: usize = 600_000;
+
+/// A single server whose replies wait for their packs.
+struct World {
+    folder: TempDir,
+    server: Server,
+}
+
+impl World {
+    fn start(settings: &str) -> World {
+        let world = World::start_in(tempfile::tempdir().expect("a folder"), settings);
+        let create = || world.server.request("PUT", "/app", &[("Bucket-Ack", "offloaded")], "");
+        eventually("a bucket", || (create().status < 300).then_some(()));
+        world
+    }
+
+    fn start_in(folder: TempDir, settings: &str) -> World {
+        let (config, data) = (folder.path().join("dev.toml"), folder.path().join("data"));
+        let common = "store_object_bytes = 1048576\ngc_grace_ms = 200\nerase_deadline_ms = 20000";
+        fs::write(&config, format!("[node]\n{common}\n{settings}\n")).expect("settings");
+
+        let [data, config] = [&data, &config].map(|path| path.to_str().expect("text"));
+        let server = Server::dev_with_one_group(&["--config", config, "--data-dir", data, "--store", "local"]);
+        World { folder, server }
+    }
+
+    /// A server with the same streams, which only its store has.
+    fn restored(self, settings: &str) -> World {
+        self.server.gateway().terminate();
+        assert!(self.server.gateway().wait().success());
+
+        let folder = tempfile::tempdir().expect("a folder");
+        let data = folder.path().join("data");
+        let output =
+            run("ursula", &["restore", "--from", &self.url(), "--to-data-dir", data.to_str().expect("text")], &[]);
+        assert!(output.status.success(), "{output:?}");
+        World::start_in(folder, settings)
+    }
+
+    fn store(&self) -> PathBuf {
+        self.folder.path().join("data/store")
+    }
+
+    fn url(&self) -> String {
+        format!("file://{}", self.store().display())
+    }
+
+    #[track_caller]
+    fn send(&self, method: &str, name: &str, headers: &[(&str, &str)], body: &[u8]) -> Response {
+        let response = self.server.request(method, &format!("/app/{name}"), headers, body);
+        assert!(response.status < 300, "{method} {name}: {}", response.text());
+        response
+    }
+
+    /// Stores a large record of a stream that nothing erases, which keeps earlier and later packs apart.
+    fn separate(&self, number: u64) {
+        self.send("PUT", &format!("large/{number}"), &[BINARY], &noise(number, LARGE));
+    }
+
+    /// Stores streams with this content, in one pack.
+    fn create_together(&self, streams: impl IntoIterator<Item = Value>) {
+        let lines: String = streams.into_iter().map(|stream| format!("{stream}\n")).collect();
+        let reply = self.send("POST", "__ds/append", &[("Content-Type", "application/x-ndjson")], lines.as_bytes());
+        assert!(!reply.text().contains("error"), "{}", reply.text());
+    }
+
+    fn erase(&self, name: &str) {
+        let requested = self.send("POST", &format!("__ds/erasures?stream={name}"), &[], b"");
+        let id = serde_json::from_slice::<Value>(&requested.body).expect("JSON")["id"].clone();
+        let path = format!("__ds/erasures/{}", id.as_str().expect("an id"));
+        eventually("the erasure", || self.send("GET", &path, &[], b"").text().contains("done").then_some(()));
+    }
+
+    fn objects_with(&self, text: &str) -> BTreeSet<PathBuf> {
+        let Matches { stored, compressed } = Matches::of(text, &self.store());
+        stored.into_iter().chain(compressed).collect()
+    }
+
+    fn stored_bytes(&self) -> u64 {
+        let objects = fs::read_dir(self.store().join("packs/00000001")).expect("packs").flatten();
+        objects.filter_map(|object| object.metadata().ok()).map(|metadata| metadata.len()).sum()
+    }
+}
+
+/// A stream that keeps the garbage in its object from being due.
+fn large_stream(number: u64) -> Value {
+    let text: String = noise(number, LARGE * 3 / 2).into_iter().map(|byte| char::from(b'#' + byte % 56)).collect();
+    json!({ "stream": format!("large/{number}"), "data": text, "create": {} })
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_erasure_finds_earlier_streams_and_forks_and_leaves_other_garbage() {
+    let world = World::start("");
+    world.create_together([json!({ "stream": "chats/other", "data": "deleted text", "create": {} }), large_stream(0)]);
+    world.send("PUT", "chats/ada", &[BINARY], b"SECRET of the first stream");
+    world.separate(1);
+    world.send("PUT", "copies/1", &[("Stream-Forked-From", "/app/chats/ada")], b"");
+    world.separate(2);
+    for name in ["copies/1", "chats/ada", "chats/other"] {
+        world.send("DELETE", name, &[], b"");
+    }
+    world.separate(3);
+    let create = || world.server.request("PUT", "/app/chats/ada", &[BINARY], "SECRET of the second stream");
+    eventually("a free name", || (create().status == 201).then_some(()));
+    world.separate(4);
+    let others = world.objects_with("deleted text");
+    assert_eq!(others.len(), 1);
+
+    world.erase("chats/ada");
+
+    assert_eq!(world.objects_with("SECRET"), BTreeSet::new());
+    assert_eq!(world.objects_with("chats/ada"), BTreeSet::new());
+    assert_eq!(world.objects_with("deleted text"), others, "that object waits for its own deadline");
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_erasure_of_a_fork_removes_what_only_it_had_kept() {
+    let world = World::start("");
+    let source = |name: &str| json!({ "stream": name, "data": format!("SECRET of {name}"), "create": {} });
+    world.create_together([source("deleted"), large_stream(0)]);
+    world.create_together([source("trimmed"), large_stream(1)]);
+
+    for name in ["deleted", "trimmed"] {
+        world.send("PUT", &format!("forks/{name}"), &[("Stream-Forked-From", &format!("/app/{name}"))], b"");
+    }
+    let tail = world.send("HEAD", "trimmed", &[], b"").header("stream-next-offset").expect("a tail").to_owned();
+    world.send("DELETE", &format!("trimmed?before={tail}"), &[], b"");
+    world.send("DELETE", "deleted", &[], b"");
+
+    for name in ["deleted", "trimmed"] {
+        assert_eq!(world.objects_with(&format!("SECRET of {name}")).len(), 1);
+        world.erase(&format!("forks/{name}"));
+        assert_eq!(world.objects_with(&format!("SECRET of {name}")), BTreeSet::new());
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_erasure_finds_a_restored_stream() {
+    let old = World::start("");
+    old.send("PUT", "chats/ada", &[BINARY], b"SECRET");
+    old.separate(1);
+    let world = old.restored("");
+    assert!(!world.objects_with("SECRET").is_empty());
+
+    world.erase("chats/ada");
+
+    assert_eq!(world.objects_with("SECRET"), BTreeSet::new());
+    assert_eq!(world.objects_with("chats/ada"), BTreeSet::new());
+}
+
+#[test]
+#[ignore = "slow"]
+fn deleted_streams_leave_nothing_and_stay_deleted() {
+    let world = World::start("gc_interval_ms = 500");
+    let run = |name: String| json!({ "stream": name, "data": 1, "create": { "ttl": 1 } });
+    world.create_together((0..30).map(|number| run(format!("runs/early-{number}"))).chain([large_stream(0)]));
+    let before = world.stored_bytes();
+
+    // Replies in this bucket do not wait for packs.
+    for (method, body) in [("PUT", "a step"), ("DELETE", "")] {
+        for number in 0..1000 {
+            assert!(world.server.request(method, &format!("/default/runs/{number}"), &[BINARY], body).status < 300);
+        }
+        world.send("PUT", &format!("after/{method}"), &[BINARY], b"");
+    }
+
+    // Their removals alone take 8,000 bytes.
+    eventually("a store without the later runs", || (world.stored_bytes() < before + 6000).then_some(()));
+    assert!(!world.objects_with("runs/early-0").is_empty(), "their removals are still needed");
+
+    let restored = world.restored("");
+    let list = ["/app?list", "/default?list"].map(|path| restored.server.request("GET", path, &[], "").text()).concat();
+    assert!(list.contains("large/0") && !list.contains("runs/"), "{list}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_pack_has_only_the_buckets_that_it_needs() {
+    let world = World::start("offload_interval_ms = 50");
+    for tenant in ["first-tenant", "second-tenant"] {
+        assert_eq!(world.server.request("PUT", &format!("/{tenant}"), &[("Bucket-Public", "true")], "").status, 201);
+    }
+    world.separate(1);
+    world.erase("large/1");
+    world.send("PUT", "chat", &[BINARY], b"a short message");
+
+    assert!(world.objects_with("a short message").is_disjoint(&world.objects_with("first-tenant")));
+    let restored = world.restored("");
+    assert!(restored.server.request("GET", "/first-tenant", &[], "").text().contains("\"public\":true"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_accepted_loss_leaves_a_gap_that_survives_erasures_and_restores() {
+    let old = World::start("");
+    let chat = [noise(1, 100_000), b"the lost record".to_vec(), noise(2, 100_000)];
+    old.send("PUT", "chat", &[BINARY], &chat[0]);
+    old.send("POST", "chat", &[BINARY], &[chat[1].as_slice(), &[0; 60_000]].concat());
+    old.send("POST", "chat", &[BINARY], &chat[2]);
+    old.send("PUT", "neighbour", &[BINARY], b"SECRET");
+    let world = old.restored("scrub_interval_ms = 1");
+
+    // The block in the middle is the only small one.
+    let object = world.objects_with("the lost record").pop_first().expect("an object");
+    let mut bytes = fs::read(&object).expect("an object");
+    let at = bytes.windows(chat[1].len()).position(|window| window == chat[1]).expect("literal text in a frame");
+    bytes[at] ^= 1;
+    fs::write(&object, bytes).expect("damaged");
+
+    let name = object.strip_prefix(world.store()).expect("in the store").to_str().expect("text");
+    let line = example("docs/reference/object-store.md", "accept-loss").replace("s3://streams/main", &world.url());
+    let words = line.split(' ').skip(1).map(|word| if word.starts_with("packs/") { name } else { word });
+    let arguments: Vec<&str> = words.collect();
+
+    let accept = || run("ursula", &arguments, &[]);
+    eventually("an accepted loss", || accept().status.success().then_some(()));
+    assert_eq!(accept().status.code(), Some(1), "nothing is damaged any more");
+    world.erase("neighbour");
+    assert_eq!(world.objects_with("SECRET"), BTreeSet::new());
+
+    let verified = run("ursula", &["backup", "verify", "--from", &world.url()], &[]);
+    let report = String::from_utf8_lossy(&verified.stdout);
+    assert!(verified.status.success() && report.contains("app/chat") && report.contains("was accepted"), "{report}");
+
+    let assert_gap = |world: &World| {
+        let next = |response: &Response| {
+            format!("/app/chat?offset={}", response.header("stream-next-offset").expect("an offset"))
+        };
+        let first = world.send("GET", "chat?offset=-1&limit=1", &[], b"");
+        let gap = world.server.request("GET", &next(&first), &[], "");
+        assert!(first.body == chat[0] && gap.has_code("history_damaged"), "{}", gap.status);
+        assert!(world.server.request("GET", &next(&gap), &[], "").body == chat[2]);
+    };
+    assert_gap(&world);
+    assert_gap(&world.restored(""));
+}

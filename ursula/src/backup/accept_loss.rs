@@ -1,0 +1,73 @@
+//! `ursula backup accept-loss`: lets the leader of a group replace damaged objects without the bytes that no source has.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+use ursula_cli::failure::Failure;
+use ursula_cli::format::Format;
+use ursula_cli::output::Output;
+use ursula_storage_node::restore::LostObject;
+
+use super::{PATIENCE, StoreFlags, failed};
+
+/// The time between two checks whether an object is replaced.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Flags of `ursula backup accept-loss`.
+#[derive(Debug, Args)]
+pub(super) struct AcceptLossFlags {
+    /// The objects, as the log and `ursula cluster status` name them.
+    #[arg(value_name = "OBJECT", required = true)]
+    objects: Vec<LostObject>,
+    /// Object store of the running cluster or server, like its setting `store`.
+    #[arg(long, value_name = "URL")]
+    store: String,
+    #[command(flatten)]
+    options: StoreFlags,
+    /// How long to wait until the objects are replaced. The loss stays accepted after that.
+    #[arg(long, value_name = "SECONDS", default_value_t = PATIENCE.as_secs())]
+    timeout: u64,
+    /// Output format. With json, one object on standard output; progress goes to standard error.
+    #[arg(long, value_enum, default_value_t = Format::Text)]
+    pub(super) output: Format,
+}
+
+pub(super) async fn run(flags: &AcceptLossFlags, output: &Output) -> Result<ExitCode, Failure> {
+    let patience = Duration::from_secs(flags.timeout);
+    let store = flags.options.open(&flags.store, patience).await?;
+
+    for object in &flags.objects {
+        if !object.is_damaged(&*store).await.map_err(failed)? {
+            return Err(Failure::refused(format!(
+                "no leader has found {object} damaged in {}, and nothing was changed",
+                flags.store
+            )));
+        }
+    }
+    for object in &flags.objects {
+        object.accept(&*store).await.map_err(failed)?;
+    }
+
+    let began = Instant::now();
+    for object in &flags.objects {
+        output.progress(&format!("waiting until the leader has replaced {object}"));
+
+        while object.is_damaged(&*store).await.map_err(failed)? {
+            if began.elapsed() >= patience {
+                return Err(Failure::late(format!(
+                    "not done in time: the loss is accepted, but {object} is not replaced yet. That needs a running leader \
+                     and feature level 4; its log names other obstacles"
+                )));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    let names: Vec<String> = flags.objects.iter().map(LostObject::to_string).collect();
+    let text = format!("replaced {}; `ursula backup verify` lists the gaps", names.join(", "));
+    output.result(&text, &json!({ "objects": names }));
+    Ok(ExitCode::SUCCESS)
+}
