@@ -37,6 +37,8 @@ pub(crate) enum Load {
     Store,
     /// An object store, the loss of all nodes at the end, and a restore.
     Restore,
+    /// An object store, a copy that follows it, and at the end a move to a cluster with another number of groups.
+    Move,
     /// Five nodes and a spare one in three zones.
     Zones,
     /// Readers of many streams, states, subscriptions and quotas.

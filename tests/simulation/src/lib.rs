@@ -12,6 +12,7 @@ mod formation;
 mod gateway;
 mod loss;
 mod machine;
+mod moving;
 mod nemesis;
 mod network;
 mod objects;

@@ -10,8 +10,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use ursula_cold::retry::{RetryOptions, RetryingStore};
 use ursula_common::{BucketName, GroupId};
-use ursula_proto::admin::v1::DescribeRequest;
-use ursula_proto::{admin_client, node_client};
+use ursula_proto::admin::v1::{DescribeRequest, NodeStatus};
+use ursula_proto::{AdminClient, admin_client, node_client};
 use ursula_soak::Packed;
 use ursula_storage_node::restore::{self, Backup, Guide, Restore, Store};
 
@@ -22,7 +22,7 @@ use crate::objects::Objects;
 use crate::operator::PATIENCE;
 use crate::plan::{Loss, Plan};
 use crate::simulation::{End, LoadControl, World};
-use crate::{gateway, network, replicas};
+use crate::{network, replicas};
 
 /// Timeout until everything is offloaded.
 const PACKED_MAX: Duration = Duration::from_secs(60);
@@ -31,7 +31,7 @@ const PACKED_FOR: Duration = Duration::from_millis(4 * LOOK_EVERY.as_millis() as
 /// Duration of the faults during a restore.
 const FAULTS: Duration = Duration::from_secs(5);
 /// Timeout of a restore after the last fault.
-const RESTORED_MAX: Duration = Duration::from_secs(120);
+pub(crate) const RESTORED_MAX: Duration = Duration::from_secs(120);
 /// After this time the command is run again at another node, because its node may have left the cluster.
 const ATTEMPT_MAX: Duration = Duration::from_secs(40);
 /// When a restore is killed, in milliseconds.
@@ -39,7 +39,7 @@ const KILL_MS: Range<u64> = 0..400;
 /// Latency of late PUTs, in milliseconds.
 const LATE_MS: Range<u64> = 0..600;
 /// Pause between attempts.
-const PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const PAUSE: Duration = Duration::from_millis(200);
 
 /// A planned loss of all nodes.
 pub(crate) struct LossPlan {
@@ -75,33 +75,19 @@ impl LossPlan {
         let LossPlan { loss, after, packed, lost } = self;
         if !loss.under_load {
             wait_for_packs(world);
-            if let Some(ended) = desk.ended() {
-                // Deletes offloaded streams.
-                world.sim.client("deleting", async move {
-                    ended.delete_some().await;
-                    Ok(())
-                });
-                world.step_until(PACKED_MAX, |_, clients_ended| clients_ended);
-            }
+            delete_some(world, desk);
             wait_for_packs(world);
         }
         tracing::info!("all nodes are lost");
         let old = world.objects.clone();
-        for machine in &world.machines {
-            world.sim.crash(machine.host.as_str());
-        }
-        world.sim.crash("operator");
+        world.crash_cluster();
         lost.store(true, Ordering::Relaxed);
         if loss.under_load {
             desk.end(End::Halted);
         }
         old.stop_faults();
         let hosts = world.add_nodes(&after, "heir", Arc::default());
-        for (index, clock) in world.gateway_clocks.iter().enumerate() {
-            clock.set_error_ms(0);
-            world.sim.crash(gateway::host(index));
-            world.sim.bounce(gateway::host(index));
-        }
+        world.restart_gateways();
         let orders = world.add_operator(after.seed, "heir-operator", hosts.clone());
         world.form(&after, &orders, true);
         let restored = Arc::<AtomicBool>::default();
@@ -138,6 +124,17 @@ impl LossPlan {
         }
         LossOutcome { damaged: nemesis.damaged().is_some(), faults: nemesis.into_faults() }
     }
+}
+
+/// Deletes some streams after the load has ended.
+pub(crate) fn delete_some(world: &mut World, desk: &LoadControl) {
+    let Some(ended) = desk.ended() else { return };
+
+    world.sim.client("deleting", async move {
+        ended.delete_some().await;
+        Ok(())
+    });
+    world.step_until(PACKED_MAX, |_, clients_ended| clients_ended);
 }
 
 /// Waits until leaders report that everything is offloaded.
@@ -182,16 +179,17 @@ async fn watch(hosts: Vec<String>, groups: u32, packed: Arc<Mutex<Packed>>, lost
 }
 
 /// A restore.
-struct Job {
-    loss: Loss,
-    from: Arc<Objects>,
-    to: Arc<Objects>,
-    hosts: Vec<String>,
-    restored: Arc<AtomicBool>,
+#[derive(Clone)]
+pub(crate) struct Job {
+    pub(crate) loss: Loss,
+    pub(crate) from: Arc<Objects>,
+    pub(crate) to: Arc<Objects>,
+    pub(crate) hosts: Vec<String>,
+    pub(crate) restored: Arc<AtomicBool>,
 }
 
 /// Logs the progress of a restore.
-struct LogGuide;
+pub(crate) struct LogGuide;
 
 impl Guide for LogGuide {
     type Failure = String;
@@ -244,27 +242,30 @@ impl Job {
         Ok(())
     }
 
-    /// Runs the command once.
-    async fn once(&self, host: &str) -> Result<(), String> {
-        let steady = |objects: &Arc<Objects>| -> Arc<dyn Store> {
-            Arc::new(RetryingStore::new(objects.clone(), RetryOptions::default(), rand::random()))
-        };
-        let (from, to) = (steady(&self.from), steady(&self.to));
-        let owner = restore::owner(&*from).await.map_err(|error| error.to_string())?.ok_or("the store is empty")?;
-        let backup = Backup::read(&from, owner, None).await.map_err(|error| error.to_string())?;
+    /// The content of the old store, unless the command would refuse that.
+    pub(crate) async fn read_backup(&self, from: &Arc<dyn Store>) -> Result<Backup, String> {
+        let owner = restore::owner(&**from).await.map_err(|error| error.to_string())?.ok_or("the store is empty")?;
+        let backup = Backup::read(from, owner, None).await.map_err(|error| error.to_string())?;
+
         if backup.groups.is_empty() {
             return Err("the store is empty".to_owned());
         }
         if backup.is_unfinished_copy {
             return Err("the store has an unfinished copy".to_owned());
         }
-        if let Some(damage) = backup.damages.first() {
-            return Err(format!("the place is damaged: {damage:?}"));
+        match backup.damages.first() {
+            Some(damage) => Err(format!("the store is damaged: {damage:?}")),
+            None => Ok(backup),
         }
-        let mut node = admin_client(network::connect(&network::address(host)).map_err(|error| error.to_string())?);
-        let status = timeout(PATIENCE, node.describe(DescribeRequest {})).await.map_err(|_| "no answer")?;
-        let cluster = status.map_err(|status| status.to_string())?.into_inner().known_cluster();
-        let cluster = cluster.map_err(|error| error.to_string())?.ok_or("the node knows no cluster")?;
+    }
+
+    /// Runs the command once.
+    async fn once(&self, host: &str) -> Result<(), String> {
+        let (from, to) = (retrying(&self.from), retrying(&self.to));
+        let backup = self.read_backup(&from).await?;
+
+        let (node, status) = describe(host).await?;
+        let cluster = status.known_cluster().map_err(|error| error.to_string())?.ok_or("the node knows no cluster")?;
         if cluster.feature_level < backup.feature_level() {
             return Err("the node does not know the feature level of the backup yet".to_owned());
         }
@@ -281,4 +282,16 @@ impl Job {
         }
         restore.work(to, &SimulatedClock::default()).await.map(|_| ())
     }
+}
+
+pub(crate) fn retrying(objects: &Arc<Objects>) -> Arc<dyn Store> {
+    Arc::new(RetryingStore::new(objects.clone(), RetryOptions::default(), rand::random()))
+}
+
+/// A client of a node, and what that node says about itself.
+pub(crate) async fn describe(host: &str) -> Result<(AdminClient, NodeStatus), String> {
+    let mut node = admin_client(network::connect(&network::address(host)).map_err(|error| error.to_string())?);
+    let status = timeout(PATIENCE, node.describe(DescribeRequest {})).await.map_err(|_| "no answer")?;
+
+    Ok((node, status.map_err(|status| status.to_string())?.into_inner()))
 }

@@ -164,6 +164,8 @@ pub enum Disks {
 pub struct Loss {
     /// Whether clients write meanwhile. Otherwise everything is offloaded before.
     pub under_load: bool,
+    /// Whether it is a planned move instead: see `moving.rs`.
+    pub is_move: bool,
     /// Nodes of the new cluster.
     pub nodes: u64,
     /// Groups with streams of the new cluster.
@@ -274,7 +276,8 @@ impl Plan {
             loss: None,
             erasures: None,
         };
-        let needs_loss = loads.contains(&Load::Restore) || plan.load.forks;
+        let is_move = loads.contains(&Load::Move);
+        let needs_loss = loads.contains(&Load::Restore) || is_move || plan.load.forks;
         let needs_store = loads.contains(&Load::Store) || loads.contains(&Load::Chats) || needs_loss;
         plan.packs = (choose(&[0, 1]) > 0 || needs_store).then(|| Packs {
             bytes: choose(&[1 << 10, 8 << 10, 64 << 10]),
@@ -289,7 +292,8 @@ impl Plan {
         if plan.packs.is_some() && (choose(&[0, 0, 1]) > 0 || needs_loss) {
             let faults = choose(&[0, 1]) > 0;
             plan.loss = Some(Loss {
-                under_load: choose(&[0, 1]) > 0,
+                under_load: choose(&[0, 1]) > 0 && !is_move,
+                is_move,
                 nodes: if faults { 3 } else { choose(&[1, 2, 3]) },
                 groups: choose(&[1, 2, 3, 4]) as u32,
                 kills: choose(&[0, 1, 3]) as u32,
@@ -451,7 +455,7 @@ impl Plan {
         Plan {
             seed,
             nodes: loss.nodes,
-            groups: loss.groups,
+            groups: loss.groups + u32::from(loss.is_move && loss.groups == self.groups),
             packs,
             converts,
             loss: None,

@@ -43,6 +43,8 @@ pub enum Profile {
     Times,
     /// Chains of forks, and a restore.
     Forks,
+    /// Erasures between the passes of a move to another number of groups.
+    Moves,
     /// An accident before the other faults.
     Accidents,
 }
@@ -111,6 +113,7 @@ impl Profile {
             Profile::ErasedFeatures => (&[Features, Erasures], &[]),
             Profile::Times => (&[Times], &[Features, Parallel]),
             Profile::Forks => (&[Forks], &[OldPacks, Finding, Parallel, Erasures]),
+            Profile::Moves => (&[Move, Erasures], &[OldPacks, Finding, Parallel, Timers, Forks]),
             Profile::Accidents => (&[], &[]),
         }
     }

@@ -14,6 +14,7 @@ use ursula_soak::{Ended, Found, Tasks};
 use crate::clock::SimulatedClock;
 use crate::loss::LossPlan;
 use crate::machine::Machine;
+use crate::moving::Move;
 use crate::nemesis::Nemesis;
 use crate::objects::Objects;
 use crate::operator::{self, Operator, Order};
@@ -130,7 +131,8 @@ fn run(plan: &Plan) -> Outcome {
     world.form(plan, &orders, needs_level);
     desk.begin();
     let mut nemesis = Nemesis::new(plan, orders.clone(), world.gateway_clocks.clone());
-    let loss = plan.loss.map(|loss| LossPlan::new(&mut world, plan, loss));
+    let loss = plan.loss.filter(|loss| !loss.is_move).map(|loss| LossPlan::new(&mut world, plan, loss));
+    let moving = plan.loss.filter(|loss| loss.is_move).map(|loss| Move::begin(&mut world, plan, loss));
     if let Some(accident) = plan.accident {
         nemesis.run_accident(&mut world, &desk, accident);
     }
@@ -170,8 +172,12 @@ fn run(plan: &Plan) -> Outcome {
     }
     let (mut damaged, mut faults) = (nemesis.damaged().is_some(), nemesis.into_faults());
     let first_store = world.objects.clone();
-    if let Some(loss) = loss.filter(|_| is_good(&world)) {
-        let after = loss.run(&mut world, &desk);
+    let after = match (loss, moving) {
+        _ if !is_good(&world) => None,
+        (Some(loss), _) => Some(loss.run(&mut world, &desk)),
+        (None, moving) => moving.map(|moving| moving.finish(&mut world, &desk)),
+    };
+    if let Some(after) = after {
         damaged |= after.damaged;
         faults.extend(after.faults);
     }
@@ -250,11 +256,17 @@ impl World {
     /// Adds the machines of a new cluster, including spare ones. They replace the current cluster and its object
     /// store.
     pub(crate) fn add_nodes(&mut self, plan: &Plan, name: &str, objects: Arc<Objects>) -> Vec<String> {
-        let ids = 1..=plan.machines();
-        self.machines = ids.map(|id| Machine::new(plan, format!("{name}-{id}"), id, objects.clone())).collect();
-        self.all_machines.extend(self.machines.iter().cloned());
-        (self.objects, self.removed) = (objects, None);
-        for machine in &self.machines {
+        let machines = self.start_nodes(plan, name, objects.clone());
+        self.switch_to(machines, objects)
+    }
+
+    /// Starts the machines of a cluster beside the current one.
+    pub(crate) fn start_nodes(&mut self, plan: &Plan, name: &str, objects: Arc<Objects>) -> Vec<Arc<Machine>> {
+        let machine = |id| Machine::new(plan, format!("{name}-{id}"), id, objects.clone());
+        let machines: Vec<Arc<Machine>> = (1..=plan.machines()).map(machine).collect();
+        self.all_machines.extend(machines.iter().cloned());
+
+        for machine in &machines {
             let software = machine.clone();
             self.sim.host(machine.host.as_str(), move || {
                 let software = software.clone();
@@ -264,6 +276,30 @@ impl World {
                 }
             });
         }
+        machines
+    }
+
+    /// Crashes the nodes of the current cluster, and their operator.
+    pub(crate) fn crash_cluster(&mut self) {
+        for machine in &self.machines {
+            self.sim.crash(machine.host.as_str());
+        }
+        self.sim.crash("operator");
+    }
+
+    /// Lets the gateways find the current cluster, with correct clocks.
+    pub(crate) fn restart_gateways(&mut self) {
+        for (index, clock) in self.gateway_clocks.iter().enumerate() {
+            clock.set_error_ms(0);
+            self.sim.crash(gateway::host(index));
+            self.sim.bounce(gateway::host(index));
+        }
+    }
+
+    /// Makes another cluster the current one, and returns its hosts.
+    pub(crate) fn switch_to(&mut self, machines: Vec<Arc<Machine>>, objects: Arc<Objects>) -> Vec<String> {
+        (self.machines, self.objects, self.removed) = (machines, objects, None);
+
         let hosts: Vec<String> = self.machines.iter().map(|machine| machine.host.clone()).collect();
         self.seeds.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&hosts);
         hosts

@@ -255,6 +255,12 @@ fn checks_erasures_and_subscriptions_through_a_restore() {
 
 #[test]
 #[ignore = "slow"]
+fn moves_to_other_groups_with_erasures_between_the_passes() {
+    reach("--profile moves", &["moves", "scrubbed_copies"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn passes_when_zones_lose_their_power_and_their_network() {
     reach("--load zones", &["zones_without_power", "zones_without_network"]);
 }

@@ -36,6 +36,8 @@ pub(crate) struct Census {
     alive: BTreeMap<String, Arc<Stream>>,
     /// Deleted streams, the newest last.
     deleted: VecDeque<Arc<Stream>>,
+    /// Whether the streams were moved with their offsets.
+    is_moved: bool,
 }
 
 /// The offloaded part of streams, by path and incarnation number.
@@ -79,6 +81,12 @@ impl Shared {
         stream: &Arc<Stream>,
         packed: Option<&Packed>,
     ) -> Result<(), Violation> {
+        // The ledger refuses offsets with another number.
+        if self.census().is_moved {
+            self.ask_tail(client, stream).await?;
+            return self.goes_on(client, stream).await;
+        }
+
         let key = (stream.path.clone(), stream.number.load(Ordering::SeqCst));
         let former = self.renumber(stream).await?;
         let exists = match packed {
@@ -238,6 +246,12 @@ impl Ended {
         for path in paths {
             self.0.delete(&mut client, &path).await;
         }
+    }
+
+    /// Checks a cluster that has got all streams with their offsets.
+    pub async fn judge_move(self) {
+        self.0.census().is_moved = true;
+        self.judge(None).await;
     }
 
     /// Checks the restored cluster: it has everything, or at least the offloaded part in `packed`.

@@ -1,0 +1,171 @@
+//! A move to a cluster with another number of groups. The steps of `ursula restore --ahead` follow the old cluster during the
+//! whole load and its faults. Then its writes are stopped, and the new cluster must have every append at its offset.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use ursula_common::verb::Op;
+use ursula_common::{FeatureLevel, GroupId};
+use ursula_proto::admin_client;
+use ursula_storage_node::restore::{self, CopyAhead, Ends, Guide as _, Pass};
+
+use crate::clock::SimulatedClock;
+use crate::loss::{Job, LogGuide, LossOutcome, PAUSE, RESTORED_MAX, delete_some, describe, retrying};
+use crate::machine::Machine;
+use crate::nemesis::Nemesis;
+use crate::network;
+use crate::objects::Objects;
+use crate::operator::{OperatorHandle, Order, PATIENCE};
+use crate::plan::{Loss, Plan};
+use crate::simulation::{LoadControl, World};
+
+/// When a copy is killed, in milliseconds.
+const KILL_MS: Range<u64> = 0..4000;
+/// The pauses between passes. During the longest, the old cluster merges and deletes packs that the copy has not seen.
+const PAUSES_MS: [u64; 4] = [50, 200, 700, 3000];
+/// After this time, a node knows of an erasure that was requested.
+const ERASURE_KNOWN: Duration = Duration::from_secs(2);
+
+/// A copy that has begun.
+pub(crate) struct Move {
+    groups: u32,
+    after: Plan,
+    machines: Vec<Arc<Machine>>,
+    objects: Arc<Objects>,
+    orders: OperatorHandle,
+    is_done: Arc<AtomicBool>,
+}
+
+impl Move {
+    /// Forms the new cluster, and starts the copy.
+    pub(crate) fn begin(world: &mut World, plan: &Plan, loss: Loss) -> Move {
+        let after = Plan { converts: false, ..plan.after(loss) };
+        let objects = Arc::<Objects>::default();
+        let machines = world.start_nodes(&after, "heir", objects.clone());
+        let hosts: Vec<String> = machines.iter().map(|machine| machine.host.clone()).collect();
+
+        let orders = world.add_operator(after.seed, "heir-operator", hosts.clone());
+        orders.order(Order::Form { nodes: after.nodes, groups: after.groups });
+        orders.order(Order::AwaitLevel(FeatureLevel::LATEST));
+
+        let is_done = Arc::<AtomicBool>::default();
+        let job = Job { loss, from: world.objects.clone(), to: objects.clone(), hosts, restored: is_done.clone() };
+        world.sim.host("restore", move || job.clone().follow());
+
+        Move { groups: plan.groups, after, machines, objects, orders, is_done }
+    }
+
+    /// Stops the writes of the old cluster, and sends the clients to the new one.
+    pub(crate) fn finish(self, world: &mut World, desk: &LoadControl) -> LossOutcome {
+        delete_some(world, desk);
+        let hosts = world.machines.iter().map(|machine| machine.host.clone()).collect();
+        world.sim.client("stop-writes", stop_writes(hosts, self.groups));
+
+        let is_done = world.step_until(RESTORED_MAX, |world, clients_ended| {
+            (clients_ended && self.is_done.load(Ordering::Relaxed)) || !world.is_good()
+        });
+        if !is_done {
+            world.add_violation("the move does not end");
+        }
+
+        world.crash_cluster();
+        world.switch_to(self.machines, self.objects);
+        world.restart_gateways();
+        world.search_erased();
+
+        let mut nemesis = Nemesis::new(&self.after, self.orders.clone(), world.gateway_clocks.clone());
+        if let Some(ended) = desk.ended().filter(|_| world.is_good()) {
+            tracing::debug!(situation = "moves", "the new cluster serves");
+            world.sim.client("judges", async move {
+                ended.judge_move().await;
+                Ok(())
+            });
+            world.finish(desk, &self.orders, &mut nemesis);
+            world.search_erased();
+        }
+        LossOutcome { damaged: false, faults: nemesis.into_faults() }
+    }
+}
+
+/// The steps of `ursula cluster stop-writes`.
+async fn stop_writes(hosts: Vec<String>, groups: u32) -> turmoil::Result {
+    let mut hosts = hosts.iter().cycle();
+
+    for op in [Op::StopWrites, Op::OffloadAll] {
+        for group in (0..=groups).map(GroupId) {
+            for host in hosts.by_ref() {
+                let mut node = admin_client(network::connect(&network::address(host))?);
+                if let Ok(Ok(_)) = timeout(PATIENCE, ursula_proto::import(&mut node, group, &op)).await {
+                    break;
+                }
+                sleep(PAUSE).await;
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Job {
+    /// Runs the command until it succeeds. Kills it as often as planned.
+    async fn follow(self) -> turmoil::Result {
+        let mut kills = self.loss.kills;
+
+        for host in self.hosts[..self.loss.nodes as usize].iter().cycle() {
+            let time = if kills > 0 { Duration::from_millis(rand::random_range(KILL_MS)) } else { Duration::MAX };
+            match timeout(time, self.copy_ahead(host)).await {
+                Ok(Ok(())) => break,
+                Ok(Err(why)) => LogGuide.progress(&why),
+                Err(_) => kills -= 1,
+            }
+            sleep(PAUSE).await;
+        }
+
+        // The new cluster erases what the last pass has left.
+        sleep(ERASURE_KNOWN).await;
+        while self.has_pending_erasures().await {
+            tracing::debug!(situation = "erasures_after_moves", "the new cluster erases what the copy has left");
+            sleep(PAUSE).await;
+        }
+        self.restored.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Runs the command once.
+    async fn copy_ahead(&self, host: &str) -> Result<(), String> {
+        let (from, to) = (retrying(&self.from), retrying(&self.to));
+        let backup = self.read_backup(&from).await?;
+
+        let (node, status) = describe(host).await?;
+        let cluster = status.known_cluster().map_err(|error| error.to_string())?.ok_or("the node knows no cluster")?;
+        if cluster.feature_level < FeatureLevel::GARBAGE || !restore::is_owner(cluster.id, &*to).await? {
+            return Err("the new cluster is not ready".to_owned());
+        }
+
+        // With little memory, a pass scrubs few packs.
+        let memory_bytes = 1 << rand::random_range(12..26);
+        let clock = &SimulatedClock::default();
+        let ends = Ends { guide: &LogGuide, clock, from: (from, "old"), to, cluster, node, memory_bytes };
+        let mut copy = CopyAhead::new(ends, backup)?;
+        while copy.pass().await? != Pass::Final {
+            sleep(Duration::from_millis(PAUSES_MS[rand::random_range(0..PAUSES_MS.len())])).await;
+        }
+
+        let mut plan = copy.plan()?;
+        // Simulated segments are far smaller than real ones can be.
+        plan.step_bytes = 64 << 10;
+        assert_eq!(plan.skipped, [], "a move leaves out no stream");
+        copy.finish(&plan).await.map(drop)
+    }
+
+    async fn has_pending_erasures(&self) -> bool {
+        for host in &self.hosts[..self.loss.nodes as usize] {
+            if !describe(host).await.is_ok_and(|(_, status)| status.erasures.is_none()) {
+                return true;
+            }
+        }
+        false
+    }
+}
