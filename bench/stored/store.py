@@ -45,6 +45,8 @@ class Relay:
         self.delay_seconds = 0.0
         # Only those for packs.
         self.requests: list[Request] = []
+        # Mostly listings.
+        self.other_requests: list[Request] = []
         self._store_port = store_port
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
@@ -53,6 +55,7 @@ class Relay:
     def begin(self) -> None:
         """Starts a measurement. Until then, requests pass without a delay."""
         self.requests = []
+        self.other_requests = []
         self.delay_seconds = DELAY_SECONDS
 
     def gets(self) -> list[Request]:
@@ -79,6 +82,8 @@ class Relay:
                     requests.append(request)
                     if "/packs/" in request.path:
                         self.requests.append(request)
+                    else:
+                        self.other_requests.append(request)
                     body = source.read(request.sent_bytes)
                     time.sleep(self.delay_seconds)
                     store.sendall(head)
