@@ -2064,6 +2064,7 @@ components:
         Cache-Control: { $ref: "#/components/headers/Cache-Control" }
         Retry-After: { $ref: "#/components/headers/Retry-After" }
         Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
+        Stream-Lost: { description: An operator has accepted the loss of the damaged bytes, schema: { type: string, enum: ["true"] } }
       content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } }
     Snapshot:
       description: The snapshot. The stream continues at `Stream-Next-Offset`.

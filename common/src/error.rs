@@ -267,6 +267,8 @@ pub enum Error {
         from: Offset,
         /// Where readable bytes begin again, as far as is known.
         until: Offset,
+        /// Whether an operator has accepted the loss, so that these bytes never return.
+        is_lost: bool,
     },
     /// A queue on the way is full.
     #[error("the server is busy: try again in a moment")]

@@ -247,6 +247,11 @@ impl Error {
         self.header("stream-earliest-offset").map(Offset::from)
     }
 
+    /// Where a stream continues after bytes whose loss an operator has accepted.
+    pub(crate) fn end_of_loss(&self) -> Option<Offset> {
+        self.next_offset().filter(|_| self.header("stream-lost") == Some("true"))
+    }
+
     /// The conflict, if a conditional append was refused because the stream ends at another offset.
     pub fn conflict(&self) -> Option<ConflictError> {
         self.next_offset().filter(|_| self.has_code(code::OFFSET_MISMATCH)).map(|tail| ConflictError { tail })

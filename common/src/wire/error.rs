@@ -17,7 +17,7 @@ impl From<Error> for Failure {
             Error::ResultForgotten => code(7),
             Error::DiskFull => code(8),
             Error::Restoring => code(9),
-            Error::HistoryDamaged { from, until } => Failure { b: until.0, ..number(10, from.0) },
+            Error::HistoryDamaged { from, until, is_lost } => Failure { b: until.0, is_lost, ..number(10, from.0) },
             Error::StoreUnavailable => code(11),
             Error::UpgradePending => code(12),
             Error::QuotaPending => code(13),
@@ -79,7 +79,7 @@ impl From<Error> for Failure {
 impl From<Failure> for Error {
     /// An unknown number becomes [`Error::Malformed`].
     fn from(failure: Failure) -> Error {
-        let Failure { error, a, b, text, digest, epoch } = failure;
+        let Failure { error, a, b, text, digest, epoch, is_lost } = failure;
         let content_type = || ContentType::parse(&text);
         match error {
             2 => Error::Unavailable,
@@ -90,7 +90,7 @@ impl From<Failure> for Error {
             7 => Error::ResultForgotten,
             8 => Error::DiskFull,
             9 => Error::Restoring,
-            10 => Error::HistoryDamaged { from: Offset(a), until: Offset(b) },
+            10 => Error::HistoryDamaged { from: Offset(a), until: Offset(b), is_lost },
             11 => Error::StoreUnavailable,
             12 => Error::UpgradePending,
             13 => Error::QuotaPending,

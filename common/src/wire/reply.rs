@@ -143,6 +143,9 @@ pub struct Failure {
     /// The epoch of a producer.
     #[prost(uint64, optional, tag = 6)]
     pub epoch: Option<u64>,
+    /// Whether damaged bytes are lost for good.
+    #[prost(bool, tag = 7)]
+    pub is_lost: bool,
 }
 
 fields! {

@@ -284,7 +284,7 @@ fn errors() -> Vec<Error> {
         Error::MemoryFull,
         Error::DiskFull,
         Error::Restoring,
-        Error::HistoryDamaged { from: tail, until: Offset(tail.0 + 7) },
+        Error::HistoryDamaged { from: tail, until: Offset(tail.0 + 7), is_lost: false },
         Error::Overloaded,
         Error::Unavailable,
         Error::OutcomeUnknown,

@@ -81,6 +81,7 @@ names! {
         STREAM_FOLD_START = "stream-fold-start";
         STREAM_FOLD_VERSION = "stream-fold-version";
         STREAM_HAS_MORE = "stream-has-more";
+        STREAM_LOST = "stream-lost";
         STREAM_NEXT_OFFSET = "stream-next-offset";
         STREAM_NEXT_PAGE = "stream-next-page";
         STREAM_SEARCHED = "stream-searched";

@@ -10,8 +10,8 @@ use ursula_subscriptions::SubscriptionError;
 use crate::fold_name::plain_type;
 use crate::headers::{
     ACCEPT_ENCODING, ALLOW, CACHE_CONTROL, CONTENT_TYPE, ETAG, PRODUCER_EPOCH, PRODUCER_EXPECTED_SEQ,
-    PRODUCER_RECEIVED_SEQ, PRODUCER_SEQ, RETRY_AFTER, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_NEXT_OFFSET,
-    STREAM_SNAPSHOT_OFFSET, WWW_AUTHENTICATE,
+    PRODUCER_RECEIVED_SEQ, PRODUCER_SEQ, RETRY_AFTER, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_LOST,
+    STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET, WWW_AUTHENTICATE,
 };
 use crate::rejection::CODINGS;
 use crate::response::{self, JSON, NO_STORE, TRUE};
@@ -251,8 +251,11 @@ fn add_error_headers(error: &Error, headers: &mut HeaderMap) {
                 headers.insert(STREAM_SNAPSHOT_OFFSET, response::offset(*at));
             }
         }
-        Error::HistoryDamaged { until, .. } => {
+        Error::HistoryDamaged { until, is_lost, .. } => {
             headers.insert(STREAM_NEXT_OFFSET, response::offset(*until));
+            if *is_lost {
+                headers.insert(STREAM_LOST, HeaderValue::from_static("true"));
+            }
         }
         Error::SnapshotStale { newest } => {
             headers.insert(STREAM_SNAPSHOT_OFFSET, response::offset(*newest));

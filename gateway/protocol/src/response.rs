@@ -22,7 +22,7 @@ pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 pub(crate) const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
 
 const EXPOSED: HeaderValue = HeaderValue::from_static(
-    "stream-next-offset, stream-cursor, stream-up-to-date, stream-closed, stream-earliest-offset, stream-ttl, \
+    "stream-next-offset, stream-cursor, stream-up-to-date, stream-closed, stream-earliest-offset, stream-lost, stream-ttl, \
      stream-expires-at, stream-retention-max-age, stream-retention-max-bytes, stream-retention-snapshot, \
      stream-retention-max-snapshots, stream-snapshot-offset, stream-sse-data-encoding, stream-fold, \
      stream-fold-version, stream-fold-error, stream-fold-start, stream-fold-skipped, producer-epoch, producer-seq, \

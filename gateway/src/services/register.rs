@@ -124,7 +124,7 @@ impl<T: Record, L: Log> Register<T, L> {
         }
 
         *seen = Seen::Loss;
-        Err(Error::HistoryDamaged { from: version.first(), until: version })
+        Err(Error::HistoryDamaged { from: version.first(), until: version, is_lost: false })
     }
 
     /// Replaces a lost value, unless another gateway has done that.

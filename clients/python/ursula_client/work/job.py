@@ -248,7 +248,10 @@ class Job:
 
 
 async def pending(source: Source, link: Link) -> AsyncGenerator[Event, None]:
-    """The claimed events of a stream. After a trim they continue with a snapshot, or else with the earliest one."""
+    """The claimed events of a stream. After a trim they continue with a snapshot, or else with the earliest one.
+
+    They also continue after events whose loss an operator has accepted.
+    """
     path = f"{source.bucket}/{quote(link.stream)}"
     start = link.acked
     after_trim = False
@@ -266,4 +269,12 @@ async def pending(source: Source, link: Link) -> AsyncGenerator[Event, None]:
             if not trimmed.earliest or trimmed.earliest <= start:
                 raise
             start = trimmed.earliest
+            after_trim = True
+        except UrsulaError as error:
+            after_gap = error.headers.get("stream-next-offset", "")
+            if error.headers.get("stream-lost") != "true" or after_gap <= start:
+                raise
+
+            log.warning("messages of %s before %s are lost, and are skipped", link.stream, after_gap)
+            start = after_gap
             after_trim = True

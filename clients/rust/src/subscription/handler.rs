@@ -183,6 +183,18 @@ impl<'a> Pending<'a> {
             if error.has_code(code::STREAM_NOT_FOUND) || error.has_code(code::STREAM_GONE) {
                 return Ok(None);
             }
+            if let Some(after_gap) = error.end_of_loss().filter(|end| *end > self.position) {
+                warn(&format!("messages of {path} before {after_gap} are lost, and are skipped"));
+                if after_gap >= *tail_offset {
+                    break;
+                }
+
+                self.position = after_gap;
+                self.events = self.client.stream(path).read(&self.position).to(tail_offset);
+                after_trim = true;
+                continue;
+            }
+
             // Without a snapshot, the rest of the stream is what there is.
             self.position = match error.earliest_offset() {
                 Some(earliest) if error.has_code(code::OFFSET_GONE) && earliest > self.position => earliest,

@@ -95,6 +95,25 @@ async def restarts_during_an_outage_of_a_dependency_make_no_dead_letter(world: W
     same("events", worker.events(), [1, 2, 3])
 
 
+@scenario("stream", "whole")
+async def a_worker_continues_after_events_that_are_lost_for_good(world: World) -> None:
+    await world.subscribe()
+    after_gap = await world.append("jobs/a", "lost")
+    await world.append("jobs/a", "intact")
+    refusal = {"error": {"code": "history_damaged", "message": "scripted", "retry": "no"}}
+    headers = {"stream-lost": "true", "stream-next-offset": after_gap}
+    world.relay.inject("status", r"/jobs/a\?", status=500, headers=headers, body=refusal)
+
+    worker = await world.worker()
+    call = await worker.expect("intact", attempt=1)
+    same("the mark of the gap", call.after_trim, True)
+    call.succeed()
+
+    await world.drained()
+    await worker.stop()
+    mentions(worker.log, "are lost")
+
+
 async def outage(world: World, path: str, seconds: float) -> None:
     """Refuses matching requests until the worker has tried for this time."""
     before = len(world.relay.seen(path))

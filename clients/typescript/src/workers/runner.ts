@@ -172,6 +172,16 @@ export class Runner<T, S> {
         }
         break
       } catch (error) {
+        if (isOneOf(error, ["history_damaged"]) && error.headers.get("stream-lost") === "true") {
+          const afterGap = error.headers.get("stream-next-offset")
+          if (!afterGap || afterGap <= from) throw error
+
+          this.assignment.endpoint.warn(`messages of ${link.path} before ${afterGap} are lost, and are skipped:`, error)
+          from = afterGap
+          afterTrim = true
+          continue
+        }
+
         if (!isOneOf(error, GONE)) throw error
         const earliest = error.headers.get("stream-earliest-offset")
         if (!earliest || earliest <= from) return

@@ -67,7 +67,7 @@ fn after(error: &Error) -> Option<Error> {
         Error::StreamQuotaExceeded => Error::ByteQuotaExceeded,
         Error::ByteQuotaExceeded => Error::Restoring,
         Error::Restoring => Error::WritesStopped,
-        Error::WritesStopped => Error::HistoryDamaged { from: tail, until: tail },
+        Error::WritesStopped => Error::HistoryDamaged { from: tail, until: tail, is_lost: false },
         Error::HistoryDamaged { .. } => Error::Overloaded,
         Error::Overloaded => Error::Unavailable,
         Error::Unavailable => Error::OutcomeUnknown,

@@ -422,7 +422,11 @@ async fn damaged_records_are_not_left_out_silently() {
     let stream = world.nodes[0].store("old", "text/plain");
     world.nodes.iter().for_each(|node| drop(node.put("old", stream.clone())));
     stream.append(b"lost");
-    stream.damage(Error::HistoryDamaged { from: ursula_common::Offset(0), until: ursula_common::Offset(4) });
+    stream.damage(Error::HistoryDamaged {
+        from: ursula_common::Offset(0),
+        until: ursula_common::Offset(4),
+        is_lost: false,
+    });
     let mut live = world.follow(&all(), Start::Now).await;
     let (bucket, name) = (BUCKET.to_owned(), "new".to_owned());
     world.changes.push(v1::StreamChange { bucket, name, is_damaged: true, ..Default::default() });

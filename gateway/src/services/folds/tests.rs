@@ -247,7 +247,7 @@ async fn a_fork_gets_a_fold_that_the_cache_lacks() {
     assert!(folds.before_fork(&create).await.expect("a table").is_some());
 }
 
-const LOST: Error = Error::HistoryDamaged { from: Offset(0), until: Offset(3) };
+const LOST: Error = Error::HistoryDamaged { from: Offset(0), until: Offset(3), is_lost: false };
 
 #[tokio::test]
 async fn a_lost_snapshot_is_computed_again_unless_its_events_are_trimmed() {

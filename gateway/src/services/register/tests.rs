@@ -82,7 +82,7 @@ impl Log for MemoryLog {
                 return Err(Error::OffsetGone { earliest: Offset(log.earliest as u64), snapshot: None });
             }
             if from.0 < log.lost_until as u64 {
-                return Err(Error::HistoryDamaged { from, until: Offset(log.lost_until as u64) });
+                return Err(Error::HistoryDamaged { from, until: Offset(log.lost_until as u64), is_lost: false });
             }
             Ok(LogPart { stored: stored[from.0 as usize..].to_vec(), next: Offset(stored.len() as u64) })
         })
@@ -214,7 +214,10 @@ async fn only_a_gateway_that_remembers_the_lost_value_writes_it_again() {
     set(&current, 2).await;
     log.lose(log.written());
 
-    assert_eq!(value_of(&outdated).await, Err(Error::HistoryDamaged { from: Offset(0), until: Offset(8) }));
+    assert_eq!(
+        value_of(&outdated).await,
+        Err(Error::HistoryDamaged { from: Offset(0), until: Offset(8), is_lost: false })
+    );
     assert_eq!(value_of(&current).await, Ok(vec![2]));
     assert_eq!(value_of(&outdated).await, Ok(vec![2]));
     assert_eq!(log.read(None).await.unwrap().stored, b"[2],");

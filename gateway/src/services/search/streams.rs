@@ -65,7 +65,7 @@ impl Streams<'_> {
             Ok(()) if scan.span.is_empty() => return Ok(scan),
             Ok(()) => self.step(&scan, room.at_most(AHEAD_MATCHES_MAX), limits).await,
             Err(Error::HistoryDamaged { .. }) => {
-                Err(Error::HistoryDamaged { from: scan.span.start, until: scan.span.end })
+                Err(Error::HistoryDamaged { from: scan.span.start, until: scan.span.end, is_lost: false })
             }
             Err(error @ (Error::StreamNotFound | Error::StreamGone)) => Err(error),
             Err(error) => return Err(error),

@@ -244,7 +244,7 @@ impl Group {
             };
             let next_readable = resumes.map_or(until, |resumes| resumes.min(until));
             if let StoreError::Lost(_) = error {
-                return Err(Error::HistoryDamaged { from, until: next_readable });
+                return Err(Error::HistoryDamaged { from, until: next_readable, is_lost: true });
             }
 
             let is_lost = matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. });
@@ -275,7 +275,7 @@ impl Group {
                 return Err(Error::StoreUnavailable);
             }
             error!(group = %self.id, stream = stream.0, offset = from.0, %error, "cannot read offloaded bytes");
-            return Err(Error::HistoryDamaged { from, until: next_readable });
+            return Err(Error::HistoryDamaged { from, until: next_readable, is_lost: false });
         }
     }
 }
