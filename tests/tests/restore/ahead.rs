@@ -75,3 +75,23 @@ fn a_move_under_load_keeps_offsets_and_loses_erased_text() {
     assert_eq!(after.request("HEAD", &safe(0), &[], "").status, 404);
     assert!(after.request("GET", "/safe", &[], "").text().contains("offloaded"));
 }
+
+#[test]
+#[ignore = "slow"]
+#[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
+fn a_copy_does_not_finish_by_a_stop_that_was_undone() {
+    let s3 = S3::start();
+    let old = start_with_interval(&s3, OLD, 1, "2", "600000");
+    let new = start(&s3, NEW, 3, "4");
+    let mut http = connect(&old, 0);
+    assert_eq!(http.request("PUT", &busy(0), &[TEXT], "before").status, 201);
+
+    eventually("a feature level", || old.command(&["stop-writes"], 1).ok());
+    old.command(&["resume-writes"], 1).expect("writes resume");
+    assert_eq!(http.request("POST", &busy(0), &[TEXT], " after").status, 204);
+
+    let copy = start_copy(&s3, &new);
+    old.command(&["stop-writes"], 1).expect("writes stop");
+    assert!(copy.wait().success(), "{}", copy.output());
+    assert_eq!(connect(&new, 0).request("GET", &busy(0), &[], "").text(), "before after");
+}

@@ -76,6 +76,7 @@ impl Offloader {
     pub(super) async fn run(self) {
         let last_pack = &self.leader.shared.last_pack;
         let mut goes_on = false;
+        let mut was_stopped = false;
         loop {
             if !std::mem::take(&mut goes_on) {
                 tokio::select! {
@@ -89,6 +90,13 @@ impl Offloader {
             let Some(cluster) = self.object_store.cluster().filter(|_| has_applied_earlier_terms) else { continue };
             self.enable_times().await;
             self.begin_garbage_index().await;
+
+            // Until a pack records the end of a stop, a restore takes the store for final.
+            let is_stopped = self.group.state.borrow().streams().are_writes_stopped();
+            if std::mem::replace(&mut was_stopped, is_stopped) && !is_stopped {
+                self.leader.pack_health.wants_pack.set(true);
+            }
+
             if !self.is_due(last_pack.get()) {
                 continue;
             }

@@ -1,6 +1,7 @@
 //! `ursula cluster stop-writes` and `resume-writes`. Each group stores whether its writes are stopped, and every step can be
 //! repeated.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
@@ -8,6 +9,7 @@ use tokio::time::timeout;
 use ursula_common::error::Retry;
 use ursula_common::verb::Op;
 use ursula_common::{Error, FeatureLevel};
+use ursula_proto::admin::v1::Role;
 
 use super::change::Worker;
 use super::checks;
@@ -36,13 +38,43 @@ pub(super) async fn stop(worker: &Worker<'_>, address: &str) -> Result<(), Failu
     Ok(())
 }
 
-/// Lets all groups accept writes again.
+/// Lets all groups accept writes again, and then waits until the object store knows that. Until then, a restore would take the store
+/// for final.
 pub(super) async fn resume(worker: &Worker<'_>, address: &str) -> Result<(), Failure> {
     let view = look(worker, address).await?;
     in_all_groups(worker, address, &view, &Op::ResumeWrites, "has not resumed its writes").await?;
+
+    let is_recorded = worker.dry_run || matches!(timeout(STEP_TIMEOUT, await_packs(worker, view)).await, Ok(Ok(())));
+    if !is_recorded {
+        worker.output.progress(
+            "warning: the object store still says that writes are stopped: run this command again before a restore with \
+             --ahead or --keep-offsets",
+        );
+    }
+
     let text = if worker.dry_run { "would resume writes" } else { "the cluster accepts writes" };
     worker.output.result(text, &json!({ "writes_stopped": false, "dry_run": worker.dry_run }));
     Ok(())
+}
+
+/// Waits until packs record that all groups accept writes.
+async fn await_packs(worker: &Worker<'_>, mut view: View) -> Result<(), Failure> {
+    let mut waiting = BTreeSet::from_iter(view.cluster.groups.keys().map(|group| group.0));
+
+    loop {
+        view = view.again().await?;
+        let replicas = view.nodes.values().flatten().flat_map(|node| &node.hosted);
+        for replica in replicas.filter(|replica| replica.role() == Role::Leader) {
+            if !replica.writes_stopped && !replica.has_unpacked_settings {
+                waiting.remove(&replica.group);
+            }
+        }
+
+        let Some(group) = waiting.first() else { return Ok(()) };
+        let waits_for = format!("group {group} accepts writes, but the object store does not know that yet");
+        worker.output.progress(&waits_for);
+        worker.pause(&waits_for).await?;
+    }
 }
 
 /// The cluster, if all its groups can take the steps.
