@@ -224,7 +224,8 @@ async fn verify(from: &Source, output: &Output) -> Result<ExitCode, Failure> {
     });
     let whole = damages.is_empty() && lost.is_empty();
     text += &match whole {
-        true => "no damage".to_owned(),
+        true if accepted.is_empty() => "no damage".to_owned(),
+        true => format!("no damage, except the accepted losses of {} streams", accepted.len()),
         false => damage_summary(damages.len(), lost.len(), found.backup.damages.is_empty()),
     };
     output.result(&text, &value);

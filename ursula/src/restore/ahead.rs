@@ -72,17 +72,17 @@ impl<'a> Ahead<'a> {
                 break;
             }
 
+            let is_stopped = self.copy.backup().groups.values().all(|cut| cut.writes_stopped);
             let is_ready = pass == Pass::CaughtUp && began.elapsed() <= SHORT_PASS;
-            if is_ready && !was_ready {
+            if is_ready && !was_ready && !is_stopped {
                 self.guide
                     .output
                     .progress(&format!("the copy has caught up, and follows; to finish the move, {next_step}"));
-            } else if was_ready && !is_ready {
+            } else if was_ready && !is_ready && !is_stopped {
                 self.guide.output.progress("the copy has fallen behind; wait until it has caught up");
             }
             was_ready = is_ready;
 
-            let is_stopped = self.copy.backup().groups.values().all(|cut| cut.writes_stopped);
             if is_stopped && !was_stopped {
                 self.guide
                     .output
