@@ -25,7 +25,7 @@ use crate::{
 };
 
 pub use bucket::{BucketChange, BucketLimits, BucketSettings, ConfigureBucket};
-pub use erase::{EraseUnchanged, GarbageStep, Incarnation, MarkErasure, PurgeStep};
+pub use erase::{EraseUnchanged, GarbageStep, Incarnation, MarkErasure, PurgeStep, StoreReport};
 pub use find::{ListEntry, ListOrder, ListPart, ListPosition, Sieve};
 pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
 pub use info::{ReadFrom, StreamInfo};

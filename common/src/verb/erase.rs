@@ -30,8 +30,8 @@ pub enum PurgeStep {
     Begin,
     /// Ends this purge (meta group).
     End(Millis),
-    /// Like [`PurgeStep::End`], and the object store was seen to keep versions of deleted objects.
-    EndWithVersions(Millis),
+    /// Like [`PurgeStep::End`], with what the purge has found in the object store.
+    EndWith(Millis, StoreReport),
     /// Drops the names of removed forks. The state has nothing of removed streams from here on.
     Mark(Millis),
     /// Like [`PurgeStep::Mark`], and the object store must be purged, too.
@@ -40,6 +40,26 @@ pub enum PurgeStep {
     Rewritten(Millis),
     /// These objects are deleted.
     Deleted(Millis),
+}
+
+/// What a purge has found in the object store.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct StoreReport {
+    /// Whether the store keeps versions of deleted objects.
+    pub keeps_versions: bool,
+    /// The last purge that has [postponed](GarbageStep::Postpone) an object for its own requests; 0 if no object is postponed.
+    pub postponed_by: Millis,
+}
+
+impl StoreReport {
+    /// The report of two nodes together.
+    #[must_use]
+    pub fn with(self, other: StoreReport) -> StoreReport {
+        StoreReport {
+            keeps_versions: self.keeps_versions || other.keeps_versions,
+            postponed_by: self.postponed_by.max(other.postponed_by),
+        }
+    }
 }
 
 /// The mark of a purge that erases only some names from the object store.
@@ -58,6 +78,8 @@ pub enum GarbageStep {
     Suspect(PackSet),
     /// Moves the entries of the erased names to the running purge.
     Select,
+    /// The running purge leaves exactly these packs to later ones, because their objects are damaged.
+    Postpone(PackSet),
     /// Ends a round of garbage collection.
     EndRound {
         /// The number of rounds that had ended when it began.

@@ -10,7 +10,7 @@ impl Op {
             Op::Cluster(op) => op.change.feature_level(),
             Op::RecordClock(_) => FeatureLevel::CLOCKS,
             Op::RequestErasure(_) | Op::MarkErasure(_) | Op::Garbage(_) => FeatureLevel::GARBAGE,
-            Op::Purge(PurgeStep::EndWithVersions(_)) => FeatureLevel::GARBAGE,
+            Op::Purge(PurgeStep::EndWith(..)) => FeatureLevel::GARBAGE,
             Op::Upkeep(_) | Op::EraseUnchanged(_) => FeatureLevel::UPKEEP,
             Op::ChangeTimer(_) | Op::FireTimer(_) => FeatureLevel::UPKEEP,
             Op::Create(create) if create.lifetime == Lifetime::NoDefault => FeatureLevel::UPKEEP,

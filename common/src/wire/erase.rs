@@ -30,6 +30,12 @@ pub struct PurgeStep {
     /// The number of the purge.
     #[prost(uint64, tag = 2)]
     pub purge: u64,
+    /// See [`verb::StoreReport`].
+    #[prost(bool, tag = 3)]
+    pub keeps_versions: bool,
+    /// See [`verb::StoreReport`].
+    #[prost(uint64, tag = 4)]
+    pub postponed_by: u64,
 }
 
 /// The message for [`verb::Op::RequestErasure`].
@@ -75,12 +81,16 @@ fn step_into_wire(step: verb::PurgeStep) -> PurgeStep {
         verb::PurgeStep::MarkWithStore(purge) => (4, purge),
         verb::PurgeStep::Rewritten(purge) => (5, purge),
         verb::PurgeStep::Deleted(purge) => (6, purge),
-        verb::PurgeStep::EndWithVersions(purge) => (7, purge),
+        verb::PurgeStep::EndWith(Millis(purge), verb::StoreReport { keeps_versions, postponed_by }) => {
+            return PurgeStep { step: 7, purge, keeps_versions, postponed_by: postponed_by.0 };
+        }
     };
-    PurgeStep { step, purge }
+    PurgeStep { step, purge, ..PurgeStep::default() }
 }
 
-fn step_from_wire(PurgeStep { step, purge }: PurgeStep) -> Option<verb::PurgeStep> {
+fn step_from_wire(PurgeStep { step, purge, keeps_versions, postponed_by }: PurgeStep) -> Option<verb::PurgeStep> {
+    let report = verb::StoreReport { keeps_versions, postponed_by: Millis(postponed_by) };
+
     Some(match (step, Millis(purge)) {
         (1, Millis(0)) => verb::PurgeStep::Begin,
         (2, purge) => verb::PurgeStep::End(purge),
@@ -88,7 +98,7 @@ fn step_from_wire(PurgeStep { step, purge }: PurgeStep) -> Option<verb::PurgeSte
         (4, purge) => verb::PurgeStep::MarkWithStore(purge),
         (5, purge) => verb::PurgeStep::Rewritten(purge),
         (6, purge) => verb::PurgeStep::Deleted(purge),
-        (7, purge) => verb::PurgeStep::EndWithVersions(purge),
+        (7, purge) => verb::PurgeStep::EndWith(purge, report),
         _ => return None,
     })
 }
@@ -99,6 +109,7 @@ fn garbage_into_wire(step: verb::GarbageStep) -> GarbageStep {
         verb::GarbageStep::Suspect(packs) => GarbageStep { step: 1, packs: packs.encode(), ..empty },
         verb::GarbageStep::Select => GarbageStep { step: 2, ..empty },
         verb::GarbageStep::EndRound { round, left } => GarbageStep { step: 3, packs: left.encode(), round },
+        verb::GarbageStep::Postpone(packs) => GarbageStep { step: 4, packs: packs.encode(), ..empty },
     }
 }
 
@@ -108,6 +119,7 @@ fn garbage_from_wire(GarbageStep { step, packs, round }: GarbageStep) -> Option<
         1 => verb::GarbageStep::Suspect(packs),
         2 => verb::GarbageStep::Select,
         3 => verb::GarbageStep::EndRound { round, left: packs },
+        4 => verb::GarbageStep::Postpone(packs),
         _ => return None,
     })
 }

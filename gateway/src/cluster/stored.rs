@@ -170,13 +170,13 @@ impl Cluster {
         Ok(!self.first_stored(query).await?.is_empty())
     }
 
-    pub(crate) async fn purges(&self) -> Result<PurgeStatus, Error> {
+    pub(crate) async fn purges(&self, request: Option<Millis>) -> Result<PurgeStatus, Error> {
         self.await_level().await?;
         let ask = |candidate: ReadCandidate| async move {
             candidate
                 .link
                 .client()
-                .describe_purges(v1::DescribePurgesRequest {})
+                .describe_purges(v1::DescribePurgesRequest { request: request.map_or(0, |number| number.0) })
                 .await
                 .map_err(|status| from_status(&status))
         };

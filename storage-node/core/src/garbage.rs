@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ursula_common::verb::{GarbageStep, Reply};
 use ursula_common::{
-    BucketName, Error, Fingerprint, Fingerprints, InternalKind, Offset, PackSet, SharedMap, StreamKey,
+    BucketName, Error, Fingerprint, Fingerprints, InternalKind, Millis, Offset, PackSet, SharedMap, StreamKey,
 };
 
 use crate::stream::Stream;
@@ -31,7 +31,7 @@ const BUCKET_ENTRIES_MAX: usize = 6 * ENTRIES;
 
 /// Garbage under this fingerprint may belong to any erasure, although its own names do not show that. So the next one removes it.
 /// No name has it.
-fn doubtful() -> Fingerprint {
+pub(crate) fn doubtful() -> Fingerprint {
     Fingerprint::from_hashes(&[Fingerprint::NAMELESS.hashes()[0] + 1]).expect("invariant: it is one hash")
 }
 
@@ -49,10 +49,12 @@ pub struct GarbageIndex {
     pub(crate) new: Entries,
     /// What the running purge erases.
     pub(crate) erased: Fingerprints,
-    /// The packs of the entries that it covers, which have left the index.
-    pub(crate) selected: PackSet,
-    /// Those of them that must lose all their garbage, whatever its names are.
-    pub(crate) doubtful: PackSet,
+    /// The entries that it covers, and the packs in doubt. They have left the index.
+    pub(crate) selected: Entries,
+    /// The packs that earlier purges could not rewrite. Each purge tries to remove all their garbage.
+    pub(crate) postponed: PackSet,
+    /// The last purge that has postponed a pack for its own names.
+    pub(crate) postponed_by: Millis,
 }
 
 /// Where the bytes of a stream are that its next trim can remove.
@@ -81,8 +83,18 @@ impl GarbageIndex {
     }
 
     /// The packs from which the running purge must remove all garbage.
-    pub fn doubtful(&self) -> &PackSet {
-        &self.doubtful
+    pub fn doubtful(&self) -> PackSet {
+        self.selected.get(&doubtful()).map_or_else(|| self.postponed.clone(), |packs| packs.union(&self.postponed))
+    }
+
+    /// The packs that earlier purges could not rewrite.
+    pub fn postponed(&self) -> &PackSet {
+        &self.postponed
+    }
+
+    /// The last purge whose own requests wait for one of them; 0 if there are none.
+    pub fn postponed_by(&self) -> Millis {
+        self.postponed_by
     }
 
     /// The packs that may have any garbage.
@@ -92,7 +104,7 @@ impl GarbageIndex {
 
     /// The packs that may have garbage of these names, and those that the running purge has selected.
     pub fn packs_of(&self, names: &Fingerprints) -> PackSet {
-        let mut ranges = Vec::from_iter(self.selected.ranges());
+        let mut ranges = Vec::from_iter(self.selected.values().flat_map(PackSet::ranges));
 
         for entries in [&self.old, &self.new] {
             for name in names.iter() {
@@ -156,7 +168,7 @@ impl GarbageIndex {
 
     /// Keeps the garbage of a deleted bucket for the next erasure in any bucket.
     pub(crate) fn note_deleted_bucket(&mut self, bucket: &BucketName) {
-        let own = self.take([Fingerprint::of_bucket(bucket)]);
+        let own = all_packs(&self.take([Fingerprint::of_bucket(bucket)]));
         let shared = [&self.old, &self.new].into_iter().filter_map(|entries| entries.get(&Fingerprint::EVERYTHING));
 
         let packs = shared.fold(own, |packs, more| packs.union(more));
@@ -165,7 +177,7 @@ impl GarbageIndex {
 
     /// Forgets the purge, whose objects are rewritten.
     pub(crate) fn end_purge(&mut self) {
-        (self.erased, self.selected, self.doubtful) = Default::default();
+        (self.erased, self.selected) = Default::default();
     }
 
     /// Adds packs to the entry of a name if the index has fewer than `entries_max`, and else to a shared one.
@@ -178,28 +190,47 @@ impl GarbageIndex {
         add(&mut self.new, choice, packs);
     }
 
-    /// Removes the entries that these names cover, and returns their packs.
-    fn take(&mut self, names: impl IntoIterator<Item = Fingerprint>) -> PackSet {
+    /// Removes the entries that these names cover, and returns them.
+    fn take(&mut self, names: impl IntoIterator<Item = Fingerprint>) -> Vec<(Fingerprint, PackSet)> {
         let mut taken = Vec::new();
 
         for name in names {
             for entries in [&mut self.old, &mut self.new] {
                 let keys: Vec<Fingerprint> = covered(entries, name).map(|(key, _)| *key).collect();
-                taken.extend(keys.iter().filter_map(|key| entries.remove(key)));
+                taken.extend(keys.into_iter().filter_map(|key| Some((key, entries.remove(&key)?))));
             }
         }
-        taken.iter().flat_map(PackSet::ranges).collect()
+        taken
     }
 
     pub(crate) fn select(&mut self) {
-        let in_doubt = self.take([doubtful()]);
-        let taken = self.take(Vec::from_iter(self.erased.iter())).union(&in_doubt);
+        let names = Vec::from_iter(self.erased.iter().chain([doubtful()]));
+        let taken = self.take(names);
 
-        self.doubtful = self.doubtful.union(&in_doubt).limited(GROUP_RANGES_MAX);
-        self.selected = self.selected.union(&taken).limited(GROUP_RANGES_MAX);
+        for (name, packs) in &taken {
+            add(&mut self.selected, *name, packs);
+        }
 
         // They may have records of removals, which only a round drops.
-        self.note_nameless(&taken);
+        self.note_nameless(&all_packs(&taken).limited(GROUP_RANGES_MAX));
+    }
+
+    /// Leaves packs to later purges. Their entries return, so that a later erasure of the same names waits for them, too.
+    fn postpone(&mut self, purge: Millis, packs: PackSet) {
+        if packs.is_empty() {
+            self.postponed_by = Millis(0);
+        } else if self.postponed.is_empty() || !self.packs_of(&self.erased).intersection(&packs).is_empty() {
+            self.postponed_by = purge;
+        }
+
+        for (name, selected) in self.selected.clone().iter() {
+            let left = selected.intersection(&packs);
+            match *name == doubtful() {
+                true => add(&mut self.new, *name, &left),
+                false => self.note(*name, &left, NAME_ENTRIES_MAX),
+            }
+        }
+        self.postponed = packs;
     }
 
     fn end_round(&mut self, left: &PackSet) {
@@ -226,6 +257,7 @@ impl State {
     /// The index, which begins now if there is none. All packs so far may then have any garbage.
     pub(crate) fn begun_garbage_index(&mut self) -> Option<&mut GarbageIndex> {
         let is_purging = self.purge.store == StorePurge::Rewrite;
+        let had_streams = !self.is_new() && !self.is_importing();
         let packs = self.packs.as_mut()?;
         let next = packs.catalogue.next();
 
@@ -234,7 +266,10 @@ impl State {
             add(&mut index.old, doubtful(), &PackSet::of(1..=next - 1));
 
             // A pack that is being made may have streams that were removed meanwhile.
-            add(&mut index.old, Fingerprint::EVERYTHING, &PackSet::of(next..=next));
+            if had_streams {
+                add(&mut index.old, Fingerprint::EVERYTHING, &PackSet::of(next..=next));
+            }
+
             index.erased.extend(is_purging.then_some(Fingerprint::EVERYTHING));
             index
         }))
@@ -297,11 +332,13 @@ pub(crate) fn source_fingerprint(stream: &Stream) -> Option<Fingerprint> {
 
 /// Applies a step.
 pub(crate) fn step(state: &mut State, step: GarbageStep) -> Result<Reply, Error> {
+    let purge = state.purge.number;
     let index = state.begun_garbage_index().ok_or(Error::StoreUnavailable)?;
 
     match step {
         GarbageStep::Suspect(packs) => add(&mut index.new, doubtful(), &packs),
         GarbageStep::Select => index.select(),
+        GarbageStep::Postpone(packs) => index.postpone(purge, packs),
         GarbageStep::EndRound { round, left } if round == index.rounds => index.end_round(&left),
         GarbageStep::EndRound { .. } => {}
     }
@@ -313,6 +350,10 @@ fn add(entries: &mut Entries, name: Fingerprint, packs: &PackSet) {
         let entry = entries.get_or_insert_with(&name, PackSet::default);
         *entry = entry.union(packs).limited(ENTRY_RANGES_MAX);
     }
+}
+
+fn all_packs(entries: &[(Fingerprint, PackSet)]) -> PackSet {
+    entries.iter().flat_map(|(_, packs)| packs.ranges()).collect()
 }
 
 fn covered(entries: &Entries, name: Fingerprint) -> impl Iterator<Item = (&Fingerprint, &PackSet)> {

@@ -65,7 +65,7 @@ impl State {
     }
 
     /// Whether the group never had a stream, or a reference on one.
-    fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         let is_empty = self.stream_count == 0 && self.sagas.running.is_empty() && self.released_forks.is_empty();
         is_empty && self.next_stream == 1
     }

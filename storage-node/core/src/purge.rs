@@ -4,12 +4,15 @@
 
 use std::sync::Arc;
 
-use ursula_common::verb::{MarkErasure, PurgeStep, Reply};
+use ursula_common::verb::{MarkErasure, PurgeStep, Reply, StoreReport};
 use ursula_common::{Error, FeatureLevel, Fingerprints, GroupId, Millis, SagaId};
 
 use crate::saga::Saga;
 use crate::stream::{ForkId, Stream};
-use crate::{GarbageIndex, State, fork, upkeep};
+use crate::{GarbageIndex, State, fork, garbage, upkeep};
+
+/// The most ranges of held requests. Beyond that, the last one grows.
+const HELD_RANGES_MAX: usize = 1024;
 
 /// The purges of a cluster. Requests and purges are numbered by their times, made unique.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -22,6 +25,8 @@ pub struct Purges {
     pub running: Option<Purge>,
     /// Requests for the next one.
     pub waiting: Requests,
+    /// Requests whose purges have ended, but have postponed a damaged object.
+    pub held: Requests,
     /// Whether a purge has found that the object store keeps versions of deleted objects.
     pub store_keeps_versions: bool,
 }
@@ -72,13 +77,17 @@ pub enum StorePurge {
     Done,
 }
 
+impl Requests {
+    fn followed_by(self, later: Requests) -> Requests {
+        Requests { count: self.count + later.count, oldest: if self.count == 0 { later.oldest } else { self.oldest } }
+    }
+}
+
 impl Purges {
     /// The requests that are not done.
     pub fn pending(&self) -> Requests {
-        match self.running.map(|purge| purge.requests).filter(|requests| requests.count > 0) {
-            Some(Requests { count, oldest }) => Requests { count: count + self.waiting.count, oldest },
-            None => self.waiting,
-        }
+        let running = self.running.map(|purge| purge.requests).unwrap_or_default();
+        self.held.followed_by(running).followed_by(self.waiting)
     }
 
     fn next_number(&mut self, now: Millis) -> Millis {
@@ -91,6 +100,12 @@ impl State {
     /// The purges of the cluster; only the meta group knows them.
     pub fn purges(&self) -> Purges {
         self.purges
+    }
+
+    /// Whether the request with this number is done.
+    pub fn is_purged(&self, request: Millis) -> bool {
+        let is_held = self.held_requests.iter().any(|(first, last)| (*first..=*last).contains(&request));
+        request <= self.purges.done && !is_held
     }
 
     /// The names that the running purge erases from the object store; `None` for all.
@@ -151,16 +166,13 @@ pub(crate) fn request(state: &mut State, erased: Option<Fingerprints>) -> Reply 
     }
 
     let number = state.purges.next_number(state.now);
-    let waiting = &mut state.purges.waiting;
-    *waiting = Requests { count: waiting.count + 1, oldest: if waiting.count == 0 { number } else { waiting.oldest } };
+    state.purges.waiting = state.purges.waiting.followed_by(Requests { count: 1, oldest: number });
     Reply::PurgeRequested(number)
 }
 
 /// Records progress.
 pub(crate) fn step(state: &mut State, step: PurgeStep) -> Result<Reply, Error> {
-    if (state.group == GroupId::META)
-        != matches!(step, PurgeStep::Begin | PurgeStep::End(_) | PurgeStep::EndWithVersions(_))
-    {
+    if (state.group == GroupId::META) != matches!(step, PurgeStep::Begin | PurgeStep::End(_) | PurgeStep::EndWith(..)) {
         return Err(Error::Malformed);
     }
     let (now, purges, own) = (state.now, &mut state.purges, &mut state.purge);
@@ -169,14 +181,14 @@ pub(crate) fn step(state: &mut State, step: PurgeStep) -> Result<Reply, Error> {
             let requests = std::mem::take(&mut purges.waiting);
             purges.running = Some(Purge { number: purges.next_number(now), requests });
             state.erased_names.running = state.erased_names.waiting.take();
+
+            // This purge tries the postponed objects again, and has no names of its own.
+            if requests.count == 0 && purges.held.count > 0 {
+                state.erased_names.running = Some(Fingerprints::from_iter([garbage::doubtful()]));
+            }
         }
-        PurgeStep::End(number) | PurgeStep::EndWithVersions(number)
-            if purges.running.is_some_and(|purge| purge.number == number) =>
-        {
-            (purges.done, purges.running) = (number, None);
-            purges.store_keeps_versions |= step == PurgeStep::EndWithVersions(number);
-            state.erased_names.running = None;
-        }
+        PurgeStep::End(number) => end(state, number, StoreReport::default()),
+        PurgeStep::EndWith(number, report) => end(state, number, report),
         PurgeStep::Mark(number) => mark(state, number, None),
         PurgeStep::MarkWithStore(number) => mark(state, number, Some(Fingerprints::everything())),
         PurgeStep::Rewritten(number) if *own == (GroupPurge { number, store: StorePurge::Rewrite }) => {
@@ -186,13 +198,37 @@ pub(crate) fn step(state: &mut State, step: PurgeStep) -> Result<Reply, Error> {
         PurgeStep::Deleted(number) if number == own.number && own.store != StorePurge::Rewrite => {
             own.store = StorePurge::Done;
         }
-        PurgeStep::Begin
-        | PurgeStep::End(_)
-        | PurgeStep::EndWithVersions(_)
-        | PurgeStep::Rewritten(_)
-        | PurgeStep::Deleted(_) => {}
+        PurgeStep::Begin | PurgeStep::Rewritten(_) | PurgeStep::Deleted(_) => {}
     }
     Ok(Reply::Done)
+}
+
+/// Ends the running purge, if it has this number.
+fn end(state: &mut State, number: Millis, report: StoreReport) {
+    let Some(purge) = state.purges.running.take_if(|purge| purge.number == number) else { return };
+
+    if report.postponed_by == Millis(0) {
+        state.purges.held = Requests::default();
+        state.held_requests = Arc::default();
+    } else if report.postponed_by == number && purge.requests.count > 0 {
+        hold(state, purge);
+    }
+
+    state.purges.done = number;
+    state.purges.store_keeps_versions |= report.keeps_versions;
+    state.erased_names.running = None;
+}
+
+/// Keeps the requests of a purge pending until no object is postponed.
+fn hold(state: &mut State, purge: Purge) {
+    state.purges.held = state.purges.held.followed_by(purge.requests);
+
+    let ranges = Arc::make_mut(&mut state.held_requests);
+    let is_full = ranges.len() >= HELD_RANGES_MAX;
+    match ranges.last_mut().filter(|(_, last)| is_full || *last == state.purges.done) {
+        Some((_, last)) => *last = purge.number,
+        None => ranges.push((purge.requests.oldest, purge.number)),
+    }
 }
 
 /// Marks the log for a purge that erases some names from the object store.

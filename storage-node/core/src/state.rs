@@ -89,6 +89,8 @@ pub struct State {
     pub(crate) kept: KeptIndex,
     /// Only in the meta group.
     pub(crate) purges: Purges,
+    /// The first and the last number of each range of [held](Purges::held) requests.
+    pub(crate) held_requests: Arc<Vec<(Millis, Millis)>>,
     /// Only in the meta group.
     pub(crate) erased_names: ErasedNames,
     /// Only outside the meta group.
@@ -155,6 +157,7 @@ impl State {
             writes_stopped: false,
             kept: KeptIndex::default(),
             purges: Purges::default(),
+            held_requests: Arc::default(),
             erased_names: ErasedNames::default(),
             purge: GroupPurge::default(),
             pack_notes: PackNotes::default(),

@@ -221,10 +221,16 @@ pub(crate) async fn stored(group: &Group, query: &StoredQuery) -> Result<Page<St
     group.list(move |streams| streams.list_stored(&own, now)).await
 }
 
-/// Returns the purges of the cluster.
-pub(crate) async fn purges(meta: &Group) -> Result<Purges, Error> {
+/// Returns the purges of the cluster. `done` ends before the first held request, unless `request` is done.
+pub(crate) async fn purges(meta: &Group, request: Option<Millis>) -> Result<Purges, Error> {
     meta.replica.confirm_leadership().await?;
-    Ok(meta.state.borrow().streams().purges())
+    let state = meta.state.borrow();
+    let purges = state.streams().purges();
+
+    if purges.held.count == 0 || request.is_some_and(|request| state.streams().is_purged(request)) {
+        return Ok(purges);
+    }
+    Ok(Purges { done: Millis(purges.held.oldest.0.saturating_sub(1)), ..purges })
 }
 
 /// Returns the settings of a bucket.

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use ursula_common::task::spawn;
 use ursula_common::{Fingerprints, GroupId, Millis};
 use ursula_proto::admin::v1::{PendingErasures, PurgeReply, PurgeRequest, PurgeStage};
-use ursula_stream_core::{Purges, StorePurge};
+use ursula_stream_core::{GarbageIndex, Purges, StorePurge};
 
 use crate::cluster::ClusterController;
 use crate::disk::data_dir::DataDir;
@@ -75,6 +75,7 @@ struct ReplicaReport {
     group: GroupId,
     is_finished: bool,
     has_released_log: bool,
+    postponed_by: Millis,
     pending: Option<String>,
 }
 
@@ -107,7 +108,12 @@ impl Purger {
         let progress = self.progress();
         let pending = Some(progress.purges.pending()).filter(|pending| pending.count > 0)?;
         let left_ms = pending.oldest.after(self.deadlines().erase).0.wrapping_sub(progress.now.0) as i64;
-        Some(PendingErasures { count: pending.count, left_ms, waiting_for: progress.waiting_for.clone() })
+
+        let held = Some(progress.purges.held.count).filter(|count| *count > 0);
+        let damage =
+            held.map(|count| format!("a damaged object delays {count} of them: repair it, or accept its loss"));
+        let waiting_for = damage.into_iter().chain(progress.waiting_for.clone()).collect();
+        Some(PendingErasures { count: pending.count, left_ms, waiting_for })
     }
 
     /// Starts the work of this node for a stage, and says how far it is.
@@ -136,7 +142,10 @@ impl Purger {
         if is_last && std::mem::replace(&mut self.progress().uncached, purge) != purge {
             object_store.iter().for_each(ObjectStore::clear_cache);
         }
-        PurgeReply { finished, pending, keeps_versions: object_store.as_ref().is_some_and(ObjectStore::keeps_versions) }
+
+        let keeps_versions = object_store.as_ref().is_some_and(ObjectStore::keeps_versions);
+        let postponed_by = reports.iter().map(|report| report.postponed_by.0).max().unwrap_or_default();
+        PurgeReply { finished, pending, keeps_versions, postponed_by }
     }
 
     /// Starts to clean the disk unless that is done or running. Returns what remains.
@@ -177,5 +186,6 @@ fn report(replica: &Rc<Group>, request: &PurgeRequest) -> ReplicaReport {
         replica.state.borrow_mut().forget_erased_changes();
     }
     let is_finished = pending.is_none() && replica.is_settled(purge);
-    ReplicaReport { group, is_finished, has_released_log: replica.has_released_log(purge), pending }
+    let postponed_by = replica.state.borrow().streams().garbage_index().map_or(Millis(0), GarbageIndex::postponed_by);
+    ReplicaReport { group, is_finished, has_released_log: replica.has_released_log(purge), postponed_by, pending }
 }

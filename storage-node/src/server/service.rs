@@ -235,9 +235,11 @@ impl v1::node_server::Node for NodeService {
 
     async fn describe_purges(
         &self,
-        _: Request<v1::DescribePurgesRequest>,
+        request: Request<v1::DescribePurgesRequest>,
     ) -> Result<Response<v1::DescribePurgesReply>, Status> {
-        let purges = self.ask(GroupId::META, async |meta| reads::purges(&meta).await).await?;
+        let request = Some(Millis(request.into_inner().request)).filter(|number| *number > Millis(0));
+        let purges = self.ask(GroupId::META, async move |meta| reads::purges(&meta, request).await).await?;
+
         let deadline_ms = u64::try_from(self.erase_deadline.as_millis()).unwrap_or(u64::MAX);
         let (last, done, keeps_versions) = (purges.last.0, purges.done.0, purges.store_keeps_versions);
         Ok(Response::new(v1::DescribePurgesReply { last, done, deadline_ms, keeps_versions }))

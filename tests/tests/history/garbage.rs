@@ -28,7 +28,7 @@ impl World {
 
     fn start_in(folder: TempDir, settings: &str) -> World {
         let (config, data) = (folder.path().join("dev.toml"), folder.path().join("data"));
-        let common = "store_object_bytes = 1048576\ngc_grace_ms = 200\nerase_deadline_ms = 20000";
+        let common = "store_object_bytes = 1048576\ngc_grace_ms = 200\nerase_deadline_ms = 4000";
         fs::write(&config, format!("[node]\n{common}\n{settings}\n")).expect("settings");
 
         let [data, config] = [&data, &config].map(|path| path.to_str().expect("text"));
@@ -76,11 +76,31 @@ impl World {
         assert!(!reply.text().contains("error"), "{}", reply.text());
     }
 
-    fn erase(&self, name: &str) {
+    /// Returns the path of the erasure.
+    fn request_erasure(&self, name: &str) -> String {
         let requested = self.send("POST", &format!("__ds/erasures?stream={name}"), &[], b"");
         let id = serde_json::from_slice::<Value>(&requested.body).expect("JSON")["id"].clone();
-        let path = format!("__ds/erasures/{}", id.as_str().expect("an id"));
-        eventually("the erasure", || self.send("GET", &path, &[], b"").text().contains("done").then_some(()));
+        format!("__ds/erasures/{}", id.as_str().expect("an id"))
+    }
+
+    fn is_done(&self, erasure: &str) -> bool {
+        self.send("GET", erasure, &[], b"").text().contains("done")
+    }
+
+    fn erase(&self, name: &str) {
+        let erasure = self.request_erasure(name);
+        eventually("the erasure", || self.is_done(&erasure).then_some(()));
+    }
+
+    /// Flips a bit of this text, which must be literal in its object. Returns that object.
+    fn damage(&self, text: &str) -> PathBuf {
+        let object = self.objects_with(text).pop_first().expect("an object");
+        let mut bytes = fs::read(&object).expect("an object");
+
+        let at = bytes.windows(text.len()).position(|window| window == text.as_bytes()).expect("literal text");
+        bytes[at] ^= 1;
+        fs::write(&object, bytes).expect("damaged");
+        object
     }
 
     fn objects_with(&self, text: &str) -> BTreeSet<PathBuf> {
@@ -146,6 +166,26 @@ fn an_erasure_of_a_fork_removes_what_only_it_had_kept() {
         world.erase(&format!("forks/{name}"));
         assert_eq!(world.objects_with(&format!("SECRET of {name}")), BTreeSet::new());
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_erasure_finds_the_name_in_the_log_of_a_subscription() {
+    let world = World::start("");
+    let subscription = json!({ "type": "pull-wake", "streams": ["chats/SECRET"], "wake_stream": "wakes" });
+    world.send("PUT", "wakes", &[("Content-Type", "application/json")], b"");
+
+    // The first round of garbage collection ends meanwhile. It would remove the name, too.
+    world.erase("nobody");
+    world.separate(0);
+    world.send("PUT", "__ds/subscriptions/mail", &[], subscription.to_string().as_bytes());
+    world.separate(1);
+    assert_eq!(world.objects_with("SECRET").len(), 1);
+
+    world.send("PUT", "chats/SECRET", &[BINARY], b"");
+    world.erase("chats/SECRET");
+
+    assert_eq!(world.objects_with("SECRET"), BTreeSet::new());
 }
 
 #[test]
@@ -216,12 +256,7 @@ fn an_accepted_loss_leaves_a_gap_that_survives_erasures_and_restores() {
     let world = old.restored("scrub_interval_ms = 1");
 
     // The block in the middle is the only small one.
-    let object = world.objects_with("the lost record").pop_first().expect("an object");
-    let mut bytes = fs::read(&object).expect("an object");
-    let at = bytes.windows(chat[1].len()).position(|window| window == chat[1]).expect("literal text in a frame");
-    bytes[at] ^= 1;
-    fs::write(&object, bytes).expect("damaged");
-
+    let object = world.damage("the lost record");
     let name = object.strip_prefix(world.store()).expect("in the store").to_str().expect("text");
     let line = example("docs/reference/object-store.md", "accept-loss").replace("s3://streams/main", &world.url());
     let words = line.split(' ').skip(1).map(|word| if word.starts_with("packs/") { name } else { word });
@@ -244,8 +279,43 @@ fn an_accepted_loss_leaves_a_gap_that_survives_erasures_and_restores() {
         let first = world.send("GET", "chat?offset=-1&limit=1", &[], b"");
         let gap = world.server.request("GET", &next(&first), &[], "");
         assert!(first.body == chat[0] && gap.has_code("history_damaged"), "{}", gap.status);
+        assert_eq!(gap.header("stream-lost"), Some("true"));
         assert!(world.server.request("GET", &next(&gap), &[], "").body == chat[2]);
     };
     assert_gap(&world);
     assert_gap(&world.restored(""));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_damaged_object_delays_only_the_erasures_of_its_streams() {
+    let old = World::start("");
+    old.send("PUT", "neighbour", &[BINARY], &[b"the damaged record".as_slice(), &noise(1, LARGE)].concat());
+    old.send("PUT", "early", &[BINARY], b"early SECRET");
+
+    // After a restore, no log can repair the object.
+    let world = old.restored("");
+    let intact = fs::read(world.objects_with("early SECRET").pop_first().expect("an object")).expect("an object");
+    let object = world.damage("the damaged record");
+    let refusal = world.server.request("GET", "/app/neighbour", &[], "");
+    assert!(refusal.has_code("history_damaged") && refusal.header("stream-lost").is_none());
+
+    world.separate(2);
+    let held = world.request_erasure("early");
+    eventually("its purge", || world.server.gateway().output().contains("a purge has").then_some(()));
+    world.send("PUT", "late", &[BINARY], b"late SECRET");
+    world.erase("late");
+    assert_eq!(world.objects_with("late SECRET"), BTreeSet::new());
+
+    // A repetition must not be done either.
+    let repeated = world.request_erasure("early");
+    let purges = || world.server.gateway().output().matches("a purge has").count();
+    let before = purges();
+    eventually("its purge", || (purges() >= before + 2).then_some(()));
+    assert!(!world.is_done(&held) && !world.is_done(&repeated));
+
+    fs::write(&object, intact).expect("put back");
+    eventually("both erasures", || (world.is_done(&held) && world.is_done(&repeated)).then_some(()));
+    assert_eq!(world.objects_with("SECRET"), BTreeSet::new());
+    assert_eq!(world.server.request("GET", "/app/neighbour", &[], "").status, 200);
 }

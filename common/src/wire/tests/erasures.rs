@@ -32,13 +32,15 @@ pub(super) fn ops() -> impl Iterator<Item = Op> {
 #[test]
 fn ops_of_the_index_of_garbage_have_stable_bytes_and_need_level_4() {
     let erased = Fingerprints::decode(&[7, 8, 0]).expect("a fingerprint");
-    let ops: [(Op, &[u8]); 6] = [
+    let report = crate::verb::StoreReport { keeps_versions: true, postponed_by: Millis(4) };
+    let ops: [(Op, &[u8]); 7] = [
         (Op::RequestErasure(erased.clone()), &[0xba, 1, 5, 10, 3, 7, 8, 0]),
         (Op::MarkErasure(MarkErasure { purge: Millis(5), erased }), &[0xa2, 6, 7, 8, 5, 18, 3, 7, 8, 0]),
         (Op::Garbage(GarbageStep::Suspect(PackSet::of(2..=3))), &[0xaa, 6, 6, 8, 1, 18, 2, 2, 1]),
         (Op::Garbage(GarbageStep::Select), &[0xaa, 6, 2, 8, 2]),
         (Op::Garbage(GarbageStep::EndRound { round: 9, left: PackSet::default() }), &[0xaa, 6, 4, 8, 3, 24, 9]),
-        (Op::Purge(PurgeStep::EndWithVersions(Millis(5))), &[0x82, 6, 4, 8, 7, 16, 5]),
+        (Op::Garbage(GarbageStep::Postpone(PackSet::of(2..=3))), &[0xaa, 6, 6, 8, 4, 18, 2, 2, 1]),
+        (Op::Purge(PurgeStep::EndWith(Millis(5), report)), &[0x82, 6, 8, 8, 7, 16, 5, 24, 1, 32, 4]),
     ];
 
     for (op, bytes) in ops {

@@ -16,7 +16,7 @@ use crate::services::erasure::{self as service, ErasureError, Piece, Selector};
 pub(super) async fn erase(gateway: &Arc<App>, parts: EraseParts, caller: &Caller) -> Answer {
     let mut position = admit(gateway, &parts, caller, &[Phase::Check, Phase::Remove]).await?;
     let first_phase = position.phase;
-    let purges = gateway.cluster.purges().await?;
+    let purges = gateway.cluster.purges(None).await?;
     let cluster = gateway.cluster.id().ok_or(Error::Unavailable)?;
     let mut streams = 0;
     let last = loop {
@@ -60,7 +60,7 @@ pub(super) async fn preview(gateway: &App, parts: &EraseParts, caller: &Caller) 
 
 /// An erasure is known by its time alone, so it can be asked for after its bucket is deleted.
 pub(super) async fn describe(gateway: &App, id: ErasureId) -> Answer {
-    let purges = gateway.cluster.purges().await?;
+    let purges = gateway.cluster.purges(Some(id.number)).await?;
     let is_known = gateway.cluster.id().is_some_and(|cluster| ErasureId::new(cluster, id.number) == id);
     if !is_known || id.number > purges.last {
         return Err(ProtocolError::ErasureNotFound.into());

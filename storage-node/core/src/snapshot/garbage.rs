@@ -1,7 +1,7 @@
 //! The records of the index of garbage. Persisted: field numbers are never reused or changed.
 
 use prost::Message;
-use ursula_common::{Fingerprint, Fingerprints, PackSet};
+use ursula_common::{Fingerprint, Fingerprints, Millis, PackSet};
 
 use super::record::Kind;
 use crate::{CodecError, GarbageIndex, State};
@@ -16,9 +16,9 @@ pub(super) struct IndexRecord {
     #[prost(uint32, repeated, tag = "3")]
     erased: Vec<u32>,
     #[prost(uint64, repeated, tag = "4")]
-    selected: Vec<u64>,
-    #[prost(uint64, repeated, tag = "5")]
-    doubtful: Vec<u64>,
+    postponed: Vec<u64>,
+    #[prost(uint64, tag = "5")]
+    postponed_by: u64,
 }
 
 /// One entry.
@@ -28,24 +28,30 @@ pub(super) struct EntryRecord {
     name: Vec<u32>,
     #[prost(uint64, repeated, tag = "2")]
     packs: Vec<u64>,
-    #[prost(bool, tag = "3")]
-    is_new: bool,
+    #[prost(uint32, tag = "3")]
+    part: u32,
 }
+
+/// The parts of the index.
+const OLD: u32 = 0;
+const NEW: u32 = 1;
+const SELECTED: u32 = 2;
 
 pub(super) fn records(index: &GarbageIndex) -> impl Iterator<Item = Kind> {
     let head = IndexRecord {
         untracked: index.untracked,
         rounds: index.rounds,
         erased: index.erased.encode(),
-        selected: index.selected.encode(),
-        doubtful: index.doubtful.encode(),
+        postponed: index.postponed.encode(),
+        postponed_by: index.postponed_by.0,
     };
 
-    let entries = [(&index.old, false), (&index.new, true)].into_iter().flat_map(|(entries, is_new)| {
+    let parts = [(&index.old, OLD), (&index.new, NEW), (&index.selected, SELECTED)];
+    let entries = parts.into_iter().flat_map(|(entries, part)| {
         entries.iter().map(move |(name, packs)| EntryRecord {
             name: name.hashes().to_vec(),
             packs: packs.encode(),
-            is_new,
+            part,
         })
     });
     std::iter::once(Kind::GarbageIndex(head)).chain(entries.map(Kind::Garbage))
@@ -62,8 +68,8 @@ impl IndexRecord {
             untracked: self.untracked,
             rounds: self.rounds,
             erased: Fingerprints::decode(&self.erased).ok_or(CodecError::Damaged)?,
-            selected: PackSet::decode(&self.selected).ok_or(CodecError::Damaged)?,
-            doubtful: PackSet::decode(&self.doubtful).ok_or(CodecError::Damaged)?,
+            postponed: PackSet::decode(&self.postponed).ok_or(CodecError::Damaged)?,
+            postponed_by: Millis(self.postponed_by),
             ..GarbageIndex::default()
         });
         Ok(())
@@ -76,7 +82,12 @@ impl EntryRecord {
         let name = Fingerprint::from_hashes(&self.name).ok_or(CodecError::Damaged)?;
         let packs = PackSet::decode(&self.packs).ok_or(CodecError::Damaged)?;
 
-        let entries = if self.is_new { &mut index.new } else { &mut index.old };
+        let entries = match self.part {
+            OLD => &mut index.old,
+            NEW => &mut index.new,
+            SELECTED => &mut index.selected,
+            _ => return Err(CodecError::Damaged),
+        };
         entries.insert(name, packs).map_or(Ok(()), |_| Err(CodecError::Damaged))
     }
 }

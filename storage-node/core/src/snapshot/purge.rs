@@ -1,5 +1,7 @@
 //! The record of purges. Persisted: field numbers are never reused or changed.
 
+use std::sync::Arc;
+
 use prost::Message;
 use ursula_common::{Fingerprints, Millis};
 
@@ -36,12 +38,17 @@ pub(super) struct PurgeRecord {
     waiting_names: Vec<u32>,
     #[prost(bool, tag = "13")]
     store_keeps_versions: bool,
+    #[prost(uint64, tag = "14")]
+    held_count: u64,
+    /// The first and the last number of each range.
+    #[prost(uint64, repeated, tag = "15")]
+    held_ranges: Vec<u64>,
 }
 
 impl PurgeRecord {
     /// `None` for a state that knows of no purge.
     pub(super) fn of(state: &State) -> Option<PurgeRecord> {
-        let Purges { last, done, running, waiting, store_keeps_versions } = state.purges;
+        let Purges { last, done, running, waiting, held, store_keeps_versions } = state.purges;
         let GroupPurge { number, store } = state.purge;
         let encode = |names: &Option<Fingerprints>| names.as_ref().map(Fingerprints::encode).unwrap_or_default();
         let requests = running.map(|purge| purge.requests).unwrap_or_default();
@@ -62,20 +69,28 @@ impl PurgeRecord {
             running_names: encode(&state.erased_names.running),
             waiting_names: encode(&state.erased_names.waiting),
             store_keeps_versions,
+            held_count: held.count,
+            held_ranges: state.held_requests.iter().flat_map(|(first, last)| [first.0, last.0]).collect(),
         };
         (record != PurgeRecord::default()).then_some(record)
     }
 
     pub(super) fn add_to(self, state: &mut State) -> Result<(), CodecError> {
-        if self.last.max(self.running_count).max(self.waiting_count) >= 1 << 62 {
+        if self.last.max(self.running_count).max(self.waiting_count).max(self.held_count) >= 1 << 62 {
             return Err(CodecError::Damaged);
         }
+
+        let (held, []) = self.held_ranges.as_chunks() else { return Err(CodecError::Damaged) };
+        state.held_requests = Arc::new(held.iter().map(|[first, last]| (Millis(*first), Millis(*last))).collect());
+        let oldest_held = state.held_requests.first().map_or(Millis(0), |(first, _)| *first);
+
         let requests = Requests { count: self.running_count, oldest: Millis(self.running_oldest) };
         state.purges = Purges {
             last: Millis(self.last),
             done: Millis(self.done),
             running: self.running.map(|number| Purge { number: Millis(number), requests }),
             waiting: Requests { count: self.waiting_count, oldest: Millis(self.waiting_oldest) },
+            held: Requests { count: self.held_count, oldest: oldest_held },
             store_keeps_versions: self.store_keeps_versions,
         };
 

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 use ursula_cold::pack::Version;
 use ursula_common::verb::{BucketSettings, ConfigureBucket, EndImport, GarbageStep, Import, ImportRun, Op, Reply};
-use ursula_common::{BucketName, Clock, ClusterId, Error, GroupId, Millis};
+use ursula_common::{BucketName, Clock, ClusterId, Error, FeatureLevel, GroupId, Millis};
 use ursula_proto::AdminClient;
 use ursula_proto::admin::v1::ConditionRequest;
 
@@ -160,8 +160,9 @@ impl<G: Guide> Restore<'_, G> {
         begun: &BTreeMap<GroupId, ImportTarget>,
     ) -> Result<(), G::Failure> {
         for &group in begun.keys() {
+            // The step also begins the index of garbage. Later, that would doubt all restored packs.
             let packs = copier.garbage(group);
-            if !packs.is_empty() {
+            if !packs.is_empty() || self.plan.feature_level() >= FeatureLevel::GARBAGE {
                 self.step(group, Op::Garbage(GarbageStep::Suspect(packs))).await?;
             }
         }

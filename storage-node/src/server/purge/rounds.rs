@@ -9,8 +9,8 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 use ursula_common::backoff::Backoff;
-use ursula_common::verb::{Op, PurgeStep};
-use ursula_common::{FeatureLevel, Fingerprints, GroupId, NodeId};
+use ursula_common::verb::{Op, PurgeStep, StoreReport};
+use ursula_common::{FeatureLevel, Fingerprints, GroupId, Millis, NodeId};
 use ursula_proto::admin::v1::{PurgeReply, PurgeRequest, PurgeStage};
 use ursula_proto::admin_client;
 use ursula_stream_core::{Purge, Purges};
@@ -80,22 +80,21 @@ async fn lead(purger: &Purger, purge: Purge) -> Option<Duration> {
     finish(purger, purge, PurgeStage::Clean).await?;
     let work = began.elapsed();
     // Twice, because a node that has answered can get an old snapshot from one that answers later.
-    let mut keeps_versions = false;
+    let mut report = StoreReport::default();
     for _ in 0..2 {
-        keeps_versions |= finish(purger, purge, PurgeStage::Delete).await?;
+        report = report.with(finish(purger, purge, PurgeStage::Delete).await?);
     }
 
     let can_record = purger.0.parts.controller.cluster()?.feature_level >= FeatureLevel::GARBAGE;
-    let end = if keeps_versions && can_record { PurgeStep::EndWithVersions } else { PurgeStep::End };
-    propose(purger, end(purge.number)).await.then(|| {
+    let end = if can_record { PurgeStep::EndWith(purge.number, report) } else { PurgeStep::End(purge.number) };
+    propose(purger, end).await.then(|| {
         info!(erasures = purge.requests.count, "a purge has removed deleted and erased data");
         work
     })
 }
 
-/// Asks all nodes until they have finished a stage. Returns whether the object store keeps versions; `None` if this node no longer
-/// leads that purge.
-async fn finish(purger: &Purger, purge: Purge, stage: PurgeStage) -> Option<bool> {
+/// Asks all nodes until they have finished a stage. Returns `None` if this node no longer leads that purge.
+async fn finish(purger: &Purger, purge: Purge, stage: PurgeStage) -> Option<StoreReport> {
     let read = async move |meta: Rc<Group>| {
         let state = meta.state.borrow();
         let erased = state.streams().erased_names().map(Fingerprints::encode).unwrap_or_default();
@@ -103,7 +102,7 @@ async fn finish(purger: &Purger, purge: Purge, stage: PurgeStage) -> Option<bool
     };
     let erased = purger.0.parts.directory.on(GroupId::META, read).await.ok().flatten().flatten()?;
 
-    let with_store = purge.requests.count > 0;
+    let with_store = purge.requests.count > 0 || !erased.is_empty();
     let request = &PurgeRequest { purge: purge.number.0, stage: stage.into(), with_store, erased };
     let mut backoff = POLL;
     loop {
@@ -113,14 +112,20 @@ async fn finish(purger: &Purger, purge: Purge, stage: PurgeStage) -> Option<bool
             join_all(cluster.members().map(|node| async move { (node, ask(purger, node, request.clone()).await) }))
                 .await;
         let groups = cluster.groups.keys().copied().filter(|group| *group != GroupId::META);
-        let keeps_versions = replies.iter().any(|(_, reply)| reply.as_ref().is_some_and(|reply| reply.keeps_versions));
+        let reports = replies.iter().filter_map(|(_, reply)| reply.as_ref()).map(report_of);
+        let report = reports.fold(StoreReport::default(), StoreReport::with);
+
         let waiting_for = waiting_for(stage, groups, replies);
         if waiting_for.is_empty() {
-            return Some(keeps_versions);
+            return Some(report);
         }
         purger.progress().waiting_for = waiting_for;
         sleep(backoff.next_limit()).await;
     }
+}
+
+fn report_of(reply: &PurgeReply) -> StoreReport {
+    StoreReport { keeps_versions: reply.keeps_versions, postponed_by: Millis(reply.postponed_by) }
 }
 
 async fn ask(purger: &Purger, node: NodeId, request: PurgeRequest) -> Option<PurgeReply> {

@@ -32,7 +32,8 @@ impl Deadlines {
     /// Whether to begin a purge now.
     pub(super) fn is_due(&self, purges: &Purges, now: Millis, has_paused: bool) -> bool {
         let age = now.since(purges.done);
-        let is_wanted = purges.waiting.count > 0 && (has_paused || age >= self.erase / 2);
+        let has_requests = purges.waiting.count > 0 || purges.held.count > 0;
+        let is_wanted = has_requests && (has_paused || age >= self.erase / 2);
         purges.running.is_none() && purges.done > Millis(0) && (is_wanted || age >= self.delete / 2)
     }
 }

@@ -135,13 +135,23 @@ impl Walk {
 
         let (names, doubtful) = (&self.contents.names, self.index(group).doubtful());
         let is_erased = |item: &Item| {
-            has(doubtful, item)
+            has(&doubtful, item)
                 || item.key.name.is_companion()
                 || names[&(group, item.stream)].iter().any(|key| erased.overlaps(Fingerprint::of(key)))
         };
         let garbage: Vec<Item> = garbage.into_iter().filter(is_erased).collect();
-        let packs = self.index(group).packs_of(&erased);
-        self.contents.remove(group, &garbage, &packs);
+        let index = self.index(group);
+        let packs = index.packs_of(&erased).union(index.postponed());
+
+        // One object may be damaged. The index must still name its garbage afterwards.
+        let damaged = garbage.iter().find(|item| has(&packs, item)).filter(|_| self.dice.chance(30)).cloned();
+        let is_own = damaged.as_ref().is_some_and(|item| has(&self.index(group).packs_of(&erased), item));
+        let postponed: PackSet = damaged.iter().map(|item| item.pack..=item.pack).collect();
+
+        let rewritten: Vec<Item> = garbage.into_iter().filter(|item| !has(&postponed, item)).collect();
+        self.contents.remove(group, &rewritten, &packs);
+        self.garbage_step(group, GarbageStep::Postpone(postponed));
+        assert_eq!(self.index(group).postponed_by() == purge, is_own);
 
         self.apply(group, Op::Purge(PurgeStep::Rewritten(purge)), None);
         assert_eq!(self.index(group).erased(), &Fingerprints::default(), "nothing of the name stays");

@@ -55,6 +55,12 @@ pub(super) struct Damaged {
     pause: Duration,
 }
 
+impl Damaged {
+    pub(super) fn has_failed_repair(&self) -> bool {
+        self.obstacle.is_some()
+    }
+}
+
 impl Compactor {
     /// Verifies some objects, and tries one repair.
     pub(super) async fn check(&mut self, cluster: ClusterId) -> Result<(), Failed> {

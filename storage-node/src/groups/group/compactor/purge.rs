@@ -12,8 +12,9 @@ use ursula_cold::store::StoreError;
 use ursula_common::packs::PackRef;
 use ursula_common::verb::{GarbageStep, Op, PurgeStep};
 use ursula_common::{ClusterId, Fingerprints, Millis, PackSet};
-use ursula_stream_core::{GroupPurge, StorePurge};
+use ursula_stream_core::{GROUP_RANGES_MAX, GroupPurge, StorePurge};
 
+use super::check::Damaged;
 use super::merge::{Rewrite, Rewritten};
 use super::{Compactor, Failed, OBJECTS_AT_ONCE};
 use crate::history::compaction::Kept;
@@ -98,14 +99,33 @@ impl Compactor {
         }
 
         let stuck = std::mem::take(&mut self.purge.stuck);
-        let Some(first) = stuck.first() else { return self.propose(Op::Purge(PurgeStep::Rewritten(purge))).await };
+        let Some(obstacle) = stuck.iter().find(|object| !self.may_postpone(object)) else {
+            return self.end_rewriting(purge, &stuck).await;
+        };
 
-        let id = PackId::of(self.group.id, first);
+        let id = PackId::of(self.group.id, obstacle);
         self.pause_purge(format!(
             "object {id} cannot be rewritten: it is damaged or cannot be read, or compaction pauses or lacks room"
         ));
         self.purge.left = Some(stuck);
         Ok(())
+    }
+
+    /// Whether an object waits for an operator. The erasures of other streams must not.
+    fn may_postpone(&self, object: &PackRef) -> bool {
+        let is_beyond_repair = self.checks.damaged.get(&object.last).is_some_and(Damaged::has_failed_repair);
+        is_beyond_repair && self.garbage_index().is_some()
+    }
+
+    async fn end_rewriting(&mut self, purge: Millis, postponed: &[PackRef]) -> Result<(), Failed> {
+        // After a failure, the objects are checked again.
+        self.purge.left = Some(postponed.to_vec());
+
+        let packs: PackSet = postponed.iter().map(|object| object.first..=object.last).collect();
+        if self.garbage_index().is_some_and(|index| !(packs.is_empty() && index.postponed().is_empty())) {
+            self.propose(Op::Garbage(GarbageStep::Postpone(packs.limited(GROUP_RANGES_MAX)))).await?;
+        }
+        self.propose(Op::Purge(PurgeStep::Rewritten(purge))).await
     }
 
     /// The objects that may have erased data, the newest first.
@@ -116,7 +136,8 @@ impl Compactor {
         let packs = if self.garbage_index().is_some() {
             self.propose(Op::Garbage(GarbageStep::Select)).await?;
             let index = self.garbage_index().ok_or(Failed)?;
-            let packs = self.object_store.build(move || index.packs_of(index.erased())).await.map_err(|_| Failed)?;
+            let select = move || index.packs_of(index.erased()).union(index.postponed());
+            let packs = self.object_store.build(select).await.map_err(|_| Failed)?;
 
             // The selection has streams that were removed a moment ago.
             if !packs.is_empty() {
@@ -150,7 +171,7 @@ impl Compactor {
         let sieve = Sieve {
             kept: Arc::new(self.kept().await?),
             erased: self.garbage_index().map_or_else(Fingerprints::everything, |index| index.erased().clone()),
-            doubtful: self.garbage_index().map(|index| index.doubtful().clone()).unwrap_or_default(),
+            doubtful: self.garbage_index().map(|index| index.doubtful()).unwrap_or_default(),
         };
         let options = self.object_store.compaction();
         let has_room_for_all = self.has_room(u64::from(options.erasure_objects) * options.object_bytes).await;
