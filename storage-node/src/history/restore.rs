@@ -272,7 +272,6 @@ impl Backup {
             self.damages.push(Damage { group, packs: (missing.first, missing.last), what: missing.why.clone() });
         }
 
-        self.forget_replaced(group, history);
         let is_unread = |object: &&Object| !self.has_read(group, Source::of(object.head.id));
         let newest_first: Vec<Object> = history.objects.iter().rev().filter(is_unread).copied().collect();
         // Otherwise all of them are older than what is known.

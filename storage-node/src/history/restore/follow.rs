@@ -2,7 +2,8 @@
 //!
 //! Usually it lists only the newest packs of each group, and takes them as their leaders have written them. If compaction has
 //! deleted one of them before, it lists everything. The merged objects may have lost records of removals by then, so it also
-//! reads each object that has replaced a known one, and looks for streams that are no longer there.
+//! reads each object that has replaced a known one, and looks for streams that are no longer there. It also looks when a pack turns out
+//! to be an orphan: no pack records the removal of a stream that only an orphan had.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,14 +41,16 @@ impl Backup {
 
         self.damages.clear();
         let mut added = BTreeMap::new();
+        let mut has_forgotten = false;
         for (group, history) in histories {
+            has_forgotten |= self.forget_replaced(group, &history);
             added.insert(group, self.new_packs(group, &history));
             self.read_group(&**store, group, &history, &counts, &mut *shrunk).await?;
             self.groups.entry(group).or_default().history = history;
         }
 
-        if has_listed_all && self.damages.is_empty() {
-            debug!(situation = "copies_listing_everything", "a copy looks for streams that merges have dropped");
+        if (has_listed_all || has_forgotten) && self.damages.is_empty() {
+            debug!(situation = "copies_with_replaced_objects", "a copy looks for streams that left with their objects");
             self.hide_dropped_streams()?;
         }
         Ok(added)
@@ -71,13 +74,14 @@ impl Backup {
     }
 
     /// Forgets the objects that have left a chain. Those that have their packs now are read, even if they were before: a chain can
-    /// go back from a merged object to its parts, whose records were passed over.
-    pub(super) fn forget_replaced(&mut self, group: GroupId, history: &History) {
+    /// go back from a merged object to its parts, whose records were passed over. Returns whether there were any.
+    fn forget_replaced(&mut self, group: GroupId, history: &History) -> bool {
         let current: BTreeSet<PackId> = history.objects.iter().map(|object| object.head.id).collect();
         let replaced = self.read_objects.values().filter(|id| id.group == group && !current.contains(id));
         let packs: PackSet = replaced.map(|id| id.first..=id.last).collect();
 
         self.read_objects.retain(|_, id| id.group != group || !packs.overlaps(id.first..=id.last));
+        !packs.is_empty()
     }
 
     /// The newest known pack may not be the one that was committed.

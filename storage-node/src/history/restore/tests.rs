@@ -2,6 +2,7 @@
 
 mod compressed;
 mod extract;
+mod following;
 mod forks;
 mod patience;
 mod points;
@@ -42,6 +43,8 @@ struct Old {
     records: BTreeMap<(GroupId, StreamId), Vec<(Offset, Record)>>,
     slots: SlotTable,
     now: Millis,
+    /// Another leader gives its packs other names.
+    term: u64,
 }
 
 fn key(name: &str) -> StreamKey {
@@ -56,7 +59,7 @@ impl Old {
     fn new() -> Old {
         let groups = [1, 2].map(|group| (GroupId(group), State::new(GroupId(group), 2))).into();
         let (store, slots) = (Arc::new(MemoryStore::default()), SlotTable::spread(2));
-        Old { cluster: OLD, store, groups, records: BTreeMap::new(), slots, now: NOW }
+        Old { cluster: OLD, store, groups, records: BTreeMap::new(), slots, now: NOW, term: 0 }
     }
 
     fn apply(&mut self, group: GroupId, op: Op) -> Answer {
@@ -175,7 +178,7 @@ impl Old {
         else {
             return false;
         };
-        let id = PackId { group, first: plan.pack, last: plan.pack, nonce: plan.pack * 7 };
+        let id = PackId { group, first: plan.pack, last: plan.pack, nonce: plan.pack * 7 + self.term };
         let prev = plan.prev.map(|prev| Link { id: PackId::of(group, &prev), hash: prev.hash });
         let made = Millis(1000 * plan.pack);
         let version = if plan.pack % 2 == 0 { Version::V2 } else { Version::V3 };

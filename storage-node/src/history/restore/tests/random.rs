@@ -80,7 +80,7 @@ impl Walk {
         let (store, state, _) = restored_by(&self.old, plan).await;
         let state = State::decode(state.read(|state| state.encode()).expect("read").into()).expect("a checkpoint");
         let (groups, slots) = ([(GroupId(1), state)].into(), SlotTable::spread(1));
-        self.old = Old { cluster, store, groups, records: BTreeMap::new(), slots, now: self.old.now };
+        self.old = Old { cluster, store, groups, records: BTreeMap::new(), slots, now: self.old.now, term: 0 };
         for (name, mut stream) in std::mem::take(&mut self.streams) {
             let has_source = |(source, at): &(String, u64)| self.streams.get(source).is_some_and(|it| it.bytes >= *at);
             let Some(bytes) = stream.stored.filter(|_| stream.fork.as_ref().is_none_or(has_source)) else { continue };
