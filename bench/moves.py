@@ -91,7 +91,9 @@ def fill(server: Server, objects: int) -> None:
 
 
 def erase(server: Server, relay: store.Relay, chat: str) -> dict[str, float]:
-    wait_for("an idle store", lambda: relay.is_idle_since(time.monotonic() - 6))
+    # Compaction rewrites each pack once, which takes minutes in the large store.
+    while not relay.is_idle_since(time.monotonic() - 6):
+        time.sleep(1)
     relay.begin()
 
     client = Client(server.gateway)
