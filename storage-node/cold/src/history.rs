@@ -18,7 +18,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use ursula_common::{ClusterId, GroupId, Millis};
 
 use crate::pack::{self, Hash, Head, Link, Pack, PackId};
-use crate::store::{ARCHIVED, Name, Store, StoreError, UNREADABLE};
+use crate::store::{ARCHIVED, Name, Store, StoreError, UNREADABLE, list_after};
 
 /// The most concurrent reads of object ends.
 const READS_MAX: usize = 32;
@@ -140,17 +140,11 @@ impl Heads {
     /// The single packs of a group from the newest known number on.
     async fn list_newest(&self, store: &dyn Store, group: GroupId) -> Result<Vec<(PackId, u64)>, StoreError> {
         let newest = self.0.get(&group).and_then(|known| known.keys().map(|id| id.last).max()).unwrap_or(1);
-        let mut after = PackId { group, first: newest, last: 0, nonce: 0 }.name();
-        let mut packs = Vec::new();
+        let after = PackId { group, first: newest, last: 0, nonce: 0 }.name();
+        let listed = list_after(store, &PackId::folder(group), Some(after)).await?;
 
-        loop {
-            let page = store.list(&PackId::folder(group), Some(&after)).await?;
-            let Some(last) = page.last() else { return Ok(packs) };
-            after = last.name.clone();
-
-            let ids = page.iter().filter_map(|object| Some((PackId::parse(&object.name)?, object.bytes)));
-            packs.extend(ids.filter(|(id, _)| id.first == id.last));
-        }
+        let ids = listed.iter().filter_map(|object| Some((PackId::parse(&object.name)?, object.bytes)));
+        Ok(ids.filter(|(id, _)| id.first == id.last).collect())
     }
 
     /// Leaves out the objects of other clusters, and those that were deleted since they were listed.

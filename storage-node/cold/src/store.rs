@@ -110,7 +110,17 @@ pub trait Store: fmt::Debug + Send + Sync {
 /// # Errors
 /// Those of the store.
 pub async fn list_all(store: &dyn Store, folder: &Name) -> Result<Vec<Listed>, StoreError> {
-    let (mut all, mut next) = (Vec::new(), None);
+    list_after(store, folder, None).await
+}
+
+/// The same from a name on. A store that sorts lists no earlier ones.
+pub(crate) async fn list_after(
+    store: &dyn Store,
+    folder: &Name,
+    after: Option<Name>,
+) -> Result<Vec<Listed>, StoreError> {
+    let mut all: Vec<Listed> = Vec::new();
+    let mut next = after.clone().map(Next::After);
     loop {
         let page = store.page(folder, next.as_ref()).await?;
         all.extend(page.listed);
@@ -122,7 +132,9 @@ pub async fn list_all(store: &dyn Store, folder: &Name) -> Result<Vec<Listed>, S
         }
         next = page.next;
     }
-    all.sort_unstable_by(|a: &Listed, b| a.name.cmp(&b.name));
+
+    all.retain(|listed| after.as_ref().is_none_or(|after| listed.name > *after));
+    all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     // A store that does not sort can list an object twice during writes.
     all.dedup_by(|a, b| a.name == b.name);
     Ok(all)

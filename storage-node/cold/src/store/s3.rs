@@ -243,6 +243,8 @@ impl Store for S3Store {
             let list = list.prefix(format!("{}/", self.key(folder)));
             let list = match next {
                 None => list,
+                // S3 Express has no `StartAfter`, and continues with tokens.
+                Some(Next::After(_)) if self.options.bucket.ends_with(EXPRESS) => list,
                 Some(Next::After(name)) => list.start_after(self.key(name)),
                 Some(Next::Token(token)) => list.continuation_token(token),
             };
