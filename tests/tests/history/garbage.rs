@@ -173,17 +173,24 @@ fn an_erasure_of_a_fork_removes_what_only_it_had_kept() {
 fn an_erasure_finds_the_name_in_the_log_of_a_subscription() {
     let world = World::start("");
     let subscription = json!({ "type": "pull-wake", "streams": ["chats/SECRET"], "wake_stream": "wakes" });
-    world.send("PUT", "wakes", &[("Content-Type", "application/json")], b"");
+    let send = |method: &str, name: &str, body: &str| {
+        let json = [("Content-Type", "application/json")];
+        let response = world.server.request(method, &format!("/default/{name}"), &json, body);
+        assert!(response.status < 300, "{}", response.text());
+        serde_json::from_slice::<Value>(&response.body).unwrap_or_default()
+    };
 
-    // The first round of garbage collection ends meanwhile. It would remove the name, too.
+    // This bucket does not wait for packs. So its log shares one with a large stream, and no round finds that due.
+    send("PUT", "wakes", "");
+    send("PUT", "__ds/subscriptions/mail", &subscription.to_string());
+    (0..3).for_each(|number| world.separate(number));
     world.erase("nobody");
-    world.separate(0);
-    world.send("PUT", "__ds/subscriptions/mail", &[], subscription.to_string().as_bytes());
-    world.separate(1);
-    assert_eq!(world.objects_with("SECRET").len(), 1);
+    assert!(!world.objects_with("SECRET").is_empty());
 
-    world.send("PUT", "chats/SECRET", &[BINARY], b"");
-    world.erase("chats/SECRET");
+    send("PUT", "chats/SECRET", "");
+    let erasure = send("POST", "__ds/erasures?stream=chats/SECRET", "");
+    let path = format!("__ds/erasures/{}", erasure["id"].as_str().expect("an id"));
+    eventually("the erasure", || (send("GET", &path, "")["status"] == "done").then_some(()));
 
     assert_eq!(world.objects_with("SECRET"), BTreeSet::new());
 }
