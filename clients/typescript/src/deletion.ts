@@ -179,7 +179,12 @@ export async function waitForErasure(http: Http, id: string, signal?: AbortSigna
 function erasureOf({ id, status, requested_at, deadline, streams, store_keeps_versions }: Record<string, any>): Erasure {
   if (!id || !status) throw malformed("no erasure")
 
-  const times = { requestedAt: new Date(requested_at), deadline: new Date(deadline) }
-  const erasure: Erasure = { id, isDone: status === "done", ...times, streams }
-  return store_keeps_versions ? { ...erasure, storeKeepsVersions: true } : erasure
+  return {
+    id,
+    isDone: status === "done",
+    requestedAt: new Date(requested_at),
+    deadline: new Date(deadline),
+    streams,
+    ...(store_keeps_versions && { storeKeepsVersions: true }),
+  }
 }

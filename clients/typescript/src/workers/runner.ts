@@ -1,7 +1,7 @@
 // Calls the handler for the messages of one lease, and notes in the lease what has become of them.
 
 import { Connection } from "../connection.js"
-import { Retry, isOneOf } from "../errors.js"
+import { Retry, UrsulaError, isOneOf } from "../errors.js"
 import { pause } from "../http.js"
 import { sourceOf } from "../names.js"
 import { read } from "../reader.js"
@@ -172,20 +172,13 @@ export class Runner<T, S> {
         }
         break
       } catch (error) {
-        if (isOneOf(error, ["history_damaged"]) && error.headers.get("stream-lost") === "true") {
-          const afterGap = error.headers.get("stream-next-offset")
-          if (!afterGap || afterGap <= from) throw error
+        const isLost = error instanceof UrsulaError && error.headers.has("stream-lost")
+        if (isLost) this.assignment.endpoint.warn(`messages of ${link.path} are lost:`, error)
+        else if (!isOneOf(error, GONE)) throw error
 
-          this.assignment.endpoint.warn(`messages of ${link.path} before ${afterGap} are lost, and are skipped:`, error)
-          from = afterGap
-          afterTrim = true
-          continue
-        }
-
-        if (!isOneOf(error, GONE)) throw error
-        const earliest = error.headers.get("stream-earliest-offset")
-        if (!earliest || earliest <= from) return
-        from = earliest
+        const next = error.headers.get(isLost ? "stream-next-offset" : "stream-earliest-offset")
+        if (!next || next <= from) return
+        from = next
         afterTrim = true
       }
     }
