@@ -139,8 +139,6 @@ def move(server: Server, relay: store.Relay, old: Store, new: Store) -> dict[str
         figures["pause: requests"] = len(relay.requests) + len(relay.other_requests)
 
     ursula("cluster", "resume-writes", "--address", server.node)
-    wait_for("packs without the stop", lambda: server.node_metric("ursula_node_offload_lag_streams") == 0)
-    time.sleep(6)
     return figures
 
 
