@@ -104,9 +104,9 @@ def writing(id: int) -> Iterator[None]:
 
 def end_handler(command: Fields) -> None:
     if command["do"] == "fail":
-        raise RuntimeError("scenario failure")
+        raise RuntimeError(command.get("message", "scenario failure"))
     if command["do"] == "retry":
-        raise Retry(after=command["after_ms"] / 1000)
+        raise Retry(after=command["after_ms"] / 1000, reason=command.get("reason"))
 
 
 def commands_of(inbox: queue.Queue[Fields], event: WorkEvent, id: int) -> Iterator[Fields]:

@@ -53,6 +53,8 @@ class Relay:
     def __init__(self, server: str, is_older: bool, note: Callable[[str], None]) -> None:
         self.state = State(address(server))
         self.is_older = is_older
+        self.refuses_reasons = False
+        """Whether it imitates a gateway of 0.4.0."""
         self.note = note
         self.exchanges: list[Exchange] = []
         self.gates: list[Gate] = []
@@ -115,6 +117,8 @@ class RelayClient(Client):
         self.relay.exchanges.append(exchange)
         try:
             await self.relay.pass_gates(line, is_response=False)
+            if self.relay.refuses_reasons and reasons_in(exchange):
+                return self.refuse(400, "INVALID_REQUEST", "unknown field `reason`, expected `stream` or `retry_after_ms`")
             if self.relay.is_older and SUBSCRIPTIONS in line:
                 if line.endswith(("/wait", "/renew")):
                     return self.refuse(404, "not_found")
@@ -126,9 +130,9 @@ class RelayClient(Client):
             exchange.is_over = True
             self.relay.note(f"{line} {exchange.body or ''} -> {exchange.status} {exchange.answer or ''}")
 
-    def refuse(self, status: int, code: str) -> bool:
+    def refuse(self, status: int, code: str, message: str = "no such route") -> bool:
         self.exchange.status = status
-        return self.answer(status, {"error": {"code": code, "message": "no such route", "retry": "no"}}, {})
+        return self.answer(status, {"error": {"code": code, "message": message, "retry": "no"}}, {})
 
     async def send(self, request: Message) -> tuple[Message, AsyncIterator[bytes]]:
         request.headers = [header for header in request.headers if header[0].lower() != "accept-encoding"]
@@ -143,6 +147,15 @@ class RelayClient(Client):
         self.exchange.status = status_of(response)
         await self.relay.pass_gates(self.exchange.line, is_response=True)
         return response, pieces
+
+
+def reasons_in(exchange: Exchange) -> list[str]:
+    """Those of the failures in a renewal."""
+    if not exchange.line.endswith("/renew"):
+        return []
+
+    failures = [failure for lease in exchange.body["leases"] for failure in lease.get("failed", [])]
+    return [failure["reason"] for failure in failures if "reason" in failure]
 
 
 async def one_piece(body: bytes) -> AsyncIterator[bytes]:

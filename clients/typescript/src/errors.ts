@@ -92,11 +92,17 @@ export const Retry = class extends Error {
   override readonly name = "Retry"
   /** The pause before the next attempt, up to a day. The server chooses it by default. */
   readonly afterMs: number | undefined
+  /** Descriptions and dead letters show this text. */
+  readonly reason: string | undefined
 
-  constructor(options: { afterMs?: number } = {}) {
+  constructor(options: { afterMs?: number; reason?: string } = {}) {
     super("the handler asks for a retry")
-    const { afterMs, ...others } = options
-    if (typeof options !== "object" || Object.keys(others).length > 0) throw new TypeError("`Retry` takes { afterMs }")
+    const { afterMs, reason, ...others } = options
+    if (typeof options !== "object" || Object.keys(others).length > 0 || typeof (reason ?? "") !== "string") {
+      throw new TypeError("`Retry` takes { afterMs }, and a string as `reason`")
+    }
+
+    this.reason = reason
     if (afterMs === undefined) return
     if (!Number.isFinite(afterMs) || afterMs < 0 || afterMs > RETRY_AFTER_MAX_MS) {
       throw new RangeError(`afterMs of a retry is from 0 to ${RETRY_AFTER_MAX_MS}, not ${afterMs}`)

@@ -64,8 +64,8 @@ async function handle(task, lost) {
   try {
     for await (const [command] of on(commands, String(id))) {
       if (command.do === "succeed") return
-      if (command.do === "fail") throw new Error("scenario failure")
-      if (command.do === "retry") throw new Retry({ afterMs: command.after_ms ?? undefined })
+      if (command.do === "fail") throw new Error(command.message ?? "scenario failure")
+      if (command.do === "retry") throw new Retry({ afterMs: command.after_ms ?? undefined, reason: command.reason })
       if (command.do === "cancel") throw stop.signal.reason
       if ("timer" in command) await changeTimer(task, command)
       else await write(task, command)

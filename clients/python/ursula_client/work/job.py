@@ -19,6 +19,7 @@ from ..session import Session
 from .event import Delivery, LeasedEvent
 from .lease import Lease, Link
 from .options import Options, Retry, UnusableFunctionError, call_handler, call_predicate, has_fields
+from .reasons import reason_of
 from .reporter import Reporter
 from .timer_keys import TimerKeys
 from .writers import Writers
@@ -237,6 +238,8 @@ class Job:
         link.has_failed = True
         if isinstance(error, Retry) and error.after is not None and link.attempt is None:
             error = unsupported_by_gateway("Retry(after=...)")
+        link.reason = reason_of(error)
+
         attempt = self._attempt or "unknown"
         if isinstance(error, Retry):
             link.retry_after = error.after

@@ -43,6 +43,7 @@ class Link:
         """Whether the server has refused an offset, because the name belongs to another stream now."""
         self.has_failed = False
         self.retry_after: float | None = None
+        self.reason: str | None = None
         self.acknowledged: asyncio.Future[None] | None = None
         """What its job waits for, if the server must know `done` before the next event begins."""
 

@@ -29,18 +29,26 @@ class Flag(Protocol):
 class Retry(Exception):
     """A handler raises or returns this to get its event again, `after` so many seconds or the default pause.
 
-    It counts as an attempt, and does not end the worker.
+    It counts as an attempt, and does not end the worker. Descriptions and dead letters show the `reason`.
     """
 
-    def __init__(self, after: float | timedelta | None = None) -> None:
+    reason: str | None = None
+
+    def __init__(self, after: float | timedelta | None = None, *, reason: str | None = None) -> None:
         seconds = None if after is None else seconds_of("after", after)
         if seconds is not None and not 0 <= seconds <= RETRY_SECONDS_MAX:
             raise ValueError(f"after is from 0 to {RETRY_SECONDS_MAX} seconds, not {seconds:g}")
+        if reason is not None and not isinstance(reason, str):
+            raise TypeError(f"reason is a text, not {type(reason).__name__}")
+
         super().__init__(seconds)
         self.after = seconds
+        if reason is not None:
+            self.reason = reason
 
     def __str__(self) -> str:
-        return "retry after the default pause" if self.after is None else f"retry after {self.after:g} s"
+        pause = "the default pause" if self.after is None else f"{self.after:g} s"
+        return f"retry after {pause}: {self.reason}" if self.reason else f"retry after {pause}"
 
 
 class UnusableFunctionError(TypeError):

@@ -12,10 +12,13 @@ from ..errors import log, parsing
 from ..retries import Answer, Failure
 from ..session import Session
 from .lease import Link, Report
+from .reasons import ReasonSupport
 
 JSON_HEADERS = {"content-type": "application/json"}
 # The errors of `ack` and `release` that concern the lease, not the request.
 REFUSALS = ("FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID", "INVALID_OFFSET", "SUBSCRIPTION_NOT_FOUND")
+# The statuses for an unknown field, and for a body that is too large.
+REFUSED_BODY = (400, 413)
 
 
 @dataclass(slots=True)
@@ -31,11 +34,10 @@ def is_unknown_route(failure: Failure) -> bool:
     return failure.status in (404, 405) and failure.code != "SUBSCRIPTION_NOT_FOUND"
 
 
-async def send(session: Session, path: str, reports: list[Report]) -> list[Result | Failure]:
+async def send(session: Session, path: str, reports: list[Report], reasons: ReasonSupport) -> list[Result | Failure]:
     """Returns the outcome of each report. During an upgrade, each request may reach a gateway of either version."""
     if not all(report.lease.is_of_older_gateway for report in reports):
-        body = json.dumps({"leases": [renewal_of(report) for report in reports]})
-        answer = await session.exchange("POST", f"{path}/renew", JSON_HEADERS, body.encode())
+        answer = await renew(session, path, reports, reasons)
         if isinstance(answer, Answer):
             return results_of(answer, len(reports))
         if answer.code == "SUBSCRIPTION_NOT_FOUND":
@@ -45,7 +47,24 @@ async def send(session: Session, path: str, reports: list[Report]) -> list[Resul
     return await asyncio.gather(*(send_alone(session, path, report) for report in reports))
 
 
-def renewal_of(report: Report) -> dict[str, Any]:
+async def renew(session: Session, path: str, reports: list[Report], reasons: ReasonSupport) -> Answer | Failure:
+    """A reason never costs a report: a refused request is repeated at once without reasons."""
+
+    async def post(with_reasons: bool) -> Answer | Failure:
+        body = json.dumps({"leases": [renewal_of(report, with_reasons) for report in reports]})
+        return await session.exchange("POST", f"{path}/renew", JSON_HEADERS, body.encode())
+
+    has_reasons = any(link.reason for report in reports if report.is_end for link in report.lease.failed)
+    if has_reasons and reasons.is_likely:
+        answer = await post(with_reasons=True)
+        if isinstance(answer, Answer) or answer.status not in REFUSED_BODY:
+            return answer
+        reasons.note_refused()
+
+    return await post(with_reasons=False)
+
+
+def renewal_of(report: Report, with_reasons: bool) -> dict[str, Any]:
     lease = report.lease
     renewal: dict[str, Any] = {"token": lease.token, "wake_id": lease.wake_id, "generation": lease.generation}
     if report.acks:
@@ -53,7 +72,7 @@ def renewal_of(report: Report) -> dict[str, Any]:
     if report.is_end:
         renewal["done"] = True
         renewal["stopped"] = lease.is_stopped
-        renewal["failed"] = [failure_of(link) for link in lease.failed]
+        renewal["failed"] = [failure_of(link, with_reasons) for link in lease.failed]
     return renewal
 
 
@@ -61,10 +80,13 @@ def acks_of(report: Report) -> list[dict[str, str]]:
     return [{"stream": link.stream, "offset": offset} for link, offset in report.acks.items()]
 
 
-def failure_of(link: Link) -> dict[str, Any]:
-    if link.retry_after is None:
-        return {"stream": link.stream}
-    return {"stream": link.stream, "retry_after_ms": round(link.retry_after * 1000)}
+def failure_of(link: Link, with_reason: bool) -> dict[str, Any]:
+    failure: dict[str, Any] = {"stream": link.stream}
+    if link.retry_after is not None:
+        failure["retry_after_ms"] = round(link.retry_after * 1000)
+    if link.reason and with_reason:
+        failure["reason"] = link.reason
+    return failure
 
 
 def results_of(answer: Answer, count: int) -> list[Result | Failure]:

@@ -8,6 +8,10 @@ import { JSON_TYPE } from "../settings.js"
 
 /** The time until a worker tries again what an older gateway lacks. */
 const OLD_GATEWAY_MS = 10_000
+/** After a refusal, reports have no reasons for so long. */
+const REASONS_REFUSED_MS = 300_000
+/** The statuses for an unknown field, and for a body that is too large. */
+const REFUSED_BODY = [400, 413]
 /** A report without an answer is sent again after this time at the latest. */
 export const REPORT_MS = 5000
 /** The time between claims at an older gateway, and after errors. */
@@ -38,6 +42,7 @@ export interface Link {
 export interface Failure {
   stream: string
   retry_after_ms?: number
+  reason?: string
 }
 
 /** What a worker says about a lease. Without `done`, the lease is renewed. */
@@ -60,6 +65,8 @@ export const NOT_FOUND = "SUBSCRIPTION_NOT_FOUND"
 export class Endpoint {
   /** Until then, the gateway is taken to lack `wait` and `renew`. */
   #oldUntil = 0
+  /** Until then, it is taken to refuse reasons. One address can lead to gateways of both kinds. */
+  #noReasonsUntil = 0
 
   constructor(
     readonly http: Http,
@@ -110,7 +117,7 @@ export class Endpoint {
 
   /** Renews or ends leases. Each report has an outcome, also if the whole request fails. */
   renew(reports: Report[], signal: AbortSignal, onCopy: () => void): Promise<Outcome>[] {
-    const shared = this.#postIfKnown("renew", { leases: reports }, { signal, isHedged: true, onCopy })
+    const shared = this.#renewAll(reports, { signal, isHedged: true, onCopy })
     return reports.map(async (report, index) => {
       try {
         const answer = await shared
@@ -130,6 +137,21 @@ export class Endpoint {
     // With further arguments, a percent sign in a name would be a placeholder.
     const line = `${this.http.address.url}${this.path}: ${text}`
     console.warn(causes.length > 0 ? line.replaceAll("%", "%%") : line, ...causes)
+  }
+
+  /** A gateway of 0.4.0 refuses a whole request that has a reason. It is repeated at once without reasons. */
+  async #renewAll(reports: Report[], request: Request): Promise<any> {
+    const hasReasons = reports.some(({ failed }) => failed?.some(({ reason }) => reason))
+    if (hasReasons && performance.now() >= this.#noReasonsUntil) {
+      try {
+        return await this.#postIfKnown("renew", { leases: reports }, request)
+      } catch (error) {
+        if (!(error instanceof UrsulaError && REFUSED_BODY.includes(error.status))) throw error
+        this.#noReasonsUntil = performance.now() + REASONS_REFUSED_MS
+      }
+    }
+
+    return this.#postIfKnown("renew", { leases: reports.map(withoutReasons) }, request)
   }
 
   /** An older gateway takes each lease by itself, and counts a release without `stopped` as an attempt. */
@@ -165,6 +187,10 @@ export class Endpoint {
     const { status, body } = await this.http.attempt(path, { ...request, ...jsonRequest("POST", content) })
     return status === 204 ? {} : parseObject(body)
   }
+}
+
+function withoutReasons(report: Report): Report {
+  return { ...report, failed: report.failed?.map((failure) => ({ ...failure, reason: undefined })) }
 }
 
 export function jsonRequest(method: string, content: object): Request {

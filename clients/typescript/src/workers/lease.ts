@@ -95,9 +95,9 @@ export class Lease {
   }
 
   /** Notes a failed attempt on the next message of a stream. */
-  fail(stream: string, pauseMs?: number): void {
+  fail(stream: string, reason: string | undefined, pauseMs?: number): void {
     this.#unfinished.delete(stream)
-    this.#failed.set(stream, { stream, retry_after_ms: pauseMs })
+    this.#failed.set(stream, { stream, retry_after_ms: pauseMs, reason })
   }
 
   /** Resolves when the server knows all that is done by now, or the lease is lost. */

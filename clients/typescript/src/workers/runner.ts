@@ -9,6 +9,7 @@ import { CLAIM_POLL_MS, needsUpgrade } from "./endpoint.js"
 import type { Endpoint, Link } from "./endpoint.js"
 import type { Lease } from "./lease.js"
 import { Outputs } from "./outputs.js"
+import { reasonOf } from "./reasons.js"
 import type { LeasedHandler, LeasedTask, Predicate, Task } from "./task.js"
 import { TaskTimers } from "./timers.js"
 
@@ -145,10 +146,10 @@ export class Runner<T, S> {
     if (isOldGateway) this.#needsBackoff = true
     if (error instanceof Retry) {
       if (isOldGateway && error.afterMs !== undefined) fail(needsUpgrade("the pause of `Retry`"))
-      else this.lease.fail(stream, error.afterMs)
+      else this.lease.fail(stream, reasonOf(error), error.afterMs)
       return
     }
-    this.lease.fail(stream)
+    this.lease.fail(stream, reasonOf(error))
     if (retry) endpoint.warn(`a message of ${stream} has failed${isOldGateway ? "" : ` in attempt ${attempt}`}:`, error)
     else fail(error)
   }
