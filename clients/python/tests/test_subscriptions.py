@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from uuid import uuid4
 
-from ursula_client import NotFoundError, UnsupportedError, UrsulaError
+from ursula_client import NotFoundError, Retry, UnsupportedError, UrsulaError
 
 from .support import ServerTest, refusal
 
@@ -35,6 +36,30 @@ class Settings(ServerTest):
         self.jobs.delete()
         self.assertRaises(NotFoundError, self.jobs.info)
 
+    def test_create_with_update_changes_the_named_settings_and_keeps_pauses(self) -> None:
+        source = self.stream()
+        self.assertTrue(self.jobs.create(streams=[source.name], lease_ttl=60, description="mail", dead_letter=self.name(), update=True))
+        source.append(1)
+        self.jobs.work(lambda event: Retry(after=3600), until_idle=True)
+        paused = self.jobs.info().streams
+
+        self.assertRaisesRegex(UrsulaError, "update=True", self.jobs.create, streams=[source.name], lease_ttl=90)
+        self.assertFalse(self.jobs.create(streams=[source.name], lease_ttl=90, dead_letter=None, webhook=None, update=True))
+
+        info = self.jobs.info()
+        self.assertEqual((info.lease_ttl, info.description, info.dead_letter), (90, "mail", None))
+        self.assertIsNotNone(paused[0].retry_at)
+        self.assertEqual(info.streams, paused)
+
+    def test_create_with_update_refuses_what_cannot_change(self) -> None:
+        self.jobs.create(pattern="a/*", streams=["b"])
+
+        create = partial(self.jobs.create, lease_ttl=90, update=True)
+        self.assertRaisesRegex(UrsulaError, "pattern cannot be changed", create, streams=["b"])
+        self.assertRaisesRegex(UrsulaError, "streams cannot be changed", create, pattern="a/*")
+        self.assertRaisesRegex(UrsulaError, "from cannot be changed", create, pattern="a/*", streams=["b"], start="start")
+        self.assertEqual(self.jobs.info().lease_ttl, 30)
+
     def test_a_webhook_needs_no_wake_stream(self) -> None:
         config = Path(self.folder()) / "ursula.toml"
         config.write_text("[gateway]\nwebhook_loopback = true\n", encoding="utf-8")
@@ -49,6 +74,8 @@ class Settings(ServerTest):
         hook.update(webhook=f"{receiver}/b")
         info = hook.info()
         self.assertEqual((info.webhook, info.pending_only, info.wake_stream), (f"{receiver}/b", True, None))
+        hook.create(pattern="mail/*", webhook=f"{receiver}/b", pending_only=False, update=True)
+        self.assertFalse(hook.info().pending_only)
         self.assertEqual(list(client.list()), [])
         self.assertRaisesRegex(UrsulaError, "webhook", hook.work, print, retry=True, until_idle=True)
 

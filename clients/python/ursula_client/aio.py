@@ -329,6 +329,7 @@ class AsyncSubscription:
         streams: Iterable[str] | None = None,
         wake_stream: str = WAKE_STREAM,
         start: Start = "now",
+        update: bool = False,
         **settings: Unpack[SubscriptionOptions],
     ) -> bool:
         """Creates the subscription, and its wake stream and dead-letter stream if they are missing.
@@ -340,9 +341,11 @@ class AsyncSubscription:
             streams: links these streams.
             wake_stream: receives an event for each wake-up, unless there is a `webhook`.
             start: with `start`, the events that the streams have already are delivered, too.
+            update: if the subscription exists with other values of the `settings`, changes them instead of failing.
         """
         fields = subscriptions.definition_of(pattern, streams, wake_stream, start, settings)
-        return await subscriptions.create(self._session, self._client._bucket_path(), self._path, fields)
+        changes = subscriptions.changes_of(fields, settings) if update else None
+        return await subscriptions.create(self._session, self._client._bucket_path(), self._path, fields, changes)
 
     async def update(self, **settings: Unpack[SubscriptionOptions]) -> None:
         """Changes these settings, and keeps the others and all pending work. Creates a missing dead-letter stream."""

@@ -20,6 +20,7 @@ WAKE_STREAM = "wakes"
 WAKE_STREAM_HEADERS = {**JSON_HEADERS, "stream-retention-max-age": "3600"}
 # The settings that an older gateway may ignore, with the values that a description leaves out.
 ECHOED = {"from": "now", "leases": "subscription", "lease_ttl_ms": None, "dead_letter": None, "description": "", "pending_only": False}
+ALREADY_EXISTS = "SUBSCRIPTION_ALREADY_EXISTS"
 
 Leases = Literal["subscription", "stream"]
 Start = Literal["now", "start"]
@@ -143,14 +144,40 @@ def without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
     return {name: without_none(value) if isinstance(value, dict) else value for name, value in fields.items() if value is not None}
 
 
-async def create(session: Session, bucket: str, path: str, fields: Mapping[str, Any]) -> bool:
+def changes_of(definition: Mapping[str, Any], settings: Mapping[str, Any]) -> dict[str, Any]:
+    """The merge patch that gives an existing subscription the named settings. The server compares those that cannot change."""
+    changes = fields_of(settings)
+    if "webhook" not in definition:
+        changes.pop("webhook", None)
+    if "dead_letter" not in settings:
+        changes.pop("dead_letter", None)
+
+    fixed = {name: definition.get(name) for name in ("type", "pattern", "streams", "wake_stream", "from")}
+    return {**changes, **fixed}
+
+
+async def create(session: Session, bucket: str, path: str, fields: Mapping[str, Any], changes: Mapping[str, Any] | None) -> bool:
+    """Applies `changes` if the subscription exists with other settings. Without them, that is an error."""
     if "from" in fields:
         # An older gateway would create a subscription that skips the existing events.
         await patch(session, path, {}, 'start="start"', ("SUBSCRIPTION_NOT_FOUND",))
     await create_streams(session, bucket, fields)
-    answer = await session.ask("PUT", path, JSON_HEADERS, json.dumps(fields).encode())
+
+    try:
+        answer = await session.ask("PUT", path, JSON_HEADERS, json.dumps(fields).encode(), expected=[ALREADY_EXISTS] if changes else [])
+    except UrsulaError as error:
+        if error.code != ALREADY_EXISTS:
+            raise
+        advice = "pass update=True to change them, which keeps its pending work"
+        raise error.again(f"the subscription exists with other settings: {advice} ({ALREADY_EXISTS})") from None
+
+    is_new = answer.status == 201
+    # A repeated PUT neither compares nor changes `pending_only`.
+    if changes and not is_new and (answer.status == 409 or "pending_only" in changes):
+        answer = await patch(session, path, changes, "update=True")
+
     check_echo(fields, answer)
-    return answer.status == 201
+    return is_new
 
 
 async def update(session: Session, bucket: str, path: str, fields: Mapping[str, Any]) -> None:

@@ -257,6 +257,7 @@ class Subscription:
         streams: Iterable[str] | None = None,
         wake_stream: str = WAKE_STREAM,
         start: Start = "now",
+        update: bool = False,
         **settings: Unpack[SubscriptionOptions],
     ) -> bool:
         """Creates the subscription, and its wake stream and dead-letter stream if they are missing.
@@ -268,9 +269,11 @@ class Subscription:
             streams: links these streams.
             wake_stream: receives an event for each wake-up, unless there is a `webhook`.
             start: with `start`, the events that the streams have already are delivered, too.
+            update: if the subscription exists with other values of the `settings`, changes them instead of failing.
         """
         names = texts("streams", streams)
-        return portal.call(self._subscription.create(pattern=pattern, streams=names, wake_stream=wake_stream, start=start, **settings))
+        call = self._subscription.create(pattern=pattern, streams=names, wake_stream=wake_stream, start=start, update=update, **settings)
+        return portal.call(call)
 
     def update(self, **settings: Unpack[SubscriptionOptions]) -> None:
         """Changes these settings, and keeps the others and all pending work. Creates a missing dead-letter stream."""

@@ -1,13 +1,13 @@
 // A handle of one subscription: its settings, and the start of its workers.
 
-import { UrsulaError, isOneOf } from "./errors.js"
+import { UrsulaError, amended, isOneOf } from "./errors.js"
 import type { Http } from "./http.js"
 import { parseObject } from "./json.js"
 import type { StreamOptions } from "./settings.js"
 import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
 import { Endpoint, NOT_FOUND, jsonRequest, needsUpgrade } from "./workers/endpoint.js"
-import { checkEcho, creationOf, infoOf, patchOf } from "./workers/settings.js"
+import { checkEcho, creationOf, infoOf, patchOf, revisionOf } from "./workers/settings.js"
 import type { SubscriptionChanges, SubscriptionInfo, SubscriptionOptions } from "./workers/settings.js"
 import type { LeasedHandler } from "./workers/task.js"
 import { Worker } from "./workers/worker.js"
@@ -50,6 +50,7 @@ export class Subscription<T = unknown, S = never> {
 
   /**
    * Creates the subscription, unless it exists with these settings, and its missing wake and dead-letter streams.
+   * Other settings are an error, unless `update` is true.
    * @returns false if it existed, which includes an earlier attempt of this call whose response was lost
    */
   async create(options: SubscriptionOptions): Promise<boolean> {
@@ -62,9 +63,19 @@ export class Subscription<T = unknown, S = never> {
     }
     if (creation.wake_stream) await this.#ensure(creation.wake_stream, { maxAgeSeconds: WAKES_MAX_AGE_SECONDS })
     if (options.deadLetter) await this.#ensure(options.deadLetter)
-    const { status, body } = await this.#http.send(this.#path, jsonRequest("PUT", creation))
-    checkEcho(parseObject(body), options)
-    return status === 201
+
+    const response = await this.#http.send(this.#path, jsonRequest("PUT", creation)).catch((error) => {
+      if (!isOneOf(error, ["SUBSCRIPTION_ALREADY_EXISTS"])) throw error
+      if (options.update) return undefined
+      throw amended(error, { message: `${this.id} exists with other settings: pass \`update: true\` to change them` })
+    })
+    const isNew = response?.status === 201
+
+    // A repeated PUT neither compares nor changes `pendingOnly`.
+    const needsPatch = !response || (!isNew && options.update && options.pendingOnly !== undefined)
+    const found = needsPatch ? await this.#patch(revisionOf(options, creation), "`update`") : parseObject(response.body)
+    checkEcho(found, options)
+    return isNew
   }
 
   /** Changes these settings, and keeps the others and all pending work. Creates a missing dead-letter stream. */

@@ -32,6 +32,8 @@ export interface SubscriptionOptions extends SubscriptionChanges {
   wakeStream?: string
   /** With `start`, the work includes what the streams hold already. */
   from?: "start" | "now"
+  /** If the subscription exists with other values of the named settings, they are changed instead of being an error. */
+  update?: boolean
 }
 
 /** What the server says about a subscription. */
@@ -72,9 +74,11 @@ export interface PendingStream {
 
 const ECHOED = ["leases", "leaseTtlMs", "deadLetter", "maxAttempts", "description", "from"] as const
 
+type Body = Record<string, unknown> & { wake_stream?: string }
+
 /** The body that creates a subscription. @throws TypeError */
-export function creationOf(options: SubscriptionOptions): Record<string, unknown> & { wake_stream?: string } {
-  const { pattern, streams, wakeStream, from, ...changes } = options
+export function creationOf(options: SubscriptionOptions): Body {
+  const { pattern, streams, wakeStream, from, update: _update, ...changes } = options
   if (changes.authorization === null) delete changes.authorization
   if (changes.authorization !== undefined && !changes.webhook) throw new TypeError("`authorization` needs `webhook`")
   const settings = Object.entries(patchOf(changes)).filter(([, value]) => value !== null)
@@ -86,6 +90,14 @@ export function creationOf(options: SubscriptionOptions): Record<string, unknown
   if (changes.webhook === undefined) return { ...body, type: "pull-wake", wake_stream: wakeStream ?? "wakes" }
   if (wakeStream !== undefined) throw new TypeError("a subscription has `webhook` or `wakeStream`, not both")
   return { ...body, type: "webhook", pending_only: changes.pendingOnly ?? true }
+}
+
+/** The patch that gives an existing subscription the named settings. The server compares those that cannot change. */
+export function revisionOf(options: SubscriptionOptions, { type, wake_stream }: Body): Body {
+  const { pattern = null, streams = null, from = null, wakeStream: _wakes, update: _update, ...changes } = options
+  if (!changes.webhook) delete changes.authorization
+
+  return { ...patchOf(changes), type, pattern, streams, from, wake_stream }
 }
 
 /** A JSON merge patch. @throws TypeError */

@@ -1,0 +1,49 @@
+// Settings of subscriptions that exist already, and what their descriptions say about failures.
+import assert from "node:assert/strict"
+import { before, suite, test } from "node:test"
+
+import { Retry } from "ursula-client"
+import type { Ursula } from "ursula-client"
+
+import { Server, clientOf, suiteOwner } from "./lib/processes.js"
+
+const HOUR_MS = 3_600_000
+
+suite("settings of subscriptions", () => {
+  const owner = suiteOwner()
+  let u: Ursula
+
+  before(async () => {
+    u = clientOf(await Server.start(owner))
+  })
+
+  test("create with update changes the named settings and keeps pauses", async () => {
+    const jobs = u.subscription("jobs")
+    const pattern = "jobs/*"
+    assert.equal(await jobs.create({ pattern, description: "mail", deadLetter: "dead", update: true }), true)
+    await u.stream("jobs/1").append(1)
+    await jobs.work(() => new Retry({ afterMs: HOUR_MS }), { untilIdle: true })
+    const { pending: paused } = await jobs.info()
+
+    const changed = { pattern, leaseTtlMs: 90_000, deadLetter: null, authorization: null }
+    await assert.rejects(jobs.create(changed), { code: "SUBSCRIPTION_ALREADY_EXISTS", message: /`update: true`/ })
+    assert.equal(await jobs.create({ ...changed, update: true }), false)
+
+    const { leaseTtlMs, description, deadLetter, pending } = await jobs.info()
+    assert.deepEqual([leaseTtlMs, description, deadLetter], [90_000, "mail", undefined])
+    assert.ok(paused[0]?.retryAt)
+    assert.deepEqual(pending, paused)
+  })
+
+  test("create with update refuses what cannot change", async () => {
+    const fixed = u.subscription("fixed")
+    const both = { pattern: "a/*", streams: ["b"] }
+    await fixed.create(both)
+
+    const changes = { leaseTtlMs: 90_000, update: true }
+    await assert.rejects(fixed.create({ ...changes, streams: ["b"] }), /pattern cannot be changed/)
+    await assert.rejects(fixed.create({ ...changes, pattern: "a/*" }), /streams cannot be changed/)
+    await assert.rejects(fixed.create({ ...changes, ...both, from: "start" }), /from cannot be changed/)
+    assert.equal((await fixed.info()).leaseTtlMs, 30_000)
+  })
+})
