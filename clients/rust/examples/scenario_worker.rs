@@ -34,8 +34,8 @@ struct Options {
 #[serde(tag = "do", rename_all = "snake_case")]
 enum Command {
     Succeed,
-    Fail,
-    Retry { after_ms: f64 },
+    Fail { message: Option<String> },
+    Retry { after_ms: f64, reason: Option<String> },
     Write { target: String, data: Value, finish: Option<bool> },
     SetTimer { timer: String, after_ms: u64, data: Value },
     CancelTimer { timer: String },
@@ -185,10 +185,14 @@ async fn obey(id: u64, event: &Event, mut commands: mpsc::UnboundedReceiver<Comm
     while let Some(command) = commands.recv().await {
         match command {
             Command::Succeed => break,
-            Command::Fail => return Err("scenario failure".into()),
-            Command::Retry { after_ms } => {
+            Command::Fail { message } => return Err(message.as_deref().unwrap_or("scenario failure").into()),
+            Command::Retry { after_ms, reason } => {
                 let pause = Duration::try_from_secs_f64(after_ms / 1000.0)?;
-                return Err(event.retry_after(pause).into());
+                let error = match reason {
+                    Some(reason) => event.retry_with_reason(pause, reason),
+                    None => event.retry_after(pause),
+                };
+                return Err(error.into());
             }
             Command::Write { target, data, finish } => {
                 report_write(id, write(event, &target, &data, finish == Some(true)).await);

@@ -56,8 +56,8 @@ pub use snapshot::{Snapshot, SnapshotInfo};
 pub use state::{Difference, PathPart, State};
 pub use stream::{CreateOptions, Created, Folded, Info, Properties, Settings, Stream};
 pub use subscription::{
-    DeadLetter, EndOnError, ErrorPolicy, Leases, LinkedStream, RetryOnError, Subscription, SubscriptionInfo,
-    SubscriptionOptions,
+    DeadLetter, DeadLetters, EndOnError, ErrorPolicy, LastDeadLetter, Leases, LinkedStream, RetryOnError, Subscription,
+    SubscriptionInfo, SubscriptionOptions,
 };
 pub use timer::{PendingTimer, Timer, Timers};
 pub use tls::TlsProblem;

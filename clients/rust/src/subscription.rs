@@ -10,6 +10,7 @@ mod delivery;
 mod handler;
 mod info;
 mod lease;
+mod reasons;
 mod reporter;
 mod settings;
 mod worker;
@@ -25,7 +26,7 @@ use tokio::sync::Mutex;
 use self::api::Api;
 pub(crate) use self::delivery::Delivery;
 use self::handler::{Handler, Predicate, Stop};
-pub use self::info::{DeadLetter, Leases, LinkedStream, SubscriptionInfo};
+pub use self::info::{DeadLetter, DeadLetters, LastDeadLetter, Leases, LinkedStream, SubscriptionInfo};
 pub use self::settings::SubscriptionOptions;
 use crate::{Client, Error, Event};
 
@@ -48,7 +49,8 @@ impl Subscription {
     }
 
     /// Keeps the worker running after an error of the handler, a failed read, and an outage of any length. The error
-    /// goes to standard error, and the event comes again. Later events of its stream wait.
+    /// goes to standard error, and to the server as the reason of the failure. The event comes again, and later events
+    /// of its stream wait.
     #[must_use]
     pub fn retry(self) -> Subscription<RetryOnError> {
         let Subscription { client, id, worker, until_idle, concurrency, filter, policy: _ } = self;
@@ -61,7 +63,8 @@ impl<P> Subscription<P> {
     /// dead-letter stream, if they are missing. A program can call this at each start: retry pauses go on.
     ///
     /// # Errors
-    /// The subscription exists with other settings, a setting is invalid, or the gateway does not know one.
+    /// The subscription exists with other settings that [`SubscriptionOptions::update`] does not change, a setting is
+    /// invalid, or the gateway does not know one.
     pub async fn create(&self, options: &SubscriptionOptions) -> Result<SubscriptionInfo, Error> {
         settings::create(&self.client, &self.id, options).boxed().await
     }
@@ -203,7 +206,7 @@ impl<P> Subscription<P> {
 /// What a worker does with an error `E` of its handler. This is a type because only [`RetryOnError`] needs errors that
 /// implement [`Display`].
 pub trait ErrorPolicy<E> {
-    /// Makes the text for the log. Without it, the error ends the worker.
+    /// Makes the text for the log and the server. Without it, the error ends the worker.
     #[doc(hidden)]
     const DESCRIBE: Option<fn(&E) -> String>;
 }

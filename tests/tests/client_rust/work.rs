@@ -229,6 +229,12 @@ fn a_subscription_is_created_changed_and_deleted() {
         assert_eq!(info.streams[0].attempts, 1);
         assert!(info.streams[0].retry_at.is_some());
 
+        let changed = options.lease_ttl(Duration::from_secs(90)).update(true);
+        let updated = jobs.create(&changed).await.expect("it is changed");
+        assert_eq!((updated.lease_ttl.as_secs(), updated.leases), (90, Leases::Stream));
+        assert_eq!(jobs.info().await.expect("it exists").streams, info.streams);
+        assert_eq!(code(jobs.create(&changed.pattern("other/*")).await), "INVALID_REQUEST");
+
         jobs.delete().await.expect("it is deleted");
         assert_eq!(code(jobs.info().await), "SUBSCRIPTION_NOT_FOUND");
     });

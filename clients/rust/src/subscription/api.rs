@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::info::Leases;
+use super::reasons::{ReasonSupport, may_refuse_reasons};
 use crate::error::{code, warn};
 use crate::request::{Repeat, Request, Response, encoded};
 use crate::transport::Silence;
@@ -22,11 +23,12 @@ pub(super) struct Api {
     pub(super) client: Client,
     pub(super) id: Arc<str>,
     worker: Arc<str>,
+    reasons: ReasonSupport,
 }
 
 impl Api {
     pub(super) fn new(client: &Client, id: Arc<str>, worker: Arc<str>) -> Api {
-        Api { client: client.without_retries(), id, worker }
+        Api { client: client.without_retries(), id, worker, reasons: ReasonSupport::default() }
     }
 
     /// The leases for up to this number of streams; none if there is no work for this worker.
@@ -68,7 +70,7 @@ impl Api {
 
     /// Renews or ends leases, and returns a result for each. `None` from an older gateway.
     pub(super) async fn renew(&self, reports: &[Report]) -> Result<Option<Vec<Result<Accepted, Error>>>, Error> {
-        let RenewBody { leases, next_wake } = match self.post("renew", &json!({ "leases": reports }), None).await {
+        let RenewBody { leases, next_wake } = match self.post_reports(reports).await {
             Err(error) if is_unknown_route(&error) => return Ok(None),
             response => parsed(&response?)?,
         };
@@ -80,6 +82,20 @@ impl Api {
             None => Ok(Accepted { token: lease.token, next_wake }),
         });
         Ok(Some(results.collect()))
+    }
+
+    /// Repeats a request that is refused for its reasons at once without them, so that they never cost a report.
+    async fn post_reports(&self, reports: &[Report]) -> Result<Response, Error> {
+        let has_reasons = reports.iter().flat_map(|report| &report.failed).any(|failure| failure.reason.is_some());
+        if !has_reasons || self.reasons.is_expected() {
+            match self.post("renew", &json!({ "leases": reports }), None).await {
+                Err(error) if has_reasons && may_refuse_reasons(&error) => self.reasons.note_refusal(),
+                response => return response,
+            }
+        }
+
+        let reports: Vec<Report> = reports.iter().map(Report::without_reasons).collect();
+        self.post("renew", &json!({ "leases": reports }), None).await
     }
 
     /// Renews or ends one lease with the requests of an older gateway.
@@ -149,7 +165,7 @@ pub(super) struct Link {
 }
 
 /// What a worker tells the server about one lease.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(super) struct Report {
     pub(super) token: String,
     pub(super) wake_id: String,
@@ -163,7 +179,17 @@ pub(super) struct Report {
     pub(super) failed: Vec<Failure>,
 }
 
-#[derive(Serialize)]
+impl Report {
+    fn without_reasons(&self) -> Report {
+        let mut report = self.clone();
+        for failure in &mut report.failed {
+            failure.reason = None;
+        }
+        report
+    }
+}
+
+#[derive(Clone, Serialize)]
 pub(super) struct Ack {
     pub(super) stream: String,
     pub(super) offset: Offset,
@@ -175,6 +201,8 @@ pub(super) struct Failure {
     pub(super) stream: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) retry_after_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) reason: Option<String>,
 }
 
 /// The answer to a [`Report`] that was applied.

@@ -1,7 +1,7 @@
 //! What an event offers to the handler of a worker: its attempt, the loss of its lease, pauses, writers and timers.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Debug, Formatter};
+use std::fmt::{self, Debug, Display, Formatter};
 use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -35,6 +35,17 @@ impl Event {
     /// gateway must be upgraded, the result is an ordinary error that says so.
     #[must_use = "the handler must return this error"]
     pub fn retry_after(&self, pause: Duration) -> Error {
+        self.request_retry(pause, None)
+    }
+
+    /// [`Event::retry_after`] with a reason, which descriptions, dead letters and the console show. The server stores
+    /// its first 256 bytes.
+    #[must_use = "the handler must return this error"]
+    pub fn retry_with_reason(&self, pause: Duration, reason: impl Display) -> Error {
+        self.request_retry(pause, Some(reason.to_string()))
+    }
+
+    fn request_retry(&self, pause: Duration, reason: Option<String>) -> Error {
         let delivery = match self.delivery() {
             Ok(delivery) => delivery,
             Err(error) => return error,
@@ -45,8 +56,10 @@ impl Event {
         if delivery.attempt.is_none() {
             return needs_upgrade("retry_after");
         }
-        *lock(&delivery.retry_after) = Some(pause);
-        Error::invalid(format!("the handler asks for a retry after {pause:?}")).with_code(code::RETRY_REQUESTED)
+
+        let cause = reason.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
+        *lock(&delivery.retry) = Some(RetryRequest { pause, reason });
+        Error::invalid(format!("the handler asks for a retry after {pause:?}{cause}")).with_code(code::RETRY_REQUESTED)
     }
 
     /// Whether the lease of this event has ended, so that another worker may have it. The future of the handler is
@@ -127,23 +140,30 @@ enum TimerCall {
     Cancel,
 }
 
+/// A handler's request for another attempt.
+#[derive(Clone)]
+pub(super) struct RetryRequest {
+    pub(super) pause: Duration,
+    pub(super) reason: Option<String>,
+}
+
 /// One call of a handler.
 pub(crate) struct Delivery {
     pub(super) source: Arc<Source>,
     pub(super) attempt: Option<u32>,
-    retry_after: Mutex<Option<Duration>>,
+    retry: Mutex<Option<RetryRequest>>,
     /// The number of calls so far, for each id.
     timer_calls: Mutex<BTreeMap<(TimerCall, String), u64>>,
 }
 
 impl Delivery {
     pub(super) fn new(source: Arc<Source>, attempt: Option<u32>) -> Delivery {
-        Delivery { source, attempt, retry_after: Mutex::default(), timer_calls: Mutex::default() }
+        Delivery { source, attempt, retry: Mutex::default(), timer_calls: Mutex::default() }
     }
 
-    /// The pause that the handler has asked for.
-    pub(super) fn retry_after(&self) -> Option<Duration> {
-        *lock(&self.retry_after)
+    /// The retry that the handler has asked for.
+    pub(super) fn retry(&self) -> Option<RetryRequest> {
+        lock(&self.retry).clone()
     }
 }
 
@@ -246,7 +266,7 @@ impl Fence for SourceFence {
     fn report_stale_epoch(&self) {
         // The server ignores this if the stream has a new holder. Otherwise the next epoch may be stale, too, and only
         // the pauses after attempts prevent a busy loop.
-        self.lease.fail(&self.stream, None);
+        self.lease.fail(&self.stream, None, Some("a target of the handler has a newer epoch of its producer"));
         self.lease.give_up();
     }
 }

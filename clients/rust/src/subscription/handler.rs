@@ -16,13 +16,16 @@ use super::lease::Lease;
 use crate::error::{code, warn};
 use crate::{Client, Error, Event, EventData, Events, Offset};
 
+/// The reason for an error that has no text, because it need not implement `Display`.
+const ENDED_WORKER: &str = "the handler has returned an error, which has ended its worker";
+
 /// The function of the program, with the options that decide about its calls.
 pub(super) struct Handler<F, S: Future<Output = ()>, E> {
     pub(super) client: Client,
     pub(super) subscription: Arc<str>,
     pub(super) function: F,
     pub(super) filter: Option<Predicate>,
-    /// Makes the text of an error for the log. Without it, errors end the worker.
+    /// Makes the text of an error for the log and the server. Without it, errors end the worker.
     pub(super) describe: Option<fn(&E) -> String>,
     pub(super) stop: Stop<S, E>,
 }
@@ -122,15 +125,31 @@ where
             lease.advance(stream, next);
             return true;
         };
-        let retry_after = delivery.retry_after();
-        lease.fail(stream, retry_after);
+
+        self.note_failure(delivery, &offset, error);
+        false
+    }
+
+    /// Counts an attempt on the event at `offset`, and ends the worker unless the event is to be retried.
+    fn note_failure(&self, delivery: &Delivery, offset: &Offset, error: E) {
+        let Source { lease, link, .. } = &*delivery.source;
+        let stream = &link.path;
+        let retry = delivery.retry();
+        let pause = retry.as_ref().map(|retry| retry.pause);
+        let given_reason = retry.as_ref().and_then(|retry| retry.reason.as_deref());
+
         if let Some(describe) = self.describe {
+            let text = describe(&error);
+            lease.fail(stream, pause, given_reason.or(Some(&text)));
+
             let attempt = delivery.attempt.map_or("an attempt".to_owned(), |attempt| format!("attempt {attempt}"));
-            warn(&format!("{attempt} on the message at {offset} of {stream} has failed: {}", describe(&error)));
-        } else if retry_after.is_none() {
+            warn(&format!("{attempt} on the message at {offset} of {stream} has failed: {text}"));
+        } else if retry.is_some() {
+            lease.fail(stream, pause, given_reason);
+        } else {
+            lease.fail(stream, None, Some(ENDED_WORKER));
             self.stop.fail(error);
         }
-        false
     }
 
     async fn call(&self, event: Event, delivery: &Delivery) -> Result<(), E> {

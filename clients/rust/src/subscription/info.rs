@@ -48,6 +48,10 @@ pub struct SubscriptionInfo {
     /// The number of dead letters that wait to be handled again.
     #[serde(default)]
     pub replaying: u64,
+    /// The reason of the stream with the most attempts.
+    pub retry_reason: Option<String>,
+    /// The dead letters that were not replayed. `None` if the gateway has not counted them.
+    pub dead_letters: Option<DeadLetters>,
 }
 
 /// What a lease is for.
@@ -72,6 +76,29 @@ pub struct DeadLetter {
     pub max_attempts: u32,
 }
 
+/// The dead letters of a subscription that were not replayed.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct DeadLetters {
+    /// Their number.
+    pub count: u64,
+    /// Whether there may be more than were counted.
+    #[serde(default)]
+    pub is_partial: bool,
+    /// The newest one.
+    pub last: Option<LastDeadLetter>,
+}
+
+/// The newest dead letter of a subscription.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct LastDeadLetter {
+    /// The stream of its event.
+    pub stream: String,
+    /// Why its last attempt has failed.
+    pub reason: Option<String>,
+}
+
 /// A stream of a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]
@@ -89,6 +116,8 @@ pub struct LinkedStream {
     /// When the pause of that event ends.
     #[serde(default, deserialize_with = "time")]
     pub retry_at: Option<SystemTime>,
+    /// Why the last attempt on that event has failed.
+    pub reason: Option<String>,
 }
 
 fn url<'de, D: Deserializer<'de>>(field: D) -> Result<Option<String>, D::Error> {

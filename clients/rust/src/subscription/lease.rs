@@ -11,6 +11,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::api::{Accepted, Ack, Claim, Failure, Link, Report};
+use super::reasons;
 use crate::error::{code, warn};
 use crate::{Error, Offset};
 
@@ -121,11 +122,13 @@ impl Lease {
     }
 
     /// Notes an attempt on the first event of a stream that is not done.
-    pub(super) fn fail(&self, stream: &str, retry_after: Option<Duration>) {
+    pub(super) fn fail(&self, stream: &str, retry_after: Option<Duration>, reason: Option<&str>) {
         let retry_after_ms = retry_after.map(|pause| pause.as_millis() as u64);
+        let reason = reason.and_then(reasons::cut);
+
         self.state.send_modify(|state| {
             if state.failed.iter().all(|failure| failure.stream != stream) {
-                state.failed.push(Failure { stream: stream.to_owned(), retry_after_ms });
+                state.failed.push(Failure { stream: stream.to_owned(), retry_after_ms, reason });
             }
         });
     }

@@ -18,12 +18,16 @@ const DEFAULT_WAKE_STREAM: &str = "wakes";
 const WAKE_MAX_AGE: Duration = Duration::from_secs(3600);
 /// The settings that a response must confirm. Every gateway knows the others.
 const ECHOED: [&str; 6] = ["from", "leases", "lease_ttl_ms", "dead_letter", "description", "webhook"];
+/// The settings that cannot change.
+const FIXED: [&str; 5] = ["type", "pattern", "streams", "wake_stream", "from"];
+const ALREADY_EXISTS: &str = "SUBSCRIPTION_ALREADY_EXISTS";
 
 /// Settings of a subscription. What is not named has its default in a new subscription, and stays in an update.
 #[derive(Clone, Default)]
 #[must_use]
 pub struct SubscriptionOptions {
     fields: Map<String, Value>,
+    updates: bool,
 }
 
 impl fmt::Debug for SubscriptionOptions {
@@ -32,7 +36,7 @@ impl fmt::Debug for SubscriptionOptions {
         if let Some(Value::String(secret)) = fields.get_mut("authorization") {
             *secret = "...".to_owned();
         }
-        f.debug_struct("SubscriptionOptions").field("fields", &fields).finish()
+        f.debug_struct("SubscriptionOptions").field("fields", &fields).field("updates", &self.updates).finish()
     }
 }
 
@@ -92,6 +96,12 @@ impl SubscriptionOptions {
         self.with("description", json!(text.into()))
     }
 
+    /// Whether [`create`](crate::Subscription::create) changes the named settings of a subscription that exists with
+    /// other values. By default that is an error.
+    pub fn update(self, updates: bool) -> SubscriptionOptions {
+        SubscriptionOptions { updates, ..self }
+    }
+
     fn with(mut self, name: &str, value: Value) -> SubscriptionOptions {
         self.fields.insert(name.to_owned(), value);
         self
@@ -116,6 +126,19 @@ impl SubscriptionOptions {
             Some(value) => fields.entry("webhook").or_insert(json!({}))["authorization"] = value,
         }
         Ok(fields.into())
+    }
+
+    /// The patch that gives an existing subscription the named settings. The server compares those that cannot change.
+    fn revision(&self, creation: &Value) -> Result<Value, Error> {
+        let mut body = self.body(false)?;
+        if creation["webhook"].is_null() {
+            body["webhook"] = Value::Null;
+        }
+
+        for name in FIXED {
+            body[name] = creation[name].clone();
+        }
+        Ok(body)
     }
 }
 
@@ -148,8 +171,19 @@ pub(super) async fn create(
     if let Some(name) = body["dead_letter"]["stream"].as_str() {
         create_missing(client, name, None).await?;
     }
+
     let request = json_request(Method::PUT, path(client, id).await?, &body);
-    confirmed(&body, &client.send(&request).await?)
+    let response = match client.send(&request).await {
+        Err(error) if error.has_code(ALREADY_EXISTS) && options.updates => {
+            patch(client, id, &options.revision(&body)?, "an update of a subscription").await?
+        }
+        Err(error) if error.has_code(ALREADY_EXISTS) => {
+            let advice = "add `update(true)` to the options to change them, which keeps its pending work";
+            return Err(error.reworded(&format!("the subscription exists with other settings: {advice}")));
+        }
+        response => response?,
+    };
+    confirmed(&body, &response)
 }
 
 pub(super) async fn update(

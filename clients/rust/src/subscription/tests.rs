@@ -1,6 +1,7 @@
 //! The requests of a worker, in their order, at a gateway without `renew`. `tests/tests/client_rust.rs` and the shared
 //! scenarios have the tests against real servers.
 
+mod reasons;
 mod renewals;
 
 use std::time::Duration;
@@ -139,6 +140,31 @@ async fn an_ignored_setting_is_an_error() {
     let options = SubscriptionOptions::default().pattern("*").leases(Leases::Stream);
     let failed = server.client.subscription("mail").create(&options).await.expect_err("no echo");
     assert!(failed.message().contains("the setting leases") && failed.may_be_applied(), "{failed}");
+}
+
+#[tokio::test]
+async fn create_with_update_patches_the_named_settings_and_repeats_the_fixed_ones() {
+    let echo = json!({ "id": "mail", "lease_ttl_ms": 5000, "status": "active" });
+    let refusal = || {
+        let bucket = response(200, &[], r#"{"ack":"quorum"}"#);
+        [bucket, error(409, "stream_exists"), error(409, "SUBSCRIPTION_ALREADY_EXISTS")]
+    };
+    let script = refusal().into_iter().chain(refusal()).chain([response(200, &[], &echo.to_string())]);
+    let server = Scripted::start(script).await;
+    let mail = server.client.subscription("mail");
+    let options = SubscriptionOptions::default().pattern("*").lease_ttl(Duration::from_secs(5)).authorization(None);
+
+    let refused = mail.create(&options).await.expect_err("other settings");
+    assert_eq!(refused.code(), Some("SUBSCRIPTION_ALREADY_EXISTS"));
+    assert!(refused.message().contains("update(true)"), "{refused}");
+
+    mail.create(&options.update(true)).await.expect("it is changed");
+    let patch = json!({
+        "lease_ttl_ms": 5000, "webhook": null,
+        "type": "pull-wake", "pattern": "*", "streams": null, "wake_stream": "wakes", "from": null,
+    });
+    assert_eq!(requests(&server).last().map(String::as_str), Some("PATCH "));
+    assert_eq!(bodies(&server).last(), Some(&patch));
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use crate::subscription::api::Api;
 use crate::subscription::claimer::Claimer;
 
 /// A claim of the stream `a` from offset 1 on.
-fn claim(tail: u32, attempt: u32, lease_ttl_ms: u32) -> String {
+pub(super) fn claim(tail: u32, attempt: u32, lease_ttl_ms: u32) -> String {
     let link = json!({
         "path": "a", "acked_offset": "1", "tail_offset": tail.to_string(), "has_pending": true,
         "attempt": attempt, "producer_id": "p",
@@ -22,13 +22,13 @@ fn claim(tail: u32, attempt: u32, lease_ttl_ms: u32) -> String {
 }
 
 /// A lease that needs no renewal.
-const LONG_MS: u32 = 600_000;
+pub(super) const LONG_MS: u32 = 600_000;
 
-fn renewed() -> String {
+pub(super) fn renewed() -> String {
     response(200, &[], r#"{"leases":[{"token":"fresh"}],"next_wake":false}"#)
 }
 
-fn reports(server: &Scripted) -> Vec<Value> {
+pub(super) fn reports(server: &Scripted) -> Vec<Value> {
     bodies(server).iter().filter_map(|body| body["leases"].get(0).cloned()).collect()
 }
 
