@@ -41,6 +41,7 @@ pub(crate) use self::http::delete;
 use self::read::Reader;
 use self::sink::Sink;
 pub use self::terminal::counted;
+pub(crate) use self::terminal::printable;
 use crate::failure::{End, Failure};
 use crate::format::Format;
 use crate::output::Output;

@@ -38,7 +38,7 @@ pub struct SubscriptionArguments {
 enum SubscriptionCommand {
     /// List the subscriptions of a bucket, one per line: id, type, status and description.
     Ls,
-    /// Show a subscription, and how far each of its streams was processed.
+    /// Show a subscription, its failures and dead letters, and how far each of its streams was processed.
     Show {
         /// Id of the subscription.
         id: String,
@@ -110,7 +110,7 @@ async fn dispatch(arguments: &SubscriptionArguments, output: &Output) -> Result<
         SubscriptionCommand::Show { id, pending_only } => {
             let target = format!("{}?pending_only={pending_only}", path(id));
             let found = object(&client.send(&Request::new(Method::GET, target, Repeat::Read)).await?)?;
-            output.result(&show::about(&found), &found);
+            output.result(&show::about(&found, &arguments.server.location()), &found);
         }
         SubscriptionCommand::Create { id, settings } => create(&client, &path(id), settings, output).await?,
         SubscriptionCommand::Update { id, changes } => {

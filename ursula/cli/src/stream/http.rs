@@ -13,11 +13,13 @@ use ursula_common::BucketName;
 use crate::failure::{End, Failure};
 use tls::TlsFlags;
 
+const DEFAULT_URL: &str = "http://127.0.0.1:4437";
+
 /// The flags of commands that use a gateway.
 #[derive(Debug, Args)]
 pub struct ServerFlags {
     /// URL of a gateway or load balancer, or of a bucket there.
-    #[arg(long, global = true, env = "URSULA_URL", default_value = "http://127.0.0.1:4437", value_parser = base_of)]
+    #[arg(long, global = true, env = "URSULA_URL", default_value = DEFAULT_URL, value_parser = base_of)]
     url: String,
     #[command(flatten)]
     tls: TlsFlags,
@@ -61,6 +63,13 @@ impl ServerFlags {
     /// The bucket that the flags name.
     pub fn bucket(&self) -> Option<&str> {
         self.bucket.as_deref()
+    }
+
+    /// The flags with which another command reaches the same bucket. They have no token.
+    pub(crate) fn location(&self) -> Vec<&str> {
+        let url = (self.url != DEFAULT_URL).then_some(["--url", &self.url]);
+        let bucket = self.bucket().map(|bucket| ["--bucket", bucket]);
+        url.into_iter().chain(bucket).flatten().collect()
     }
 
     /// The path below which the bucket has its subscriptions and folds.

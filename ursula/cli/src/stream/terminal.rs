@@ -13,7 +13,7 @@ const CLEAR: &str = "\r\x1b[K";
 
 /// The text on one line, with escapes of JSON for characters that a terminal would obey or that change the direction of writing.
 /// JSON without white space keeps its meaning.
-pub(super) fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for letter in text.chars() {
         if letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {

@@ -4,8 +4,10 @@ use serde_json::Value;
 use ursula_common::clock::SystemClock;
 use ursula_common::{Clock, Millis};
 
+use crate::stream::printable;
+
 /// The fields that `ursula subscription show` prints: their names there, and where they are in a response.
-const SHOWN: [(&str, &str); 23] = [
+const SHOWN: [(&str, &str); 24] = [
     ("id", "/id"),
     ("type", "/type"),
     ("status", "/status"),
@@ -26,6 +28,7 @@ const SHOWN: [(&str, &str); 23] = [
     ("max_attempts", "/dead_letter/max_attempts"),
     ("from", "/from"),
     ("retrying", "/retrying_streams"),
+    ("retry_reason", "/retry_reason"),
     ("replaying", "/replaying"),
     ("omits_idle", "/omits_idle"),
     ("has_backlog", "/has_backlog"),
@@ -37,26 +40,79 @@ pub(super) fn line(found: &Value) -> String {
     fields.join("  ").trim_end().to_owned()
 }
 
-/// All fields, and one line for each stream with the offset up to which it was processed, and its holder.
-pub(super) fn about(found: &Value) -> String {
-    let shown = SHOWN.iter().filter_map(|(name, at)| Some((*name, text(found.pointer(at)?)?)));
-    let mut lines: Vec<String> = shown.map(|(name, value)| format!("{name:<14}{value}")).collect();
-    lines.extend(found["streams"].as_array().into_iter().flatten().filter_map(failing));
-    for stream in found["streams"].as_array().into_iter().flatten() {
-        let fields = ["path", "acked_offset", "holder"].iter().filter_map(|name| text(&stream[name]));
-        lines.push(format!("{:<14}{}", "stream", fields.collect::<Vec<_>>().join("  ")));
+/// All fields, the failures, and one line for each stream with the offset up to which it was processed, and its holder.
+/// `location` has the flags for the command that replays dead letters.
+pub(super) fn about(found: &Value, location: &[&str]) -> String {
+    let streams = || found["streams"].as_array().into_iter().flatten();
+    let mut rows: Vec<Row> = SHOWN.iter().filter_map(|(name, at)| Some((*name, text(found.pointer(at)?)?))).collect();
+
+    if found["dead_letter"].is_object() {
+        rows.extend(dead_letters(found, location));
     }
+
+    for stream in streams() {
+        rows.extend(failing(stream));
+        rows.extend(reason(stream));
+    }
+
+    for stream in streams() {
+        let fields = ["path", "acked_offset", "holder"].iter().filter_map(|name| text(&stream[name]));
+        rows.push(("stream", fields.collect::<Vec<_>>().join("  ")));
+    }
+
+    let lines: Vec<String> = rows.iter().map(|(name, value)| format!("{name:<14}{value}")).collect();
     lines.join("\n")
 }
 
-/// The line for a stream whose next message has failed.
-fn failing(stream: &Value) -> Option<String> {
+/// The name and the value in a line.
+type Row = (&'static str, String);
+
+/// The row of a stream whose next message has failed.
+fn failing(stream: &Value) -> Option<Row> {
     let attempts = stream["attempts"].as_u64()?;
-    let mut line = format!("{:<14}{}  attempts {attempts}", "failing", text(&stream["path"])?);
+    let mut value = format!("{}  attempts {attempts}", text(&stream["path"])?);
     if let Some(at) = stream["retry_at"].as_u64() {
-        line += &format!(", next in {} s", Millis(at).since(SystemClock.now()).as_secs());
+        value += &format!(", next in {} s", Millis(at).since(SystemClock.now()).as_secs());
     }
-    Some(line)
+    Some(("failing", value))
+}
+
+/// The row that follows that of a failure.
+fn reason(failure: &Value) -> Option<Row> {
+    Some(("reason", text(&failure["reason"])?))
+}
+
+/// The rows about the dead letters that were not replayed.
+fn dead_letters(found: &Value, location: &[&str]) -> Vec<Row> {
+    let dead = &found["dead_letters"];
+    let count = dead["count"].as_u64();
+    let value = match (count, dead["is_partial"] == true) {
+        (None, _) => "unknown: the gateway cannot read their stream, or is too old to count".to_owned(),
+        (Some(0), true) => "unknown: the gateway has read only a part of their stream".to_owned(),
+        (Some(count), true) => format!("at least {count}"),
+        (Some(count), false) => count.to_string(),
+    };
+
+    let mut rows = vec![("dead_letters", value)];
+    rows.extend(text(&dead["last"]["stream"]).map(|stream| ("last_dead", stream)));
+    rows.extend(reason(&dead["last"]));
+
+    if count.is_some_and(|count| count > 0) {
+        rows.push(("replay_with", replay_command(&text(&found["id"]).unwrap_or_default(), location)));
+    }
+    rows
+}
+
+fn replay_command(id: &str, location: &[&str]) -> String {
+    let words = if id.starts_with('-') { [location, &["--", id]].concat() } else { [&[id], location].concat() };
+    let words: Vec<String> = words.into_iter().map(shell_word).collect();
+    format!("ursula subscription replay {}", words.join(" "))
+}
+
+/// One word for a POSIX shell.
+fn shell_word(word: &str) -> String {
+    let is_plain = word.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:/".contains(letter));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// The warning for the deletion of a subscription, from its description with the pending streams.
@@ -78,7 +134,7 @@ pub(super) fn dropped_work(found: &Value) -> Option<String> {
 fn text(value: &Value) -> Option<String> {
     match value {
         Value::Null => None,
-        Value::String(text) => Some(text.replace(char::is_control, " ")),
+        Value::String(text) => Some(printable(&text.replace(char::is_control, " "))),
         value => Some(value.to_string()),
     }
 }

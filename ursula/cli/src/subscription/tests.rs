@@ -61,7 +61,7 @@ fn texts_stay_on_their_line() {
         json!({ "id": "mail", "type": "pull-wake", "status": "active", "description": "a\nb", "streams": streams });
     assert_eq!(show::line(&found), "mail  pull-wake  active  a b");
     let lines = ["id            mail", "type          pull-wake", "status        active", "description   a b"];
-    assert_eq!(show::about(&found), [&lines[..], &["stream        a  0_1"]].concat().join("\n"));
+    assert_eq!(show::about(&found, &[]), [&lines[..], &["stream        a  0_1"]].concat().join("\n"));
 }
 
 #[test]
@@ -88,5 +88,42 @@ fn a_deletion_warns_only_of_pending_work() {
 #[test]
 fn failing_streams_come_before_the_list() {
     let found = json!({ "streams": [{ "path": "a" }, { "path": "b", "attempts": 2, "retry_at": 1 }] });
-    assert_eq!(show::about(&found).lines().next(), Some("failing       b  attempts 2, next in 0 s"));
+    assert_eq!(show::about(&found, &[]).lines().next(), Some("failing       b  attempts 2, next in 0 s"));
+}
+
+#[test]
+fn reasons_are_shown_and_cannot_control_the_terminal() {
+    let stream = json!({ "path": "a", "attempts": 2, "reason": "no\n\u{1b}[2J\u{9b}\u{202e}relay" });
+    let found = json!({ "retry_reason": "refused", "streams": [stream] });
+
+    let lines = [
+        "retry_reason  refused",
+        "failing       a  attempts 2",
+        r"reason        no  [2J \u202erelay",
+        "stream        a",
+    ];
+    assert_eq!(show::about(&found, &[]), lines.join("\n"));
+}
+
+#[test]
+fn dead_letters_are_counted_or_called_unknown() {
+    let shown = |id: &str, dead_letters: Value| {
+        let found = json!({ "id": id, "dead_letter": { "stream": "dead" }, "dead_letters": dead_letters });
+        show::about(&found, &["--bucket", "acme"]).lines().skip(2).collect::<Vec<_>>().join("\n")
+    };
+
+    let many = json!({ "count": 17, "is_partial": true, "last": { "stream": "mail/q", "reason": "refused" } });
+    let lines = [
+        "dead_letters  at least 17",
+        "last_dead     mail/q",
+        "reason        refused",
+        "replay_with   ursula subscription replay mail --bucket acme",
+    ];
+    assert_eq!(shown("mail", many), lines.join("\n"));
+    assert!(shown("-a's $(b)", json!({ "count": 1 })).ends_with(r"replay --bucket acme -- '-a'\''s $(b)'"));
+
+    assert_eq!(shown("mail", json!({ "count": 0 })), "dead_letters  0");
+    for unknown in [Value::Null, json!({ "count": 0, "is_partial": true })] {
+        assert!(shown("mail", unknown).starts_with("dead_letters  unknown: "));
+    }
 }
