@@ -60,6 +60,12 @@ export class ApiError extends Error {
  */
 export const hasStatus = (error, ...statuses) => error instanceof ApiError && statuses.includes(error.status)
 
+/** Nothing if the token may not see something, it is gone, or the gateway is older. @param {unknown} error */
+export function ignoreRefusal(error) {
+  if (!hasStatus(error, 400, 401, 403, 404, 410)) throw error
+  return undefined
+}
+
 /** Whether this is a read that the server normally answers at once. @param {Request} request */
 function isQuick({ method = "GET", path, query = {} }) {
   const isSearch = [query["where"], query["contains"]].flat().some(Boolean) && !query["live"] && !("list" in query)

@@ -13,8 +13,8 @@ import { askToFork } from "../stream/fork.js"
 import { heading, relativesOf } from "../stream/head.js"
 import { Inspector } from "../stream/inspector.js"
 import { eventList } from "../stream/list.js"
+import { RetryPanel, TimerPanel } from "../stream/pending.js"
 import { Player } from "../stream/player.js"
-import { TimerPanel } from "../stream/timers.js"
 import { downloadStream } from "../stream/transfer.js"
 import { div, h, onSubmit, render, takesKeys, throttle } from "../ui/dom.js"
 import { filterOf, go, link, streamLink, withTyped } from "../ui/links.js"
@@ -93,6 +93,7 @@ export function streamScreen(context) {
     div("notices"),
   ]
   const timers = new TimerPanel(player)
+  const retries = new RetryPanel(player)
   const chips = div("chips filters")
   const left = h("section", { class: "pane", "aria-label": "Events" }, chips, events.element, run.element)
   const body = div("stream-body", div("stream-tools", tools, bar.element), div("panes", left, inspector.element))
@@ -151,6 +152,7 @@ export function streamScreen(context) {
     reader.update(player.at)
     drawHead()
     timers.draw()
+    retries.draw()
     const notice = player.notice instanceof Error ? failure(player.notice) : !!player.notice && div("callout", String(player.notice))
     render(notices, notice, !!error && failure(error), !!error && status !== "ready" && div("chips", filterChips(filter, linkWith)))
     body.hidden = status !== "ready"
@@ -232,6 +234,7 @@ export function streamScreen(context) {
     log.removeEventListener("change", watchDetails)
     poll(DETAILS_EVERY_MS, signal, readDetails, () => undefined)
     timers.watch(signal)
+    retries.watch(signal)
   }
   document.addEventListener("keydown", onKey, { signal })
   addEventListener("resize", redraw, { signal })
@@ -250,6 +253,6 @@ export function streamScreen(context) {
     },
     stream.stateRequest(player.at, inspector.query.fold),
   ]
-  const element = div("stream", head, timers.element, notices, undo, absent, body)
+  const element = div("stream", head, retries.element, timers.element, notices, undo, absent, body)
   return { element, title: oneLine(name, 80), requests, draw: redraw }
 }

@@ -2,98 +2,94 @@
 
 import { hasStatus } from "../api/server.js"
 import { Stream } from "../api/stream.js"
+import { lastLetters, subscriptionsPath } from "../api/subscriptions.js"
 import { count, duration, number, oneLine, shellWord, size } from "../lib/format.js"
 import { areRelated, bytesAt, later } from "../lib/offsets.js"
-import { poll } from "../lib/tasks.js"
+import { poll, sleep } from "../lib/tasks.js"
+import { attemptsOf, nextAttemptOf, reasonOf } from "../stream/pending.js"
 import { div, h, render, span } from "../ui/dom.js"
 import { link, streamLink } from "../ui/links.js"
 import { badge, codeBlock, emptyState, failure, loading, note, table, userText } from "../ui/parts.js"
 
 /**
  * @typedef {import("../ui/links.js").Context} Context
- * @typedef {object} Subscription
- * @property {string} id
- * @property {string} type
- * @property {string} status
- * @property {number} lease_ttl_ms
- * @property {number} generation
- * @property {number} wakes_without_progress
- * @property {string} [pattern]
- * @property {string} [holder]
- * @property {number} [leased_streams] if each stream has a lease of its own
- * @property {string} [failure]
- * @property {string} [description]
- * @property {{ stream: string, max_attempts: number }} [dead_letter]
- * @property {boolean} [has_backlog] whether streams beyond `streams` may have work
- * @property {number} [retrying_streams] also those that are not listed
- * @property {number} [replaying] dead letters that wait to be handled again
- * @property {Link[]} [streams]
- */
-
-/**
- * @typedef {object} Link
- * @property {string} path
- * @property {string} acked_offset
- * @property {string} [holder]
- * @property {number} [attempts] the failed attempts on its next event
- * @property {number} [retry_at] the end of its pause
+ * @typedef {import("../api/subscriptions.js").Subscription} Subscription
+ * @typedef {import("../api/subscriptions.js").Link} Link
  */
 
 const REFRESH_MS = 3000
+/** A description with thousands of streams has megabytes, so each listed stream delays the next refresh. */
+const PAUSE_PER_STREAM_MS = 2
 /** The lag is measured for so many streams with work. */
 const MEASURED_MAX = 20
+/** So many dead letters are shown. */
+const LETTERS_MAX = 10
 
 /** @param {Context} context @returns {import("../ui/links.js").Screen} */
 export function workersScreen(context) {
   const { server, route, signal } = context
   const { bucket, query } = route
   const after = query.get("after") ?? undefined
-  const path = `${encodeURIComponent(bucket)}/__ds/subscriptions`
-  /** @type {import("../api/server.js").Request[]} */
-  const requests = [{ path, query: { after } }]
+  /** @type {import("../api/server.js").Request} */
+  const listing = { path: subscriptionsPath(bucket), query: { after } }
+  const requests = [listing]
   const content = div("stack", loading())
+  const letters = new LetterTable(context)
+
   const refresh = async () => {
     /** @type {{ subscriptions: Subscription[], next?: string }} */
-    const { subscriptions, next } = await server.json({ path, query: { after } }, signal)
+    const { subscriptions, next } = await server.json(listing, signal)
     const chosen = subscriptions.find(({ id }) => id === query.get("id")) ?? subscriptions[0]
     if (!chosen) return render(content, noWorkers(context))
-    const request = (requests[1] = { path: `${path}/${encodeURIComponent(chosen.id)}`, query: { pending_only: "true" } })
-    const rows = subscriptions.map(({ id, type, pattern, status, holder, leased_streams: leased, generation, description }) => [
-      [
-        h("a", { class: "name", href: link(bucket, "workers", { after, id }) }, userText(id)),
-        h("bdi", { class: "subtitle" }, oneLine(description ?? type, 100)),
-      ],
-      pattern ? h("code", {}, oneLine(pattern, 60)) : span("muted", "by name"),
-      status === "failed" ? badge("bad", "failed") : badge(holder || leased ? "good" : "plain", status),
-      leased ? badge("live", count(leased, "stream")) : holderOf(holder),
-      span("figure", number(generation)),
-    ])
-    const more = next && div("line end", h("a", { class: "button", href: link(bucket, "workers", { after: next }) }, "More"))
-    render(
-      content,
+
+    const rows = subscriptions.map((subscription) => listRow(subscription, link(bucket, "workers", { after, id: subscription.id })))
+    const list = [
       table("Subscriptions", ["Subscription", "Streams", "Status", "Lease", "Wakes"], rows),
-      more,
-      // The server has no description of a subscription whose log is lost.
-      chosen.type === "unknown" ? failure(chosen.failure) : await details(context, await server.json(request, signal)),
-    )
+      next && div("line end", h("a", { class: "button", href: link(bucket, "workers", { after: next }) }, "More")),
+    ]
+
+    const request = { path: subscriptionsPath(bucket, chosen.id), query: { pending_only: "true" } }
+    requests[1] = request
+    // The server has no description of a subscription whose log is lost.
+    if (chosen.type === "unknown") return render(content, list, failure(chosen.failure))
+
+    /** @type {Subscription} */
+    const described = await server.json(request, signal)
+    render(content, list, await details(context, described, letters))
+    await sleep((described.streams?.length ?? 0) * PAUSE_PER_STREAM_MS, signal)
   }
+
   poll(REFRESH_MS, signal, refresh, (error) => render(content, failure(error)))
   return { element: div("page", h("h1", {}, "Workers"), content), title: "Workers", requests: () => requests }
 }
 
-/** @param {Context} context @param {Subscription} subscription */
-async function details(context, subscription) {
+/** @param {Subscription} subscription @param {string} href */
+function listRow(subscription, href) {
+  const { id, type, pattern, status, holder, leased_streams: leased, generation, description } = subscription
+  const state = status === "failed" ? badge("bad", "failed") : badge(holder || leased ? "good" : "plain", status)
+
+  return [
+    [h("a", { class: "name", href }, userText(id)), h("bdi", { class: "subtitle" }, oneLine(description ?? type, 100))],
+    pattern ? h("code", {}, oneLine(pattern, 60)) : span("muted", "by name"),
+    [state, div("muted", reasonOf(subscription.retry_reason))],
+    leased ? badge("live", count(leased, "stream")) : holderOf(holder),
+    span("figure", number(generation)),
+  ]
+}
+
+/** @param {Context} context @param {Subscription} subscription @param {LetterTable} letters */
+async function details(context, subscription, letters) {
   const { id, lease_ttl_ms: leaseMs } = subscription
   return [
     div("", h("h2", {}, userText(id)), div("line meta", facts(subscription, context.server.now()))),
     div("stack", subscription.failure && failure(subscription.failure), await work(context, subscription)),
-    div("stack", h("h2", {}, "Events that fail"), deadLetters(context, subscription)),
+    div("stack", h("h2", {}, "Events that fail"), await letters.build(subscription), deadLetters(context, subscription)),
     div(
       "stack",
       h("h2", {}, "Settings"),
       note("An update changes the leases, the dead-letter stream or the description, and keeps all pending work:"),
       command(context, "update", id, "--lease", String(leaseMs)),
-      note("If your workers create the subscription when they start, give them the new settings too. Otherwise their next start fails."),
+      note("If your workers create the subscription when they start, give them the new settings too, and the option update."),
     ),
   ]
 }
@@ -113,6 +109,7 @@ function facts(subscription, now) {
     lacksWorker && hasDueWork && badge("warn", "work waits for a worker"),
     failing > 0 && badge("warn", count(failing, "failing stream")),
     failing === 0 && stalls > 0 && badge("warn", `${count(stalls, "wake")} without progress`),
+    letterBadge(subscription),
     replaying > 0 && badge("live", `${count(replaying, "dead letter")} to handle again`),
   ]
 }
@@ -120,15 +117,13 @@ function facts(subscription, now) {
 /** The streams with work, beginning with those that fail. @param {Context} context @param {Subscription} subscription */
 async function work(context, subscription) {
   const { streams = [], has_backlog: hasBacklog, retrying_streams: failing = 0, dead_letter: deadLetter } = subscription
-  if (streams.length === 0) {
-    const mayHaveWork = hasBacklog || failing > 0 || subscription.replaying
-    return note(mayHaveWork ? "Streams that are not listed yet may have work." : "Workers have processed every event.")
-  }
+  if (streams.length === 0) return note(withoutWork(subscription))
+
   const shown = streams.toSorted((a, b) => (b.attempts ?? 0) - (a.attempts ?? 0)).slice(0, MEASURED_MAX)
   const shownFailing = shown.filter(({ attempts }) => attempts).length
   const hasHolders = subscription.leased_streams !== undefined && subscription.type === "pull-wake"
   const columns = ["Stream with work", "Lag", "Oldest event has waited"]
-  if (shownFailing > 0) columns.push("Failed attempts", "Next retry")
+  if (shownFailing > 0) columns.push("Failed attempts", "Next retry", "Reason")
   if (hasHolders) columns.push("Lease")
   const rows = []
   for (const stream of shown) {
@@ -143,6 +138,16 @@ async function work(context, subscription) {
     hasBacklog && "The server lists only a part of a backlog, so the total is unknown.",
   ]
   return [table("Streams with work", columns, rows), note(remarks.filter(Boolean).join(" ") || undefined)]
+}
+
+/** What an empty list of streams with work means. @param {Subscription} subscription */
+function withoutWork(subscription) {
+  const { has_backlog: hasBacklog, retrying_streams: failing, replaying, dead_letters: dead } = subscription
+
+  if (hasBacklog || failing || replaying) return "Streams that are not listed yet may have work."
+  if (dead?.count) return "No stream has work, but the dead letters below were not processed."
+  if (isCountUnknown(subscription)) return "No stream has work, but events may have become dead letters."
+  return "Workers have processed every event."
 }
 
 /** @param {Context} context @param {Link} link @returns {Promise<import("../ui/dom.js").Child[]>} */
@@ -165,11 +170,9 @@ async function lagCells({ server, route, signal }, { path, acked_offset: acked }
 }
 
 /** @param {Link} link @param {number | undefined} attemptsMax @param {number} now */
-function retryCells({ attempts, retry_at: retryAt = 0, holder }, attemptsMax, now) {
-  if (!attempts) return ["", ""]
-  const failed = attemptsMax ? `${number(attempts)} of ${number(attemptsMax)}` : number(attempts)
-  const next = retryAt > now ? `in ${duration(retryAt - now)}` : "now"
-  return [badge("warn", failed), span("figure", holder ? "running" : next)]
+function retryCells(link, attemptsMax, now) {
+  if (!link.attempts) return ["", "", ""]
+  return [badge("warn", attemptsOf(link, attemptsMax)), span("figure", nextAttemptOf(link, now)), reasonOf(link.reason)]
 }
 
 /** @param {Context} context @param {Subscription} subscription */
@@ -189,6 +192,61 @@ function deadLetters(context, { id, dead_letter: deadLetter }) {
     ),
     command(context, "replay", id),
   ]
+}
+
+/** Whether a subscription may have dead letters of which its description counts none. @param {Subscription} subscription */
+function isCountUnknown({ dead_letter: deadLetter, dead_letters: dead }) {
+  return !!deadLetter && !dead?.count && (!dead || !!dead.is_partial)
+}
+
+/** @param {Subscription} subscription */
+function letterBadge({ dead_letters: dead }) {
+  return !!dead?.count && badge("bad", `${dead.is_partial ? "at least " : ""}${count(dead.count, "dead letter")}`)
+}
+
+/** Dead letters can be large, so this table reads them again only when the description has changed. */
+class LetterTable {
+  #version = ""
+  /** @type {import("../api/subscriptions.js").Letter[]} */
+  #letters = []
+
+  /** @param {Context} context */
+  constructor(context) {
+    this.context = context
+  }
+
+  /** @param {Subscription} subscription */
+  async build(subscription) {
+    const dead = subscription.dead_letters
+    if (isCountUnknown(subscription)) return [note("The number of dead letters is unknown: the gateway has not read all of their stream.")]
+    if (!dead?.count) return []
+
+    await this.#read(subscription, dead)
+    // The token may not read the dead-letter stream.
+    const letters = this.#letters.length === 0 && dead.last ? [dead.last] : this.#letters
+    const rows = letters.map((letter) => this.#row(letter))
+
+    const rest = dead.count > rows.length && note(`The newest ${number(rows.length)} of ${number(dead.count)} counted.`)
+    return [table("Dead letters", ["Dead letter from", "Reason"], rows), rest]
+  }
+
+  /** @param {Subscription} subscription @param {import("../api/subscriptions.js").DeadLetters} dead */
+  async #read(subscription, dead) {
+    const { server, route, signal } = this.context
+    const version = JSON.stringify([subscription.id, subscription.dead_letter, dead, server.tokenChanges])
+    if (version === this.#version) return
+
+    // A replay takes the oldest letters first, so the counted ones are the newest.
+    const letters = await lastLetters(server, route.bucket, subscription, Math.min(dead.count, LETTERS_MAX), signal)
+    this.#letters = letters.filter(({ isReplayed }) => !isReplayed)
+    this.#version = version
+  }
+
+  /** @param {import("../api/subscriptions.js").Letter} letter */
+  #row({ stream: name, reason, next }) {
+    const href = streamLink({ bucket: this.context.route.bucket, name }, { at: next })
+    return [h("a", { class: "name", href }, userText(name)), reasonOf(reason) || span("muted", "not reported")]
+  }
 }
 
 /** A command for this server and bucket. @param {Context} context @param {string} verb @param {string} id @param {string[]} flags */

@@ -1,7 +1,7 @@
 // The header of a stream: its name, its facts, and links to the streams that belong to it.
 
 import { listRequest, listStreams } from "../api/bucket.js"
-import { hasStatus } from "../api/server.js"
+import { ignoreRefusal } from "../api/server.js"
 import { Stream, streamAt } from "../api/stream.js"
 import { count, cut, oneLine, size, visible } from "../lib/format.js"
 import { condition, fields, plain, stringOf } from "../lib/json.js"
@@ -81,15 +81,14 @@ export async function relativesOf({ server, bucket, name }, attributes, format, 
   const links = []
   const [conversation, prefix] = [stringOf(all.get("conversation")), name.slice(0, -id.length)]
   if (format === "otel" && conversation) links.push(["Whole conversation", link(bucket, "conversation", { id: conversation, prefix })])
-  const ignore = (/** @type {unknown} */ error) => (hasStatus(error, 400, 401, 403, 404, 410) ? undefined : Promise.reject(error))
   for (const [label, parent] of Object.entries(parents)) {
-    const exists = parent && (await (async () => new Stream(server, bucket, parent).describe(signal))().catch(ignore))
+    const exists = parent && (await (async () => new Stream(server, bucket, parent).describe(signal))().catch(ignoreRefusal))
     if (exists) links.push([label, streamLink({ bucket, name: parent })])
   }
   for (const [noun, query] of Object.entries(lists)) {
     if (!query) continue
     const request = { ...listRequest(bucket, { ...query, order: "name", limit: COUNTED_MAX }), isOptional: true }
-    const { streams = [], next } = (await listStreams(server, request, signal).catch(ignore)) ?? {}
+    const { streams = [], next } = (await listStreams(server, request, signal).catch(ignoreRefusal)) ?? {}
     const href = link(bucket, "", { prefix: query.prefix, attribute: query.where })
     if (streams.length > 0) links.push([`${next ? "at least " : ""}${count(streams.length, noun)}`, href])
   }

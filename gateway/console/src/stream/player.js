@@ -4,6 +4,8 @@
 
 import { ApiError, hasStatus } from "../api/server.js"
 import { isFiltering } from "../api/stream.js"
+import { letterOf, retriesOf, subscriptionsNear } from "../api/subscriptions.js"
+import { count, oneLine } from "../lib/format.js"
 import { areRelated, bytesAt, isOffset, offsetAt } from "../lib/offsets.js"
 import { Latest, detach, sleep } from "../lib/tasks.js"
 import { stateAt } from "../run/formats.js"
@@ -259,7 +261,13 @@ export class Player extends EventTarget {
       const causes = causesIn(items)
       const failed = [...items.slice(index), ...(isWhole ? items : [])].find((one) => causes.has(one))
       if (failed) return this.selectItem(failed, true)
-      if (items.length > 0 && isWhole) return this.hasFailed ? this.#showLastWork(items) : this.tell("Nothing in this run has failed.")
+
+      if (items.length > 0 && isWhole) {
+        const ofWorkers = await this.#workerFailure(log.info.tail, signal)
+        if (this.hasFailed && !ofWorkers) return this.#showLastWork(items)
+        return this.tell(ofWorkers ?? "No event of this run reports an error.")
+      }
+
       for (const [start, until] of [[from], [log.info.start, from]]) {
         const found = await this.#firstError(start, until, signal)
         if (found) {
@@ -267,8 +275,22 @@ export class Player extends EventTarget {
           return this.#reveal(found.next, found)
         }
       }
-      this.notice = "No event of this stream reports an error."
+      this.notice = (await this.#workerFailure(log.info.tail, signal)) ?? "No event of this stream reports an error."
     })
+  }
+
+  /** A sentence about a handler's failure, which leaves no event in the stream. @param {string} tail @param {AbortSignal} signal */
+  async #workerFailure(tail, signal) {
+    /** @param {string} id @param {{ attempts?: number, reason?: string | undefined }} failure @param {string} outcome */
+    const sentence = (id, { attempts = 0, reason }, outcome) =>
+      oneLine(`After ${count(attempts, "failed attempt")} by workers of ${id}, an event ${outcome}${reason ? `: ${reason}` : "."}`, 700)
+
+    const subscriptions = await subscriptionsNear(this.stream, signal)
+    const [retry] = await retriesOf(this.stream, subscriptions, signal)
+    if (retry) return sentence(retry.subscription.id, retry.link, "is being retried")
+
+    const dead = await letterOf(this.stream, tail, subscriptions, signal)
+    return dead && sentence(dead.subscription.id, dead.letter, "became a dead letter")
   }
 
   /** For a run that has failed only by its attributes, as after the death of its process. @param {Item[]} items */

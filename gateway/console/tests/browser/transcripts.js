@@ -84,7 +84,7 @@ export function transcriptTests(stage) {
       }
       await tab.button("Next error").click()
       if (expected.at(-1).failed > 0) await page.locator(".turn.failed.current").waitFor()
-      else await tab.sees("Nothing in this run has failed")
+      else await tab.sees("No event of this run reports an error")
     }
   })
 

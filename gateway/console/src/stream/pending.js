@@ -1,17 +1,26 @@
-// The pending timers of a stream in plain words. Changes of timers cause no event, so they are polled.
+// What a stream waits for, in plain words: its timers, and the retries of workers. Their changes cause no event, so they are polled.
 
 import { hasStatus } from "../api/server.js"
-import { dateTime, lasted, oneLine } from "../lib/format.js"
+import { retriesOf, subscriptionsNear } from "../api/subscriptions.js"
+import { dateTime, duration, lasted, number, oneLine } from "../lib/format.js"
 import { members } from "../lib/json.js"
-import { poll } from "../lib/tasks.js"
+import { poll, sleep } from "../lib/tasks.js"
 import { div, h, render, span } from "../ui/dom.js"
+import { link } from "../ui/links.js"
 import { icon, note, userText } from "../ui/parts.js"
 
-/** @typedef {import("../api/stream.js").Timer} Timer */
+/**
+ * @typedef {import("../api/stream.js").Timer} Timer
+ * @typedef {import("../api/subscriptions.js").Link} Link
+ */
 
-const READ_EVERY_MS = 2000
+const TIMERS_EVERY_MS = 2000
+const RETRIES_EVERY_MS = 3000
+/** The further pause while the page sees no subscription. */
+const WITHOUT_WORKERS_MS = 27_000
 const SECOND_MS = 1000
 const VALUE_LENGTH_MAX = 80
+const REASON_LENGTH_MAX = 256
 /** The idle timer that our libraries renew while a writer lives. */
 const LIVENESS_ID = "alive"
 
@@ -36,7 +45,7 @@ export class TimerPanel {
       if (hasStatus(error, 400, 401, 403, 404, 410)) this.#list = undefined
       this.#isStale = true
     }
-    poll(READ_EVERY_MS, signal, () => this.#read(signal), onError)
+    poll(TIMERS_EVERY_MS, signal, () => this.#read(signal), onError)
     poll(SECOND_MS, signal, async () => this.draw(), reportError)
   }
 
@@ -128,3 +137,72 @@ function sentence(opening, parts) {
   const words = parts.flatMap((part, index) => [index === last ? " and " : ", ", part])
   return parts.length > 0 ? [opening, ...words.slice(1), "."] : []
 }
+
+export class RetryPanel {
+  element = h("section", { class: "retries", "aria-label": "Failures of workers", tabindex: 0 })
+  /** @type {import("../api/subscriptions.js").Retry[]} */
+  #retries = []
+  #isStale = false
+
+  /** @param {import("./player.js").Player} player */
+  constructor(player) {
+    this.player = player
+    player.log.addEventListener("replaced", () => (this.#retries = []))
+  }
+
+  /** @param {AbortSignal} signal */
+  watch(signal) {
+    const onError = () => {
+      this.#isStale = true
+      this.draw()
+    }
+    poll(RETRIES_EVERY_MS, signal, () => this.#read(signal), onError)
+  }
+
+  /** @param {AbortSignal} signal */
+  async #read(signal) {
+    const { stream } = this.player
+    const subscriptions = await subscriptionsNear(stream, signal)
+    this.#retries = await retriesOf(stream, subscriptions, signal)
+    this.#isStale = false
+    this.draw()
+
+    if (subscriptions.length === 0) await sleep(WITHOUT_WORKERS_MS, signal)
+  }
+
+  draw() {
+    const { log, stream } = this.player
+    const retries = log.status === "ready" ? this.#retries : []
+
+    render(
+      this.element,
+      this.#isStale && retries.length > 0 && note("The subscriptions cannot be read. This was their last state:"),
+      retries.map((retry) => retryLine(retry, stream)),
+    )
+  }
+}
+
+/** @param {import("../api/subscriptions.js").Retry} retry @param {import("../api/stream.js").Stream} stream */
+function retryLine({ subscription, link: failing }, { server, bucket }) {
+  const { id, dead_letter: deadLetter } = subscription
+  const workers = h("a", { href: link(bucket, "workers", { id }) }, userText(oneLine(id, 40)))
+  const attempts = attemptsOf(failing, deadLetter?.max_attempts)
+  const next = nextAttemptOf(failing, server.now())
+
+  const facts = h("p", {}, "Workers of ", workers, ` fail on an event. Failed attempts: ${attempts}. Next attempt: ${next}.`)
+  return div("callout warn", icon("alert"), div("", facts, reasonOf(failing.reason)))
+}
+
+/** @param {Link} failing @param {number | undefined} attemptsMax */
+export function attemptsOf({ attempts = 0 }, attemptsMax) {
+  return attemptsMax ? `${number(attempts)} of ${number(attemptsMax)}` : number(attempts)
+}
+
+/** @param {Link} failing @param {number} now */
+export function nextAttemptOf({ retry_at: retryAt = 0, holder }, now) {
+  if (holder) return "running"
+  return retryAt > now ? `in ${duration(retryAt - now)}` : "now"
+}
+
+/** The text of a worker. @param {string | undefined} reason */
+export const reasonOf = (reason) => reason && h("bdi", { class: "failure-reason" }, oneLine(reason, REASON_LENGTH_MAX))

@@ -1,0 +1,120 @@
+// Reads subscriptions and their dead letters, and finds the failures of workers on one stream.
+
+import { condition, fields, stringOf } from "../lib/json.js"
+import { areRelated } from "../lib/offsets.js"
+import { ignoreRefusal } from "./server.js"
+import { Stream, recordsIn } from "./stream.js"
+
+/**
+ * @typedef {object} Subscription
+ * @property {string} id
+ * @property {string} type
+ * @property {string} status
+ * @property {number} lease_ttl_ms
+ * @property {number} generation
+ * @property {number} wakes_without_progress
+ * @property {string} [pattern]
+ * @property {string} [holder]
+ * @property {number} [leased_streams] if each stream has a lease of its own
+ * @property {string} [failure]
+ * @property {string} [description]
+ * @property {{ stream: string, max_attempts: number }} [dead_letter]
+ * @property {DeadLetters} [dead_letters] absent if their number is unknown, and in a list
+ * @property {boolean} [has_backlog] whether streams beyond `streams` may have work
+ * @property {number} [retrying_streams] also those that are not listed
+ * @property {string} [retry_reason] of the stream with the most attempts
+ * @property {number} [replaying] dead letters that wait to be handled again
+ * @property {Link[]} [streams]
+ *
+ * @typedef {object} Link
+ * @property {string} path
+ * @property {string} acked_offset
+ * @property {string} [holder]
+ * @property {number} [attempts] the failed attempts on its next event
+ * @property {number} [retry_at] the end of its pause
+ * @property {string} [reason] why the last attempt has failed
+ *
+ * @typedef {object} DeadLetters Those that were not replayed.
+ * @property {number} count
+ * @property {boolean} [is_partial] whether there may be more
+ * @property {{ stream: string, reason?: string }} [last]
+ *
+ * @typedef {{ stream: string, reason?: string | undefined, next?: string | undefined, attempts?: number, isReplayed?: boolean }} Letter
+ * @typedef {{ subscription: Subscription, link: Link }} Retry
+ * @typedef {import("./server.js").Server} Server
+ */
+
+/** The page of a stream asks at most so many subscriptions about it. */
+const ASKED_MAX = 8
+/** The page of a stream neither waits for these requests nor asks for a token. */
+const OPTIONAL = { isOptional: true, isRepeatable: false }
+
+/** @param {string} bucket @param {string} [id] */
+export const subscriptionsPath = (bucket, id) => `${encodeURIComponent(bucket)}/__ds/subscriptions${id ? `/${encodeURIComponent(id)}` : ""}`
+
+/**
+ * The subscriptions that the token can see, beginning with those whose patterns may match a stream. Others can link it by name.
+ * @param {Stream} stream @param {AbortSignal} signal
+ */
+export async function subscriptionsNear({ server, bucket, name }, signal) {
+  const page = await server.json({ path: subscriptionsPath(bucket), ...OPTIONAL }, signal).catch(ignoreRefusal)
+  /** @type {Subscription[]} */
+  const subscriptions = page?.subscriptions ?? []
+
+  /** @param {Subscription} subscription */
+  const rank = ({ pattern }) => Number(!pattern || !name.startsWith(pattern.replace(/[*%].*/, "")))
+  return subscriptions.toSorted((a, b) => rank(a) - rank(b))
+}
+
+/** Where the next event of a stream fails. @param {Stream} stream @param {Subscription[]} subscriptions @param {AbortSignal} signal */
+export async function retriesOf({ server, bucket, name }, subscriptions, signal) {
+  /** @type {Retry[]} */
+  const retries = []
+
+  for (const { id } of subscriptions.filter((one) => one.retrying_streams).slice(0, ASKED_MAX)) {
+    const request = { path: subscriptionsPath(bucket, id), query: { stream: name }, ...OPTIONAL }
+    /** @type {Subscription | undefined} */
+    const subscription = await server.json(request, signal).catch(ignoreRefusal)
+    const link = subscription?.streams?.find(({ path, attempts }) => path === name && attempts)
+    if (subscription && link) retries.push({ subscription, link })
+  }
+  return retries
+}
+
+/**
+ * A dead letter of a stream, whether it was replayed or not.
+ * @param {Stream} stream @param {string} tail @param {Subscription[]} subscriptions @param {AbortSignal} signal
+ */
+export async function letterOf({ server, bucket, name }, tail, subscriptions, signal) {
+  for (const subscription of subscriptions.filter((one) => one.dead_letter).slice(0, ASKED_MAX)) {
+    const [letter] = await lastLetters(server, bucket, subscription, 1, signal, name)
+    // An earlier stream may have had the name.
+    if (letter?.next && areRelated(letter.next, tail)) return { subscription, letter }
+  }
+  return undefined
+}
+
+/**
+ * The last dead letters of a subscription, or of one of its streams, beginning with the newest. None if they cannot be read.
+ * @param {Server} server @param {string} bucket @param {Subscription} subscription
+ * @param {number} count @param {AbortSignal} signal @param {string} [name]
+ * @returns {Promise<Letter[]>}
+ */
+export async function lastLetters(server, bucket, { id, dead_letter: deadLetter }, count, signal, name) {
+  if (!deadLetter) return []
+
+  const where = [condition(["subscription_id"], JSON.stringify(id))]
+  if (name) where.push(condition(["stream"], JSON.stringify(name)))
+  const query = { format: "records", last: count, where }
+  const { path } = new Stream(server, bucket, deadLetter.stream)
+  const reply = await server.send({ path, query, isOptional: true }, signal).catch(ignoreRefusal)
+
+  const letters = recordsIn(reply?.text ?? "").map((record) => fields(record.get("data")))
+  return letters.toReversed().map((letter) => ({
+    stream: stringOf(letter.get("stream")) ?? "",
+    reason: stringOf(letter.get("reason")),
+    next: stringOf(letter.get("next")),
+    attempts: Number(letter.get("attempts")),
+    isReplayed: letter.get("replayed") === "true",
+  }))
+}
