@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from uuid import uuid4
 
-from ursula_client import NotFoundError, Retry, UnsupportedError, UrsulaError
+from ursula_client import DeadLetters, NotFoundError, Retry, UnsupportedError, UrsulaError
 
 from .support import ServerTest, refusal
 
@@ -105,3 +105,20 @@ class Settings(ServerTest):
         proxy.script({"method": "PUT", "path": "/subscriptions/", "fault": "status", "status": 201, "body": {"id": "a"}})
         jobs = self.connect(proxy.url).subscription(self.jobs.name)
         self.assertRaisesRegex(UnsupportedError, "leases", jobs.create, pattern="a/*", leases="stream")
+
+    def test_a_description_has_reasons_and_counts_dead_letters(self) -> None:
+        source = self.stream()
+        self.jobs.create(streams=[source.name], dead_letter=self.name(), max_attempts=2)
+        self.assertEqual(self.jobs.info().dead_letters, DeadLetters(0, False, None, None))
+        source.append("dies")
+        source.append("waits")
+
+        self.jobs.work(lambda event: Retry(after=0 if event.data == "dies" else 3600, reason=event.data), until_idle=True)
+
+        info = self.jobs.info()
+        self.assertEqual((info.retry_reason, info.streams[0].reason), ("waits", "waits"))
+        self.assertEqual(info.dead_letters, DeadLetters(1, False, source.name, "dies"))
+
+    def test_dead_letters_that_were_not_counted_are_unknown(self) -> None:
+        self.jobs.create(pattern="a/*")
+        self.assertIsNone(self.jobs.info().dead_letters)

@@ -24,7 +24,7 @@ from .filters import Filter
 from .finding import Folder
 from .settings import BucketOptions, StreamOptions
 from .state import MISSING, Change
-from .subscriptions import LinkedStream, SubscriptionInfo, SubscriptionOptions
+from .subscriptions import DeadLetters, LinkedStream, SubscriptionInfo, SubscriptionOptions
 from .sync import State, Stream, Subscription, Ursula, Writer
 from .timers import Timer, TimerOptions, Timers
 from .work.event import AsyncWorkEvent, WorkEvent
@@ -44,6 +44,7 @@ __all__ = [
     "Change",
     "ClosedError",
     "ConflictError",
+    "DeadLetters",
     "DeletedStream",
     "Erasure",
     "Event",

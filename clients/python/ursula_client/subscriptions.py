@@ -55,6 +55,20 @@ class LinkedStream:
     attempts: int
     """How often its next event has failed."""
     retry_at: datetime | None
+    reason: str | None = None
+    """Why the last attempt has failed."""
+
+
+@dataclass(slots=True)
+class DeadLetters:
+    """The dead letters of a subscription that were not replayed."""
+
+    count: int
+    is_partial: bool
+    """Whether there may be more than were counted."""
+    last_stream: str | None
+    """The stream of the newest one."""
+    last_reason: str | None
 
 
 @dataclass(slots=True)
@@ -83,6 +97,10 @@ class SubscriptionInfo:
     leased_streams: int
     retrying_streams: int
     replaying: int
+    retry_reason: str | None = None
+    """The reason of the stream with the most attempts."""
+    dead_letters: DeadLetters | None = None
+    """None if the gateway has not counted them."""
 
 
 def fields_of(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -268,9 +286,16 @@ def info_of(answer: Answer) -> SubscriptionInfo:
             leased_streams=described.get("leased_streams", 0),
             retrying_streams=described.get("retrying_streams", 0),
             replaying=described.get("replaying", 0),
+            retry_reason=described.get("retry_reason"),
+            dead_letters=dead_letters_of(described["dead_letters"]) if "dead_letters" in described else None,
         )
+
+
+def dead_letters_of(counted: Mapping[str, Any]) -> DeadLetters:
+    last = counted.get("last", {})
+    return DeadLetters(counted["count"], counted.get("is_partial", False), last.get("stream"), last.get("reason"))
 
 
 def linked_stream(link: Mapping[str, Any]) -> LinkedStream:
     retry_at = datetime.fromtimestamp(link["retry_at"] / 1000, timezone.utc) if "retry_at" in link else None
-    return LinkedStream(link["path"], link["acked_offset"], link.get("holder"), link.get("attempts", 0), retry_at)
+    return LinkedStream(link["path"], link["acked_offset"], link.get("holder"), link.get("attempts", 0), retry_at, link.get("reason"))

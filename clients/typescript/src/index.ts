@@ -18,7 +18,13 @@ export type { Change, Fold, State, StateOptions } from "./state.js"
 export type { CreateOptions, PublishOptions, RequestOptions, SnapshotOptions, Stream } from "./stream.js"
 export type { Subscription } from "./subscription.js"
 export type { PendingTimer, Timer, TimerEffects, TimerList, TimerOptions } from "./timers.js"
-export type { PendingStream, SubscriptionChanges, SubscriptionInfo, SubscriptionOptions } from "./workers/settings.js"
+export type {
+  DeadLetters,
+  PendingStream,
+  SubscriptionChanges,
+  SubscriptionInfo,
+  SubscriptionOptions,
+} from "./workers/settings.js"
 export type { Handler, LeasedHandler, LeasedTask, Task, Where } from "./workers/task.js"
 export type { WorkOptions } from "./workers/worker.js"
 export type { Writer, WriterOptions } from "./writer.js"

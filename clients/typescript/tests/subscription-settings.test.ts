@@ -46,4 +46,19 @@ suite("settings of subscriptions", () => {
     await assert.rejects(fixed.create({ ...changes, ...both, from: "start" }), /from cannot be changed/)
     assert.equal((await fixed.info()).leaseTtlMs, 30_000)
   })
+
+  test("a description has reasons and counts dead letters", async () => {
+    const mail = u.subscription<string>("mail")
+    await mail.create({ pattern: "mail/*" })
+    assert.equal((await mail.info()).deadLetters, undefined)
+
+    await mail.update({ deadLetter: "failed", maxAttempts: 2 })
+    await u.stream<string>("mail/1").appendMany(["dies", "waits"])
+    const retry = (reason: string) => new Retry({ afterMs: reason === "dies" ? 0 : HOUR_MS, reason })
+    await mail.work(({ data }) => retry(data), { untilIdle: true })
+
+    const { retryReason, pending, deadLetters } = await mail.info()
+    assert.deepEqual([retryReason, pending[0]?.reason], ["waits", "waits"])
+    assert.deepEqual(deadLetters, { count: 1, isPartial: false, last: { stream: "mail/1", reason: "dies" } })
+  })
 })

@@ -59,6 +59,19 @@ export interface SubscriptionInfo {
   retryingStreams: number
   /** The number of dead letters that wait to be handled again. */
   replaying: number
+  /** The reason of the stream with the most attempts. */
+  retryReason?: string | undefined
+  /** Absent if the gateway has not counted them. */
+  deadLetters?: DeadLetters | undefined
+}
+
+/** The dead letters of a subscription that were not replayed. */
+export interface DeadLetters {
+  count: number
+  /** Whether there may be more than were counted. */
+  isPartial: boolean
+  /** The newest one. */
+  last: { stream: string; reason?: string } | undefined
 }
 
 export interface PendingStream {
@@ -70,6 +83,8 @@ export interface PendingStream {
   attempts: number
   /** The end of its pause. */
   retryAt: Date | undefined
+  /** Why the last attempt has failed. */
+  reason?: string | undefined
 }
 
 const ECHOED = ["leases", "leaseTtlMs", "deadLetter", "maxAttempts", "description", "from"] as const
@@ -146,7 +161,10 @@ export function infoOf(json: any): SubscriptionInfo {
     holder: link.holder ?? json.holder,
     attempts: link.attempts ?? 0,
     retryAt: link.retry_at === undefined ? undefined : new Date(link.retry_at),
+    reason: link.reason,
   })
+  const dead = json.dead_letters
+
   return {
     id: json.id,
     type: json.type,
@@ -165,5 +183,7 @@ export function infoOf(json: any): SubscriptionInfo {
     hasBacklog: json.has_backlog ?? false,
     retryingStreams: json.retrying_streams ?? 0,
     replaying: json.replaying ?? 0,
+    retryReason: json.retry_reason,
+    deadLetters: dead && { count: dead.count, isPartial: dead.is_partial ?? false, last: dead.last },
   }
 }
