@@ -11,6 +11,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -45,8 +46,12 @@ def client_options(options: Fields) -> Fields:
     return found
 
 
-def work_options(options: Fields) -> Fields:
-    return {name: options[name] for name in ("worker", "concurrency", "until_idle", "retry", "where") if name in options}
+def work_options(options: Fields, handler: Callable[..., object]) -> Fields:
+    names = ("worker", "concurrency", "until_idle", "retry", "where", "interrupt")
+    found = {name: options[name] for name in names if name in options}
+    if "interrupt" in options:
+        found["on_interrupt"] = partial(handler, is_on_interrupt=True)
+    return found
 
 
 def settings_of(options: Fields) -> Fields:
@@ -78,14 +83,14 @@ def dispatch(command: Fields, stops: dict[str, Callable[[], object]]) -> None:
 
 
 @contextmanager
-def handling(event: WorkEvent | AsyncWorkEvent, inbox: Callable[[Fields], None]) -> Iterator[int]:
+def handling(event: WorkEvent | AsyncWorkEvent, inbox: Callable[[Fields], None], is_on_interrupt: bool) -> Iterator[int]:
     id = next(ids)
     inboxes[id] = inbox
     try:
         attempt: Fields = {"attempt": event.attempt}
     except UnsupportedError as error:
         attempt = {"attempt_error": str(error)}
-    report("start", id=id, stream=event.stream, data=event.data, after_trim=event.after_trim, **attempt)
+    report("start", id=id, stream=event.stream, data=event.data, after_trim=event.after_trim, is_on_interrupt=is_on_interrupt, **attempt)
     try:
         yield id
     finally:
@@ -102,11 +107,12 @@ def writing(id: int) -> Iterator[None]:
         report("wrote", id=id)
 
 
-def end_handler(command: Fields) -> None:
+def end_handler(command: Fields) -> object:
     if command["do"] == "fail":
         raise RuntimeError(command.get("message", "scenario failure"))
     if command["do"] == "retry":
         raise Retry(after=command["after_ms"] / 1000, reason=command.get("reason"))
+    return command.get("result")
 
 
 def commands_of(inbox: queue.Queue[Fields], event: WorkEvent, id: int) -> Iterator[Fields]:
@@ -144,27 +150,48 @@ async def change_in_task(event: AsyncWorkEvent, command: Fields) -> None:
         await event.writer(command["target"]).append(command["data"])
 
 
-def handle_in_thread(event: WorkEvent) -> None:
-    inbox: queue.Queue[Fields] = queue.Queue()
-    with handling(event, inbox.put) as id:
-        commands = commands_of(inbox, event, id)
-        while (command := next(commands))["do"] not in ENDS:
-            with writing(id):
+def obey_in_thread(event: WorkEvent, id: int, commands: Iterator[Fields]) -> object:
+    def act() -> object:
+        report("acting", id=id)
+        return obey_in_thread(event, id, commands)
+
+    while (command := next(commands))["do"] not in ENDS:
+        with writing(id):
+            if command["do"] == "step":
+                report("stepped", id=id, result=event.step(command["name"], act))
+            else:
                 change_in_thread(event, command)
-        end_handler(command)
+    return end_handler(command)
 
 
-async def handle_in_task(event: AsyncWorkEvent) -> None:
+async def obey_in_task(event: AsyncWorkEvent, id: int, inbox: asyncio.Queue[Fields]) -> object:
+    async def act() -> object:
+        report("acting", id=id)
+        return await obey_in_task(event, id, inbox)
+
+    while (command := await inbox.get())["do"] not in ENDS:
+        with writing(id):
+            if command["do"] == "step":
+                report("stepped", id=id, result=await event.step(command["name"], act))
+            else:
+                await change_in_task(event, command)
+    return end_handler(command)
+
+
+def handle_in_thread(event: WorkEvent, is_on_interrupt: bool = False) -> None:
+    inbox: queue.Queue[Fields] = queue.Queue()
+    with handling(event, inbox.put, is_on_interrupt) as id:
+        obey_in_thread(event, id, commands_of(inbox, event, id))
+
+
+async def handle_in_task(event: AsyncWorkEvent, is_on_interrupt: bool = False) -> None:
     inbox: asyncio.Queue[Fields] = asyncio.Queue()
-    with handling(event, inbox.put_nowait) as id:
+    with handling(event, inbox.put_nowait, is_on_interrupt) as id:
         try:
-            while (command := await inbox.get())["do"] not in ENDS:
-                with writing(id):
-                    await change_in_task(event, command)
+            await obey_in_task(event, id, inbox)
         except asyncio.CancelledError:
             report("lost", id=id)
             raise
-        end_handler(command)
 
 
 def run_threads(options: Fields) -> object:
@@ -174,7 +201,7 @@ def run_threads(options: Fields) -> object:
             return getattr(subscription, options["call"])(**settings_of(options))
         stop = threading.Event()
         read_commands(lambda command: dispatch(command, {"stop": stop.set}))
-        subscription.work(handle_in_thread, stop=stop, **work_options(options))
+        subscription.work(handle_in_thread, stop=stop, **work_options(options, handle_in_thread))
         return None
 
 
@@ -184,7 +211,7 @@ async def run_asyncio(options: Fields) -> object:
         if "call" in options:
             return await getattr(subscription, options["call"])(**settings_of(options))
         stop = asyncio.Event()
-        working = asyncio.create_task(subscription.work(handle_in_task, stop=stop, **work_options(options)))
+        working = asyncio.create_task(subscription.work(handle_in_task, stop=stop, **work_options(options, handle_in_task)))
         stops: dict[str, Callable[[], object]] = {"stop": stop.set, "cancel": working.cancel}
         read_commands(lambda command: working.get_loop().call_soon_threadsafe(dispatch, command, stops))
         await asyncio.wait({working})

@@ -33,7 +33,7 @@ from .tokens import Token
 from .work import tasks
 from .work.event import AsyncWorkEvent
 from .work.job import Source
-from .work.options import Flag, Options, Selector, checked_selector
+from .work.options import Flag, Options, Selector, checked_interrupt, checked_selector
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -370,6 +370,8 @@ class AsyncSubscription:
         retry: bool = False,
         where: Selector = None,
         stop: Flag | None = None,
+        interrupt: Mapping[str, Any] | None = None,
+        on_interrupt: Callable[[AsyncWorkEvent], Any] | None = None,
     ) -> None:
         """Calls `handler` for each new message of the linked streams, in the order of each stream.
 
@@ -385,10 +387,20 @@ class AsyncSubscription:
             retry: an exception of the handler or an outage of the server is logged, and does not end the worker.
             where: selects the messages for the handler: a function of the event, or fields that the data must have.
             stop: a `threading.Event` or an `asyncio.Event`. Once it is set, the worker ends after its current messages.
+            interrupt: fields of a message that cancels the handlers of all earlier messages of its stream. Those are then done.
+            on_interrupt: takes the event of an interrupted handler after that has ended, for example to write the end of a turn.
         """
-        where = checked_selector(where, self._client._shared.encoder)
+        encoder = self._client._shared.encoder
         options = Options(
-            handler=handler, worker=worker, until_idle=until_idle, concurrency=concurrency, retry=retry, where=where, stop=stop
+            handler=handler,
+            worker=worker,
+            until_idle=until_idle,
+            concurrency=concurrency,
+            retry=retry,
+            where=checked_selector(where, encoder),
+            stop=stop,
+            interrupt=checked_interrupt(interrupt, encoder),
+            on_interrupt=on_interrupt,
         )
         await tasks.work(self._source(), options)
 

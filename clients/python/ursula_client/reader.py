@@ -49,6 +49,11 @@ class Reader:
         """The offset of the last snapshot that replaced trimmed events."""
         self._attempts = Attempts(session)
 
+    @property
+    def position(self) -> str:
+        """Where the next read continues."""
+        return self._position
+
     async def read(self, end: str | None, limit: int | None, is_live: bool = False) -> AsyncGenerator[list[Event], None]:
         """The events up to an offset or the tail, in parts. If it is live, up to the end of a closed stream."""
         end = await self._comparable(end, self._position)

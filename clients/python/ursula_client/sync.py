@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Mapping
 from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, overload
@@ -26,7 +26,7 @@ from .sync_stream import Stream, Writer
 from .tokens import Token
 from .work import threads
 from .work.event import WorkEvent
-from .work.options import Flag, Options, Selector, checked_selector
+from .work.options import Flag, Options, Selector, checked_interrupt, checked_selector
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -297,6 +297,8 @@ class Subscription:
         retry: bool = False,
         where: Selector = None,
         stop: Flag | None = None,
+        interrupt: Mapping[str, Any] | None = None,
+        on_interrupt: Callable[[WorkEvent], Any] | None = None,
     ) -> None:
         """Calls `handler` for each new message of the linked streams, in the order of each stream.
 
@@ -312,9 +314,19 @@ class Subscription:
             retry: an exception of the handler or an outage of the server is logged, and does not end the worker.
             where: selects the messages for the handler: a function of the event, or fields that the data must have.
             stop: a `threading.Event` or an `asyncio.Event`. Once it is set, the worker ends after its current messages.
+            interrupt: fields of a message that cancels the handlers of all earlier messages of its stream. Those are then done.
+            on_interrupt: takes the event of an interrupted handler after that has ended, for example to write the end of a turn.
         """
-        where = checked_selector(where, self._subscription._client._shared.encoder)
+        encoder = self._subscription._client._shared.encoder
         options = Options(
-            handler=handler, worker=worker, until_idle=until_idle, concurrency=concurrency, retry=retry, where=where, stop=stop
+            handler=handler,
+            worker=worker,
+            until_idle=until_idle,
+            concurrency=concurrency,
+            retry=retry,
+            where=checked_selector(where, encoder),
+            stop=stop,
+            interrupt=checked_interrupt(interrupt, encoder),
+            on_interrupt=on_interrupt,
         )
         threads.work(self._subscription._source(), options)

@@ -37,9 +37,13 @@ class Call:
     after_trim: bool = False
     attempt: int | None = None
     attempt_error: str | None = None
+    is_on_interrupt: bool = False
     is_lost: bool = False
     is_answered: bool = False
     write_errors: list[str | None] = field(default_factory=list)
+    actions: int = 0
+    """How many actions of steps have begun."""
+    results: list[Any] = field(default_factory=list)
 
     def succeed(self) -> None:
         self.end("succeed")
@@ -62,6 +66,17 @@ class Call:
 
     async def cancel_timer(self, timer: str) -> str | None:
         return await self.change("cancel_timer", timer=timer)
+
+    async def begin_step(self, name: str) -> bool:
+        """Returns whether its action runs. That takes the commands up to `end_step`."""
+        actions = self.actions
+        ends = len(self.write_errors)
+        self.worker.send("step", id=self.id, name=name)
+        await self.worker.until(f"the step {name}", lambda: self.actions > actions or len(self.write_errors) > ends)
+        return self.actions > actions
+
+    async def end_step(self, result: Any = None) -> str | None:
+        return await self.change("succeed", result=result)
 
     async def change(self, command: str, **fields: Any) -> str | None:
         """Returns the error, if there is one. A handler that was cancelled meanwhile reports none."""
@@ -120,6 +135,10 @@ class Worker:
                     calls[report["id"]].is_lost = True
                 case "wrote":
                     calls[report["id"]].write_errors.append(report.get("error"))
+                case "acting":
+                    calls[report["id"]].actions += 1
+                case "stepped":
+                    calls[report["id"]].results.append(report.get("result"))
                 case "token":
                     self.token_calls += 1
                 case "stopping":

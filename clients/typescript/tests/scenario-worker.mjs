@@ -55,23 +55,48 @@ async function changeTimer(task, { do: action, id, timer, after_ms: afterMs, dat
   }
 }
 
-async function handle(task, lost) {
+async function step(task, inbox, { id, name }) {
+  const act = () => {
+    report("acting", { id })
+    return obey(task, inbox)
+  }
+
+  try {
+    report("stepped", { id, result: await task.step(name, act) })
+    report("wrote", { id })
+  } catch (error) {
+    report("wrote", { id, error: textOf(error) })
+  }
+}
+
+async function obey(task, inbox) {
+  for (;;) {
+    const [command] = (await inbox.next()).value
+    if (command.do === "succeed") return command.result
+    if (command.do === "fail") throw new Error(command.message ?? "scenario failure")
+    if (command.do === "retry") throw new Retry({ afterMs: command.after_ms ?? undefined, reason: command.reason })
+    if (command.do === "cancel") throw stop.signal.reason
+
+    if (command.do === "step") await step(task, inbox, command)
+    else if ("timer" in command) await changeTimer(task, command)
+    else await write(task, command)
+  }
+}
+
+async function handle(task, lost, isOnInterrupt = false) {
   calls += 1
   const id = calls
   const onLoss = () => report("lost", { id })
   lost.addEventListener("abort", onLoss)
-  report("start", { id, stream: task.stream, data: task.data, after_trim: task.afterTrim ?? false, ...attemptOf(task) })
+
+  const { stream, data, afterTrim = false } = task
+  report("start", { id, stream, data, after_trim: afterTrim, is_on_interrupt: isOnInterrupt, ...attemptOf(task) })
+  const inbox = on(commands, String(id))
   try {
-    for await (const [command] of on(commands, String(id))) {
-      if (command.do === "succeed") return
-      if (command.do === "fail") throw new Error(command.message ?? "scenario failure")
-      if (command.do === "retry") throw new Retry({ afterMs: command.after_ms ?? undefined, reason: command.reason })
-      if (command.do === "cancel") throw stop.signal.reason
-      if ("timer" in command) await changeTimer(task, command)
-      else await write(task, command)
-    }
+    await obey(task, inbox)
   } finally {
     lost.removeEventListener("abort", onLoss)
+    await inbox.return()
   }
 }
 
@@ -90,9 +115,10 @@ async function work(subscription) {
   const input = createInterface({ input: process.stdin })
   input.on("line", (line) => dispatch(JSON.parse(line)))
   process.stdin.on("end", () => process.exit(0))
-  const { worker, concurrency, until_idle: untilIdle, retry, where } = options
+  const { worker, concurrency, until_idle: untilIdle, retry, where, interrupt } = options
+  const onInterrupt = interrupt && ((task, lost) => handle(task, lost, true))
   try {
-    await subscription.work(handle, { worker, concurrency, untilIdle, retry, where, signal: stop.signal })
+    await subscription.work(handle, { worker, concurrency, untilIdle, retry, where, interrupt, onInterrupt, signal: stop.signal })
   } finally {
     // The process then ends by itself, unless the library has left a timer or a request behind.
     process.stdin.destroy()

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import inspect
 import threading
 from collections.abc import Callable, Coroutine
+from contextlib import nullcontext
 from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
@@ -12,11 +14,15 @@ from ..aio_stream import AsyncStream, AsyncWriter
 from ..encoding import JSON
 from ..errors import unsupported_by_gateway
 from ..events import Event, T
+from ..outbox import Entry
 from ..portal import portal
 from ..settings import StreamOptions
+from ..state import MISSING
 from ..sync_stream import Stream, Writer
-from ..timers import TimerOptions, cancellation
-from .options import Flag
+from ..timers import Request, TimerOptions, cancellation
+from .interrupts import Watch
+from .options import Flag, discard
+from .steps import Steps
 from .timer_keys import TimerKeys
 from .writers import Writers
 
@@ -35,6 +41,15 @@ class Delivery:
     writers: Writers
     open_stream: Callable[..., AsyncStream]
     timer_keys: TimerKeys
+    steps: Steps
+    watch: Watch | None
+
+    def next_timer_key(self, method: str, id: str) -> str:
+        return (self.steps.timer_keys or self.timer_keys).next(method, id)
+
+    async def change_timer(self, stream: AsyncStream, request: Request) -> None:
+        with self.watch.shield() if self.watch else nullcontext():
+            await self.writers.change_timer(stream, request)
 
 
 class LeasedEvent(Event[T]):
@@ -62,13 +77,13 @@ class LeasedEvent(Event[T]):
 
     def _set_timer(self, id: str, options: TimerOptions) -> Coroutine[Any, Any, None]:
         stream = self._delivery.open_stream(self.stream)
-        key = self._delivery.timer_keys.next("set", id)
-        return self._delivery.writers.change_timer(stream, stream._timer_setting(id, options, key))
+        key = self._delivery.next_timer_key("set", id)
+        return self._delivery.change_timer(stream, stream._timer_setting(id, options, key))
 
     def _cancel_timer(self, id: str) -> Coroutine[Any, Any, None]:
         stream = self._delivery.open_stream(self.stream)
-        key = self._delivery.timer_keys.next("cancel", id)
-        return self._delivery.writers.change_timer(stream, cancellation(id, key))
+        key = self._delivery.next_timer_key("cancel", id)
+        return self._delivery.change_timer(stream, cancellation(id, key))
 
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Event):
@@ -86,13 +101,33 @@ class WorkEvent(LeasedEvent[T]):
 
     @property
     def lost(self) -> threading.Event:
-        """Set when the lease is lost. Another worker may have the event by then, so the handler should return."""
+        """Set when the lease is lost, or the handler is interrupted. The handler should then return."""
         return self._delivery.loss
 
     def writer(self, name: str, content_type: str = JSON, **settings: Unpack[StreamOptions]) -> Writer:
         """The writer of the lease for a stream. It is flushed before the event is done, and ends with the lease."""
         writer = self._writer(name, content_type, settings)
+        if watch := self._delivery.watch:
+            return WatchedWriter(writer, watch)
         return Writer(Stream(writer.stream), writer)
+
+    def step(self, name: str, action: Callable[[], Any]) -> Any:
+        """Calls `action` and records its result as JSON in the stream, unless an attempt on this event has. Returns the result."""
+        steps = self._delivery.steps
+        with steps.running(name, action):
+            result = portal.call(steps.begin(name))
+            steps.check()
+            if result is not MISSING:
+                return result
+
+            result = action()
+            if inspect.isawaitable(result):
+                discard(result)
+                raise TypeError("the action of a step cannot be async in the client for threads: use AsyncUrsula")
+
+            result = steps.encode(result)
+            portal.call(steps.finish(name, result))
+            return result
 
     def set_timer(self, id: str, **options: Unpack[TimerOptions]) -> None:
         """Sets a timer on the stream of the event, unless an earlier attempt on the event has made this call."""
@@ -110,12 +145,32 @@ class AsyncWorkEvent(LeasedEvent[T]):
 
     @property
     def lost(self) -> Flag:
-        """Set when the lease is lost, for code that the cancellation of the handler does not reach."""
+        """Set when the lease is lost or the handler is interrupted, for code that the cancellation of the handler does not reach."""
         return ReadOnlyFlag(self._delivery.loss)
 
     def writer(self, name: str, content_type: str = JSON, **settings: Unpack[StreamOptions]) -> AsyncWriter:
         """The writer of the lease for a stream. It is flushed before the event is done, and ends with the lease."""
-        return self._writer(name, content_type, settings)
+        writer = self._writer(name, content_type, settings)
+        if watch := self._delivery.watch:
+            return AsyncWatchedWriter(writer, watch)
+        return writer
+
+    async def step(self, name: str, action: Callable[[], Any]) -> Any:
+        """Calls `action` and records its result as JSON in the stream, unless an attempt on this event has. Returns the result."""
+        steps = self._delivery.steps
+        with steps.running(name, action):
+            result = await steps.begin(name)
+            steps.check()
+            if result is not MISSING:
+                return result
+
+            result = action()
+            if inspect.isawaitable(result):
+                result = await result
+
+            result = steps.encode(result)
+            await steps.finish(name, result)
+            return result
 
     async def set_timer(self, id: str, **options: Unpack[TimerOptions]) -> None:
         """Sets a timer on the stream of the event, unless an earlier attempt on the event has made this call."""
@@ -124,6 +179,31 @@ class AsyncWorkEvent(LeasedEvent[T]):
     async def cancel_timer(self, id: str) -> None:
         """Cancels a timer on the stream of the event, unless an earlier attempt on the event has made this call."""
         await self._cancel_timer(id)
+
+
+class WatchedWriter(Writer[Any]):
+    """The writer of a lease for one handler. It takes nothing after an interruption, also while later handlers run."""
+
+    def __init__(self, writer: AsyncWriter, watch: Watch) -> None:
+        super().__init__(Stream(writer.stream), writer)
+        self._watch = watch
+
+    def _write(self, entry: Entry) -> None:
+        self._watch.check()
+        super()._write(entry)
+
+
+class AsyncWatchedWriter(AsyncWriter[Any]):
+    """The same for asyncio."""
+
+    def __init__(self, writer: AsyncWriter, watch: Watch) -> None:
+        super().__init__(writer.stream, writer._outbox)
+        self._writer = writer
+        self._watch = watch
+
+    async def _write(self, entry: Entry) -> None:
+        self._watch.check()
+        await self._writer._write(entry)
 
 
 class ReadOnlyFlag:

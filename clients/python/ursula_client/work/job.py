@@ -7,21 +7,24 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
-from typing import Protocol
+from typing import Any, Protocol
 from urllib.parse import quote
 
 from ..aio_stream import AsyncStream
-from ..errors import NotFoundError, TrimmedError, UrsulaError, log, unsupported_by_gateway
+from ..cohort import uncancel
+from ..errors import FencedError, NotFoundError, TrimmedError, UrsulaError, log, unsupported_by_gateway
 from ..events import Event
 from ..outbox import LAST_ATTEMPT_SECONDS
 from ..reader import Reader
 from ..session import Session
 from .event import Delivery, LeasedEvent
+from .interrupts import Interrupts, Watch
 from .lease import Lease, Link
 from .options import Options, Retry, UnusableFunctionError, call_handler, call_predicate, has_fields
 from .reasons import reason_of
 from .reporter import Reporter
-from .timer_keys import TimerKeys
+from .steps import Steps
+from .timer_keys import TimerKeys, event_key
 from .writers import Writers
 
 # How long a job keeps its stream after a failure for which the server makes no pause.
@@ -67,6 +70,8 @@ class Owner(Protocol):
     options: Options
     runner: Runner
     reporter: Reporter
+    interrupts: Interrupts | None
+    error: BaseException | None
 
     @property
     def is_stopped(self) -> bool: ...
@@ -86,8 +91,10 @@ class Job:
         self._writers = Writers(lease, link, worker.reporter.wake)
         self._attempt = link.attempt
         """That of the current event."""
-        self._has_skipped = False
+        self._must_acknowledge = False
+        """Whether the server must know the progress before the next handler begins."""
         self._has_skipped_gap = False
+        self._watch: Watch | None = None
         self._is_handling = False
         self._is_cancelled = False
         self.task = asyncio.create_task(self._run())
@@ -105,6 +112,8 @@ class Job:
 
     def note_lost(self) -> None:
         self._writers.close()
+        if self._watch:
+            self._watch.ending.set()
         self.cancel()
 
     @property
@@ -154,7 +163,7 @@ class Job:
             await self._note_error(selection.error)
             return False
         if not selection.result:
-            self._has_skipped = True
+            self._must_acknowledge = True
             self._has_skipped_gap |= event.after_trim
             return True
         if self._may_go_on:
@@ -162,13 +171,16 @@ class Job:
         if not self._may_go_on:
             return False
         event.after_trim |= self._has_skipped_gap
-        self._has_skipped = False
+        self._must_acknowledge = False
         self._has_skipped_gap = False
-        self._is_handling = True
-        try:
-            return await self._handle(event)
-        finally:
-            self._is_handling = False
+
+        stream = self._worker.source.open_stream(event.stream)
+        if self._worker.interrupts is None:
+            return await self._handle(stream, event)
+
+        with self._worker.interrupts.watch(stream, event, self.lease.loss) as self._watch:
+            await self._watch.scan()
+            return self._may_go_on and await self._handle(stream, event)
 
     async def _select(self, event: Event) -> Outcome:
         where = self._worker.options.where
@@ -183,7 +195,7 @@ class Job:
         """A crash counts against the event at the cursor, which must be neither skipped nor near its last attempt."""
         link = self._link
         is_repeated = link.attempt is not None and link.attempt > 1
-        if link.has_progress and (self._has_skipped or is_repeated):
+        if link.has_progress and (self._must_acknowledge or is_repeated):
             link.acknowledged = asyncio.get_running_loop().create_future()
             self._worker.reporter.wake()
             await link.acknowledged
@@ -191,13 +203,59 @@ class Job:
             # A handler that never awaits must leave time for renewals.
             await asyncio.sleep(0)
 
-    async def _handle(self, event: Event) -> bool:
+    async def _handle(self, stream: AsyncStream, event: Event) -> bool:
+        key = event_key(self._worker.source.name, event)
+        steps = Steps(stream, event, key, self._writers, self._watch)
+
+        self._is_handling = True
+        try:
+            if self._watch:
+                error = await self._call_watched(event, steps, self._watch)
+            else:
+                error = await self._call(self._worker.options.handler, event, steps)
+
+            # A stream remembers few keys of timers, so a crash must not repeat a long row of such events.
+            self._must_acknowledge = steps.has_read
+            return await self._conclude(event, error)
+        finally:
+            self._is_handling = False
+
+    async def _call(self, handler: Callable[[Any], Any], event: Event, steps: Steps, watch: Watch | None = None) -> BaseException | None:
         worker = self._worker
-        keys = TimerKeys(worker.source.name, event)
-        delivery = Delivery(self._attempt, self.lease.loss, self._writers, worker.source.open_stream, keys)
+        keys = TimerKeys(steps.key)
+        loss = watch.ending if watch else self.lease.loss
+        delivery = Delivery(self._attempt, loss, self._writers, worker.source.open_stream, keys, steps, watch)
+
         leased = worker.runner.event_type._of(event, delivery)
-        outcome = await worker.runner.call(partial(call_handler, worker.options.handler, leased))
-        error = outcome.result if isinstance(outcome.result, Retry) else outcome.error
+        outcome = await worker.runner.call(partial(call_handler, handler, leased))
+        return outcome.result if isinstance(outcome.result, Retry) else outcome.error
+
+    async def _call_watched(self, event: Event, steps: Steps, watch: Watch) -> BaseException | None:
+        """Calls the handler unless it is interrupted already, and `on_interrupt` after an interruption."""
+        options = self._worker.options
+        error: BaseException | None = None
+        if not watch.is_interrupted:
+            watch.cancel_handler = self.task.cancel
+            error = await self._call(options.handler, event, steps, watch)
+            if watch.cancel_handler is None:
+                uncancel()
+            watch.cancel_handler = None
+
+        if not watch.is_interrupted or is_fatal(error):
+            return error
+        # The event comes again. After Ctrl-C, no thread may be left for `on_interrupt`.
+        if self._is_cancelled or self._worker.error is not None:
+            return asyncio.CancelledError()
+        if isinstance(error, Exception) and not isinstance(error, FencedError):
+            log.warning("the interrupted handler of a message of %s has ended with %r", event.stream, error)
+
+        try:
+            await steps.finish_interrupted()
+        except (UrsulaError, asyncio.CancelledError) as failure:
+            return failure
+        return await self._call(options.on_interrupt, event, steps) if options.on_interrupt else None
+
+    async def _conclude(self, event: Event, error: BaseException | None) -> bool:
         if error is None:
             error = await self._flush()
         is_lost = self.lease.loss.is_set()
@@ -248,6 +306,13 @@ class Job:
             log.error("a message of %s has failed (attempt %s): %r", link.stream, attempt, error, exc_info=error)
         else:
             self._worker.fail(error)
+
+
+def is_fatal(error: BaseException | None) -> bool:
+    """Whether it ends the worker, and is no attempt."""
+    if error is None or isinstance(error, asyncio.CancelledError):
+        return False
+    return isinstance(error, UnusableFunctionError) or not isinstance(error, Exception)
 
 
 async def pending(source: Source, link: Link) -> AsyncGenerator[Event, None]:

@@ -16,6 +16,8 @@ from ..events import Event
 RETRY_SECONDS_MAX = 86_400
 GENERATOR = "a handler cannot be a generator, because a call does not run its body: remove the yield"
 ASYNC_PREDICATE = "where must answer at once, so it cannot be async: decide in the handler instead"
+CONDITIONS_MAX = 16
+INTERRUPT = f"interrupt has 1 to {CONDITIONS_MAX} fields, each with a text, a number, a bool or None, such as {{'type': 'stop'}}"
 
 Selector = Callable[[Event], object] | Mapping[str, Any] | None
 
@@ -66,18 +68,29 @@ class Options:
     retry: bool
     where: Selector
     stop: Flag | None
+    interrupt: Mapping[str, Any] | None = None
+    on_interrupt: Callable[[Any], Any] | None = None
 
     def __post_init__(self) -> None:
-        if not callable(self.handler):
-            raise TypeError(f"a handler is a function, not {type(self.handler).__name__}")
-        if inspect.isgeneratorfunction(self.handler) or inspect.isasyncgenfunction(self.handler):
-            raise TypeError(GENERATOR)
+        check_handler(self.handler)
+        if self.on_interrupt is not None:
+            check_handler(self.on_interrupt)
+            if self.interrupt is None:
+                raise TypeError("on_interrupt needs interrupt, such as interrupt={'type': 'stop'}")
+
         if not isinstance(self.concurrency, int) or self.concurrency < 1:
             raise ValueError(f"concurrency is a whole number from 1, not {self.concurrency!r}")
         if not isinstance(self.retry, bool):
             raise TypeError(f"retry is True or False, not {self.retry!r}: max_attempts of the subscription limits the attempts")
         if self.stop is not None and not callable(getattr(self.stop, "is_set", None)):
             raise TypeError(f"stop is a threading.Event or an asyncio.Event, not {type(self.stop).__name__}")
+
+
+def check_handler(handler: object) -> None:
+    if not callable(handler):
+        raise TypeError(f"a handler is a function, not {type(handler).__name__}")
+    if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+        raise TypeError(GENERATOR)
 
 
 def seconds_of(name: str, time: float | timedelta) -> float:
@@ -102,6 +115,20 @@ def checked_selector(where: Selector, encoder: Encoder) -> Selector:
         if not isinstance(name, str) or name[:1] in ("", "/"):
             raise ValueError(f"where of a worker has names of fields such as 'type', not {name!r}: use a function for nested ones")
     return {name: json.loads(encoder.to_json(value)) for name, value in where.items()}
+
+
+def checked_interrupt(interrupt: Mapping[str, Any] | None, encoder: Encoder) -> Mapping[str, Any] | None:
+    """The option `interrupt`. The server looks for these fields, so they must fit into its filter."""
+    if interrupt is None:
+        return None
+    if not isinstance(interrupt, Mapping) or not 0 < len(interrupt) <= CONDITIONS_MAX:
+        raise TypeError(INTERRUPT)
+
+    fields = {name: json.loads(encoder.to_json(value)) for name, value in interrupt.items()}
+    for name, value in fields.items():
+        if not isinstance(name, str) or name[:1] in ("", "/") or isinstance(value, (dict, list)):
+            raise TypeError(INTERRUPT)
+    return fields
 
 
 def has_fields(data: object, fields: Mapping[str, Any]) -> bool:

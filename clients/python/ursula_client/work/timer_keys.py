@@ -8,20 +8,27 @@ from collections.abc import Iterator
 from ..events import Event
 
 
+def event_key(subscription: str, event: Event) -> str:
+    """Names an event within its stream, in the keys of its timers and in the records of its steps."""
+    # A restore changes the first half of an offset.
+    position = int(event.offset.rpartition("_")[2])
+    # A snapshot has the offset of the message after it.
+    kind = "snapshot-" if event.kind == "snapshot" else ""
+    return f"{subscription}@{kind}{position}"
+
+
 class TimerKeys:
-    """Those of one attempt on one event. Threads may share it."""
+    """Those of one run of a handler, or of one step. Threads may share it.
 
-    __slots__ = ("_calls", "_event", "_subscription")
+    A step has keys of its own, so an attempt that skips the step shifts no other key.
+    """
 
-    def __init__(self, subscription: str, event: Event) -> None:
-        self._subscription = subscription
-        self._event = event
+    __slots__ = ("_calls", "_scope")
+
+    def __init__(self, event_key: str, step: str | None = None) -> None:
+        self._scope = event_key if step is None else f"{event_key}/{step}"
         self._calls: dict[tuple[str, str], Iterator[int]] = {}
 
     def next(self, method: str, id: str) -> str:
         number = next(self._calls.setdefault((method, id), itertools.count()))
-        # A restore changes the first half of an offset.
-        position = int(self._event.offset.rpartition("_")[2])
-        # A snapshot has the offset of the message after it.
-        kind = "snapshot-" if self._event.kind == "snapshot" else ""
-        return f"{self._subscription}@{kind}{position}#{number}"
+        return f"{self._scope}#{number}"

@@ -10,6 +10,7 @@ from typing import Any
 
 from ..errors import UnavailableError, log
 from .claims import Claims
+from .interrupts import Interrupts
 from .job import Job, Runner, Source
 from .lease import Lease, Link
 from .options import Options
@@ -27,6 +28,7 @@ class Worker:
         self.options = options
         self.runner = runner
         self.reporter = Reporter(source.session, source.path, self)
+        self.interrupts = Interrupts(source.session, source.bucket, options.interrupt) if options.interrupt else None
         self.error: BaseException | None = None
         """What has ended the worker."""
         self._claims = Claims(source.session, source.path, options)
@@ -53,11 +55,14 @@ class Worker:
             self._start_jobs()
             self._find_work()
             if self._is_stopped and not (self._tasks or self._jobs or self._leases):
-                return
+                break
             try:
                 await self._changed.wait()
             except asyncio.CancelledError:
                 self.cancel()
+
+        if self.interrupts:
+            await self.interrupts.close()
 
     # The end
 

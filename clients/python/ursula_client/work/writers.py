@@ -31,7 +31,7 @@ class Writers:
             raise unsupported_by_gateway("event.writer")
         with self._lock:
             if stream.name not in self._writers:
-                fence = Fence(self._lease.generation, self._check, self._note_fenced)
+                fence = Fence(self._lease.generation, self.check, self._note_fenced)
                 name = self._link.producer_id
                 outbox = Outbox(stream._target, name, BUFFER_BYTES, is_writer=True, fence=fence, on_write=self._unflushed.add)
                 self._writers[stream.name] = AsyncWriter(stream, outbox)
@@ -47,15 +47,21 @@ class Writers:
             if flushed := outbox.flushed():
                 await outbox.wait(flushed)
 
+    async def flush_all(self) -> None:
+        """Flushes for a running handler. `flush` still reports an error afterwards."""
+        for outbox in self._outboxes():
+            if flushed := outbox.flushed():
+                await outbox.wait(flushed)
+
     async def change_timer(self, stream: AsyncStream, request: timers.Request) -> None:
         """Comes after what was written to the stream, and is fenced like that."""
         if self._link.producer_id is None:
             raise unsupported_by_gateway("a timer")
-        self._check()
+        self.check()
         if writer := self._writers.get(stream.name):
             await writer.flush()
         producer = identity(self._link.producer_id, self._lease.generation)
-        attempts = LeasedAttempts(stream._session, request.method, self._check)
+        attempts = LeasedAttempts(stream._session, request.method, self.check)
         try:
             await timers.ask(stream._target, request, producer, attempts=attempts)
         except FencedError as error:
@@ -77,7 +83,7 @@ class Writers:
         with self._lock:
             return [writer._outbox for writer in self._writers.values()]
 
-    def _check(self) -> None:
+    def check(self) -> None:
         if self._is_closed or self._lease.loss.is_set():
             raise self._error()
 

@@ -1,7 +1,7 @@
 // Readers with `last`, `until` and filters. They add parameters to the readers of the main entry, which do everything else.
 
 import type { Ursula } from "../client.js"
-import { UrsulaError, isOneOf } from "../errors.js"
+import { isOneOf } from "../errors.js"
 import type { Event } from "../events.js"
 import { sources } from "../http.js"
 import type { Requests, Source } from "../http.js"
@@ -15,7 +15,7 @@ import type { Stream } from "../stream.js"
 import { filterQuery } from "./filter.js"
 import type { Filter } from "./filter.js"
 import { readLast } from "./last.js"
-import { boundOf, hasMore, sourceFor } from "./requests.js"
+import { adding, boundOf, sourceFor } from "./requests.js"
 
 export interface FindFollowOptions extends FollowOptions, Filter {
   /** Begins with so many of the newest messages that match. Not together with `from` or `limit`. */
@@ -109,28 +109,4 @@ async function* followBucket(http: Requests, options: FindFollowManyOptions): As
 function lastOf({ last, from, limit }: FindReadOptions): number | undefined {
   if (last !== undefined && (from ?? limit) !== undefined) throw new TypeError("`last` excludes `from` and `limit`")
   return last
-}
-
-/** A client that adds parameters to each request for messages, and accepts only responses that have applied them. */
-function adding(http: Requests, parameters: string): Requests {
-  if (!parameters) return http
-  return {
-    options: http.options,
-    policy: http.policy,
-    send: http.send.bind(http),
-    retries: http.retries.bind(http),
-    forget: http.forget.bind(http),
-    async open(path, request, connection) {
-      try {
-        // A page with a filter can take long.
-        const isHedged = request.isLive ?? false
-        const response = await http.open(path + parameters, { ...request, isHedged }, connection)
-        if (response.status !== 204) hasMore(response)
-        return response
-      } catch (error) {
-        // After this code, a reader of many streams would read them one by one for good, and miss their attributes.
-        throw isOneOf(error, ["upgrade_pending"]) ? new UrsulaError("unsupported", error.message, error) : error
-      }
-    },
-  }
 }

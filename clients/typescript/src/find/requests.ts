@@ -1,8 +1,8 @@
 // What the requests of `ursula-client/find` share: their arguments, and the proof that the server has understood them.
 
-import { UrsulaError } from "../errors.js"
+import { UrsulaError, isOneOf } from "../errors.js"
 import { sources } from "../http.js"
-import type { Source } from "../http.js"
+import type { Requests, Source } from "../http.js"
 import { Lines } from "../lines.js"
 import { START, end, place } from "../position.js"
 import type { Position } from "../position.js"
@@ -51,4 +51,28 @@ export function tooOld(what: string): UrsulaError {
 
 export function linesOf(body: Uint8Array): string[] {
   return new Lines().push(body)
+}
+
+/** A client that adds parameters to each request for messages, and accepts only responses that have applied them. */
+export function adding(http: Requests, parameters: string): Requests {
+  if (!parameters) return http
+  return {
+    options: http.options,
+    policy: http.policy,
+    send: http.send.bind(http),
+    retries: http.retries.bind(http),
+    forget: http.forget.bind(http),
+    async open(path, request, connection) {
+      try {
+        // A page with a filter can take long.
+        const isHedged = request.isLive ?? false
+        const response = await http.open(path + parameters, { ...request, isHedged }, connection)
+        if (response.status !== 204) hasMore(response)
+        return response
+      } catch (error) {
+        // After this code, a reader of many streams would read them one by one for good, and miss their attributes.
+        throw isOneOf(error, ["upgrade_pending"]) ? new UrsulaError("unsupported", error.message, error) : error
+      }
+    },
+  }
 }

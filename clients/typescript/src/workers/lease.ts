@@ -241,7 +241,7 @@ export class Lease {
 }
 
 /** A controller whose signal calls `check` before it says whether it is aborted. */
-function checkedController(check: () => void): AbortController {
+export function checkedController(check: () => void): AbortController {
   const controller = new AbortController()
   const { signal } = controller
   let isAborted = false

@@ -5,19 +5,22 @@ import { Retry, UrsulaError, isOneOf } from "../errors.js"
 import { pause } from "../http.js"
 import { sourceOf } from "../names.js"
 import { read } from "../reader.js"
+import { Attempt, isCausedBy } from "./attempt.js"
 import { CLAIM_POLL_MS, needsUpgrade } from "./endpoint.js"
 import type { Endpoint, Link } from "./endpoint.js"
+import type { Interrupts } from "./interrupts.js"
 import type { Lease } from "./lease.js"
 import { Outputs } from "./outputs.js"
 import { reasonOf } from "./reasons.js"
-import type { LeasedHandler, LeasedTask, Predicate, Task } from "./task.js"
-import { TaskTimers } from "./timers.js"
+import type { LeasedHandler, Predicate, Task } from "./task.js"
 
 /** What the leases of a worker have in common. */
 export interface Assignment<T, S> {
   endpoint: Endpoint
   handler: LeasedHandler<T, S>
   selects: Predicate<T, S>
+  interrupts: Interrupts | undefined
+  onInterrupt: LeasedHandler<T, S> | undefined
   retry: boolean
   /** The signal with which the program stops the worker. */
   signal: AbortSignal | undefined
@@ -31,7 +34,8 @@ const GONE = ["offset_gone", "stream_not_found", "stream_gone"]
 export class Runner<T, S> {
   readonly #stop = new AbortController()
   readonly #reads = new Set<Connection>()
-  #hasSkipped = false
+  /** Whether the server must know the progress before the next handler begins. */
+  #mustAcknowledge = false
   #acknowledged: Promise<void> | undefined
   /** Whether the server would hand out the same failing work again at once. */
   #needsBackoff = false
@@ -96,18 +100,19 @@ export class Runner<T, S> {
       let isSelected: boolean
       try {
         isSelected = Boolean(await this.assignment.selects(task))
-        if (isSelected) {
-          await this.#acknowledgeEarlier(isRetried)
-          lease.check(link.path)
-          if (signal.aborted) return
-          await this.#call(task, attempt, outputs)
-        }
       } catch (error) {
         return this.#blame(link.path, attempt, error)
       }
+
+      if (isSelected) {
+        await this.#acknowledgeEarlier(isRetried)
+        const isDone = await this.#handle(task, attempt, outputs, signal)
+        if (!isDone) return
+      }
+
       lease.advance(link.path, next)
       hasGap = !isSelected && (task.kind !== "data" || task.afterTrim === true)
-      if (!isSelected) this.#hasSkipped = true
+      if (!isSelected) this.#mustAcknowledge = true
       if (attempt !== undefined) attempt = 1
       // Handlers that never wait for I/O give the timer of the renewals no turn.
       const isRenewalDue = performance.now() >= lease.renewAt
@@ -118,24 +123,36 @@ export class Runner<T, S> {
 
   /** A crash is blamed on the message at the cursor, which must be the one that the handler has. */
   async #acknowledgeEarlier(isRetried: boolean): Promise<void> {
-    if ((this.#hasSkipped || isRetried) && this.lease.hasProgress) this.#acknowledged = this.lease.acknowledge()
-    this.#hasSkipped = false
+    if ((this.#mustAcknowledge || isRetried) && this.lease.hasProgress) this.#acknowledged = this.lease.acknowledge()
+    this.#mustAcknowledge = false
     await this.#acknowledged
   }
 
-  async #call(task: Task<T, S>, attempt: number | undefined, outputs: Outputs): Promise<void> {
-    const { handler, endpoint } = this.assignment
-    const timers = new TaskTimers(outputs, endpoint.id, task)
+  /** Resolves with whether the message is done. Throws if the stream cannot be read. */
+  async #handle(task: Task<T, S>, number: number | undefined, outputs: Outputs, signal: AbortSignal): Promise<boolean> {
+    const { endpoint, interrupts } = this.assignment
+    const lost = this.lease.lost(task.stream)
+    const watch = interrupts?.watch(task, lost)
     try {
-      const result = await handler(leased(task, attempt, outputs, timers), this.lease.lost(task.stream))
-      if (result instanceof Retry) throw result
-    } catch (error) {
-      // The handler may have written why it fails. Its error is more important than that of a writer.
-      await Promise.allSettled([outputs.flush(), timers.flush()])
-      throw error
+      if (watch) await watch.scan(signal)
+      if (lost.aborted || signal.aborted) return false
+      return await this.#try(new Attempt(task, { endpoint, number, outputs, lost, watch }), task.stream, number)
+    } finally {
+      if (watch) interrupts?.unwatch(watch)
     }
-    await outputs.flush()
-    await timers.flush()
+  }
+
+  async #try(attempt: Attempt<T, S>, stream: string, number: number | undefined): Promise<boolean> {
+    try {
+      await attempt.run(this.assignment.handler, this.assignment.onInterrupt)
+    } catch (error) {
+      this.#blame(stream, number, error)
+      return false
+    }
+
+    // A stream remembers few keys of timers, so a crash must not repeat a long row of such messages.
+    if (attempt.hasSteps) this.#mustAcknowledge = true
+    return true
   }
 
   /** Counts an attempt, unless a stop or the loss of the lease has ended the handler. */
@@ -185,36 +202,4 @@ export class Runner<T, S> {
     }
     if (last !== to) this.lease.advance(link.path, to)
   }
-}
-
-function leased<T, S>(
-  task: Task<T, S>,
-  attempt: number | undefined,
-  outputs: Outputs,
-  timers: TaskTimers,
-): LeasedTask<T, S> {
-  const getAttempt = () => {
-    if (attempt === undefined) throw needsUpgrade("`attempt`")
-    return attempt
-  }
-  const members = {
-    attempt: { get: getAttempt },
-    writer: { value: outputs.writer.bind(outputs) },
-    setTimer: { value: timers.set.bind(timers) },
-    cancelTimer: { value: timers.cancel.bind(timers) },
-  }
-  return Object.defineProperties(task, members) as LeasedTask<T, S>
-}
-
-/** Functions that take a signal throw its reason, an error with that cause, or an `AbortError` of their own. */
-function isCausedBy(signal: AbortSignal | undefined, error: unknown): boolean {
-  if (!signal?.aborted) return false
-  const chain = new Set([error])
-  for (const link of chain) {
-    if (link === signal.reason) return true
-    if (!(link instanceof Error)) continue
-    if (link.name === "AbortError" || link.constructor.name.endsWith("AbortError")) return true
-    chain.add(link.cause)
-  }
-  return false
 }

@@ -18,6 +18,11 @@ export type LeasedTask<T = unknown, S = never> = Task<T, S> & {
    */
   readonly writer: <M = unknown>(name: string, options?: StreamOptions) => Writer<M>
   /**
+   * Calls `action` and records its result as JSON in the stream, unless an attempt on this message has. Resolves with
+   * the result.
+   */
+  readonly step: <R>(name: string, action: () => R | PromiseLike<R>) => Promise<R>
+  /**
    * Sets a timer on the stream of this message, after all that `writer` has appended to that stream. If the message
    * comes again, the same call changes nothing.
    */
@@ -28,7 +33,7 @@ export type LeasedTask<T = unknown, S = never> = Task<T, S> & {
 
 /**
  * Handles one message, which is done when the promise resolves. `lost` is aborted when the lease has ended: another
- * worker may get the same message then.
+ * worker may get the same message then. It is also aborted when the handler is interrupted.
  */
 export type LeasedHandler<T = unknown, S = never> = (task: LeasedTask<T, S>, lost: AbortSignal) => unknown
 
@@ -39,6 +44,21 @@ export type Predicate<T, S> = (task: Task<T, S>) => unknown
 
 /** A predicate, or the values that fields of the data must have. */
 export type Where<T = unknown, S = never> = Predicate<T, S> | Readonly<Record<string, unknown>>
+
+/** The values that fields of the data must have, as far as the server can look for them. */
+export type Fields = Readonly<Record<string, string | number | bigint | boolean | null>>
+
+/** The most conditions of a filter. */
+const FIELDS_MAX = 16
+
+/** @throws TypeError unless the server can look for these fields */
+export function checkInterrupt(fields: Fields): void {
+  const entries = isObject(fields) ? Object.entries(fields) : []
+  const isValid = ([name, value]: [string, unknown]) => /^[^/]/.test(name) && isJsonValue(value) && Object(value) !== value
+  if (entries.length === 0 || entries.length > FIELDS_MAX || !entries.every(isValid)) {
+    throw new TypeError(`\`interrupt\` has 1 to ${FIELDS_MAX} fields with texts, numbers, booleans or null: { type: "stop" }`)
+  }
+}
 
 /** @throws TypeError for other forms, such as the conditions of `ursula-client/find` */
 export function predicateOf<T, S>(where: Where<T, S> | undefined): Predicate<T, S> {
@@ -60,7 +80,7 @@ function isJsonValue(value: unknown): boolean {
   return value === null || Number.isFinite(value) || ["string", "boolean", "bigint"].includes(typeof value)
 }
 
-function hasFields(data: unknown, fields: object): boolean {
+export function hasFields(data: unknown, fields: object): boolean {
   return Object.entries(fields).every(([key, value]) => isObject(data) && equals(data[key], value))
 }
 

@@ -6,20 +6,35 @@ import type { Timer } from "../timers.js"
 import { Watched } from "../unstored.js"
 import type { Outputs, TimerChange } from "./outputs.js"
 
-type Start = Pick<Event<unknown, unknown>, "kind" | "offset">
+/** A handler, or one of its steps. */
+interface Scope {
+  key: string
+  /** The number of calls, by method and id. */
+  counts: Map<string, number>
+}
 
 export class TaskTimers {
-  /** The number of calls, by method and id. */
-  readonly #counts = new Map<string, number>()
   readonly #calls: Watched<void>[] = []
-  readonly #start: Start
+  #scope: Scope
 
+  /** Calls fail once `ending` is aborted. Earlier ones go on, so that none is applied after `flush`. */
   constructor(
     private readonly outputs: Outputs,
-    private readonly subscription: string,
-    { kind, offset }: Start,
+    key: string,
+    private readonly ending?: AbortSignal,
   ) {
-    this.#start = { kind, offset }
+    this.#scope = { key, counts: new Map() }
+  }
+
+  /** A step has keys of its own, so an attempt that skips the step shifts no other key. */
+  async inStep(name: string, action: () => unknown): Promise<unknown> {
+    const outer = this.#scope
+    this.#scope = { key: `${outer.key}/${name}`, counts: new Map() }
+    try {
+      return await action()
+    } finally {
+      this.#scope = outer
+    }
   }
 
   set(id: string, timer: Timer): Promise<void> {
@@ -39,15 +54,17 @@ export class TaskTimers {
   }
 
   #nextKey(methodAndId: string): string {
-    const count = this.#counts.get(methodAndId) ?? 0
-    this.#counts.set(methodAndId, count + 1)
-    return `${this.subscription}@${positionOf(this.#start)}#${count}`
+    const { key, counts } = this.#scope
+    const count = counts.get(methodAndId) ?? 0
+    counts.set(methodAndId, count + 1)
+    return `${key}#${count}`
   }
 
   /** Calls keep their order, also if the handler does not await them. */
   #enqueue(change: TimerChange): Promise<void> {
     const previous = this.#calls.at(-1)?.unwatched() ?? Promise.resolve()
-    const result = previous.catch(() => {}).then(() => this.outputs.changeTimer(change))
+    const refusal = this.ending?.aborted ? this.ending.reason : undefined
+    const result = previous.catch(() => {}).then(() => (refusal ? Promise.reject(refusal) : this.outputs.changeTimer(change)))
     const call = new Watched<void>((resolve) => resolve(result))
     call.unwatched().catch(() => {})
     this.#calls.push(call)
@@ -55,9 +72,10 @@ export class TaskTimers {
   }
 }
 
-/** The same in all libraries. It lacks the first half of the offset, which a restore changes. */
-function positionOf({ kind, offset }: Start): string {
+/** Names a message within its stream, in the keys of its timers and in the records of its steps. The same in all libraries. */
+export function keyOf(subscription: string, { kind, offset }: Event<unknown, unknown>): string {
+  // A restore changes the first half of an offset.
   const position = offset.replace(/^.*_0*(?=\d)/, "")
   // The message after a snapshot has the same offset.
-  return kind === "snapshot" ? `snapshot-${position}` : position
+  return `${subscription}@${kind === "snapshot" ? "snapshot-" : ""}${position}`
 }

@@ -7,11 +7,12 @@ import { randomName } from "../producer.js"
 import { BUSY_WAIT_MS, Checks } from "./checks.js"
 import { CLAIM_POLL_MS, NOT_FOUND } from "./endpoint.js"
 import type { Claim, Endpoint } from "./endpoint.js"
+import { Interrupts } from "./interrupts.js"
 import { Reporter } from "./reporter.js"
 import { Runner } from "./runner.js"
 import type { Assignment } from "./runner.js"
-import { predicateOf } from "./task.js"
-import type { LeasedHandler, Where } from "./task.js"
+import { checkInterrupt, predicateOf } from "./task.js"
+import type { Fields, LeasedHandler, Where } from "./task.js"
 
 /** The most leases that the server gives in one claim. */
 const CLAIMS_MAX = 256
@@ -32,6 +33,10 @@ export interface WorkOptions<T = unknown, S = unknown> {
   concurrency?: number
   /** Selects the messages for the handler. The others are acknowledged. */
   where?: Where<T, S>
+  /** The fields of a message that interrupts the handlers of all earlier messages of its stream. Those are then done. */
+  interrupt?: Fields
+  /** Takes the task of an interrupted handler after that has ended, for example to write the end of a turn. */
+  onInterrupt?: LeasedHandler<T, S>
   /** The worker logs errors of the handler and goes on, and outlasts outages of the server. */
   retry?: boolean
   /** Ends the worker when nothing is left to do, instead of waiting for more. */
@@ -67,8 +72,16 @@ export class Worker<T, S> {
     if (!Number.isInteger(concurrency) || concurrency < 1) {
       throw new RangeError(`concurrency is a whole number from 1, not ${concurrency}`)
     }
+
+    const { interrupt, onInterrupt } = options
+    if (interrupt !== undefined) checkInterrupt(interrupt)
+    if (onInterrupt !== undefined && (typeof onInterrupt !== "function" || !interrupt)) {
+      throw new TypeError("`onInterrupt` is a function, and needs `interrupt`")
+    }
+
     const fail = (error: unknown) => this.#fail(error)
-    this.#assignment = { endpoint, handler, selects: predicateOf(where), retry, signal, fail }
+    const interrupts = interrupt && new Interrupts(endpoint, interrupt)
+    this.#assignment = { endpoint, handler, selects: predicateOf(where), interrupts, onInterrupt, retry, signal, fail }
     this.#reporter = new Reporter(endpoint, fail)
     this.#name = worker
     this.#untilIdle = untilIdle
@@ -97,6 +110,7 @@ export class Worker<T, S> {
     clearTimeout(this.#claimTimer)
     this.#endWait()
     this.#reporter.close()
+    this.#assignment.interrupts?.close()
     if (this.#failure) throw this.#failure.error
   }
 
