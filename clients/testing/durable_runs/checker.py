@@ -174,7 +174,7 @@ def check_step(run: Run, step: str, effects: list[Effect], freezes: list[Freeze]
     planned_failures = int(run.plan == "flaky" and step == "send")
     return {
         "recorded steps": 1,
-        "recorded steps that were delivered again": later.count({"type": "STEP_STARTED", "stepName": step}),
+        "steps that began again after their record": sum(data["type"] == "STEP_STARTED" and data["stepName"] == step for data in later),
         "interrupted calls": index - planned_failures,
         "late calls of frozen workers": len(late_calls),
     }

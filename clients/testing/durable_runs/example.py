@@ -1,4 +1,4 @@
-"""The blocks of the guide work as they are, and print what it shows."""
+"""The blocks of the guides work as they are, and print what they show."""
 
 from pathlib import Path
 
@@ -10,7 +10,25 @@ from .project import LANGUAGES, Project
 
 
 async def test(folder: Path) -> None:
-    async with single_server(folder / "server.log") as url, Project(folder, url) as project:
+    async with single_server(folder / "server.log") as url:
+        await check_runs(folder / "runs", url)
+        await check_chat(folder / "chat", url)
+
+
+async def check_chat(folder: Path, url: str) -> None:
+    async with Project(folder, url, "chat") as project:
+        for language in LANGUAGES:
+            demo = await project.start("python", "demo")
+            worker = await project.start(language, "worker")
+            same(f"the chat with {language}", await project.output(demo), project.shown_output)
+
+            worker.terminate()
+            await project.output(worker)
+            same(f"the log of the worker in {language}", project.errors(worker), "")
+
+
+async def check_runs(folder: Path, url: str) -> None:
+    async with Project(folder, url) as project:
         for language in LANGUAGES:
             demo = await project.start("python", "demo")
             worker = await project.start(language, "worker")

@@ -21,7 +21,9 @@ REST_SECONDS = (2, 6)
 
 
 class Fleet:
-    def __init__(self, project: Project, settings: Settings, seed: int, rest: tuple[int, int] = REST_SECONDS) -> None:
+    def __init__(
+        self, project: Project, settings: Settings, seed: int, rest: tuple[int, int] = REST_SECONDS, kinds: tuple[str, ...] = FAULTS
+    ) -> None:
         self.freezes: list[Freeze] = []
         self.faults: Counter[str] = Counter()
         self.has_faults = True
@@ -30,6 +32,7 @@ class Fleet:
         self._settings = settings
         self._seed = seed
         self._rest_seconds = rest
+        self._kinds = kinds
 
     async def run(self) -> None:
         places = enumerate(LANGUAGES * WORKERS_PER_LANGUAGE)
@@ -37,7 +40,7 @@ class Fleet:
 
     async def _keep_worker(self, number: int, language: str) -> None:
         chance = random.Random(f"{self._seed} {number}")
-        faults = itertools.islice(itertools.cycle(FAULTS), number, None)
+        faults = itertools.islice(itertools.cycle(self._kinds), number, None)
         worker = await self._project.start(language, "worker")
         while await self._until_effect(worker):
             await asyncio.sleep(chance.uniform(*WORK_SECONDS))

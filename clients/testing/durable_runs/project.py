@@ -1,4 +1,4 @@
-"""A folder with the files of the guide, and the processes that run in it."""
+"""A folder with the files of a guide, and the processes that run in it."""
 
 import asyncio
 import contextlib
@@ -15,14 +15,14 @@ from pathlib import Path
 from workers.servers import ROOT
 from workers.waiting import same, until
 
-GUIDE = ROOT / "docs/guides/durable-runs.md"
+GUIDES = ROOT / "docs/guides"
 BLOCK = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 LANGUAGES = ("python", "typescript")
 
 
 @dataclass(frozen=True)
 class Settings:
-    """What `programs/app.py` and `programs/app.mjs` read."""
+    """What `programs/harness.py` and `programs/harness.mjs` read."""
 
     url: str
     bucket: str
@@ -38,14 +38,14 @@ class Settings:
 
 
 class Project(contextlib.AbstractAsyncContextManager):
-    def __init__(self, folder: Path, url: str) -> None:
+    def __init__(self, folder: Path, url: str, guide: str = "durable-runs") -> None:
         self.folder = folder
         self._logs: dict[Process, Path] = {}
         self._numbers = itertools.count()
         self.shown_output = ""
         (folder / "node_modules").mkdir(parents=True)
         (folder / "node_modules/ursula-client").symlink_to(ROOT / "clients/typescript")
-        for language, text in BLOCK.findall(GUIDE.read_text()):
+        for language, text in BLOCK.findall((GUIDES / f"{guide}.md").read_text()):
             if language == "text output":
                 self.shown_output += text
                 continue
@@ -53,9 +53,11 @@ class Project(contextlib.AbstractAsyncContextManager):
             assert name, f"this block of the guide names no file:\n{text}"
             (folder / name[1]).write_text(text.replace("http://127.0.0.1:4437", url))
 
-    def replace_app(self, settings: Settings) -> None:
+    def replace_app(self, settings: Settings, app: str = "app") -> None:
         """The workers and the buttons stay as the guide has them."""
         shutil.copytree(Path(__file__).parent / "programs", self.folder, dirs_exist_ok=True)
+        for suffix in ("py", "mjs"):
+            (self.folder / f"{app}.{suffix}").replace(self.folder / f"app.{suffix}")
         (self.folder / "settings.json").write_text(json.dumps(asdict(settings)))
         (self.folder / "effects.jsonl").touch()
         (self.folder / "runs").mkdir()
@@ -101,11 +103,11 @@ class Buttons:
         self._process = process
         self._lock = asyncio.Lock()
 
-    async def press(self, button: str, run: str) -> bool:
+    async def press(self, button: str, run: str, *arguments: str) -> bool:
         """Returns whether the server has accepted it."""
         assert self._process.stdin and self._process.stdout
         async with self._lock:
-            self._process.stdin.write(f"{button} {run}\n".encode())
+            self._process.stdin.write(" ".join([button, run, *arguments]).encode() + b"\n")
             answer = (await self._process.stdout.readline()).decode().strip()
         is_expected = answer in ("ok", "stream_closed", "timer_condition_unmet")
         assert is_expected, f"{button} {run}: {answer}\n{self._project.errors(self._process)}"

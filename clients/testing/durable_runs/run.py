@@ -1,4 +1,4 @@
-"""Runs a test of the guide "A run that survives a deploy". The last lines of the output have the format of unittest."""
+"""Runs a test of the guides to durable runs and chats. The last lines of the output have the format of unittest."""
 
 import argparse
 import asyncio
@@ -15,7 +15,7 @@ CLIENTS = Path(__file__).resolve().parents[2]
 sys.path[:1] = [str(CLIENTS / "testing"), str(CLIENTS / "python")]
 from workers.servers import cluster, sign  # noqa: E402
 
-from durable_runs import example, faults, outage  # noqa: E402
+from durable_runs import chat, example, faults, outage  # noqa: E402
 from durable_runs.project import Settings  # noqa: E402
 
 
@@ -37,6 +37,17 @@ async def test_faults(folder: Path, options: argparse.Namespace) -> None:
         print(f"seed {options.seed}, bucket {settings.bucket}", flush=True)
         load = faults.Load(options.runs, options.seconds, options.concurrency, options.seed)
         await faults.test(folder, settings, load)
+
+
+async def test_chat(folder: Path, options: argparse.Namespace) -> None:
+    async with cluster(folder) as (url, _):
+        token_file = folder / "token"
+        token_file.write_text(sign(86_400, "create", "manage"))
+        settings = Settings(url, bucket="chats", token_file=str(token_file))
+
+        print(f"seed {options.seed}", flush=True)
+        load = chat.Load(options.turns, options.chats, options.freezes, options.seed)
+        await chat.test(folder, settings, load)
 
 
 async def test_compose(folder: Path, options: argparse.Namespace) -> None:
@@ -66,6 +77,11 @@ def parse() -> argparse.Namespace:
     flags.add_argument("--seed", type=int, default=1)
     flags.add_argument("--url", help="a running server, instead of three new nodes")
     flags.add_argument("--token-file", type=Path, help="for --url: a token with read, append, create and manage")
+    flags = tests.add_parser("chat", help=chat.__doc__)
+    flags.add_argument("--turns", type=positive, default=500, help="at least so many, in all chats together")
+    flags.add_argument("--chats", type=positive, default=20)
+    flags.add_argument("--freezes", action="store_true", help="workers are also frozen for twice their lease")
+    flags.add_argument("--seed", type=int, default=1)
     flags = tests.add_parser("outage", help=outage.__doc__)
     flags.add_argument("--seconds", type=positive, default=300, help="how long all servers are down")
     flags = tests.add_parser("compose", help="Started by `tests/compose/run --runs`.")
@@ -92,6 +108,8 @@ def main() -> None:
         asyncio.run(example.test(folder))
     elif options.test == "faults":
         asyncio.run(test_faults(folder, options))
+    elif options.test == "chat":
+        asyncio.run(test_chat(folder, options))
     elif options.test == "compose":
         asyncio.run(test_compose(folder, options))
     else:

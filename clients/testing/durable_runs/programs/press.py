@@ -1,4 +1,4 @@
-"""Presses a button of the guide for each line `BUTTON RUN`, and answers `ok` or the code of its error."""
+"""Presses a button of the guide for each line `BUTTON STREAM [ARGUMENT]`, and answers `ok` or the code of its error."""
 
 import sys
 
@@ -7,10 +7,11 @@ from app import client
 from ursula_client import UrsulaError
 
 for line in sys.stdin:
-    button, name = line.split()
-    prompt = [name] if button == "start" else []
+    button, name, *arguments = line.split()
+    if button == "start":
+        arguments = [name]
     try:
-        getattr(buttons, button)(client.stream(name), *prompt)
+        getattr(buttons, button)(client.stream(name), *arguments)
         print("ok", flush=True)
     except UrsulaError as error:
         print(error.code, flush=True)
