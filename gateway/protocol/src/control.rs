@@ -38,8 +38,8 @@ pub enum ControlAction {
     Update(SubscriptionId),
     /// Hand dead letters to the workers again.
     Replay(SubscriptionId),
-    /// Describe a subscription, perhaps with only the streams that have work.
-    Describe(SubscriptionId, bool),
+    /// Describe a subscription, perhaps with only the streams that have work, or with only one stream.
+    Describe(SubscriptionId, bool, Option<String>),
     /// Delete a subscription.
     Delete(SubscriptionId),
     /// Link the streams in the body.
@@ -73,7 +73,7 @@ impl ControlParts {
             }
             ControlRoute::Subscription(name) if is_read => {
                 let pending_only = query::boolean("pending_only", query::text(text, "pending_only")?)?;
-                ControlAction::Describe(id(name)?, pending_only)
+                ControlAction::Describe(id(name)?, pending_only, query::text(text, "stream")?)
             }
             ControlRoute::Subscription(name) if *method == Method::PUT => ControlAction::Create(id(name)?),
             ControlRoute::Subscription(name) if *method == Method::DELETE => ControlAction::Delete(id(name)?),

@@ -185,6 +185,7 @@ pub(crate) fn refused(refusal: &SubscriptionError) -> StatusCode {
         SubscriptionError::NotFound => StatusCode::NOT_FOUND,
         SubscriptionError::Exists
         | SubscriptionError::Fenced
+        | SubscriptionError::Erasing
         | SubscriptionError::InvalidOffset { .. }
         | SubscriptionError::AlreadyClaimed { .. }
         | SubscriptionError::NoPendingWork

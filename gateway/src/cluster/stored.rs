@@ -197,6 +197,11 @@ impl Cluster {
         self.await_level_of(FeatureLevel::FIRST).await
     }
 
+    /// Whether the cluster is known to have reached a feature level.
+    pub(crate) fn has_level(&self, level: FeatureLevel) -> bool {
+        self.0.views.get().feature_level >= level
+    }
+
     /// Waits a moment for a feature level.
     pub(crate) async fn await_level_of(&self, level: FeatureLevel) -> Result<(), Error> {
         let mut wait = UpgradeWait::since(Instant::now());

@@ -18,9 +18,11 @@ ursula_common::metrics! {
         pub(crate) oldest_wake: Gauge = "ursula_gateway_subscription_oldest_wake_seconds",
             "Age of the oldest wake that no worker has taken";
         pub(crate) cached_bytes: Gauge = "ursula_gateway_subscription_cache_bytes",
-            "Memory used by states of subscriptions; limit 64 MiB";
+            "Memory used by states of subscriptions; limit 64 MiB, of which a large state counts as 8";
         pub(crate) tails_bytes: Gauge = "ursula_gateway_subscription_tails_bytes",
-            "Memory used by the tails of linked streams; limit 128 MiB";
+            "Memory used by the tails of linked streams; limit 128 MiB, of which one subscription counts as at most 16";
+        pub(crate) letter_counts: Gauge = "ursula_gateway_subscription_dead_letter_counts",
+            "Subscriptions whose number of dead letters is remembered; limit 1024";
         pub(crate) checks: Gauge = "ursula_gateway_subscription_checks",
             "Subscriptions that are checked for work at this moment; limit 256";
         pub(crate) webhooks: Gauge = "ursula_gateway_subscription_webhooks_in_flight",
@@ -31,7 +33,7 @@ ursula_common::metrics! {
             "Searches for the first new record of a stream that was idle; limit 256 for each subscription";
         wakes: Counter = "ursula_gateway_subscription_wakes_total", "Wakes of subscriptions";
         claims: Counter = "ursula_gateway_subscription_claims_total", "Leases given to workers";
-        delivered: Counter = "ursula_gateway_subscription_deliveries_total" ["result" = "delivered"], DELIVERIES;
+        pub(crate) delivered: Counter = "ursula_gateway_subscription_deliveries_total" ["result" = "delivered"], DELIVERIES;
         failed: Counter = "ursula_gateway_subscription_deliveries_total" ["result" = "failed"], DELIVERIES;
         stalls: Counter = "ursula_gateway_subscription_wakes_without_progress_total",
             "Leases that ended without an acknowledgement";
@@ -58,6 +60,10 @@ impl SubscriptionMetrics {
                 }
                 Event::Lease { event, .. } => self.count(std::slice::from_ref(event)),
                 Event::State(_)
+                | Event::Head { .. }
+                | Event::SnapshotBegin(_)
+                | Event::SnapshotPart(_)
+                | Event::SnapshotEnd { .. }
                 | Event::StateV2(_)
                 | Event::StateV3(_)
                 | Event::StateV4(_)

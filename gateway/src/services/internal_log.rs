@@ -4,7 +4,8 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{Append, Create, Lifetime, Op, ReadFrom, Reply, Retention, Trim};
-use ursula_common::{BucketName, ContentType, Error, InternalKind, Offset, StreamKey};
+use ursula_common::{BucketName, ContentType, Error, InternalKind, Offset, StreamId, StreamKey, pieces};
+use ursula_proto::from_status;
 
 use crate::cluster::Cluster;
 use crate::cluster::link::RangeRequest;
@@ -20,6 +21,21 @@ pub(crate) struct InternalLog {
 pub(crate) struct LogPart {
     pub(crate) stored: Vec<u8>,
     pub(crate) next: Offset,
+}
+
+/// Some records of a log.
+pub(crate) struct LogPage {
+    pub(crate) stream: StreamId,
+    pub(crate) start: Offset,
+    pub(crate) stored: Bytes,
+    /// Whether the leader has confirmed that no record follows.
+    pub(crate) is_last: bool,
+}
+
+impl LogPage {
+    fn next(&self) -> Offset {
+        Offset(self.start.0 + self.stored.len() as u64)
+    }
 }
 
 impl InternalLog {
@@ -72,44 +88,54 @@ impl InternalLog {
     /// # Errors
     /// Those of the group, such as [`Error::OffsetGone`] for an offset that was trimmed or is of an earlier log.
     pub(crate) async fn read(&self, after: Option<Offset>) -> Result<LogPart, Error> {
-        let mut from = after.map_or(ReadFrom::Start, ReadFrom::At);
-        let mut stored = Vec::new();
-        loop {
-            let request = |target| RangeRequest {
-                target,
-                from,
-                until: None,
-                bytes_max: PAGE_BYTES_MAX,
-                within_bytes: None,
-                with_records: false,
-                touch: false,
-                applied_is_enough: false,
-            };
-            let (_, range) = self.cluster.read(&self.key, None, request).await?;
-            let info = range.info.confirmed().ok_or(Error::Unavailable)?;
-            range.pieces.iter().for_each(|piece| stored.extend_from_slice(piece));
-            if range.next >= info.tail {
-                return Ok(LogPart { stored, next: range.next });
-            }
-            from = ReadFrom::At(range.next);
+        let mut page = self.read_page(after).await?;
+        let mut stored = page.stored.to_vec();
+
+        while !page.is_last {
+            page = self.read_page(Some(page.next())).await?;
+            stored.extend_from_slice(&page.stored);
         }
+
+        Ok(LogPart { stored, next: page.next() })
     }
 
-    /// Waits until the log has records after an offset.
+    /// The first page of that.
+    ///
+    /// # Errors
+    /// Those of [`InternalLog::read`].
+    pub(crate) async fn read_page(&self, after: Option<Offset>) -> Result<LogPage, Error> {
+        let request = |target| RangeRequest {
+            target,
+            from: after.map_or(ReadFrom::Start, ReadFrom::At),
+            until: None,
+            bytes_max: PAGE_BYTES_MAX,
+            within_bytes: None,
+            with_records: false,
+            touch: false,
+            applied_is_enough: false,
+        };
+        let (_, range) = self.cluster.read(&self.key, None, request).await?;
+        let info = range.info.confirmed().ok_or(Error::Unavailable)?;
+
+        let stored = pieces::join(&range.pieces);
+        let start = Offset(range.next.0.saturating_sub(stored.len() as u64));
+        Ok(LogPage { stream: info.id, start, stored, is_last: range.next >= info.tail })
+    }
+
+    /// Waits until this incarnation of the log has records after an offset. Returns how far it goes at least.
     ///
     /// # Errors
     /// Those of the group.
-    pub(crate) async fn await_more(&self, after: Offset) -> Result<(), Error> {
-        let info = self.cluster.describe(&self.key).await?;
-        if info.tail != after {
-            return Ok(());
-        }
-        let mut tail = self.cluster.tail(&self.key, info.id, after, false, false, None).await?;
-        while let Some(Ok(event)) = tail.events.next().await {
-            if !event.data.is_empty() {
-                return Ok(());
+    pub(crate) async fn await_more(&self, stream: StreamId, after: Offset) -> Result<Offset, Error> {
+        let mut tail = self.cluster.tail(&self.key, stream, after, false, false, None).await?;
+
+        while let Some(event) = tail.events.next().await {
+            let bytes = event.map_err(|status| from_status(&status))?.data.len() as u64;
+            if bytes > 0 {
+                return Ok(Offset(after.0 + bytes));
             }
         }
+
         Err(Error::Unavailable)
     }
 
@@ -118,6 +144,18 @@ impl InternalLog {
     /// # Errors
     /// [`Error::OffsetMismatch`] if another gateway was faster, and those of the group.
     pub(crate) async fn append(&self, stored: Vec<u8>, expected: Offset) -> Result<Offset, Error> {
+        self.submit_append(stored, Some(expected)).await
+    }
+
+    /// Appends records wherever the log ends.
+    ///
+    /// # Errors
+    /// Those of the group.
+    pub(crate) async fn append_at_end(&self, stored: Vec<u8>) -> Result<Offset, Error> {
+        self.submit_append(stored, None).await
+    }
+
+    async fn submit_append(&self, stored: Vec<u8>, expected_offset: Option<Offset>) -> Result<Offset, Error> {
         let append = Append {
             key: self.key.clone(),
             content_type: Some(json()),
@@ -125,7 +163,7 @@ impl InternalLog {
             close: false,
             producer: None,
             stream_seq: None,
-            expected_offset: Some(expected),
+            expected_offset,
         };
         match self.cluster.submit(&Op::Append(append)).await? {
             Reply::Appended(appended) => Ok(appended.tail),

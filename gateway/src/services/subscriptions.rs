@@ -1,25 +1,28 @@
 //! Subscriptions: workers that are woken when streams receive data.
 //!
-//! The state of a subscription is a log in an internal stream of its bucket. Every gateway can serve every request: it reads
-//! the new records, decides with `ursula_subscriptions`, and appends the result if the log did not grow meanwhile. One gateway
-//! at a time wakes workers.
+//! The state of a subscription is a log in an internal stream of its bucket. Every gateway can serve every request: it decides
+//! with `ursula_subscriptions`, and appends the result if the log still ends where it knew. One gateway at a time wakes workers.
 //!
 //! | part | owns |
 //! |---|---|
-//! | `store`, `tracker`, `lister`, `locator` | states, tails and positions in memory; each decision |
-//! | `workers`, `waiters`, `replay` | the requests of workers, their line, and the replay of dead letters |
+//! | `store`, `tracker`, `lister`, `locator`, `lookout` | states, tails and positions in memory; each decision |
+//! | `workers`, `waiters` | the requests of workers, and their line |
+//! | `dead_letters`, `replay`, `erasure` | the count and the replay of dead letters; what an erasure removes |
 //! | `election` | which gateway wakes workers |
 //! | `scheduler`, `waker`, `feeds`, `registry`, `check` | which subscription is checked when |
 //! | `delivery`, `webhooks`, `keys` | what subscriptions send |
 
 mod check;
+mod dead_letters;
 mod delivery;
 mod election;
+mod erasure;
 mod feeds;
 mod keys;
 mod list_entry;
 mod lister;
 mod locator;
+mod lookout;
 mod registry;
 mod replay;
 mod scheduler;
@@ -30,13 +33,11 @@ mod waker;
 mod webhooks;
 mod workers;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::timeout;
 use ursula_common::backoff::Temporary;
 use ursula_common::limits::LIST_ITEMS_MAX;
@@ -49,6 +50,7 @@ use ursula_subscriptions::{
 
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
+use dead_letters::LetterCounts;
 use election::Election;
 use list_entry::ListEntry;
 pub(crate) use store::{Cleanup, SubscriptionKey};
@@ -57,8 +59,6 @@ use waiters::Waiters;
 use waker::Waker;
 pub(crate) use webhooks::{SignedWebhooks, Webhooks, WebhooksOff};
 
-/// Limit of concurrent subscription updates in an erasure.
-const ERASED_AT_ONCE: usize = 16;
 /// How long a description waits for the searches for positions.
 const DESCRIPTION_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -71,6 +71,7 @@ pub(crate) struct Subscriptions {
     election: Arc<Election>,
     waker: Arc<Waker>,
     waiters: Waiters,
+    letter_counts: LetterCounts,
 }
 
 /// Whether the client may read the streams of a subscription. It is asked within each decision, because links can be added.
@@ -143,7 +144,16 @@ impl Subscriptions {
         let waker = Arc::new(Waker::new(cluster.clone(), store.clone(), metrics.clone(), webhooks.clone()));
         let election = Arc::new(Election::new(cluster.clone()));
         let waiters = Waiters::new(metrics.clone());
-        Subscriptions { cluster, metrics, webhooks, store, election, waker, waiters }
+        Subscriptions {
+            cluster,
+            metrics,
+            webhooks,
+            store,
+            election,
+            waker,
+            waiters,
+            letter_counts: LetterCounts::new(),
+        }
     }
 
     /// Begins to wake workers when no other gateway does. Needs a tokio runtime.
@@ -161,6 +171,7 @@ impl Subscriptions {
         let (states, tails) = self.store.cached_bytes();
         self.metrics.subscriptions.cached_bytes.set(states as f64);
         self.metrics.subscriptions.tails_bytes.set(tails as f64);
+        self.metrics.subscriptions.letter_counts.set(self.letter_counts.len() as f64);
         self.waker.report();
     }
 
@@ -272,11 +283,12 @@ impl Subscriptions {
         Err(SubscriptionError::Invalid(format!("the {field} {name} {problem}: use another stream")).into())
     }
 
-    /// A subscription with all its streams, or only those with work.
+    /// A subscription with all its streams, or only those with work; or with only one stream.
     pub(crate) async fn describe(
         &self,
         key: &SubscriptionKey,
         pending_only: bool,
+        stream: Option<&str>,
         may_read: MayRead<'_>,
     ) -> Result<View, RequestError> {
         let check = |state: &State| check_readable(may_read, &state.linked());
@@ -290,7 +302,17 @@ impl Subscriptions {
                 Ok(Err(_)) | Err(_) => look(Needs::Tails).await?,
             };
         }
-        Ok(self.view_of(key, decided, pending_only).await?)
+
+        let known = decided.known.clone();
+        let listed = decided.tails().map(|tails| match stream {
+            Some(name) => Listed::only(name.trim_matches('/'), &known.state, tails, pending_only),
+            None => Listed::new(&known.state, tails, pending_only),
+        });
+        drop(decided);
+
+        let mut view = self.view(key, &known.state, listed).await?;
+        view.dead_letters = self.letter_counts.count(&self.cluster, key, &known.state).await;
+        Ok(view)
     }
 
     /// Subscriptions of a bucket after an id, without their streams. Also whether there are more.
@@ -350,25 +372,6 @@ impl Subscriptions {
         self.store.delete_log(key).await
     }
 
-    /// Marks the links by name to streams that conditions have selected. A repeated erasure would not find their names.
-    pub(crate) async fn mark_for_erasure(&self, bucket: &BucketName, names: &[&str]) -> Result<(), RequestError> {
-        let keys = registry::search(&self.cluster, bucket).await?;
-        let mark = |key| async move { self.store.mark_for_erasure(&key, names).await };
-        stream::iter(keys).map(mark).buffer_unordered(ERASED_AT_ONCE).try_collect().await
-    }
-
-    /// Removes those of these names that no live or kept stream has from all subscriptions of a bucket.
-    pub(crate) async fn erase(
-        &self,
-        bucket: &BucketName,
-        names: &BTreeSet<Arc<str>>,
-        cleanup: Cleanup<'_>,
-    ) -> Result<(), RequestError> {
-        let keys = registry::search(&self.cluster, bucket).await?;
-        let erase = |key| async move { self.store.erase(&key, names, cleanup).await };
-        stream::iter(keys).map(erase).buffer_unordered(ERASED_AT_ONCE).try_collect().await
-    }
-
     pub(crate) async fn link(
         &self,
         key: &SubscriptionKey,
@@ -400,6 +403,6 @@ impl Subscriptions {
             Kind::Webhook(_) => self.webhooks.signing(&key.bucket).await?,
             Kind::PullWake(_) => None,
         };
-        Ok(View::new(&key.id, state, links, signing, in_seconds(Millis(state.created_at))))
+        Ok(View::new(&key.id, state, links, signing, in_seconds(Millis(state.created_at)), self.store.sizes()))
     }
 }

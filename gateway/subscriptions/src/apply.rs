@@ -31,6 +31,9 @@ impl State {
             | Event::StateV5(state) => {
                 *self = *state;
             }
+            Event::Head { state, erased } => self.replace_head(*state, &erased),
+            // These repeat what the state has.
+            Event::SnapshotBegin(_) | Event::SnapshotPart(_) | Event::SnapshotEnd { .. } => {}
             Event::Lease { generation, event } => self.apply_to_wake(Some(generation), *event),
             Event::Woken { .. }
             | Event::Delivered { .. }
@@ -53,7 +56,6 @@ impl State {
             Event::Forgotten { streams } => self.replace_cursors(&streams, CursorMap::new()),
             Event::Retired { horizon, streams, cursors } => {
                 self.horizon = horizon;
-                self.retired += streams.len() as u64;
                 self.replace_cursors(&streams, cursors);
             }
             Event::Swept { window, horizon, streams, cursors } => {
@@ -134,19 +136,28 @@ impl State {
             self.wake = wake;
             return;
         };
-        self.leases.remove(generation);
+
+        if let Some(stream) = self.leases.get(generation).map(|lease| lease.wake.stream.clone()) {
+            self.leases.remove(generation);
+            self.update_lane(&stream);
+        }
+
         if let Some(wake) = wake {
+            let stream = wake.stream.clone();
             self.leases.insert(generation, StreamLease { wake, failure: None });
+            self.update_lane(&stream);
         }
     }
 
     fn apply_note(&mut self, note: Note) {
         match note {
-            Note::Stalled { stream, stalled, retry_at } if self.has_stream_leases() => {
-                self.stalls.retry_at = self.stalls.retry_at.max(retry_at);
-                self.stalls.streams.insert(stream, stalled);
+            Note::Stalled { stream, stalled, retry_at } => {
+                if !self.has_stream_leases() {
+                    self.stalls.wakes = self.stalls.wakes.saturating_add(1);
+                    self.stalls.retry_at = retry_at;
+                }
+                self.set_stalled(stream, stalled);
             }
-            Note::Stalled { stream, stalled, retry_at } => self.stalls.add(stream, stalled, retry_at),
             Note::Vanished(streams) => {
                 for stream in streams {
                     self.stalls.remove(&stream);
@@ -157,7 +168,7 @@ impl State {
                 if let Some(mut stalled) = self.stalls.streams.get(&stream).cloned() {
                     stalled.error = Some(reason);
                     stalled.retry_at = retry_at;
-                    self.stalls.streams.insert(stream, stalled);
+                    self.set_stalled(stream, stalled);
                 }
             }
             Note::ShortList(streams) => self.short_list = Some(streams),
@@ -184,5 +195,6 @@ impl State {
         for stalled in self.stalls.streams.values_mut() {
             stalled.retry_at = 0;
         }
+        self.index_stalls();
     }
 }

@@ -162,6 +162,8 @@ pub struct Failure {
     pub stream: String,
     /// The pause before the next attempt, instead of the usual one.
     pub retry_after_ms: Option<u64>,
+    /// Why it has failed, for people.
+    pub reason: Option<String>,
 }
 
 impl RenewBody {
@@ -305,6 +307,9 @@ pub struct DeadLetterEvent<'a> {
     pub next: String,
     /// How often it was handed out.
     pub attempts: u32,
+    /// Why its last attempt has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<&'a str>,
     /// The type of its stream.
     pub content_type: String,
     /// The message of a JSON stream.

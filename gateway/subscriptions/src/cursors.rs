@@ -56,6 +56,11 @@ impl Cursor {
         Some(Cursor { since: self.since, ..tail.cursor(at.min(former.tail).renumbered(tail.tail)) })
     }
 
+    /// Whether both name one incarnation in the same way.
+    pub(crate) fn is_of_same_stream(&self, other: &Cursor) -> bool {
+        self.offset().number() == other.offset().number() && self.fork == other.fork && self.id == other.id
+    }
+
     /// The cursor at another offset of the same stream.
     pub(crate) fn moved_to(self, at: Offset) -> Cursor {
         Cursor { at: at.0, since: None, ..self }

@@ -10,6 +10,7 @@ use crate::body::{Link, WakeEvent};
 use crate::config::Kind;
 use crate::cursors::Cursor;
 use crate::replay::Replay;
+use crate::retry_order::Lane;
 use crate::stalls::Stalled;
 use crate::state::State;
 use crate::tails::Tails;
@@ -77,6 +78,8 @@ pub struct DeadLetter {
     pub cursor: Cursor,
     /// How often it was handed out.
     pub attempts: u32,
+    /// Why its last attempt has failed.
+    pub reason: Option<Arc<str>>,
     /// A producer for this message alone, so that a repeated move stores it once.
     pub producer: String,
 }
@@ -90,26 +93,32 @@ impl State {
         })
     }
 
+    /// Whether a report on the delivery of a wake could still change anything.
+    pub fn awaits_delivery(&self, generation: u64) -> bool {
+        generation > self.generation || self.wake_of(generation).is_some_and(|wake| !wake.is_delivered)
+    }
+
     /// Whether a pause would last longer than any pause does: a gateway with another time has stored it.
     pub fn has_foreign_pause(&self, now: Millis) -> bool {
         let is_foreign = |at: u64, asked: Duration| at > now.after(asked + PAUSE_MAX).0;
         let asked = |is_asked| if is_asked { RETRY_AFTER_MAX } else { Duration::ZERO };
-        let firm = |stalled: &Stalled| Duration::from_millis(stalled.firm_ms.unwrap_or_default());
         is_foreign(self.stalls.retry_at, Duration::ZERO)
-            || self.stalls.streams.values().any(|stalled| is_foreign(stalled.retry_at, firm(stalled)))
+            || is_foreign(self.stalls.latest_pause_began(), Duration::ZERO)
             || self.failures().any(|failure| is_foreign(failure.retry_at, asked(failure.is_asked)))
     }
 
     /// When to check again for other reasons than the wakes that are under way: a pause ends, or a message is given up.
     pub fn next_check(&self, tails: &Tails) -> Option<Millis> {
         let next_wake = if self.has_room() { self.next_wake_at(tails) } else { None };
-        self.given_up().map(|(_, stalled)| Millis(stalled.retry_at)).chain(next_wake).min()
+        let next_letter = self.given_up().next().map(|(_, stalled)| Millis(stalled.retry_at));
+
+        next_letter.into_iter().chain(next_wake).min()
     }
 
     /// The streams whose next messages have had all attempts. A lower limit does not take one away from its holder.
     fn given_up(&self) -> impl Iterator<Item = (&Arc<str>, &Stalled)> {
-        let all = self.stalls.streams.iter().filter(|(_, stalled)| self.is_given_up(stalled));
-        all.filter(|(name, _)| !self.is_handed_out(name))
+        let free = self.stalls.lane(Lane::GivenUp).filter(|(name, _)| !self.is_handed_out(name));
+        free.filter_map(|(name, _)| Some((name, self.stalls.streams.get(name)?)))
     }
 
     /// The delivery of a wake that is under way. `id` is that of the subscription.
@@ -139,10 +148,15 @@ impl State {
         })
     }
 
-    /// A message that should be moved to the dead-letter stream now.
-    pub fn dead_letter(&self, now: Millis) -> Option<DeadLetter> {
+    /// The messages that should be moved to the dead-letter stream now.
+    pub fn dead_letters(&self, now: Millis) -> impl Iterator<Item = DeadLetter> {
+        let due = self.given_up().take_while(move |(_, stalled)| stalled.retry_at <= now.0);
+        due.filter_map(|(stream, stalled)| self.dead_letter_of(stream, stalled))
+    }
+
+    fn dead_letter_of(&self, stream: &Arc<str>, stalled: &Stalled) -> Option<DeadLetter> {
         let target = self.config.dead_letter.as_ref()?.stream.clone();
-        let (stream, stalled) = self.given_up().find(|(_, stalled)| stalled.retry_at <= now.0)?;
+
         // A message that fails again after a replay is another dead letter.
         let message = match self.replays.get(stream).and_then(Replay::current) {
             Some(replayed) => serde_json::to_vec(&(stream, stalled.cursor, replayed.letter)),
@@ -155,6 +169,7 @@ impl State {
             stream: stream.clone(),
             cursor: stalled.cursor,
             attempts: stalled.attempts,
+            reason: stalled.reason.clone(),
             producer,
         })
     }

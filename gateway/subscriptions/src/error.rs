@@ -56,6 +56,9 @@ pub enum SubscriptionError {
         crate::limits::NAME_BYTES_MAX >> 20
     )]
     NamesTooLong,
+    /// An erasure copies the dead letters, or was interrupted at that.
+    #[error("an erasure is rewriting the dead letters: try again in a moment, and repeat the erasure if it has failed")]
+    Erasing,
     /// The object store has lost the log of the subscription with this id.
     #[error(
         "the object store has lost the settings and the progress of the subscription {0}: unless an operator can bring the object back, delete the subscription and create it again"
@@ -78,6 +81,7 @@ impl SubscriptionError {
             SubscriptionError::AlreadyClaimed { .. } => "ALREADY_CLAIMED",
             SubscriptionError::NoPendingWork => "NO_PENDING_WORK",
             SubscriptionError::TooManyStreams(_) | SubscriptionError::NamesTooLong => "TOO_MANY_STREAMS",
+            SubscriptionError::Erasing => "ERASURE_UNFINISHED",
             SubscriptionError::Lost(_) => "history_damaged",
         }
     }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use ursula_common::json;
 
 use crate::config::Start;
 use crate::cursors::{Cursor, CursorMap};
 use crate::replay::Replay;
+use crate::snapshot::{Erased, SnapshotPart};
 use crate::stalls::Stalled;
 use crate::state::State;
 use crate::sweep::Window;
@@ -28,6 +28,22 @@ pub enum Event {
     StateV4(Box<State>),
     /// The same with a secret for the receiver of webhooks.
     StateV5(Box<State>),
+    /// Stands for a whole state that is too large for a record, and whose other streams have not changed.
+    Head {
+        /// The new [head](State::head).
+        state: Box<State>,
+        /// The streams whose cursors and attempts are removed.
+        erased: Erased,
+    },
+    /// A snapshot in several records begins with the head of the present state. An unfinished one before it never ends.
+    SnapshotBegin(Box<State>),
+    /// More of that state.
+    SnapshotPart(SnapshotPart),
+    /// The snapshot is complete.
+    SnapshotEnd {
+        /// The number of its parts.
+        parts: u64,
+    },
     /// A record about the wake of one stream, not about that of the subscription.
     Lease {
         /// The generation of that wake.
@@ -104,7 +120,7 @@ pub enum Event {
         /// The streams.
         streams: Vec<Arc<str>>,
     },
-    /// Finished streams left the state.
+    /// Finished streams left the state. Only 0.4.0 and earlier versions write this.
     Retired {
         /// The new horizon: a closed stream without a cursor is finished if its last record is older.
         horizon: u64,
@@ -182,7 +198,7 @@ impl Event {
             Event::StateV4
         } else if state.has_stream_leases() {
             Event::StateV3
-        } else if state.retired > 0 || state.horizon > 0 || state.config.dead_letter.is_some() {
+        } else if state.horizon > 0 || state.config.dead_letter.is_some() {
             Event::StateV2
         } else {
             Event::State
@@ -213,18 +229,17 @@ pub fn encode(events: &[Event]) -> Vec<u8> {
     stored
 }
 
-/// Decodes stored records. Skips messages that do not have the form of a record: earlier versions let a subscription append
-/// its wakes to the log of another one.
+/// Decodes a stored record. Skips a message that does not have the form of a record: earlier versions let a subscription
+/// append its wakes to the log of another one.
 ///
 /// # Errors
-/// If a later version wrote a record, or it is damaged.
-pub fn decode(stored: &[u8]) -> Result<Vec<Event>, serde_json::Error> {
-    let is_foreign = |message: &[u8]| {
-        serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(message).is_ok_and(|members| members.len() > 1)
-    };
-    let decode = |message| match serde_json::from_slice(message) {
-        Err(_) if is_foreign(message) => None,
-        event => Some(event),
-    };
-    json::messages(stored).filter_map(decode).collect()
+/// If a later version wrote the record, or it is damaged.
+pub(crate) fn decode_one(message: &[u8]) -> Result<Option<Event>, serde_json::Error> {
+    let is_foreign =
+        || serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(message).is_ok_and(|members| members.len() > 1);
+
+    match serde_json::from_slice(message) {
+        Err(_) if is_foreign() => Ok(None),
+        event => event.map(Some),
+    }
 }

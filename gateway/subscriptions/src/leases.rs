@@ -141,11 +141,6 @@ impl State {
         self.leases.len() >= STREAM_LEASES_MAX
     }
 
-    /// Whether any wake has handed out this stream.
-    pub(crate) fn is_handed_out(&self, name: &str) -> bool {
-        self.leases.has_stream(name) || self.wake.as_ref().is_some_and(|wake| wake.snapshot.contains_key(name))
-    }
-
     pub(crate) fn lease_length(&self, generation: u64) -> Duration {
         let own = self.wake_of(generation).and_then(|wake| wake.ttl_ms);
         Duration::from_millis(own.unwrap_or(self.config.lease_ttl_ms))

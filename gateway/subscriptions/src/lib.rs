@@ -10,13 +10,45 @@
 //!
 //! Has no clock, randomness or input and output: see [`Context`].
 //!
+//! # A tour
+//!
+//! Follow a question in the stream `chats/ada/7`, for a subscription with the pattern `chats/*/*`.
+//!
+//! 1. **Which streams have work?** The append changes no state. The gateway learns of it from the storage nodes, and enters
+//!    the new end of the stream into its [`Tails`]. The *position* of the stream is its cursor, if the state has one.
+//!    Otherwise it is the first record since the *horizon*, a commit time (`position`). Bytes after the position are work.
+//! 2. **Whose turn is it?** The stream joins the line of its folder, `chats/ada/`, and the lines take turns (`tails/queue`).
+//!    Retries have an order of their own, by the ends of their pauses (`retry_order`), and alternate with the lines (`work`).
+//! 3. **A worker is woken, and claims.** [`Transition::check`] begins a *wake*. [`Transition::claim`] gives the stream a
+//!    *lease*, whose generation fences earlier holders. A lease ends when it is not renewed ([`LeaseAges`]).
+//! 4. **The worker reports** (`transition/reports`). Success moves the cursor. A failure makes the stream *stalled*: the state
+//!    has its attempts, its pause and the reason (`transition/attempts`). After the last attempt the gateway moves the
+//!    message to the dead-letter stream.
+//! 5. **The cursor leaves again.** A *sweep* moves the horizon to the present, gives a cursor to each older stream with work,
+//!    and removes those of processed streams (`transition/cleanup`). So idle streams cost nothing.
+//! 6. **The log is compacted.** The gateway appends the state, and trims the records before it ([`Log`]).
+//!
+//! # When things grow
+//!
+//! [`Sizes`] has the numbers. Tests make them tiny, so that ten streams exceed each of them (`tests/sweeps`).
+//!
+//! | too many | what happens |
+//! |---|---|
+//! | open streams | Idle ones lose their cursors, and are no longer listed. |
+//! | streams with work | The sweep takes one *window* of names at a time. New events and other folders are served *ahead* of it. |
+//! | stalled streams for the tails | Only those whose retries are next stay in memory. |
+//! | bytes for one record | The state is written as a head and parts (`snapshot`). |
+//! | stalled streams for the state | No other stream is handed out. No pause is forgotten. |
+//!
+//! # Files
+//!
 //! Files import only from their own row or from those above it, and never in a circle:
 //!
 //! | files | own |
 //! |---|---|
-//! | `limits`, `error`, `input`, `pauses`, `pattern`, `authorization`, `config`, `patch`, `linked`, `body` | settings and requests |
-//! | `tail`, `cursors`, `by_name`, `sweep`, `stalls`, `replay`, `wake`, `stream_leases`, `token` | the parts of a state |
-//! | `state`, `position`, `leases`, `event`, `apply` | the state and its log |
+//! | `limits`, `error`, `input`, `pauses`, `reason`, `pattern`, `authorization`, `config`, `patch`, `linked`, `body` | settings and requests |
+//! | `tail`, `cursors`, `by_name`, `sweep`, `retry_order`, `stalls`, `replay`, `wake`, `stream_leases`, `token` | the parts of a state |
+//! | `state`, `position`, `leases`, `snapshot`, `event`, `apply`, `log` | the state and its log |
 //! | `tails`, `work`, `links`, `view`, `delivery` | the streams, and what follows from them and a state |
 //! | `transition` | decisions |
 
@@ -34,11 +66,15 @@ mod leases;
 mod limits;
 mod linked;
 mod links;
+mod log;
 mod patch;
 mod pattern;
 mod pauses;
 mod position;
+mod reason;
 mod replay;
+mod retry_order;
+mod snapshot;
 mod stalls;
 mod state;
 mod stream_leases;
@@ -60,13 +96,16 @@ pub use config::{Config, DeadLetterConfig, Kind, Leases, MOST_LEASE_MS, Start, S
 pub use cursors::{Cursor, CursorMap};
 pub use delivery::{DeadLetter, Delivery, Report};
 pub use error::SubscriptionError;
-pub use event::{Event, Note, decode, encode};
+pub use event::{Event, Note, encode};
 pub use leases::LeaseAges;
 pub use limits::{LINKS_MAX, SHORT_LIST_MAX, Sizes};
 pub use linked::Linked;
+pub use log::{Log, Snapshot, Unreadable};
 pub use patch::Patch;
 pub use pattern::Pattern;
+pub use reason::reason_of;
 pub use replay::{Replay, ReplayedMessage};
+pub use snapshot::{Erased, SnapshotPart};
 pub use stalls::Stalled;
 pub use state::{State, Status};
 pub use stream_leases::StreamLeases;
@@ -75,7 +114,7 @@ pub use tail::Tail;
 pub use tails::Tails;
 pub use token::ClaimAccess;
 pub use transition::{Context, Transition};
-pub use view::{Listed, Signing, View};
+pub use view::{DeadLetters, LastDeadLetter, Listed, Signing, View};
 pub use wake::{FailedDeliveries, Wake};
 
 #[cfg(test)]

@@ -1,4 +1,6 @@
-//! How much a subscription holds. Its state is one record of the log at times, so all parts together must fit into an append.
+//! How much a subscription holds. The head of its state, and the records of each decision, must fit into an append.
+
+use ursula_common::limits::APPEND_BYTES_MAX;
 
 /// Streams that a subscription can link by name.
 pub const LINKS_MAX: usize = 32_768;
@@ -16,6 +18,8 @@ pub(crate) const RENEWALS_MAX: usize = 1024;
 pub(crate) const STREAM_WEBHOOKS_MAX: usize = 64;
 /// Dead letters that wait to be handled again.
 pub(crate) const REPLAYS_MAX: usize = 1024;
+/// Deleted streams that leave the state in one decision.
+pub(crate) const AT_ONCE_MAX: usize = 8192;
 /// The average length of names up to which a set of streams is limited by their number, and not by their bytes.
 pub(crate) const AVERAGE_NAME_BYTES: usize = NAME_BYTES_MAX / LINKS_MAX;
 
@@ -24,21 +28,43 @@ pub(crate) const AVERAGE_NAME_BYTES: usize = NAME_BYTES_MAX / LINKS_MAX;
 pub struct Sizes {
     /// Cursors of processed streams are removed in batches of this size.
     pub batch: usize,
-    /// With more open streams, a subscription begins to sweep.
+    /// With more open streams, the idle ones lose their cursors and are no longer listed.
     pub open: usize,
-    /// Streams with work and without a cursor that a gateway keeps in memory during a sweep.
+    /// Streams with work and without a cursor that a gateway keeps in memory once idle streams are omitted. As many can
+    /// be ahead of the window. Up to this number, all stalled streams are in memory.
     pub window: usize,
+    /// Cursors of streams that were processed ahead of the window.
+    pub ahead: usize,
     /// With more streams that have a cursor and work, a sweep takes up no further stream.
     pub pending: usize,
-    /// Streams whose attempts are remembered.
+    /// With so many stalled streams, no other stream is handed out.
     pub stalled: usize,
     /// Deleted streams with work whose positions are remembered for an undelete.
     pub kept: usize,
+    /// A larger state is written in several records.
+    pub record_bytes: usize,
 }
 
 impl Default for Sizes {
     fn default() -> Sizes {
-        Sizes { batch: 1024, open: LINKS_MAX, window: 8192, pending: 32_768, stalled: 16_384, kept: 8192 }
+        Sizes {
+            batch: 1024,
+            open: LINKS_MAX,
+            window: 8192,
+            ahead: 131_072,
+            pending: 32_768,
+            stalled: 1_000_000,
+            kept: 8192,
+            record_bytes: APPEND_BYTES_MAX - (1 << 20),
+        }
+    }
+}
+
+impl Sizes {
+    /// The sizes below feature level 4, where 0.4.0 must be able to read each state. So it must fit into one record.
+    #[must_use]
+    pub fn for_one_record(self) -> Sizes {
+        Sizes { ahead: self.ahead.min(8192), stalled: self.stalled.min(16_384), record_bytes: usize::MAX, ..self }
     }
 }
 

@@ -22,6 +22,18 @@ impl State {
         pending.map(link).collect()
     }
 
+    /// One stream, if the subscription would list it. A stalled one need not be among the tails.
+    pub(crate) fn link_of(&self, name: &str, tails: &Tails, pending_only: bool) -> Option<Link> {
+        let Some((name, tail)) = tails.stream(name) else {
+            let stalled = self.stalls.streams.get(name).filter(|_| !tails.gone().contains(name))?;
+            let acked_offset = stalled.cursor.offset().to_string();
+            return Some(Link { acked_offset, ..self.link(&name.into(), None, Offset::ZERO) });
+        };
+
+        let is_wanted = !pending_only || self.has_work(name, tail);
+        if is_wanted && self.is_listed(name, tail) { Some(self.link(name, Some(tail), tail.tail)) } else { None }
+    }
+
     /// The list in a claim or a webhook. Only what the wake hands out has work, so a repeated webhook reports the same.
     pub(crate) fn links_of_wake(&self, wake: &Wake, tails: &Tails, pending_only: bool) -> Vec<Link> {
         let link = |(name, tail): Stream<'_>| {
@@ -54,14 +66,16 @@ impl State {
     fn may_exceed_snapshot(&self, name: &str, tail: &Tail) -> bool {
         let is_plain = !tail.is_fork && !self.stalls.streams.contains(name) && !self.replays.contains(name);
         let is_claim = matches!(self.config.kind, Kind::PullWake(_));
-        is_claim && is_plain && !tail.is_closed && self.sweep.is_none()
+        is_claim && is_plain && !tail.is_closed && !self.omits_idle
+    }
+
+    fn is_listed(&self, name: &str, tail: &Tail) -> bool {
+        let lists_idle = self.is_explicit(name) || !tail.is_closed && !self.omits_idle;
+        (lists_idle || self.has_work(name, tail)) && self.is_located(name, tail)
     }
 
     fn all_links(&self, tails: &Tails, link: impl Fn(Stream<'_>) -> Link) -> Vec<Link> {
-        let is_listed = |(name, tail): &Stream<'_>| {
-            let lists_idle = self.is_explicit(name) || !tail.is_closed && self.sweep.is_none();
-            (lists_idle || self.has_work(name, tail)) && self.is_located(name, tail)
-        };
+        let is_listed = |(name, tail): &Stream<'_>| self.is_listed(name, tail);
         let mut links: Vec<Link> = tails.iter().filter(is_listed).map(link).collect();
         let missing = self.explicit.iter().filter(|name| tails.get(name).is_none());
         links.extend(missing.map(|name| self.link(name, None, Offset::ZERO)));

@@ -88,6 +88,20 @@ impl Pattern {
         [Part::prefix(format!("{}/", part.text))].into_iter().chain(is_matched.then(|| Part::name(part.text))).collect()
     }
 
+    /// The text before the folders that take turns; `None` if a folder can have only one matching stream.
+    pub(crate) fn before_folders(&self) -> Option<String> {
+        let wildcards = self.segments.iter().filter(|segment| !matches!(segment, Segment::Literal(_))).count();
+        if wildcards < 2 && !self.segments.contains(&Segment::Any) {
+            return None;
+        }
+
+        let mut text = self.part().text;
+        if !text.is_empty() && !text.ends_with('/') {
+            text.push('/');
+        }
+        Some(text)
+    }
+
     /// Names that include all matching ones: those with the longest literal beginning.
     pub fn part(&self) -> Part {
         let literals = self.segments.iter().map_while(|segment| match segment {

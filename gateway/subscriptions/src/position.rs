@@ -12,16 +12,17 @@ impl State {
         tail.has_after(self.position_at_least(name, tail))
     }
 
-    /// The times before which the open streams, and the closed ones, from this name on need a cursor to have work.
-    pub fn horizons_from(&self, name: &str) -> (Millis, Millis) {
-        let of_open = self.sweep.as_ref().map_or(Millis(0), |sweep| sweep.earliest_from(name));
-        (of_open, of_open.max(Millis(self.horizon)))
+    /// The time before which the streams from this name on need a cursor to have work.
+    pub fn horizon_from(&self, name: &str) -> Millis {
+        self.sweep.as_ref().map_or(Millis(0), |sweep| sweep.earliest_from(name))
     }
 
-    /// The time before which the next move of the horizon changes nothing for the kept streams from this name on.
-    pub fn kept_horizon_from(&self, name: &str) -> Millis {
-        let (of_open, of_closed) = self.horizons_from(name);
-        if self.sweep.is_some() { of_open } else { of_closed }
+    /// The times from which a gateway must find the open streams, and the closed ones, from this name on.
+    pub fn search_times_from(&self, name: &str) -> (Millis, Millis) {
+        let horizon = self.horizon_from(name);
+        let of_open = if self.omits_idle { horizon } else { Millis(0) };
+
+        (of_open, horizon.max(Millis(self.horizon)))
     }
 
     /// The cursor of this incarnation.
@@ -58,10 +59,7 @@ impl State {
 
     /// Whether a stream is processed, and the horizon alone would say so too.
     pub(crate) fn is_behind_horizon(&self, name: &str, tail: &Tail) -> bool {
-        let is_covered = match self.swept_until(name) {
-            Some(horizon) => tail.appended < horizon,
-            None => tail.is_closed && (tail.appended.0 < self.horizon || !tail.has_bytes()),
-        };
+        let is_covered = self.swept_until(name).is_some_and(|horizon| tail.appended < horizon);
         is_covered && !self.has_work(name, tail)
     }
 
@@ -88,7 +86,7 @@ impl State {
         stalled.cursor.offset() != self.next_message(name, tail) || !self.has_work(name, tail)
     }
 
-    fn swept_until(&self, name: &str) -> Option<Millis> {
+    pub(crate) fn swept_until(&self, name: &str) -> Option<Millis> {
         Some(self.sweep.as_ref()?.horizon(name)).filter(|horizon| *horizon > Millis(0))
     }
 
@@ -96,7 +94,8 @@ impl State {
         if let Some(horizon) = self.swept_until(name) {
             return tail.first_since(horizon);
         }
-        // The horizon of closed streams covers a stream as a whole or not at all.
+
+        // Before the first sweep. The horizon of earlier versions covers a closed stream as a whole or not at all.
         if !tail.is_closed || tail.appended_at_least().0 >= self.horizon {
             return Position::At(tail.start);
         }

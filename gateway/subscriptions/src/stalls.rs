@@ -8,15 +8,19 @@ use serde::{Deserialize, Serialize};
 use crate::by_name::ByName;
 use crate::cursors::Cursor;
 use crate::pauses::{self, ATTEMPTS_STUCK, ATTEMPTS_TOLERATED};
+use crate::retry_order::{Indexed, Lane, RetryOrder};
 
 /// The wakes without progress of one subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stalls {
     /// Their number since the last progress in any stream.
     pub(crate) wakes: u32,
-    /// No wake begins before this time, because several streams stalled one after the other, or too many are stalled.
+    /// No wake begins before this time, because several streams stalled one after the other.
     pub(crate) retry_at: u64,
+    /// After a change that goes past the methods, call [`Stalls::index`].
     pub(crate) streams: ByName<Stalled>,
+    #[serde(skip)]
+    order: RetryOrder,
 }
 
 /// A stream whose next message was handed out without success.
@@ -40,6 +44,25 @@ pub struct Stalled {
     /// Why it could not be moved to the dead-letter stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Why its last attempt has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<Arc<str>>,
+}
+
+impl Stalled {
+    pub(crate) fn text_bytes(&self) -> usize {
+        self.error.as_deref().unwrap_or_default().len() + self.reason.as_deref().unwrap_or_default().len()
+    }
+
+    fn indexed(&self) -> Indexed {
+        Indexed {
+            retry_at: self.retry_at,
+            paused_at: self.retry_at.saturating_sub(self.firm_ms.unwrap_or_default()),
+            attempts: self.attempts,
+            has_error: self.error.is_some(),
+            text_bytes: self.text_bytes(),
+        }
+    }
 }
 
 impl Stalls {
@@ -58,42 +81,90 @@ impl Stalls {
         pauses::after_attempts(self.wakes.saturating_add(1).min(streams as u32), random)
     }
 
-    pub(crate) fn add(&mut self, name: Arc<str>, stalled: Stalled, retry_at: u64) {
-        self.wakes = self.wakes.saturating_add(1);
-        self.retry_at = retry_at;
-        self.streams.insert(name, stalled);
+    /// The streams of a lane, each with the end of its pause, the earliest first.
+    pub(crate) fn lane(&self, lane: Lane) -> impl Iterator<Item = (&Arc<str>, u64)> {
+        self.order.lane(lane)
+    }
+
+    pub(crate) fn insert(&mut self, name: Arc<str>, stalled: Stalled, lane: Lane) {
+        let indexed = stalled.indexed();
+
+        if let Some(earlier) = self.streams.insert(name.clone(), stalled) {
+            self.order.remove(&name, earlier.indexed());
+        }
+        self.order.add(&name, indexed, lane);
+    }
+
+    pub(crate) fn change_lane(&mut self, name: &Arc<str>, lane: Lane) {
+        if let Some(stalled) = self.streams.get(name) {
+            self.order.change_lane(name, stalled.indexed(), lane);
+        }
+    }
+
+    /// Builds the indexes again.
+    pub(crate) fn index(&mut self, lane_of: impl Fn(&str, &Stalled) -> Lane) {
+        self.order = RetryOrder::default();
+
+        for (name, stalled) in self.streams.iter() {
+            self.order.add(name, stalled.indexed(), lane_of(name, stalled));
+        }
     }
 
     /// The cursor of a stream has moved.
-    pub(crate) fn progress(&mut self, name: &str) {
-        self.streams.remove(name);
+    pub(crate) fn progress(&mut self, name: &Arc<str>) {
+        self.remove(name);
         (self.wakes, self.retry_at) = (0, 0);
     }
 
     /// The stalled message of a stream no longer exists.
-    pub(crate) fn remove(&mut self, name: &str) {
-        self.streams.remove(name);
+    pub(crate) fn remove(&mut self, name: &Arc<str>) {
+        if let Some(stalled) = self.streams.remove(name) {
+            self.order.remove(name, stalled.indexed());
+        }
+
         if self.streams.is_empty() {
             *self = Stalls::default();
         }
     }
 
+    /// The number of streams with at least one attempt.
+    pub(crate) fn attempted(&self) -> usize {
+        self.order.attempted
+    }
+
+    pub(crate) fn text_bytes(&self) -> usize {
+        self.order.text_bytes
+    }
+
+    /// No pause of a stream began much later than this.
+    pub(crate) fn latest_pause_began(&self) -> u64 {
+        self.order.latest_beginning()
+    }
+
+    /// A stream whose message cannot be moved to the dead-letter stream, or else the one with the most attempts.
+    pub(crate) fn worst(&self) -> Option<(&Arc<str>, &Stalled)> {
+        let name = self.order.worst()?;
+        Some((name, self.streams.get(name)?))
+    }
+
     /// The count that a subscription shows.
     pub(crate) fn count(&self) -> u32 {
-        self.streams.values().map(|stalled| stalled.attempts).fold(self.wakes, u32::max)
+        let attempts = self.worst().map_or(0, |(_, stalled)| stalled.attempts);
+        attempts.max(self.wakes)
     }
 
     /// Whether a message keeps failing, or cannot be moved to the dead-letter stream.
     pub(crate) fn is_stuck(&self) -> bool {
-        self.count() >= ATTEMPTS_STUCK || self.streams.values().any(|stalled| stalled.error.is_some())
+        self.count() >= ATTEMPTS_STUCK || self.worst().is_some_and(|(_, stalled)| stalled.error.is_some())
     }
 
-    /// Why the subscription counts as failed.
+    /// Why the subscription counts as failed. Gateways log this, so it lacks the reasons of workers: no erasure reaches a log.
     pub(crate) fn reason(&self) -> Option<String> {
-        if let Some(error) = self.streams.values().find_map(|stalled| stalled.error.clone()) {
-            return Some(error);
+        let (name, stalled) = self.worst()?;
+        if stalled.error.is_some() {
+            return stalled.error.clone();
         }
-        let (name, stalled) = self.streams.iter().max_by_key(|(name, stalled)| (stalled.attempts, *name))?;
+
         let (count, at) = (self.count(), stalled.cursor.offset());
         (count >= ATTEMPTS_TOLERATED)
             .then(|| format!("{count} wake-ups ended without an acknowledgement; {name} waits at the offset {at}"))

@@ -3,18 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use ursula_common::Millis;
 
 use crate::by_name::ByName;
 use crate::config::{Config, Leases};
 use crate::cursors::Cursor;
 use crate::error::SubscriptionError;
-use crate::limits::{LINKS_MAX, NAME_BYTES_MAX, SHORT_LIST_MAX};
+use crate::limits::{LINKS_MAX, NAME_BYTES_MAX, SHORT_LIST_MAX, Sizes};
 use crate::linked::Linked;
 use crate::pattern::Pattern;
 use crate::replay::Replay;
-use crate::stalls::Stalls;
+use crate::retry_order::Lane;
+use crate::stalls::{Stalled, Stalls};
 use crate::stream_leases::StreamLeases;
 use crate::sweep::{Sweep, Window};
 use crate::tail::Tail;
@@ -23,6 +24,7 @@ use crate::wake::{FailedDeliveries, Wake};
 
 /// The configuration, the cursors and the current wake of a subscription. A clone shares everything that can be large.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct State {
     /// The settings.
     pub config: Arc<Config>,
@@ -33,18 +35,22 @@ pub struct State {
     /// Streams that are linked by name.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) explicit: Arc<BTreeSet<Arc<str>>>,
-    /// Links by name whose streams an erasure with conditions is about to remove. Earlier versions drop this.
+    /// Links by name, and streams with dead letters, that an erasure with conditions is about to remove. 0.3.0 drops this.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) erasing: Arc<BTreeSet<Arc<str>>>,
+    /// Whether an erasure copies the dead letters. Until it is done, some are in their stream twice.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_copying_letters: bool,
     /// How far streams were processed. For a stream without a cursor, the horizons tell.
     #[serde(default, skip_serializing_if = "ByName::is_empty")]
     pub(crate) cursors: ByName<Cursor>,
-    /// A closed stream without a cursor is finished if its last record has an earlier commit time.
+    /// The horizon of closed streams that 0.4.0 and earlier versions have left. It holds until the first sweep.
     #[serde(default, skip_serializing_if = "is_zero")]
-    pub horizon: u64,
-    /// Counts the finished streams whose cursors were removed.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub(crate) retired: u64,
+    pub(crate) horizon: u64,
+    /// Whether there are too many open streams to list the idle ones, and to keep a cursor for each. 0.4.0 drops this, and a
+    /// later gateway then finds out again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub omits_idle: bool,
     /// Counts wakes.
     pub generation: u64,
     /// The wake of the whole subscription that is under way. It has the latest generation.
@@ -61,7 +67,7 @@ pub struct State {
     /// The length of the short list, if webhooks have that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) short_list: Option<usize>,
-    /// The horizons of all streams, open or closed, once there are too many for a cursor each.
+    /// The horizons, once one has moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sweep: Option<Arc<Sweep>>,
     #[serde(default, skip_serializing_if = "ByName::is_empty")]
@@ -69,6 +75,21 @@ pub struct State {
     /// The dead-letter stream that was last replayed, and how far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replayed: Option<(Arc<str>, Cursor)>,
+}
+
+impl Serialize for State {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        State::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for State {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<State, D::Error> {
+        let mut state = State::deserialize(deserializer)?;
+        state.index_stalls();
+
+        Ok(state)
+    }
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -96,7 +117,7 @@ impl State {
             secret: Secret::new(secret),
             cursors: ByName::default(),
             horizon: 0,
-            retired: 0,
+            omits_idle: false,
             generation: 0,
             wake: None,
             leases: StreamLeases::default(),
@@ -106,6 +127,7 @@ impl State {
             replays: ByName::default(),
             replayed: None,
             erasing: Arc::default(),
+            is_copying_letters: false,
         }
     }
 
@@ -121,6 +143,13 @@ impl State {
         Arc::make_mut(self.sweep.get_or_insert_default()).advance(&Window::default(), time);
     }
 
+    /// Leaves the idle streams out of lists from now on, and lets their cursors go.
+    pub fn omit_idle(&mut self) {
+        self.omits_idle = true;
+        // 0.4.0 knows by the sweep that it must not list them.
+        self.sweep.get_or_insert_default();
+    }
+
     /// Whether the work gets done.
     pub fn status(&self) -> Status {
         if self.failure_reason().is_some() { Status::Failed } else { Status::Active }
@@ -129,20 +158,24 @@ impl State {
     /// Why the status is [`Status::Failed`].
     pub fn failure_reason(&self) -> Option<String> {
         let undelivered = self.failures().next().map(|failure| failure.reason.clone());
-        let overflow =
-            self.has_overflowed().then(|| format!("more than {} streams wait for a retry", self.stalls.streams.len()));
-        undelivered.or(overflow).or_else(|| self.stalls.reason())
+        undelivered.or_else(|| self.stalls.reason())
+    }
+
+    /// Why the status is [`Status::Failed`] in a cluster with these sizes, whatever else is the case.
+    pub fn overflow(&self, sizes: Sizes) -> Option<String> {
+        let streams = self.stalls.streams.len();
+        self.is_full(sizes).then(|| format!("{streams} streams wait for a retry, so no other stream is handed out"))
     }
 
     /// Whether the status is [`Status::Failed`] for another reason than the first retries of events. A busy subscription
     /// has those all the time.
     pub fn is_stuck(&self) -> bool {
-        self.failures().next().is_some() || self.has_overflowed() || self.stalls.is_stuck()
+        self.failures().next().is_some() || self.stalls.is_stuck()
     }
 
-    /// With leases for single streams, only an overflow pauses all wakes.
-    fn has_overflowed(&self) -> bool {
-        self.has_stream_leases() && self.stalls.retry_at > 0
+    /// Whether there is no room for the attempts on another stream. Those on streams with a lease are still remembered.
+    pub(crate) fn is_full(&self, sizes: Sizes) -> bool {
+        self.stalls.streams.tally().exceeds(sizes.stalled.saturating_sub(1))
     }
 
     /// The pattern, if there is one.
@@ -166,6 +199,12 @@ impl State {
             && self.linked() == other.linked()
             && self.horizon == other.horizon
             && self.sweep == other.sweep
+            && self.omits_idle == other.omits_idle
+    }
+
+    /// Whether the tails that were read after an earlier state also fit this one, because it says nothing new about a stream.
+    pub fn has_streams_of(&self, other: &State) -> bool {
+        self.has_horizons_of(other) && self.generation == other.generation && self.differences(other).is_empty()
     }
 
     /// The number of cursors.
@@ -191,7 +230,7 @@ impl State {
         links.chain(progress).chain(woken).chain(self.boundaries())
     }
 
-    /// The links by name that an erasure must remove if their streams are gone.
+    /// The names that an erasure must remove from the links and the dead letters, if their streams are gone.
     pub fn marked_for_erasure(&self) -> impl Iterator<Item = &Arc<str>> {
         self.erasing.iter()
     }
@@ -203,6 +242,66 @@ impl State {
 
     pub(crate) fn is_explicit(&self, name: &str) -> bool {
         self.explicit.contains(name)
+    }
+
+    /// Whether the state has anything about the progress of a stream.
+    pub(crate) fn mentions(&self, name: &str) -> bool {
+        self.has_cursor(name)
+            || self.stalls.streams.contains(name)
+            || self.replays.contains(name)
+            || self.is_handed_out(name)
+    }
+
+    /// Whether a stream only waits for its retry, and has a cursor. No decision needs its tail before that retry.
+    pub(crate) fn is_only_stalled(&self, name: &str) -> bool {
+        let Some(stalled) = self.stalls.streams.get(name) else { return false };
+        let has_cursor = self.cursors.get(name).is_some_and(|cursor| cursor.is_of_same_stream(&stalled.cursor));
+
+        has_cursor && !self.replays.contains(name) && !self.is_handed_out(name)
+    }
+
+    pub(crate) fn is_handed_out(&self, name: &str) -> bool {
+        self.leases.has_stream(name) || self.wake.as_ref().is_some_and(|wake| wake.snapshot.contains_key(name))
+    }
+
+    /// Whether the next message of a stream goes to the dead-letter stream instead of a worker.
+    pub(crate) fn is_given_up(&self, stalled: &Stalled) -> bool {
+        self.config.dead_letter.as_ref().is_some_and(|dead| stalled.attempts >= dead.max_attempts)
+    }
+
+    pub(crate) fn set_stalled(&mut self, name: Arc<str>, stalled: Stalled) {
+        let lane = self.lane_of(&name, &stalled);
+        self.stalls.insert(name, stalled, lane);
+    }
+
+    /// Follows the beginning or the end of the lease of a stream.
+    pub(crate) fn update_lane(&mut self, name: &Arc<str>) {
+        let Some(stalled) = self.stalls.streams.get(name) else { return };
+        let lane = self.lane_of(name, stalled);
+
+        self.stalls.change_lane(name, lane);
+    }
+
+    /// Builds the order of retries again, after a change of the settings or of many streams.
+    pub(crate) fn index_stalls(&mut self) {
+        let mut stalls = std::mem::take(&mut self.stalls);
+        stalls.index(|name, stalled| self.lane_of(name, stalled));
+
+        self.stalls = stalls;
+    }
+
+    fn lane_of(&self, name: &str, stalled: &Stalled) -> Lane {
+        if self.leases.has_stream(name) {
+            if stalled.is_suspect { Lane::LeasedSuspect } else { Lane::Leased }
+        } else if self.is_given_up(stalled) {
+            Lane::GivenUp
+        } else if stalled.is_suspect {
+            Lane::Suspect
+        } else if stalled.retry_at == 0 {
+            Lane::Immediate
+        } else {
+            Lane::Paused
+        }
     }
 
     /// Whether each new lease is for one stream.

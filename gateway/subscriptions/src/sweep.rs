@@ -1,7 +1,8 @@
-//! The horizons of a large subscription: a stream without a cursor is processed strictly before the horizon of its name.
+//! The horizons of a subscription: a stream without a cursor is processed strictly before the horizon of its name.
 //!
 //! A horizon can move once each older stream with work has a cursor. With a backlog those would be too many, so it moves
-//! for one window of names after the other. See `docs/adr/0063-idle-streams-cost-nothing.md`.
+//! for one window of names after the other. Without a backlog, one window has all names.
+//! See `docs/adr/0063-idle-streams-cost-nothing.md`.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};

@@ -1,20 +1,28 @@
 //! The streams of a subscription that a gateway keeps in memory, indexed so that a decision costs what has changed.
 //!
 //! It has every stream that the state names, and the other streams with work within a window of names. The window has
-//! all names, except in a large backlog. Until a subscription sweeps, it also has the idle open streams.
+//! all names, except in a large backlog; some streams ahead of it then get turns, too. Of many stalled streams it has only
+//! those whose retries are next. Until a subscription omits them, it also has the idle open streams.
 
+mod bounds;
+mod entries;
+mod queue;
 mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::sync::Arc;
-use std::{iter, mem};
 
-use ursula_common::{Millis, Offset};
+use ursula_common::Millis;
 
 use crate::limits::{Sizes, Tally};
 use crate::state::State;
 use crate::sweep::Window;
 use crate::tail::{Position, Tail};
+#[cfg(test)]
+pub(crate) use entries::CONTINUATIONS_MAX;
+use entries::{CLASSES, Entry};
+use queue::{Queue, Turn};
 
 /// An estimate of the memory of a stream in all indexes, without its name.
 const STREAM_BYTES: usize = 320;
@@ -47,16 +55,25 @@ pub struct Tails {
     /// Streams with a cursor beyond their end, or with attempts on a message that no longer exists.
     inconsistent: BTreeSet<Arc<str>>,
 
-    /// The streams with work that are neither stalled nor leased, in the order in which they began to wait.
-    queue: BTreeSet<Turn>,
-    /// The streams with a turn whose position needs a search.
-    unlocated: BTreeSet<Turn>,
+    /// Whether more streams are stalled than stay in memory.
+    has_many_stalled: bool,
+    /// Whether the next retries may be other streams than at the last look.
+    has_other_retries: bool,
+
+    /// The streams with work that are neither stalled nor leased.
+    queue: Queue,
+    /// Those of them whose position needs a search.
+    unlocated: Queue,
+    /// Those of them that are not ahead of the window, in the order in which they began to wait.
+    by_age: BTreeSet<Turn>,
+    /// See [`Pattern::before_folders`](crate::Pattern::before_folders).
+    folders_after: Option<String>,
     /// Counts the calls of [`Tails::complete`].
     round: u64,
 
     window: Window,
     needs_search: bool,
-    /// The streams of [`Class::Found`].
+    /// The streams of the class `Found`.
     found: BTreeSet<Arc<str>>,
     /// The round of the last move of the horizon. The next waits until the streams up to that round had their turn.
     barrier: u64,
@@ -65,46 +82,19 @@ pub struct Tails {
     /// Changes that are missing here have this commit time or a later one, in every group; `None` if that is not known.
     complete_before: Option<Millis>,
 
-    by_class: [Tally; 4],
+    by_class: [Tally; CLASSES],
     open: Tally,
-}
-
-#[derive(Debug, Clone)]
-struct Entry {
-    tail: Tail,
-    class: Class,
-    turn: Option<Turn>,
-    /// Whether it has a lease of its own. It keeps its turn then, but is not in the queue.
-    is_leased: bool,
-    /// The position at which it waits, if that is known.
-    waits_at: Option<Offset>,
-}
-
-/// Why a stream is in memory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Class {
-    /// It has work, and the state names it.
-    Pending,
-    /// It has work, and only a search by time finds it.
-    Found,
-    /// It is processed, and a horizon could replace its cursor.
-    Retirable,
-    /// It is processed, and stays.
-    Idle,
-}
-
-/// A place in the queue. Rounds come first, so that no clock and no busy stream can make another stream starve.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Turn {
-    round: u64,
-    appended: Millis,
-    name: Arc<str>,
 }
 
 impl Tails {
     /// No streams yet. `named` are those that are linked by name, or about to be.
     pub fn new(sizes: Sizes, named: Arc<BTreeSet<Arc<str>>>) -> Tails {
         Tails { sizes, unknown: BTreeSet::clone(&named), named, ..Tails::default() }
+    }
+
+    /// Changes the sizes, which depend on the feature level.
+    pub fn set_sizes(&mut self, sizes: Sizes) {
+        self.sizes = sizes;
     }
 
     /// A stream.
@@ -132,7 +122,7 @@ impl Tails {
     pub fn insert(&mut self, name: Arc<str>, tail: Tail) {
         let entry = match self.take(&name).filter(|before| before.tail.id == tail.id) {
             Some(before) => Entry { tail: Tail { found: tail.found.or(before.tail.found), ..tail }, ..before },
-            None => Entry { tail, class: Class::Idle, turn: None, is_leased: false, waits_at: None },
+            None => Entry::new(tail),
         };
         self.gone.remove(&name);
         self.kept.remove(&name);
@@ -190,9 +180,15 @@ impl Tails {
         for name in mem::take(&mut self.changed) {
             self.classify(name, state);
         }
-        if state.sweep.is_some() {
-            self.shrink_window();
+
+        if state.omits_idle {
+            self.shrink_window(state);
         }
+        self.drop_streams_ahead();
+        self.follow_retries(state);
+
+        self.queue.remove_empty_lines();
+        self.unlocated.remove_empty_lines();
     }
 
     /// The streams whose positions need a search from a time on, in the order of the queue.
@@ -208,22 +204,24 @@ impl Tails {
 
     /// Whether there may be streams with work that no list can show yet.
     pub(crate) fn has_backlog(&self) -> bool {
-        !self.window.is_whole() || !self.unlocated.is_empty()
+        !self.window.is_whole() || self.unlocated.iter().next().is_some() || self.has_many_stalled
     }
 
     pub(crate) fn stream(&self, name: &str) -> Option<Stream<'_>> {
         self.all.get_key_value(name).map(|(name, entry)| (name, &entry.tail))
     }
 
-    /// The streams with work that are not stalled, the longest waiting first. Leased ones may be missing. `state` may be
+    /// The streams with work that are not stalled, in the order of the queue. Leased ones may be missing. `state` may be
     /// that of a decision in the making: the streams that it has moved come last.
     pub(crate) fn waiting<'a>(&'a self, state: &'a State) -> impl Iterator<Item = Stream<'a>> {
         let keeps_turn = |(name, tail): &Stream<'_>| {
-            let entry = &self.all[*name];
-            entry.turn.is_some() && entry.waits_at == state.position(name, tail).known()
+            let waiting = self.all[*name].waiting.as_ref();
+            waiting.is_some_and(|waiting| waiting.at == state.position(name, tail).known())
         };
         let queued = self.queue_of(state).filter_map(|turn| self.stream(&turn.name)).filter(keeps_turn);
-        let changed = self.settled.iter().flat_map(|settled| BTreeSet::from_iter(state.differences(settled)));
+
+        let differing = |settled: &State| [state.differences(settled), state.leases.differing_streams(&settled.leases)];
+        let changed = self.settled.iter().flat_map(move |settled| BTreeSet::from_iter(differing(settled).concat()));
         let moved = changed.filter_map(|name| self.stream(&name)).filter(move |stream| !keeps_turn(stream));
         queued.chain(moved).filter(|(name, tail)| !state.stalls.streams.contains(name) && state.has_work(name, tail))
     }
@@ -232,147 +230,69 @@ impl Tails {
         self.inconsistent.iter()
     }
 
-    /// The queue, and at their places in it the streams whose leases a decision in the making has ended.
+    /// The streams whose leases a decision in the making has ended, and then the queue.
     fn queue_of<'a>(&'a self, state: &State) -> impl Iterator<Item = &'a Turn> {
         let differing = self.settled.iter().flat_map(|settled| state.leases.differing_streams(&settled.leases));
         let entries = differing.filter_map(|name| self.all.get(&name)).filter(|entry| entry.is_leased);
-        let released: BTreeSet<&Turn> = entries.filter_map(|entry| entry.turn.as_ref()).collect();
-        let mut released = released.into_iter().peekable();
-        let mut queued = self.queue.iter().peekable();
-        iter::from_fn(move || {
-            let earlier = released.next_if(|turn| queued.peek().is_none_or(|next| turn < next));
-            earlier.or_else(|| queued.next())
-        })
+        let released: BTreeSet<&Turn> = entries.filter_map(|entry| Some(&entry.waiting.as_ref()?.turn)).collect();
+
+        released.into_iter().chain(self.queue.iter())
     }
 
     /// Notes what is different in a newer state.
     fn follow(&mut self, state: &State) {
-        let Some(before) = self.settled.replace(state.clone()) else {
-            let names = state.cursors.names().chain(state.stalls.streams.names()).chain(state.replays.names());
-            let handed_out = state.wakes().flat_map(|(_, wake)| wake.snapshot.keys());
-            self.changed.extend(names.chain(handed_out).cloned());
-            self.open_window(state);
-            return;
-        };
+        let had_many_stalled = self.has_many_stalled;
+        self.has_many_stalled = state.stalls.streams.len() > self.sizes.window;
+
+        let Some(before) = self.settled.replace(state.clone()) else { return self.begin(state) };
+
         self.changed.extend(state.differences(&before));
         self.changed.extend(state.leases.differing_streams(&before.leases));
         for (one, other) in [(state, &before), (&before, state)] {
             let handed_out = one.wake.iter().flat_map(|wake| wake.snapshot.keys());
             self.changed.extend(handed_out.filter(|name| !other.is_handed_out(name)).cloned());
         }
-        let moves = |state: &State| state.sweep.as_ref().map(|sweep| sweep.moves);
-        if state.horizon != before.horizon {
-            self.changed.extend(self.unlocated.iter().map(|turn| turn.name.clone()));
-            // Another gateway may have processed these, and removed their cursors again.
-            let finished = self.found.iter().filter(|name| self.all[*name].tail.appended.0 < state.horizon);
-            self.changed.extend(finished.cloned());
+
+        // Other settings give up on other streams.
+        self.has_other_retries |= state.config.dead_letter != before.config.dead_letter;
+        self.has_other_retries |= self.changed.iter().any(|name| before.stalls.streams.contains(name));
+        self.has_other_retries |= state.stalls.streams.len() != before.stalls.streams.len();
+        if had_many_stalled && !self.has_many_stalled {
+            self.changed.extend(state.stalls.streams.names().filter(|name| !self.all.contains_key(*name)).cloned());
         }
-        if moves(state) != moves(&before) {
+
+        let horizons = |state: &State| (state.horizon, state.sweep.as_ref().map(|sweep| sweep.moves));
+        let lists_other_streams = state.omits_idle != before.omits_idle;
+        if horizons(state) != horizons(&before) || lists_other_streams {
             self.changed.extend(self.all.keys().cloned());
             self.barrier = self.round;
             self.passed = 0;
-            // The search before the first sweep may have ended early.
-            if !self.window.is_whole() || before.sweep.is_none() {
+
+            // A search ends early when the tails become overfull.
+            if !self.window.is_whole() || lists_other_streams {
                 self.open_window(state);
             }
         }
     }
 
+    /// Follows the first state.
+    fn begin(&mut self, state: &State) {
+        let is_needed = |name: &&Arc<str>| !self.has_many_stalled || !state.is_only_stalled(name);
+        let names = state.cursors.names().chain(state.stalls.streams.names()).filter(is_needed);
+        let handed_out = state.wakes().flat_map(|(_, wake)| wake.snapshot.keys());
+        self.changed.extend(names.chain(state.replays.names()).chain(handed_out).cloned());
+
+        self.has_other_retries = true;
+        self.folders_after = state.pattern().and_then(|pattern| pattern.before_folders());
+        self.open_window(state);
+    }
+
     fn open_window(&mut self, state: &State) {
-        let from = state.sweep.as_ref().map(|sweep| sweep.mark.clone()).unwrap_or_default();
+        let sweep = state.sweep.as_ref().filter(|_| state.omits_idle);
+        let from = sweep.map(|sweep| sweep.mark.clone()).unwrap_or_default();
+
         self.window = Window { from, until: None };
         self.needs_search = true;
-    }
-
-    fn shrink_window(&mut self) {
-        let size = if self.is_crowded() { 0 } else { self.sizes.window };
-        while self.tally(Class::Found).exceeds(size) {
-            let Some(last) = self.found.last().cloned() else { break };
-            self.take(&last);
-            self.window.until = Some(last);
-        }
-    }
-
-    fn classify(&mut self, name: Arc<str>, state: &State) {
-        let is_in_state = state.has_cursor(&name)
-            || state.stalls.streams.contains(&name)
-            || state.replays.contains(&name)
-            || state.is_handed_out(&name);
-        let tail = self.get(&name);
-        if state.has_outdated_stall(&name, tail) || tail.is_some_and(|tail| state.is_beyond(&name, tail)) {
-            self.inconsistent.insert(name.clone());
-        } else {
-            self.inconsistent.remove(&name);
-        }
-        let Some(mut entry) = self.take(&name) else {
-            if !is_in_state {
-                self.gone.remove(&name);
-            } else if !self.gone.contains(&name) {
-                self.unknown.insert(name);
-            }
-            return;
-        };
-        let has_work = state.has_work(&name, &entry.tail);
-        let is_named = self.named.contains(&name) || state.is_explicit(&name);
-        let is_listed = is_named || state.sweep.is_none() && !entry.tail.is_closed;
-        entry.class = match has_work {
-            true if is_in_state || is_named => Class::Pending,
-            true if self.window.contains(&name) => Class::Found,
-            true => return,
-            false if is_listed || state.is_handed_out(&name) => Class::Idle,
-            false if is_in_state => Class::Retirable,
-            false => {
-                self.passed += usize::from(entry.class == Class::Idle);
-                return;
-            }
-        };
-        let position = state.position(&name, &entry.tail).known();
-        let has_moved = entry.waits_at.is_some() && entry.waits_at != position;
-        if !has_work || state.stalls.streams.contains(&name) {
-            entry.turn = None;
-        } else if entry.turn.is_none() || has_moved {
-            entry.turn = Some(Turn { round: self.round, appended: entry.tail.appended, name: name.clone() });
-        }
-        entry.waits_at = position;
-        entry.is_leased = state.leases.has_stream(&name);
-        self.put(name, entry);
-    }
-
-    fn tally(&self, class: Class) -> Tally {
-        self.by_class[class as usize]
-    }
-
-    fn put(&mut self, name: Arc<str>, entry: Entry) {
-        self.by_class[entry.class as usize].add(&name);
-        if !entry.tail.is_closed {
-            self.open.add(&name);
-        }
-        if entry.class == Class::Found {
-            self.found.insert(name.clone());
-        }
-        if !entry.is_leased {
-            self.queue.extend(entry.turn.clone());
-        }
-        if entry.waits_at.is_none() {
-            self.unlocated.extend(entry.turn.clone());
-        }
-        self.all.insert(name, entry);
-    }
-
-    fn take(&mut self, name: &str) -> Option<Entry> {
-        let entry = self.all.remove(name)?;
-        self.by_class[entry.class as usize].subtract(name);
-        if !entry.tail.is_closed {
-            self.open.subtract(name);
-        }
-        if entry.class == Class::Found {
-            self.found.remove(name);
-        }
-        if let Some(turn) = &entry.turn {
-            self.queue.remove(turn);
-            self.unlocated.remove(turn);
-        }
-        Some(entry)
     }
 }
 

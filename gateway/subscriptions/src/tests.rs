@@ -7,7 +7,9 @@ mod configuration;
 mod finished;
 mod links;
 mod progress;
+mod queue;
 mod random;
+mod reasons;
 mod restored;
 mod retries;
 mod stored;
@@ -35,6 +37,8 @@ struct World {
     clock_error_ms: i64,
     /// How many decisions were made.
     turn: u128,
+    /// The records of the decisions, until a test takes them.
+    stored: Vec<u8>,
 }
 
 fn pull(extra: &str) -> Config {
@@ -65,6 +69,16 @@ fn tail(at: u64) -> Tail {
     }
 }
 
+fn decode(stored: &[u8]) -> Result<Vec<Event>, serde_json::Error> {
+    ursula_common::json::messages(stored).filter_map(|message| crate::event::decode_one(message).transpose()).collect()
+}
+
+/// The end of a lease whose stream has failed.
+fn failure(stream: &str, retry_after_ms: Option<u64>) -> Renewal {
+    let failure = Failure { stream: stream.to_owned(), retry_after_ms, reason: None };
+    Renewal { done: true, failed: vec![failure], ..Renewal::default() }
+}
+
 fn text(at: u64) -> String {
     Offset(at).to_string()
 }
@@ -83,7 +97,7 @@ impl World {
         let tails: Tails = streams.iter().map(|(name, at)| (Arc::from(*name), tail(*at))).collect();
         let mut state = State::new(config, Millis(5), &[7; 32]);
         state.skip_streams(tails.iter());
-        World { tails, state, now: 5, ages: LeaseAges::default(), clock_error_ms: 0, turn: 0 }
+        World { tails, state, now: 5, ages: LeaseAges::default(), clock_error_ms: 0, turn: 0, stored: Vec::new() }
     }
 
     /// Moves the end of a stream, which may be new.
@@ -106,6 +120,7 @@ impl World {
         assert_eq!(State::fold(Some(self.state.clone()), stored), Some(state.clone()), "{events:?}");
         let whole = encode(&[Event::whole(&state)]);
         assert_eq!(State::fold(None, decode(&whole).expect("a state")), Some(state.clone()));
+        self.stored.extend(encode(&events));
         self.state = state;
         self.ages = self.ages();
         let left = self.state.wakes().filter_map(|(generation, _)| self.state.lease_left(generation, &self.ages));

@@ -17,6 +17,7 @@ use crate::cursors::CursorMap;
 use crate::error::{SubscriptionError, invalid};
 use crate::event::{Event, Note};
 use crate::leases::LeaseAges;
+use crate::snapshot::Erased;
 use crate::state::State;
 use crate::tails::Tails;
 
@@ -96,6 +97,18 @@ impl<'a> Transition<'a> {
 
     fn emit(&mut self, event: Event) {
         self.state.apply(event.clone());
+        self.events.push(event);
+    }
+
+    /// Adds the record for a change that was made in the state itself. It has the whole state, if that fits. Of the cursors
+    /// and the stalled streams, only the erased ones may have changed.
+    fn emit_state(&mut self, erased: Erased) {
+        let event = if self.state.stored_bytes() <= self.tails.sizes().record_bytes {
+            Event::whole(&self.state)
+        } else {
+            Event::Head { state: Box::new(self.state.head()), erased }
+        };
+
         self.events.push(event);
     }
 

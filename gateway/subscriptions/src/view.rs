@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::body::Link;
 use crate::config::{DeadLetterConfig, Kind, Leases, Start, SubscriptionId};
+use crate::limits::Sizes;
 use crate::state::{State, Status};
 use crate::tails::Tails;
 
@@ -22,6 +23,34 @@ impl Listed {
     pub fn new(state: &State, tails: &Tails, pending_only: bool) -> Listed {
         Listed { links: state.links(tails, pending_only), has_backlog: tails.has_backlog() }
     }
+
+    /// Only one of them.
+    pub fn only(name: &str, state: &State, tails: &Tails, pending_only: bool) -> Listed {
+        Listed { links: Vec::from_iter(state.link_of(name, tails, pending_only)), has_backlog: tails.has_backlog() }
+    }
+}
+
+/// The dead letters of a subscription that were not replayed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct DeadLetters {
+    /// Their number.
+    pub count: u64,
+    /// Whether there may be more than were counted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
+    /// The last one that was counted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last: Option<LastDeadLetter>,
+}
+
+/// What a description has of one dead letter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct LastDeadLetter {
+    /// The stream of its message.
+    pub stream: Arc<str>,
+    /// Why its last attempt has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<Arc<str>>,
 }
 
 /// How receivers check that a webhook is genuine.
@@ -84,9 +113,15 @@ pub struct View {
     /// The number of streams whose next message has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     retrying_streams: Option<NonZeroUsize>,
+    /// Why the stream with the most attempts has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_reason: Option<Arc<str>>,
     /// The number of dead letters that wait to be handled again.
     #[serde(skip_serializing_if = "Option::is_none")]
     replaying: Option<NonZeroUsize>,
+    /// Absent if they are not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dead_letters: Option<DeadLetters>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -102,6 +137,8 @@ struct LinkView {
     attempts: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     retry_at: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<Arc<str>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -126,20 +163,23 @@ impl View {
         listed: Option<Listed>,
         signing: Option<Signing>,
         created_at: String,
+        sizes: Sizes,
     ) -> View {
         let link = |Link { path, link_type, acked_offset, .. }: Link| {
             let holder = state.leases.wake_of_stream(&path).and_then(|wake| wake.holder.clone());
             let stalled = state.stalls.streams.get(&path).filter(|stalled| stalled.attempts > 0);
             let attempts = stalled.map(|stalled| stalled.attempts);
             let retry_at = stalled.map(|stalled| stalled.retry_at).filter(|at| *at > 0 && holder.is_none());
-            LinkView { path, link_type, acked_offset, holder, attempts, retry_at }
+            let reason = stalled.and_then(|stalled| stalled.reason.clone());
+            LinkView { path, link_type, acked_offset, holder, attempts, retry_at, reason }
         };
         let has_authorization = state.config.authorization.is_some();
         let webhook = match &state.config.kind {
             Kind::Webhook(url) => Some(WebhookView { url: url.clone(), has_authorization, signing }),
             Kind::PullWake(_) => None,
         };
-        let retrying = state.stalls.streams.values().filter(|stalled| stalled.attempts > 0);
+        let failure = state.overflow(sizes).or_else(|| state.failure_reason());
+
         View {
             id: id.to_string(),
             subscription_id: id.to_string(),
@@ -153,8 +193,8 @@ impl View {
             leases: state.config.leases,
             leased_streams: state.has_stream_leases().then_some(state.leases.len()),
             created_at,
-            status: state.status(),
-            failure: state.failure_reason(),
+            status: if failure.is_some() { Status::Failed } else { Status::Active },
+            failure,
             wakes_without_progress: state.stalls.count(),
             pending_only: state.short_list.is_some(),
             dead_letter: state.config.dead_letter.clone(),
@@ -162,9 +202,11 @@ impl View {
             holder: state.wake.as_ref().and_then(|wake| wake.holder.clone()),
             description: state.config.description.clone(),
             from: state.config.from,
-            omits_idle: state.sweep.is_some(),
-            retrying_streams: NonZeroUsize::new(retrying.count()),
+            omits_idle: state.omits_idle,
+            retrying_streams: NonZeroUsize::new(state.stalls.attempted()),
+            retry_reason: state.stalls.worst().and_then(|(_, stalled)| stalled.reason.clone()),
             replaying: NonZeroUsize::new(state.replay_count()),
+            dead_letters: None,
         }
     }
 }

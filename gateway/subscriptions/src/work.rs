@@ -1,14 +1,19 @@
 //! Which streams a wake hands out, in which order, and when the next wake may begin.
 
+use std::iter;
 use std::sync::Arc;
 
 use ursula_common::Millis;
 
 use crate::cursors::{Cursor, CursorMap};
+use crate::limits::{AT_ONCE_MAX, SHORT_LIST_MAX};
+use crate::retry_order::Lane;
 use crate::stalls::Stalled;
 use crate::state::State;
 use crate::tails::{Stream, Tails};
 
+/// The lanes whose streams get another attempt.
+const RETRY_LANES: [Lane; 3] = [Lane::Paused, Lane::Immediate, Lane::Suspect];
 /// The size of a short list. Web frameworks accept about 100 kB by default.
 const SHORT_LIST_BYTES: usize = 64 << 10;
 /// A link without its name.
@@ -24,45 +29,43 @@ impl State {
 
     /// Whether some stream can be handed out without a search.
     pub fn has_located_work(&self, tails: &Tails, now: Millis) -> bool {
-        self.located(tails).next().is_some() || self.retries().any(|(_, stalled)| stalled.retry_at <= now.0)
-    }
-
-    /// Whether the next message of a stream goes to the dead-letter stream instead of a worker.
-    pub(crate) fn is_given_up(&self, stalled: &Stalled) -> bool {
-        self.config.dead_letter.as_ref().is_some_and(|dead| stalled.attempts >= dead.max_attempts)
+        self.located(tails).next().is_some() || self.first_retry().is_some_and(|(_, due)| due <= now.0)
     }
 
     /// A stream that has work, and neither a lease nor a pause.
     pub(crate) fn first_free(&self, tails: &Tails, now: Millis) -> Option<Arc<str>> {
-        let fresh = self.fresh(tails).map(|(name, _)| name);
-        let due = self.retries().filter(|(_, stalled)| stalled.retry_at <= now.0).map(|(name, _)| name);
-        fresh.chain(due).next().cloned()
+        if let Some((name, _)) = self.fresh(tails).next() {
+            return Some(name.clone());
+        }
+
+        let (name, _) = self.first_retry().filter(|(_, due)| *due <= now.0)?;
+        Some(name.clone())
     }
 
     /// The ends of up to `count` free streams. Retries and other streams alternate, so that neither kind can starve the
     /// other. Workers claim all the time, so every pause holds for their claims.
     pub(crate) fn take_free(&self, tails: &Tails, count: usize, now: Millis, random: u128) -> Vec<(Arc<str>, Cursor)> {
-        let due = by_time(self.retries().filter(|(_, stalled)| stalled.retry_at <= now.0), now);
-        let suspect = due.iter().find(|(_, stalled)| stalled.is_suspect);
-        let others = due.iter().filter(|(_, stalled)| !stalled.is_suspect);
-        let mut retries = suspect.into_iter().chain(others).filter_map(|(name, _)| tails.stream(name));
-        let mut fresh = self.located(tails);
-        let mut prefers_retry = random.count_ones() % 2 == 1;
-        let mut taken = Vec::new();
-        while taken.len() < count {
-            let retry = if prefers_retry { retries.next() } else { None };
-            let Some((name, tail)) = retry.or_else(|| fresh.next()).or_else(|| retries.next()) else { break };
-            taken.push((name.clone(), self.end_of_work(name, tail)));
-            prefers_retry = !prefers_retry;
-        }
-        taken
+        let due = |lane| {
+            let due = self.retries_in(lane).take_while(move |(_, due)| *due <= now.0);
+            due.take(AT_ONCE_MAX).filter_map(|(name, _)| tails.stream(name))
+        };
+
+        // A first retry must not wait for all streams whose pauses have ended during an outage.
+        let prefers_immediate = (random >> 64).count_ones() % 2 == 1;
+        let others = alternate(due(Lane::Paused), due(Lane::Immediate), prefers_immediate);
+        let retries = due(Lane::Suspect).take(1).chain(others);
+
+        let prefers_retry = random.count_ones() % 2 == 1;
+        let streams = alternate(self.located(tails), retries, prefers_retry).take(count);
+
+        streams.map(|(name, tail)| (name.clone(), self.end_of_work(name, tail))).collect()
     }
 
     /// The earliest time for the next wake; `None` without work.
     pub(crate) fn next_wake_at(&self, tails: &Tails) -> Option<Millis> {
         let earliest = match self.fresh(tails).next() {
             Some(_) => 0,
-            None => self.retries().map(|(_, stalled)| stalled.retry_at).min()?,
+            None => self.first_retry()?.1,
         };
         Some(Millis(earliest.max(self.stalls.retry_at)))
     }
@@ -70,7 +73,13 @@ impl State {
     /// The ends of the streams that a wake of the whole subscription hands out. `short_list` is the length of a short list.
     pub(crate) fn hand_out(&self, tails: &Tails, short_list: Option<usize>, now: Millis) -> CursorMap {
         let is_due = |stalled: &Stalled| stalled.retry_at <= now.0;
-        let retries = by_time(self.retries().filter(|(_, stalled)| is_due(stalled) || stalled.firm_ms.is_none()), now);
+        let retries_max = if short_list.is_some() { SHORT_LIST_MAX } else { HANDED_OUT_MAX };
+
+        let next = RETRY_LANES.into_iter().flat_map(|lane| self.retries_in(lane).take(retries_max));
+        let next = next.filter(|(name, _)| tails.get(name).is_some());
+        let next = next.filter_map(|(name, _)| Some((name, self.stalls.streams.get(name)?)));
+        let retries = by_time(next.filter(|(_, stalled)| is_due(stalled) || stalled.firm_ms.is_none()), now);
+
         let retried = retries.iter().filter_map(|(name, _)| tails.stream(name));
         let mut fresh = self.located(tails).peekable();
         let end = |(name, tail): Stream<'_>| (name.clone(), self.end_of_work(name, tail));
@@ -99,25 +108,50 @@ impl State {
         snapshot.keys().min_by_key(|name| self.stalls.attempts(name))
     }
 
-    /// The streams with work that have no lease and are not stalled, the longest waiting first.
+    /// The streams with work that have no lease and are not stalled, in the order of the queue. There are none while a
+    /// failure of theirs could not be remembered.
     fn fresh<'a>(&'a self, tails: &'a Tails) -> impl Iterator<Item = Stream<'a>> {
-        tails.waiting(self).filter(|(name, _)| !self.leases.has_stream(name))
+        let has_room = !self.is_full(tails.sizes());
+        let waiting = tails.waiting(self).take_while(move |_| has_room);
+
+        waiting.filter(|(name, _)| !self.leases.has_stream(name))
     }
 
     fn located<'a>(&'a self, tails: &'a Tails) -> impl Iterator<Item = Stream<'a>> {
         self.fresh(tails).filter(|(name, tail)| self.is_located(name, tail))
     }
 
-    /// The stalled streams that have no lease and get another attempt. At most one suspect stream is leased at a time,
-    /// so that a poison message does not turn the messages of the other streams of its worker into dead letters.
-    fn retries(&self) -> impl Iterator<Item = (&Arc<str>, &Stalled)> {
-        let mut suspects = self.stalls.streams.iter().filter(|(_, stalled)| stalled.is_suspect);
-        let has_suspect = suspects.any(|(name, _)| self.leases.has_stream(name));
-        self.stalls.streams.iter().filter(move |(name, stalled)| {
-            let must_wait = self.leases.has_stream(name) || has_suspect && stalled.is_suspect;
-            !must_wait && !self.is_given_up(stalled)
-        })
+    /// The streams of a lane that can get their next attempt, each with the end of its pause. At most one suspect stream is
+    /// leased at a time, so that a poison message does not turn those of the other streams of its worker into dead letters.
+    fn retries_in(&self, lane: Lane) -> impl Iterator<Item = (&Arc<str>, u64)> {
+        let must_wait = lane == Lane::Suspect && self.stalls.lane(Lane::LeasedSuspect).next().is_some();
+
+        self.stalls.lane(lane).take_while(move |_| !must_wait)
     }
+
+    /// The stream whose pause ends first, and when.
+    fn first_retry(&self) -> Option<(&Arc<str>, u64)> {
+        let firsts = RETRY_LANES.into_iter().filter_map(|lane| self.retries_in(lane).next());
+
+        firsts.min_by_key(|(_, due)| *due)
+    }
+}
+
+/// The items of both in turns, and then the rest of the longer one.
+fn alternate<T>(
+    mut first: impl Iterator<Item = T>,
+    mut second: impl Iterator<Item = T>,
+    mut prefers_second: bool,
+) -> impl Iterator<Item = T> {
+    iter::from_fn(move || {
+        let next = if prefers_second {
+            second.next().or_else(|| first.next())
+        } else {
+            first.next().or_else(|| second.next())
+        };
+        prefers_second = !prefers_second;
+        next
+    })
 }
 
 /// In the order in which their pauses end. One without a pause has no time, and must not overtake those that waited.

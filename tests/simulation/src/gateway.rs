@@ -22,7 +22,8 @@ fn fold_delay() -> Duration {
     Duration::from_millis(rand::random_range(0..=if rand::random_ratio(1, 30) { 400 } else { 3 }))
 }
 
-/// With small sizes, processed streams leave the state of a subscription within one run, and two of three runs sweep.
+/// With small sizes, processed streams leave the state of a subscription within one run, and two of three runs omit idle
+/// streams. With small windows, each state also takes several records.
 fn subscription_sizes(plan: &Plan) -> SubscriptionSizes {
     let mut sizes = SubscriptionSizes { batch: 1, ..SubscriptionSizes::default() };
     if plan.sweeps_early {
@@ -30,6 +31,7 @@ fn subscription_sizes(plan: &Plan) -> SubscriptionSizes {
     }
     if plan.load.features.is_some_and(|features| features.small_windows) {
         sizes.window = 1;
+        sizes.record_bytes = 0;
     }
     sizes
 }

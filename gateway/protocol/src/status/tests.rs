@@ -190,7 +190,8 @@ fn refusals() -> impl Iterator<Item = SubscriptionError> {
             SubscriptionError::AlreadyClaimed { .. } => SubscriptionError::NoPendingWork,
             SubscriptionError::NoPendingWork => SubscriptionError::TooManyStreams(1),
             SubscriptionError::TooManyStreams(_) => SubscriptionError::NamesTooLong,
-            SubscriptionError::NamesTooLong => SubscriptionError::Lost(String::new()),
+            SubscriptionError::NamesTooLong => SubscriptionError::Erasing,
+            SubscriptionError::Erasing => SubscriptionError::Lost(String::new()),
             SubscriptionError::Lost(_) => return None,
         })
     };

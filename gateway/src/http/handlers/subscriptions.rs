@@ -52,7 +52,7 @@ pub(super) async fn admit(gateway: &App, parts: &ControlParts, caller: &Caller) 
         | ControlAction::Delete(id)
         | ControlAction::Link(id)
         | ControlAction::Unlink(id, _) => permit(Permission::Subscribe, id),
-        ControlAction::Describe(id, _) => permit(Permission::Append, id).or(permit(Permission::Subscribe, id)),
+        ControlAction::Describe(id, ..) => permit(Permission::Append, id).or(permit(Permission::Subscribe, id)),
         ControlAction::Work(id, WorkerAction::Wait | WorkerAction::Claim | WorkerAction::Renew) => {
             permit(Permission::Append, id)
         }
@@ -109,9 +109,9 @@ pub(super) async fn serve(gateway: &App, parts: ControlParts, caller: &Caller, h
         ControlAction::Replay(id) => {
             Ok(control::replayed(&all.replay(&key(id), ReplayBody::parse(body)?, may_read).await?))
         }
-        ControlAction::Describe(id, pending_only) => {
+        ControlAction::Describe(id, pending_only, stream) => {
             let managed = manage(&id);
-            let view = all.describe(&key(id), pending_only, may_read).await?;
+            let view = all.describe(&key(id), pending_only, stream.as_deref(), may_read).await?;
             // Workers look for the wake stream. The URL of a receiver may contain a secret.
             if !view.has_workers() {
                 managed?;

@@ -1,9 +1,11 @@
-//! The check of one subscription: ends a lease that was not renewed, begins a wake, and tidies up. It reads everything that it needs.
+//! The check of one subscription: ends a lease that was not renewed, begins a wake, and tidies up.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tracing::debug;
-use ursula_common::Millis;
+use ursula_common::{Millis, Offset};
 use ursula_subscriptions::{Delivery, Linked, State, StreamLeases, SubscriptionError, Tails};
 
 use super::RequestError;
@@ -11,6 +13,9 @@ use super::store::{Needs, Store, SubscriptionKey};
 
 /// A subscription whose log is lost is checked again after this time, because an operator may bring the object back.
 const LOST_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A check reads again what is older than this, although no feed has reported a change. Feeds can lag.
+const TRUST_TIME: Duration = Duration::from_secs(1);
 
 /// What a check found.
 #[derive(Debug, Clone)]
@@ -38,21 +43,55 @@ pub(super) struct DueDelivery {
     pub(super) delivery: Delivery,
 }
 
+/// What the feeds say about a subscription. Times are [moments](Store::moment).
+#[derive(Debug, Clone, Copy)]
+pub(super) struct News {
+    /// The log has changed since this time only by appends, which end at `log_end`.
+    pub(super) log_since: Instant,
+    pub(super) log_end: Option<Offset>,
+    /// No linked stream has got a message since this time.
+    pub(super) streams_since: Instant,
+}
+
+impl News {
+    pub(super) fn unknown(now: Instant) -> News {
+        News { log_since: now, log_end: None, streams_since: now }
+    }
+}
+
 /// Returns the state after the check, and what the scheduler needs of it; `None` if the subscription does not exist.
-pub(super) async fn check(store: &Store, key: &SubscriptionKey) -> Result<Option<(State, Checked)>, RequestError> {
-    let Some(known) = store.load(key).await? else { return Ok(None) };
+pub(super) async fn check(
+    store: &Arc<Store>,
+    key: &SubscriptionKey,
+    news: News,
+) -> Result<Option<(State, Checked)>, RequestError> {
+    let oldest = Instant::now().checked_sub(TRUST_TIME).unwrap_or_else(Instant::now);
+    let cached = store.cached(key).filter(|known| known.is_confirmed_after(news.log_since.max(oldest)));
+    let known = match (cached, news.log_end) {
+        (Some(known), None) => Some(known),
+        (Some(_), Some(end)) => store.load_up_to(key, end).await?,
+        (None, _) => store.load(key).await?,
+    };
+    let Some(known) = known else { return Ok(None) };
+
     if let Err(error) = store.compact(key, &known).await {
         debug!(bucket = %key.bucket, subscription = %key.id, %error, "the log of a subscription stays long");
     }
+
     let (state, now) = (&known.state, store.now());
     let has_expired_lease = || store.lease_ages(key, state).shortest_left() == Some(Duration::ZERO);
     let is_due = state.has_room() || has_expired_lease() || state.undelivered().any(|(_, due)| due <= now);
-    let may_tidy =
-        state.cursor_count() >= store.sizes.batch || state.dead_letter(now).is_some() || state.has_foreign_pause(now);
+    let has_dead_letter = state.dead_letters(now).next().is_some();
+    let may_tidy = state.cursor_count() >= store.sizes().batch || has_dead_letter || state.has_foreign_pause(now);
     if !is_due && !may_tidy {
         return Ok(Some((state.clone(), Checked::new(store, key, state, None))));
     }
-    match store.update(key, Needs::Check, |transition| transition.check()).await {
+
+    // A webhook or a dead letter must not be of a stream that was deleted or trimmed, which no feed reports.
+    let sends_streams = has_dead_letter || state.config.wake_stream_name().is_none();
+    let since = if sends_streams { store.moment() } else { news.streams_since.max(oldest) };
+
+    match store.update(key, Needs::Check(since), |transition| transition.check()).await {
         Ok(decided) => {
             let state = &decided.known.state;
             Ok(Some((state.clone(), Checked::new(store, key, state, decided.tails()))))
@@ -91,12 +130,14 @@ impl Checked {
                 None => times.push(time),
             }
         }
-        let failure = state.failure_reason();
+        let overflow = state.overflow(store.sizes());
+        let is_full = overflow.is_some();
+        let failure = overflow.or_else(|| state.failure_reason());
         Checked {
             linked: state.linked(),
             is_idle: state.has_room(),
             leases: state.leases.clone(),
-            is_stuck: failure.is_some() && state.is_stuck(),
+            is_stuck: is_full || failure.is_some() && state.is_stuck(),
             failure,
             waiting_since: state.waiting_wakes().map(|(_, wake)| Millis(wake.since)).min(),
             due_in: times.into_iter().min(),

@@ -4,7 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde::Serialize;
+use tokio::time::sleep;
 use tracing::{debug, warn};
 use ursula_common::backoff::Backoff;
 use ursula_common::budget::{Budget, Limits};
@@ -12,17 +14,22 @@ use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::resources::Resources;
 use ursula_common::verb::{Append, Op, Producer, Reply};
 use ursula_common::{BucketName, ContentType, Error, Offset, StreamKey, json, pieces};
-use ursula_subscriptions::{DeadLetter, DeadLetterEvent, Delivery, Report, Tail};
+use ursula_subscriptions::{DeadLetter, DeadLetterEvent, Delivery, Report, Tail, Transition};
 
-use super::RequestError;
 use super::check::DueDelivery;
+use super::dead_letters::{Letter, LetterEraser};
 use super::lister::record_at;
 use super::store::{Needs, Store, SubscriptionKey};
 use super::webhooks::Webhooks;
+use super::{RequestError, registry};
 use crate::cluster::Cluster;
 
 /// How long the result of a delivery is offered to the log. Otherwise the delivery is repeated.
 const REPORT_TIME: Duration = Duration::from_secs(1);
+/// A worker that waits has usually claimed a wake within this time. Its delivery then needs no record.
+const CLAIM_TIME: Duration = Duration::from_millis(50);
+/// Dead letters of one subscription that are in memory at a time.
+const COPIED_AT_ONCE: usize = 4;
 /// Webhooks in flight, if there are enough descriptors. Each wake has at most one that waits.
 const WEBHOOKS_MAX: usize = 2048;
 
@@ -64,6 +71,15 @@ impl Deliverer {
                 }
             }
         };
+
+        if let (Delivery::Event { event, .. }, Report::Accepted) = (&due.delivery, &report) {
+            sleep(CLAIM_TIME).await;
+            if self.store.cached(key).is_some_and(|known| !known.state.awaits_delivery(event.generation)) {
+                self.store.count_delivery();
+                return;
+            }
+        }
+
         let needs = match report {
             // These end the wake, and may begin the next one.
             Report::Done | Report::TooLarge(_) => Needs::Tails,
@@ -79,23 +95,59 @@ impl Deliverer {
         }
     }
 
-    /// Moves a message to the dead-letter stream, and then the cursor after it.
-    pub(super) async fn move_dead_letter(
+    /// Moves messages to the dead-letter stream, and then the cursors after them.
+    pub(super) async fn move_dead_letters(
         &self,
         key: &SubscriptionKey,
-        letter: &DeadLetter,
+        letters: &[DeadLetter],
     ) -> Result<(), RequestError> {
-        let DeadLetter { target, stream, attempts, .. } = letter;
-        let moved = self.copy(key, letter).await;
-        let moved = moved.map_err(|error| {
-            format!("a message of {stream} cannot be moved to the dead-letter stream {target}: {error}")
-        });
-        self.store
-            .update(key, Needs::Nothing, |transition| transition.report_dead_letter(letter, moved.clone()))
-            .await?;
-        if moved.is_ok() {
-            let offset = letter.cursor.offset();
+        let mut results = Vec::new();
+        for letters in letters.chunks(COPIED_AT_ONCE) {
+            results.extend(join_all(letters.iter().map(|letter| self.move_message(key, letter))).await);
+        }
+
+        let report = |transition: &mut Transition<'_>| {
+            for (letter, moved) in letters.iter().zip(&results) {
+                transition.report_dead_letter(letter, moved.clone());
+            }
+        };
+        self.store.update(key, Needs::Nothing, report).await?;
+
+        for (DeadLetter { stream, cursor, attempts, .. }, _) in
+            letters.iter().zip(&results).filter(|(_, moved)| moved.is_ok())
+        {
+            let offset = cursor.offset();
             warn!(bucket = %key.bucket, subscription = %key.id, %stream, %offset, attempts, "a message was moved to the dead-letter stream");
+        }
+        Ok(())
+    }
+
+    /// Returns the offset after the message, or why it stays.
+    async fn move_message(&self, key: &SubscriptionKey, letter: &DeadLetter) -> Result<Offset, String> {
+        let DeadLetter { target, stream, .. } = letter;
+        let failure =
+            |error| format!("a message of {stream} cannot be moved to the dead-letter stream {target}: {error}");
+        let next = self.copy(key, letter).await.map_err(failure)?;
+
+        if let Err(error) = Box::pin(self.withdraw_if_gone(key, letter)).await {
+            warn!(bucket = %key.bucket, subscription = %key.id, %error, "a dead letter may be of a stream that was just erased");
+        }
+        Ok(next)
+    }
+
+    /// An erasure between the read of a message and the append of its dead letter has not found that letter.
+    async fn withdraw_if_gone(&self, key: &SubscriptionKey, moved: &DeadLetter) -> Result<(), RequestError> {
+        if self.store.unused(&key.bucket, [moved.stream.clone()].into()).await?.is_empty() {
+            return Ok(());
+        }
+
+        let offset = moved.cursor.offset().to_string();
+        let is_moved = |letter: &Letter| letter.stream == moved.stream && letter.offset == offset;
+
+        let keys = registry::search(&self.cluster, &key.bucket).await?;
+        for eraser in LetterEraser::all(&self.cluster, &self.store, &keys).await? {
+            let has_letter = !eraser.streams_of(&is_moved).await?.is_empty();
+            eraser.remove(has_letter, &is_moved).await?;
         }
         Ok(())
     }
@@ -118,6 +170,7 @@ impl Deliverer {
             offset: at.to_string(),
             next: next.to_string(),
             attempts: letter.attempts,
+            reason: letter.reason.as_deref(),
             content_type: info.content_type.to_string(),
             data: None,
             base64: None,

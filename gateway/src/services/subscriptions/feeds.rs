@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tracing::debug;
 use ursula_common::name::is_internal;
-use ursula_common::{CommitPosition, Error, GroupId, Selection};
+use ursula_common::{CommitPosition, Error, GroupId, Offset, Selection};
 use ursula_proto::v1;
 
 use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, TailSource, WantedChanges};
@@ -18,11 +18,29 @@ pub(super) struct Followed {
     pub(super) selections: Arc<[Selection]>,
 }
 
+/// A stream that has changed.
+#[derive(Debug)]
+pub(super) struct Change {
+    pub(super) bucket: String,
+    pub(super) name: String,
+    /// Where its new records end, if they are the only change.
+    pub(super) end: Option<Offset>,
+}
+
+impl From<v1::StreamChange> for Change {
+    fn from(change: v1::StreamChange) -> Change {
+        let is_append = change.created.is_none() && change.deleted.is_none();
+        let end = change.records.last().filter(|_| is_append).map(|record| Offset(record.end));
+
+        Change { bucket: change.bucket, name: change.name, end }
+    }
+}
+
 /// What a feed reports.
 #[derive(Debug)]
 pub(super) enum FeedEvent {
-    /// These streams of buckets changed.
-    Changed(Vec<(String, String)>),
+    /// These streams changed.
+    Changed(Vec<Change>),
     /// The feed of a group has all changes of the streams of this version from now on. With a gap, changes of others may
     /// have been missed.
     Opened { group: GroupId, version: u64, has_gap: bool },
@@ -80,7 +98,7 @@ impl FeedConsumer for GroupFeed {
                 self.at = Some(start);
             }
             if !changes.is_empty() {
-                let names = changes.into_iter().filter(is_relevant).map(|change| (change.bucket, change.name));
+                let names = changes.into_iter().filter(is_relevant).map(Change::from);
                 if self.reports.send(FeedEvent::Changed(names.collect())).await.is_err() {
                     return Ok(AfterFeed::Stop);
                 }

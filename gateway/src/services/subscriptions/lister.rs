@@ -75,7 +75,7 @@ impl Lister<'_> {
             }
         }
         let Window { from, until } = tails.window().clone();
-        let since = self.state.kept_horizon_from(&from);
+        let since = self.state.horizon_from(&from);
         for part in self.linked.short_selection(self.bucket).parts() {
             let mut after = StreamName::parse(&from).ok().map(|name| name.kept(StreamId(0)));
             loop {

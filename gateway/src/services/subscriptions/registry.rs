@@ -12,6 +12,9 @@ use crate::services::internal_log::InternalLog;
 /// The kind of the streams that name buckets.
 const BUCKETS: InternalKind = InternalKind::SubscribedBucket;
 
+const LEASE_COMPANION: u64 = 1;
+const LEASE_TTL_SECONDS: u64 = 60;
+
 /// The subscription whose log a stream is.
 pub(super) fn subscription(bucket: &BucketName, stream: &StreamName) -> Option<SubscriptionKey> {
     let id = SubscriptionId::parse(KIND.id(stream)?).ok()?;
@@ -32,6 +35,12 @@ pub(super) fn part() -> Part {
 pub(super) async fn add(cluster: &Cluster, bucket: &BucketName) -> Result<(), Error> {
     let log = InternalLog::new(cluster, &BucketName::default_bucket(), BUCKETS, bucket.as_str())?;
     log.create(Vec::new(), None).await.map(drop)
+}
+
+/// The lease of the erasure that rewrites dead letters in a bucket with subscriptions.
+pub(super) fn letters_lease(cluster: &Cluster, bucket: &BucketName) -> Result<InternalLog, Error> {
+    let log = InternalLog::new(cluster, &BucketName::default_bucket(), BUCKETS, bucket.as_str())?;
+    Ok(log.companion(LEASE_COMPANION, LEASE_TTL_SECONDS))
 }
 
 /// The buckets that ever had subscriptions.

@@ -5,8 +5,8 @@
 //! deadlines of leases, pauses and retries -----------------------------------^
 //! ```
 //!
-//! A check reads everything that it needs, so events are only hints: one too many does no harm, and none may be missing. While a
-//! wake is under way, changes of its streams cause no check.
+//! One event too many does no harm, and none may be missing. While a wake is under way, changes of its streams cause no check.
+//! A check gets the [`News`] of its subscription, and reads only what they say has changed.
 
 mod queue;
 mod watched;
@@ -19,8 +19,8 @@ use ursula_common::limits::SELECTED_MAX;
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, GroupId, Millis, Selection, StreamName};
 
-use super::check::{Checked, DueDelivery};
-use super::feeds::{FeedEvent, Followed};
+use super::check::{Checked, DueDelivery, News};
+use super::feeds::{Change, FeedEvent, Followed};
 use super::registry;
 use super::store::{KIND, SubscriptionKey};
 use queue::TaskQueue;
@@ -91,6 +91,9 @@ pub(super) struct Scheduler {
     opened: BTreeMap<GroupId, u64>,
     /// Tasks that must run again when a feed has this version: it did not follow their streams before.
     uncovered: Vec<(u64, Task)>,
+    /// What the feeds have told about each watched subscription, and when one was last opened.
+    news: BTreeMap<SubscriptionKey, News>,
+    last_opened: Option<Instant>,
 }
 
 impl Scheduler {
@@ -106,10 +109,11 @@ impl Scheduler {
     pub(super) fn step(&mut self, event: Event, now: Instant) -> Vec<Action> {
         let mut actions = Vec::new();
         match event {
-            Event::Feed(FeedEvent::Changed(names)) => {
-                names.iter().for_each(|(bucket, name)| self.on_change(bucket, name, now))
+            Event::Feed(FeedEvent::Changed(changes)) => changes.iter().for_each(|change| self.on_change(change, now)),
+            Event::Feed(FeedEvent::Opened { group, version, has_gap }) => {
+                self.last_opened = Some(now);
+                self.on_opened(group, version, has_gap);
             }
-            Event::Feed(FeedEvent::Opened { group, version, has_gap }) => self.on_opened(group, version, has_gap),
             Event::Listed(buckets) => {
                 self.queue.finish(&Task::ListBuckets);
                 buckets.into_iter().for_each(|bucket| self.on_bucket(bucket, now));
@@ -151,14 +155,33 @@ impl Scheduler {
         Counts { running: self.queue.running(), ..self.watched.counts() }
     }
 
-    fn on_change(&mut self, bucket: &str, name: &str, now: Instant) {
+    /// What a check of a subscription must read. Before a feed was opened, it may have missed anything.
+    pub(super) fn news(&self, key: &SubscriptionKey, now: Instant) -> News {
+        match (self.news.get(key), self.last_opened) {
+            (Some(news), Some(opened)) => {
+                News { log_since: news.log_since.max(opened), streams_since: news.streams_since.max(opened), ..*news }
+            }
+            _ => News::unknown(now),
+        }
+    }
+
+    fn on_change(&mut self, Change { bucket, name, end }: &Change, now: Instant) {
         let (Ok(bucket), Ok(stream)) = (BucketName::parse(bucket), StreamName::parse_stored(name)) else { return };
         if let Some(key) = registry::subscription(&bucket, &stream) {
+            match (self.news.get_mut(&key), end) {
+                (Some(news), Some(_)) => news.log_end = *end,
+                (Some(news), None) => *news = News::unknown(now),
+                (None, _) => {}
+            }
             self.queue.enqueue(Task::Check(key));
         } else if let Some(bucket) = registry::bucket(&bucket, &stream) {
             self.on_bucket(bucket, now);
         } else if stream.kind().is_visible() {
             for (key, checked) in self.watched.selecting(&bucket, name) {
+                if let Some(news) = self.news.get_mut(key) {
+                    news.streams_since = now;
+                }
+
                 let task = Task::Check(key.clone());
                 // A running check may find the subscription idle or with other links, and may not have seen this change.
                 let can_wake = checked.is_idle && checked.linked.contains(name) && !checked.leases.has_stream(name);
@@ -200,12 +223,16 @@ impl Scheduler {
         let task = Task::Check(key.clone());
         self.queue.finish(&task);
         self.queue.schedule(task.clone(), checked.as_ref().and_then(|checked| checked.due_in).map(|time| now + time));
-        let Some(mut checked) = checked else { return self.watched.remove(&key) };
+        let Some(mut checked) = checked else {
+            self.news.remove(&key);
+            return self.watched.remove(&key);
+        };
         if checked.failure.is_some() != self.watched.get(&key).is_some_and(|before| before.failure.is_some()) {
             actions.push(Action::Announce(key.clone(), checked.failure.clone()));
         }
         let mut deliveries = std::mem::take(&mut checked.deliveries);
         if self.watched.update(&key, *checked) {
+            self.news.insert(key.clone(), News::unknown(now));
             self.cover(task, now);
         }
         self.watched.begin_deliveries(&key, &mut deliveries);

@@ -11,6 +11,7 @@ use ursula_common::{Error, GroupId, Selection};
 use ursula_subscriptions::{Linked, Sizes, Tail, Tails};
 
 use super::lister::Lister;
+use super::lookout::Lookout;
 use crate::cluster::{ChangeCursor, ChangeSearch, Changes};
 
 /// Names that are looked up at once.
@@ -25,11 +26,27 @@ pub(super) struct Tracker {
     cursors: BTreeMap<GroupId, ChangeCursor>,
     /// The searches that must end before the tails are complete.
     searches: Vec<ChangeSearch>,
+    /// The same for changes that were missed. They go beyond the window, because new events get turns there, too.
+    gap_searches: Vec<ChangeSearch>,
+    lookout: Lookout,
 }
 
 impl Tracker {
     pub(super) fn new(sizes: Sizes) -> Tracker {
-        Tracker { tails: Tails::default(), sizes, linked: None, cursors: BTreeMap::new(), searches: Vec::new() }
+        Tracker {
+            tails: Tails::default(),
+            sizes,
+            linked: None,
+            cursors: BTreeMap::new(),
+            searches: Vec::new(),
+            gap_searches: Vec::new(),
+            lookout: Lookout::default(),
+        }
+    }
+
+    pub(super) fn set_sizes(&mut self, sizes: Sizes) {
+        self.sizes = sizes;
+        self.tails.set_sizes(sizes);
     }
 
     /// Brings the tails up to date. They stay incomplete if they become [overfull](Tails::is_overfull).
@@ -59,6 +76,7 @@ impl Tracker {
 
         if begins_anew {
             self.tails = Tails::new(self.sizes, lister.linked.names().clone());
+            self.gap_searches.clear();
         } else {
             self.note_gaps(lister, gaps).await?;
             for (name, info) in changed.into_iter().filter(|(name, _)| lister.linked.contains(name.as_str())) {
@@ -70,6 +88,7 @@ impl Tracker {
         }
 
         self.cursors = groups.into_keys().zip(cursors).collect();
+        self.lookout.look(lister, &mut self.tails).await;
         self.settle(lister).await
     }
 
@@ -86,21 +105,27 @@ impl Tracker {
             self.searches.retain(|search| {
                 groups.contains(&search.group()) && search.next_name().is_some_and(|from| window.contains(from))
             });
+            self.gap_searches.retain(|search| groups.contains(&search.group()) && search.next_name().is_some());
+
             if self.tails.unknown().next().is_some() {
                 self.look_up(lister).await?;
-            } else if self.searches.is_empty() || self.tails.is_overfull(lister.state) {
+            } else if self.is_complete() || self.tails.is_overfull(lister.state) {
                 break;
             } else {
                 self.read_pages(lister, &pattern).await?;
             }
         }
-        let is_everywhere = lister.linked.has_wildcard() && self.searches.is_empty();
+        let is_everywhere = lister.linked.has_wildcard() && self.is_complete();
         self.tails.complete(self.cursors.values().map(ChangeCursor::time).min().filter(|_| is_everywhere));
         Ok(())
     }
 
-    /// Plans the search in the groups that have forgotten their changes since a time. A search finds no deletions and
-    /// stays within the window, so the known streams are looked up too.
+    fn is_complete(&self) -> bool {
+        self.searches.is_empty() && self.gap_searches.is_empty()
+    }
+
+    /// Plans the search in the groups that have forgotten their changes since a time. A search finds no deletions,
+    /// so the known streams are looked up too.
     async fn note_gaps(&mut self, lister: &Lister<'_>, gaps: Vec<ChangeSearch>) -> Result<(), Error> {
         if gaps.is_empty() {
             return Ok(());
@@ -113,14 +138,14 @@ impl Tracker {
             for part in known.get(&search.group()).into_iter().flatten().flat_map(Selection::parts) {
                 self.tails.distrust(&part.text);
             }
-            self.searches.push(search.starting_at(&self.tails.window().from));
+            self.gap_searches.push(search);
         }
         Ok(())
     }
 
     fn search_window(&mut self, lister: &Lister<'_>, groups: &BTreeSet<GroupId>) {
         let first = &self.tails.window().from;
-        let (of_open, of_closed) = lister.state.horizons_from(first);
+        let (of_open, of_closed) = lister.state.search_times_from(first);
         self.searches.clear();
         for group in groups {
             let search = |since, sieve| ChangeSearch::new(*group, since, sieve).starting_at(first);
@@ -146,8 +171,9 @@ impl Tracker {
     /// Reads the next page of each search.
     async fn read_pages(&mut self, lister: &Lister<'_>, pattern: &Selection) -> Result<(), Error> {
         // A search must not move on while its page can still be dropped.
-        let mut searches = self.searches.clone();
+        let mut searches = [&self.searches[..], &self.gap_searches].concat();
         let pages = try_join_all(searches.iter_mut().map(|search| search.next_page(lister.cluster, pattern))).await?;
+        self.gap_searches = searches.split_off(self.searches.len());
         self.searches = searches;
 
         let found = pages.into_iter().flatten().flatten();

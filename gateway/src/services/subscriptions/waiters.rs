@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
+use ursula_common::Error;
 use ursula_subscriptions::SubscriptionError;
 
 use super::RequestError;
@@ -46,8 +47,15 @@ impl Waiters {
     pub(super) async fn wait(&self, store: &Store, key: &SubscriptionKey) -> Result<(), RequestError> {
         let place = self.join(key);
         let mut told = place.line.lock().await;
+
+        // An outdated state does no harm: the tail of its log shows that at once, and a claim in vain brings it up to date.
+        let mut current = match store.cached(key) {
+            Some(known) => Some(known),
+            None => store.load(key).await?,
+        };
+
         loop {
-            let known = store.load(key).await?.ok_or(SubscriptionError::NotFound)?;
+            let known = current.ok_or(SubscriptionError::NotFound)?;
             let now = Instant::now();
             let next_look = match (known.state.unclaimed_wake(), *told) {
                 (None, _) => now + LOOK_INTERVAL,
@@ -57,9 +65,16 @@ impl Waiters {
                     return Ok(());
                 }
             };
-            if let Ok(Err(_)) = timeout_at(next_look, store.await_change(key, &known)).await {
-                sleep(RETRY_PAUSE).await;
-            }
+
+            current = match timeout_at(next_look, store.await_change(key, &known)).await {
+                Ok(Ok(end)) => store.load_up_to(key, end).await?,
+                // The log was trimmed, or deleted.
+                Ok(Err(Error::OffsetGone { .. } | Error::StreamNotFound)) | Err(_) => store.load(key).await?,
+                Ok(Err(_)) => {
+                    sleep(RETRY_PAUSE).await;
+                    store.load(key).await?
+                }
+            };
         }
     }
 

@@ -14,7 +14,7 @@ use ursula_common::backoff::Backoff;
 use ursula_common::{GroupId, Millis};
 use ursula_subscriptions::SubscriptionError;
 
-use super::check::Checked;
+use super::check::{Checked, News};
 use super::delivery::Deliverer;
 use super::feeds::{self, Followed};
 use super::scheduler::{Action, Counts, Event, Scheduler, Task};
@@ -26,6 +26,8 @@ use crate::metrics::Metrics;
 
 /// Events of feeds that wait. A feed with more is not read.
 const FEED_EVENTS_MAX: usize = 64;
+/// Dead letters that one check moves. New work waits for its wake meanwhile.
+const LETTERS_PER_CHECK: usize = 32;
 /// How long the start waits for a node that does not answer.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -74,7 +76,7 @@ impl Waker {
         let (sender, mut feed_events) = mpsc::channel(FEED_EVENTS_MAX);
         let (followed, mut tasks, mut follows) = (watch::Sender::default(), JoinSet::new(), JoinSet::new());
         let (mut scheduler, actions) = Scheduler::start();
-        self.execute(actions, &mut tasks, &followed);
+        self.execute(actions, &scheduler, &mut tasks, &followed);
         for group in (1..=groups as u32).map(GroupId) {
             follows.spawn(feeds::follow(self.cluster.clone(), group, followed.subscribe(), sender.clone()));
         }
@@ -85,7 +87,8 @@ impl Waker {
                 Some(Ok(event)) = tasks.join_next() => event,
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => Event::Due,
             };
-            self.execute(scheduler.step(event, Instant::now()), &mut tasks, &followed);
+            let actions = scheduler.step(event, self.store.moment());
+            self.execute(actions, &scheduler, &mut tasks, &followed);
             self.publish(&scheduler.counts());
         }
     }
@@ -104,19 +107,25 @@ impl Waker {
     fn execute(
         self: &Arc<Waker>,
         actions: Vec<Action>,
+        scheduler: &Scheduler,
         tasks: &mut JoinSet<Event>,
         followed: &watch::Sender<Followed>,
     ) {
         for action in actions {
             let waker = self.clone();
             match action {
-                Action::Start(task) => drop(tasks.spawn(async move {
-                    let result = AssertUnwindSafe(waker.perform(&task)).catch_unwind().await;
-                    if let Ok(Err(error)) = &result {
-                        debug!(?task, %error, "a task of subscriptions is tried again");
-                    }
-                    result.ok().and_then(Result::ok).unwrap_or(Event::Failed(task))
-                })),
+                Action::Start(task) => {
+                    let now = self.store.moment();
+                    let news = if let Task::Check(key) = &task { scheduler.news(key, now) } else { News::unknown(now) };
+
+                    tasks.spawn(async move {
+                        let result = AssertUnwindSafe(waker.perform(&task, news)).catch_unwind().await;
+                        if let Ok(Err(error)) = &result {
+                            debug!(?task, %error, "a task of subscriptions is tried again");
+                        }
+                        result.ok().and_then(Result::ok).unwrap_or(Event::Failed(task))
+                    });
+                }
                 Action::Deliver(key, due) => drop(tasks.spawn(async move {
                     let _ = AssertUnwindSafe(waker.deliverer.deliver(&key, &due)).catch_unwind().await;
                     Event::Delivered(key, due.wake_id)
@@ -132,20 +141,22 @@ impl Waker {
         }
     }
 
-    async fn perform(&self, task: &Task) -> Result<Event, RequestError> {
+    async fn perform(&self, task: &Task, news: News) -> Result<Event, RequestError> {
         Ok(match task {
             Task::ListBuckets => Event::Listed(registry::buckets(&self.cluster).await?),
             Task::Search(bucket) => Event::Searched(bucket.clone(), registry::search(&self.cluster, bucket).await?),
             Task::Check(key) => {
-                let checked = match check::check(&self.store, key).await {
+                let checked = match check::check(&self.store, key, news).await {
                     Err(RequestError::Refused(lost @ SubscriptionError::Lost(_))) => {
                         return Ok(Event::Checked(key.clone(), Some(Box::new(Checked::lost(&lost)))));
                     }
                     checked => checked?,
                 };
                 // The result is a record in the log, which causes the next check.
-                if let Some(letter) = checked.as_ref().and_then(|(state, _)| state.dead_letter(self.store.now())) {
-                    self.deliverer.move_dead_letter(key, &letter).await?;
+                let letters = checked.iter().flat_map(|(state, _)| state.dead_letters(self.store.now()));
+                let letters = Vec::from_iter(letters.take(LETTERS_PER_CHECK));
+                if !letters.is_empty() {
+                    self.deliverer.move_dead_letters(key, &letters).await?;
                 }
                 Event::Checked(key.clone(), checked.map(|(_, checked)| Box::new(checked)))
             }

@@ -11,10 +11,18 @@ use super::{MayRead, ReadAccess, RequestError, Subscriptions, check_readable};
 impl Subscriptions {
     /// Returns when this worker should claim.
     pub(crate) async fn wait(&self, key: &SubscriptionKey, may_read: MayRead<'_>) -> Result<(), RequestError> {
-        let known = self.store.load(key).await?.ok_or(SubscriptionError::NotFound)?;
-        check_readable(may_read, &known.state.linked())?;
-        known.state.check_kind(false)?;
-        drop(known);
+        let check = |state: &State| {
+            check_readable(may_read, &state.linked())?;
+            state.check_kind(false)
+        };
+
+        // The answer has no names, and the claim after it is checked again.
+        let recent = self.store.cached(key).filter(|known| known.is_probably_current());
+        if recent.is_none_or(|known| check(&known.state).is_err()) {
+            let known = self.store.load(key).await?.ok_or(SubscriptionError::NotFound)?;
+            check(&known.state)?;
+        }
+
         self.waiters.wait(&self.store, key).await
     }
 

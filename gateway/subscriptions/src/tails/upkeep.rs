@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use ursula_common::Millis;
 
-use super::{Class, Stream, Tails};
-use crate::limits::Sizes;
+use super::entries::Class;
+use super::{Stream, Tails};
+use crate::limits::{AT_ONCE_MAX, Sizes};
 use crate::state::State;
 use crate::tail::Tail;
 
@@ -15,12 +16,11 @@ const GONE_BATCH: usize = 64;
 const OVERDUE_BATCHES: usize = 4;
 
 impl Tails {
-    /// Whether the subscription must begin to sweep. These are the limits at which earlier versions stop, so smaller
-    /// subscriptions stay readable for them.
+    /// Whether the subscription has too many streams to list the idle ones.
     pub fn is_overfull(&self, state: &State) -> bool {
         let most = self.sizes.open;
         let is_large = self.open.exceeds(most) || state.cursors.tally().exceeds(2 * most) || self.all.len() > 8 * most;
-        is_large && state.sweep.is_none() && state.linked().has_wildcard()
+        is_large && !state.omits_idle && state.linked().has_wildcard()
     }
 
     /// Whether further work can only be found after the horizon has moved.
@@ -43,7 +43,9 @@ impl Tails {
     /// Begins a look for kept streams. Returns the deleted streams with a cursor that must be looked up.
     pub fn begin_kept(&mut self, state: &State, now: Millis) -> Vec<Arc<str>> {
         self.kept.retain(|name, (_, until)| *until > now && state.has_cursor(name));
-        self.deleted(state).filter(|name| !self.kept.contains_key(*name)).cloned().collect()
+
+        let unknown = self.deleted(state).filter(|name| !self.kept.contains_key(*name));
+        unknown.take(AT_ONCE_MAX).cloned().collect()
     }
 
     /// Enters a deleted stream that can be undeleted until a time. Returns `false` if there is no room for its cursor.
@@ -68,15 +70,19 @@ impl Tails {
 
     pub(crate) fn should_advance(&self) -> bool {
         let has_batch = self.tally(Class::Retirable).streams >= self.sizes.batch;
-        let is_due = match self.settled.as_ref().filter(|state| state.sweep.is_some()) {
-            Some(state) => {
-                let processed = self.kept().filter(|(name, tail)| !state.has_work(name, tail));
-                let has_kept = || self.kept.len() >= self.sizes.batch && processed.count() >= self.sizes.batch;
-                (has_batch || self.passed >= self.sizes.window || has_kept()) && self.had_turns()
-            }
-            None => has_batch,
-        };
-        is_due && self.complete_before.is_some()
+        let Some(state) = self.settled.as_ref().filter(|_| self.complete_before.is_some()) else { return false };
+        if !state.omits_idle {
+            return has_batch;
+        }
+
+        let processed = self.kept().filter(|(name, tail)| !state.has_work(name, tail));
+        let has_kept = || self.kept.len() >= self.sizes.batch && processed.count() >= self.sizes.batch;
+        (has_batch || self.passed >= self.sizes.window || has_kept()) && self.had_turns()
+    }
+
+    /// The number of streams with work that the state names, without those that only wait for a retry.
+    pub(crate) fn pending_count(&self) -> usize {
+        self.tally(Class::Pending).streams
     }
 
     pub(crate) fn sizes(&self) -> Sizes {
@@ -113,7 +119,7 @@ impl Tails {
     /// Whether each stream that waited at the last move of the horizon was handed out since. So a move gives cursors
     /// only to streams that came later, and never to more than a window.
     fn had_turns(&self) -> bool {
-        let mut older = self.queue.iter().take_while(|turn| turn.round <= self.barrier);
+        let mut older = self.by_age.iter().take_while(|turn| turn.round <= self.barrier);
         older.all(|turn| self.settled.as_ref().is_some_and(|state| state.is_handed_out(&turn.name)))
     }
 }

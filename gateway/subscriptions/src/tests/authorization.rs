@@ -23,7 +23,8 @@ fn stored(world: &World) -> Option<&str> {
 fn descriptions_and_debug_output_lack_the_secret() {
     let world = world();
     let id = SubscriptionId::parse("hook").expect("an id");
-    let view = serde_json::to_value(View::new(&id, &world.state, None, None, String::new())).expect("JSON");
+    let view =
+        serde_json::to_value(View::new(&id, &world.state, None, None, String::new(), Sizes::default())).expect("JSON");
 
     assert_eq!(view["webhook"], json!({ "url": "u", "has_authorization": true }));
     assert!(!format!("{view} {:?}", world.state).contains("madeup"));

@@ -3,7 +3,7 @@
 use super::*;
 
 fn closed(id: u64, written: u64) -> Tail {
-    Tail { id: StreamId(id), is_closed: true, appended: Millis(written), ..tail(5) }
+    Tail { id: StreamId(id), is_closed: true, created: Millis(written), appended: Millis(written), ..tail(5) }
 }
 
 impl World {

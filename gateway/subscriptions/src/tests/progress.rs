@@ -80,15 +80,15 @@ fn a_message_goes_to_the_dead_letter_stream_after_its_attempts() {
     let mut world = world(r#","dead_letter":{"stream":"dead","max_attempts":2}"#);
     assert!(!world.state.linked().contains("dead"));
     world.stall();
-    assert_eq!(world.state.dead_letter(Millis(world.now)), None);
+    assert_eq!(world.state.dead_letters(Millis(world.now)).next(), None);
     world.stall();
     assert_eq!(world.claim("w"), Err(SubscriptionError::NoPendingWork));
-    let letter = world.state.dead_letter(Millis(world.now)).expect("a dead letter");
+    let letter = world.state.dead_letters(Millis(world.now)).next().expect("a dead letter");
     assert_eq!((&*letter.target, &*letter.stream, letter.attempts), ("dead", "a", 2));
     world.decide(|transition| transition.report_dead_letter(&letter, Err("closed".to_owned())));
     assert_eq!(world.state.failure_reason().as_deref(), Some("closed"));
     world.now += world.pause();
-    assert_eq!(world.state.dead_letter(Millis(world.now)), Some(letter.clone()), "with the same producer");
+    assert_eq!(world.state.dead_letters(Millis(world.now)).next(), Some(letter.clone()), "with the same producer");
     world.decide(|transition| transition.report_dead_letter(&letter, Ok(Offset(4))));
     world.decide(|transition| transition.report_dead_letter(&letter, Ok(Offset(9))));
     assert_eq!((world.state.status(), world.pending()), (Status::Active, vec![("a".to_owned(), 4)]));
@@ -109,7 +109,7 @@ fn progress_in_a_busy_stream_does_not_hide_a_bad_message() {
             world.ack(&claimed, &done.collect::<Vec<_>>(), false).expect("an acknowledgement");
             world.release(&claimed).expect("a release");
         }
-        let letter = world.state.dead_letter(Millis(world.now)).expect("a dead letter");
+        let letter = world.state.dead_letters(Millis(world.now)).next().expect("a dead letter");
         assert_eq!((&*letter.stream, letter.attempts), ("b", 2));
         assert!(world.pending().iter().all(|(name, _)| name != "c"), "{:?}", world.pending());
     }
@@ -121,7 +121,7 @@ fn a_worker_that_stops_or_loses_a_stream_makes_no_dead_letter() {
     let claimed = world.claim_short().expect("a lease");
     world.ack(&claimed, &[("a", 5)], false).expect("an acknowledgement");
     world.release(&claimed).expect("a release");
-    assert_eq!((world.state.dead_letter(Millis(world.now)), world.state.status()), (None, Status::Active));
+    assert_eq!((world.state.dead_letters(Millis(world.now)).next(), world.state.status()), (None, Status::Active));
 
     let mut world = self::world(r#","dead_letter":{"stream":"dead","max_attempts":1}"#);
     world.tails.insert("b".into(), fork(7, 0, 1));
@@ -129,5 +129,5 @@ fn a_worker_that_stops_or_loses_a_stream_makes_no_dead_letter() {
     world.tails.insert("b".into(), fork(8, 0, 1));
     assert!(world.ack(&claimed, &[("a", 10), ("b", 1)], true).is_err());
     world.release(&claimed).expect("a release");
-    assert_eq!(world.state.dead_letter(Millis(world.now)), None);
+    assert_eq!(world.state.dead_letters(Millis(world.now)).next(), None);
 }

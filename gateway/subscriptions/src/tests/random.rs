@@ -166,7 +166,7 @@ impl Model {
 
     fn move_dead_letter(&mut self) {
         self.world.check();
-        let Some(letter) = self.world.state.dead_letter(Millis(self.world.now)) else { return };
+        let Some(letter) = self.world.state.dead_letters(Millis(self.world.now)).next() else { return };
         let stream = self.streams.get_mut(&*letter.stream).expect("the stream exists");
         assert!(letter.cursor.is_of(&stream.tail));
         assert_eq!((letter.cursor.offset().0, letter.attempts), (stream.processed, ATTEMPTS));
@@ -282,6 +282,6 @@ fn run(kind: &str, steps: Vec<Step>) {
         model.take(Step::Wait(100_000));
         model.take(Step::Check);
     }
-    let has_dead_letter = model.world.state.dead_letter(Millis(model.world.now)).is_some();
+    let has_dead_letter = model.world.state.dead_letters(Millis(model.world.now)).next().is_some();
     assert!(model.world.is_woken() || has_dead_letter || model.unprocessed().is_empty());
 }

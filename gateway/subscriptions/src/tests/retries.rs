@@ -8,17 +8,13 @@ fn world(leases: &str, extra: &str) -> World {
     world
 }
 
-fn failure(stream: &str, retry_after_ms: Option<u64>) -> Renewal {
-    Renewal { done: true, failed: vec![Failure { stream: stream.to_owned(), retry_after_ms }], ..Renewal::default() }
-}
-
 #[test]
 fn the_default_attempts_outlast_ten_minutes_however_often_workers_ask() {
     for (leases, is_reported) in [("subscription", false), ("subscription", true), ("stream", false), ("stream", true)]
     {
         let mut world = world(leases, r#","dead_letter":{"stream":"d"}"#);
         let mut attempts = Vec::new();
-        while world.state.dead_letter(Millis(world.now)).is_none() {
+        while world.state.dead_letters(Millis(world.now)).next().is_none() {
             world.check();
             let Ok(claimed) = world.claim_short() else {
                 world.now += 5000;
@@ -91,20 +87,31 @@ fn reported_failures_are_retried_together() {
 }
 
 #[test]
-fn too_many_failing_streams_slow_the_wakes_until_one_succeeds() {
+fn at_its_limit_a_subscription_takes_no_new_stream_and_keeps_every_pause() {
+    let sizes = Sizes { stalled: 2, ..Sizes::default() };
     let mut world = world("stream", "");
-    world.tails = Tails::new(Sizes { stalled: 2, ..Sizes::default() }, Arc::default());
+    world.tails = Tails::new(sizes, Arc::default());
     for name in ["a", "b", "c"] {
         world.put(name, 1);
-        let claimed = world.claim_short().expect("a lease");
-        assert_eq!(world.renew(&claimed, failure(name, Some(600_000))), Ok(()));
     }
+    for claimed in world.claim_many("w", 3).expect("leases") {
+        assert_eq!(world.renew(&claimed, failure(&claimed.streams[0].path, Some(600_000))), Ok(()));
+    }
+
     world.put("healthy", 1);
     world.check();
-    assert_eq!((world.is_woken(), world.pause()), (false, 1000));
-    assert_eq!(world.state.failure_reason().as_deref(), Some("more than 2 streams wait for a retry"));
-    let claims = world.claim_many("w", 9).expect("leases");
-    assert_eq!(paths(&claims[1].streams), ["healthy"]);
-    assert_eq!(world.finish(&claims[1]), Ok(false));
-    assert_eq!(world.state.status(), Status::Active);
+    assert_eq!((world.is_woken(), world.pause()), (false, 600_000));
+    assert_eq!(world.claim_short(), Err(SubscriptionError::NoPendingWork));
+    assert_eq!(
+        world.state.overflow(sizes).as_deref(),
+        Some("3 streams wait for a retry, so no other stream is handed out")
+    );
+
+    world.now += 600_000;
+    for claimed in world.claim_many("w", 9).expect("leases") {
+        assert_eq!(claimed.streams[0].attempt, Some(2));
+        world.finish(&claimed).expect("an acknowledgement");
+    }
+    assert_eq!(paths(&world.claim_short().expect("a lease").streams), ["healthy"]);
+    assert_eq!(world.state.overflow(sizes), None);
 }

@@ -18,7 +18,8 @@ fn a_log_of_the_first_version_opens_and_its_lease_goes_on() {
     let state = State::fold(None, decode(FIRST_VERSION.as_bytes()).expect("records")).expect("a state");
     let streams = [("a", tail(20)), ("f", fork(9, 10, 14)), ("x/2", tail(4)), ("g", fork(11, 10, 14))];
     let tails = streams.into_iter().map(|(name, tail)| (name.into(), tail)).collect();
-    let mut world = World { tails, state, ages: LeaseAges::default(), clock_error_ms: 0, now: 8, turn: 0 };
+    let mut world =
+        World { tails, state, ages: LeaseAges::default(), clock_error_ms: 0, now: 8, turn: 0, stored: Vec::new() };
     let pending = [("a", 15), ("f", 12), ("g", 10), ("x/2", 3)].map(|(name, at)| (name.to_owned(), at));
     assert_eq!((world.pending(), world.state.cursor_count()), (pending.to_vec(), 3));
     let token = world.state.secret.sign(7, None);
@@ -84,4 +85,37 @@ fn sweeps_and_replays_keep_their_form() {
     let whole = String::from_utf8_lossy(&encode(&[Event::whole(&state)])).into_owned();
     assert!(whole.starts_with(r#"{"state_v4":"#), "earlier versions refuse it");
     assert!(whole.contains(r#""sweep":{"horizons":{"":20,"m":0},"mark":"m","moves":1}"#), "{whole}");
+}
+
+/// A snapshot in two parts, with a decision between them.
+const SNAPSHOT: [&str; 5] = [
+    r#"{"snapshot_begin":{"config":{"kind":{"pull-wake":"w"},"pattern":"*","lease_ttl_ms":1000},"created_at":5,"secret":"c2VjcmV0","generation":6}},"#,
+    r#"{"snapshot_part":{"cursors":{"a":{"o":1,"i":1},"b":{"o":2,"i":1}}}},"#,
+    r#"{"acked":{"cursors":{"a":{"o":7,"i":1}},"until":null,"note":{"vanished":["c"]}}},"#,
+    r#"{"snapshot_part":{"stalls":{"b":{"cursor":{"o":2,"i":1},"attempts":1,"retry_at":9,"reason":"r"},"c":{"cursor":{"o":0},"attempts":1,"retry_at":0}}}},"#,
+    r#"{"snapshot_end":{"parts":2}},"#,
+];
+
+#[test]
+fn a_state_in_several_records_keeps_its_form() {
+    let head = concat!(
+        r#"{"head":{"state":{"config":{"kind":{"pull-wake":"w"},"pattern":"*","lease_ttl_ms":2000},"created_at":5,"#,
+        r#""secret":"c2VjcmV0","omits_idle":true,"generation":6},"erased":{"names":["x"],"prefixes":["y/"]}}},"#,
+    );
+    let stored = SNAPSHOT.concat() + head;
+    assert_eq!(String::from_utf8_lossy(&encode(&decode(stored.as_bytes()).expect("records"))), stored);
+
+    let mut log = Log::default();
+    assert_eq!(log.read(Offset(100), stored.as_bytes()), Ok(()));
+
+    let state = log.state().expect("a state");
+    assert_eq!((state.config.lease_ttl_ms, log.base().from), (2000, Offset(100)));
+    assert_eq!(state.cursors.get("a").map(Cursor::offset), Some(Offset(7)));
+    assert_eq!((state.stalls.attempts("b"), state.stalls.attempts("c")), (Some(1), None));
+}
+
+#[test]
+fn a_snapshot_that_lacks_a_part_is_refused() {
+    let stored = [SNAPSHOT[0], SNAPSHOT[1], SNAPSHOT[4]].concat();
+    assert_eq!(Log::default().read(Offset(0), stored.as_bytes()), Err(Unreadable));
 }

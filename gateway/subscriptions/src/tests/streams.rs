@@ -95,7 +95,7 @@ fn a_message_that_crashes_its_workers_is_the_only_dead_letter() {
         world.now += LEASE_MS;
     }
     assert_eq!(world.pending(), [("4".to_owned(), 0)]);
-    assert!(world.state.dead_letter(Millis(world.now)).is_some());
+    assert!(world.state.dead_letters(Millis(world.now)).next().is_some());
 }
 
 #[test]

@@ -1,10 +1,13 @@
 //! Random workers, operators and gateways of a subscription with more streams than its state and its windows hold.
 //!
 //! Safety: a worker gets only messages that are owed, from the first one on, and no other worker has their stream. Only a
-//! message that has failed as often as allowed becomes a dead letter. Progress: a claim finds nothing only if no stream
-//! is free, all work ends, and idle streams then cost nothing.
+//! message that has failed as often as allowed becomes a dead letter, and none comes before its pause has ended. The log
+//! always adds up to the state. Progress: a claim finds nothing only if no stream is free, folders take turns, all work
+//! ends, and idle streams then cost nothing.
 
 mod cluster;
+mod stored_log;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +17,12 @@ use ursula_common::{BucketName, Former, Selection};
 
 use super::*;
 use cluster::{Cluster, SIZES, Stream};
+use stored_log::StoredLog;
+use turns::{FOLDERS, Turns};
 
 const ATTEMPTS: u32 = 2;
 const STREAMS: u8 = 10;
+const PAUSE_MS: u64 = 12;
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -37,6 +43,9 @@ enum Step {
     End(usize, u64, bool),
     Replay,
     ChangeLeases,
+    /// So many records of a snapshot.
+    Compact(usize),
+    AbandonSnapshot,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -55,6 +64,8 @@ fn step() -> impl Strategy<Value = Step> {
         14 => (0..8usize, 0..4u64, any::<bool>()).prop_map(|(lease, messages, fails)| Step::End(lease, messages, fails)),
         1 => Just(Step::Replay),
         1 => Just(Step::ChangeLeases),
+        6 => (1..4usize).prop_map(Step::Compact),
+        1 => Just(Step::AbandonSnapshot),
     ]
 }
 
@@ -65,6 +76,8 @@ struct Model {
     cluster: Cluster,
     /// The messages that workers must get, with their failures.
     owed: BTreeMap<Message, u32>,
+    /// The failed ones that the subscription must remember: until when each waits, and its attempts.
+    pauses: BTreeMap<Message, (u64, u32)>,
     /// Those of them that were dead letters, and are out of order.
     replayed: BTreeSet<Message>,
     /// Streams that have lost an owed message in a trim, and whose workers must notice that.
@@ -73,6 +86,8 @@ struct Model {
     producers: BTreeSet<String>,
     leases: Vec<Claimed>,
     numbers: u64,
+    log: StoredLog,
+    turns: Turns,
 }
 
 fn index(at: Offset) -> u64 {
@@ -80,16 +95,21 @@ fn index(at: Offset) -> u64 {
 }
 
 fn name_of(stream: u8) -> Arc<str> {
-    format!("stream{stream}").into()
+    format!("folder{}/stream{stream}", stream % FOLDERS).into()
 }
 
 impl Model {
-    fn new(leases: &str) -> Model {
+    fn new(leases: &str, sizes: Sizes) -> Model {
         let settings =
-            format!(r#""pattern":"*","leases":"{leases}","dead_letter":{{"stream":"d","max_attempts":{ATTEMPTS}}}"#);
+            format!(r#""pattern":"*/*","leases":"{leases}","dead_letter":{{"stream":"d","max_attempts":{ATTEMPTS}}}"#);
         let (owed, replayed, gaps, dead_letters, producers, leases) = Default::default();
+        let cluster = Cluster::new(pull(&settings), sizes);
+
         Model {
-            cluster: Cluster::new(pull(&settings)),
+            log: StoredLog::new(&cluster.world.state),
+            turns: Turns::default(),
+            pauses: BTreeMap::new(),
+            cluster,
             owed,
             replayed,
             gaps,
@@ -110,7 +130,12 @@ impl Model {
             Step::Restore => self.restore(),
             Step::Tick => self.cluster.world.now += 1,
             Step::SwitchGateway => self.cluster.switch_gateway(),
-            Step::RestartGateway => self.cluster.restart_gateway(),
+            Step::RestartGateway => {
+                self.cluster.restart_gateway();
+                self.turns = Turns::default();
+            }
+            Step::Compact(records) => self.compact(records),
+            Step::AbandonSnapshot => self.log.abandon_snapshot(),
             Step::Check => self.check(),
             Step::Claim(streams) => self.claim(streams),
             Step::End(lease, messages, fails) => self.end(lease, messages, fails),
@@ -121,6 +146,16 @@ impl Model {
                 assert_eq!(self.cluster.world.update(&format!(r#"{{"leases":"{leases}"}}"#)), Ok(()));
             }
         }
+    }
+
+    fn store_records(&mut self) {
+        self.log.append(&std::mem::take(&mut self.cluster.world.stored));
+    }
+
+    fn compact(&mut self, records: usize) {
+        self.store_records();
+        self.log.compact(&self.cluster.world.state, records);
+        self.log.check(&self.cluster.world.state);
     }
 
     fn append(&mut self, name: Arc<str>, is_fork: bool) {
@@ -153,6 +188,7 @@ impl Model {
     fn delete_or_undelete(&mut self, stream: u8) {
         self.change(stream, |stream| stream.is_kept ^= true);
         let name = name_of(stream);
+        self.pauses.retain(|(stream, _), _| *stream != name);
         if self.cluster.world.state.replays.contains(&name) {
             while self.is_held(&name) {
                 self.end(0, 0, false);
@@ -182,7 +218,10 @@ impl Model {
         let erased = Selection::new(BucketName::default_bucket(), vec![Part::name(&*name)]);
         let world = &mut self.cluster.world;
         world.decide(|transition| transition.erase(&erased, &BTreeSet::new(), &[(name.clone(), next)].into()));
-        assert!(!String::from_utf8_lossy(&encode(&[Event::whole(&world.state)])).contains(&*name));
+        self.log.abandon_snapshot();
+        self.compact(usize::MAX);
+        assert!(!self.log.contains(&name));
+        self.pauses.retain(|(stream, _), _| *stream != name);
         self.owed.retain(|(stream, _), _| *stream != name);
         self.replayed.retain(|(stream, _)| *stream != name);
         self.dead_letters.retain(|(stream, _)| *stream != name);
@@ -205,8 +244,9 @@ impl Model {
                 *at = at.renumbered(Offset::first_of(self.numbers));
             }
         }
+        self.pauses.clear();
         for _ in 0..2 {
-            self.cluster.restart_gateway();
+            self.take(Step::RestartGateway);
             self.cluster.switch_gateway();
         }
     }
@@ -221,9 +261,14 @@ impl Model {
         let is_shared = |lease: &Claimed| lease.leases == Leases::Stream && state.has_stream_leases();
         let is_free = |name: &&str| {
             let is_given_up = state.stalls.attempts(name) >= Some(ATTEMPTS);
+            let must_wait = match state.stalls.streams.get(name) {
+                Some(stalled) => stalled.retry_at > self.cluster.world.now,
+                None => state.stalls.streams.len() >= self.cluster.world.tails.sizes().stalled,
+            };
             self.cluster.live(name).is_some()
                 && !self.is_held(name)
                 && !is_given_up
+                && !must_wait
                 && self.leases.iter().all(is_shared)
         };
         self.owed.keys().map(|(name, _)| &**name).filter(is_free).collect()
@@ -234,11 +279,12 @@ impl Model {
         self.cluster.world.check();
         assert!(self.cluster.world.is_woken() || self.free().is_empty(), "no worker is woken for {:?}", self.free());
         let world = &mut self.cluster.world;
-        let Some(letter) = world.state.dead_letter(Millis(world.now)) else { return };
+        let Some(letter) = world.state.dead_letters(Millis(world.now)).next() else { return };
         let message = (letter.stream.clone(), index(letter.cursor.offset()));
         assert!(self.owed.remove(&message) >= Some(ATTEMPTS), "{letter:?} is healthy");
         assert!(self.producers.insert(letter.producer.clone()), "the dead-letter stream would drop {letter:?}");
         world.decide(|transition| transition.report_dead_letter(&letter, Ok(Offset(letter.cursor.offset().0 + 1))));
+        self.pauses.remove(&message);
         self.dead_letters.push(message);
     }
 
@@ -248,6 +294,7 @@ impl Model {
         let Ok(claims) = self.cluster.world.claim_many("w", streams) else {
             return assert_eq!(self.free(), BTreeSet::new(), "work waits beside a free slot");
         };
+        self.count_turns(&claims);
         for link in claims.iter().flat_map(|claimed| &claimed.streams) {
             assert!(!self.is_held(&link.path), "two workers have {link:?}");
             let earliest = index(self.cluster.streams[&link.path].tail.earliest);
@@ -260,8 +307,26 @@ impl Model {
             assert!(before.all(|(message, _)| self.replayed.contains(message)), "{link:?} skips a message");
             assert!(!self.gaps.remove(&link.path) || from < earliest, "{link:?} hides a trim");
             assert!(link.attempt <= Some(self.owed[&first] + 1), "{link:?} counts an attempt that has not failed");
+            if let Some((until, attempts)) = self.pauses.get(&first) {
+                assert!(*until <= self.cluster.world.now, "{link:?} comes before the end of its pause");
+                assert_eq!(link.attempt, Some(attempts + 1), "{link:?} has lost its attempts");
+            }
         }
         self.leases.extend(claims);
+    }
+
+    /// Beyond the window, folders have turns only as far as gateways have seen their events.
+    fn count_turns(&mut self, claims: &[Claimed]) {
+        let mut turns = std::mem::take(&mut self.turns);
+        let state = &self.cluster.world.state;
+        if state.omits_idle {
+            return;
+        }
+
+        let is_fresh = |name: &&str| !state.stalls.streams.contains(name);
+        let claimed = claims.iter().flat_map(|claimed| &claimed.streams).map(|link| &*link.path);
+        turns.note(self.free().into_iter().filter(is_fresh), claimed.filter(is_fresh));
+        self.turns = turns;
     }
 
     fn end(&mut self, lease: usize, messages: u64, fails: bool) {
@@ -275,11 +340,20 @@ impl Model {
             let until = end.min(from + messages);
             for at in from..until {
                 self.owed.remove(&(link.path.clone(), index(Offset(at))));
+                self.pauses.remove(&(link.path.clone(), index(Offset(at))));
             }
             report.acks.push(Ack { stream: link.path.to_string(), offset: text(until) });
             if fails && until < end {
-                *self.owed.get_mut(&(link.path.clone(), index(Offset(until)))).expect("it is owed") += 1;
-                report.failed.push(Failure { stream: link.path.to_string(), retry_after_ms: None });
+                let message = (link.path.clone(), index(Offset(until)));
+                *self.owed.get_mut(&message).expect("it is owed") += 1;
+
+                let pause = if lease.is_multiple_of(2) { PAUSE_MS } else { 0 };
+                report.failed.extend(failure(&link.path, Some(pause)).failed);
+
+                // A replay takes the place of the attempts on its stream.
+                if !self.cluster.world.state.replays.contains(&link.path) {
+                    self.pauses.insert(message, (self.cluster.world.now + pause, 1));
+                }
             }
         }
         self.cluster.prepare(false);
@@ -296,6 +370,7 @@ impl Model {
             let cursor = |at: u64| tail.cursor(Offset(tail.tail.first().0 + at));
             messages.push((name.clone(), ReplayedMessage { from: cursor(at), until: cursor(at + 1), letter }));
             self.owed.insert((name.clone(), at), 0);
+            self.pauses.retain(|(stream, _), _| *stream != name);
             self.replayed.insert((name, at));
         }
         self.cluster.prepare(false);
@@ -306,6 +381,7 @@ impl Model {
     /// Healthy workers do the rest. Returns the most cursors and streams in memory meanwhile.
     fn drain(&mut self) -> usize {
         let mut most = 0;
+        self.cluster.world.now += PAUSE_MS;
         for _ in 0..self.owed.len() + 3 {
             self.claim(2);
             while !self.leases.is_empty() {
@@ -323,8 +399,9 @@ impl Model {
 proptest! {
     #[test]
     #[ignore = "slow"]
-    fn each_message_is_handled_once_and_none_waits(steps in prop::collection::vec(step(), 1..250)) {
-        let mut model = Model::new("stream");
+    fn each_message_is_handled_once_and_none_waits(steps in prop::collection::vec(step(), 1..250), is_small: bool) {
+        let sizes = if is_small { Sizes { batch: SIZES.batch, ..Sizes::default() } } else { SIZES };
+        let mut model = Model::new("stream", sizes);
         for step in steps {
             model.take(step);
         }
@@ -332,21 +409,22 @@ proptest! {
             model.change(stream, |stream| stream.is_kept = false);
         }
         model.drain();
+        model.compact(1);
         let state = &model.cluster.world.state;
-        assert!(state.sweep.is_none() || state.cursor_count() < SIZES.batch, "{state:?}");
+        assert!(!state.omits_idle || state.cursor_count() < SIZES.batch, "{state:?}");
     }
 }
 
 #[test]
 fn a_backlog_drains_with_a_small_state_and_idle_streams_go_on() {
-    for leases in ["stream", "subscription"] {
-        let mut model = Model::new(leases);
+    for (leases, ahead) in [("stream", 0), ("subscription", 0), ("stream", 4), ("subscription", 4)] {
+        let mut model = Model::new(leases, Sizes { ahead, ..SIZES });
         for _ in 0..2 {
             for stream in 0..100 {
                 model.take(Step::Append(stream, stream % 2 == 0));
             }
             let most = model.drain();
-            assert!(most <= 4 * SIZES.window + SIZES.batch, "{most} streams");
+            assert!(most <= 4 * SIZES.window + SIZES.batch + 2 * ahead, "{most} streams");
         }
     }
 }

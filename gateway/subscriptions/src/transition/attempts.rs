@@ -4,25 +4,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Ending, Transition};
-use crate::cursors::Cursor;
-use crate::event::Note;
+use crate::body::Failure;
+use crate::cursors::{Cursor, CursorMap};
+use crate::event::{Event, Note};
+use crate::limits::AT_ONCE_MAX;
 use crate::pauses;
+use crate::reason::reason_of;
 use crate::stalls::Stalled;
 use crate::tails::Stream;
 use crate::wake::Wake;
 
-/// The pause of all wakes when a stream has lost its own, because too many are stalled. Any progress ends it.
-const OVERFLOW_PAUSE: Duration = Duration::from_secs(1);
-
 impl<'a> Transition<'a> {
-    /// Counts a failure that a worker has reported. `asked` is the pause that it wants.
-    pub(super) fn count_failure(&mut self, generation: u64, name: &str, asked: Option<Duration>) {
+    /// Counts a failure that a worker has reported.
+    pub(super) fn count_failure(&mut self, generation: u64, name: &str, failure: &Failure) {
         let Some(stream) = self.state.wake_of(generation).and_then(|wake| self.unfinished(wake, name)) else { return };
         let (cursor, before) = self.attempts_on(stream);
         let attempts = before.unwrap_or_default().saturating_add(1);
+
+        let asked = failure.retry_after_ms.map(Duration::from_millis);
         let pause = asked.unwrap_or_else(|| self.pause_after(generation, attempts).0);
-        let stalled = Stalled { is_reported: true, ..self.stalled(cursor, attempts, pause, true) };
-        self.remember(stream.0, stalled, Duration::ZERO);
+        let reason = failure.reason.as_deref().and_then(reason_of);
+
+        let stalled = Stalled { is_reported: true, reason, ..self.stalled(cursor, attempts, pause, true) };
+        self.remember(stream, stalled, Duration::ZERO);
     }
 
     /// Counts a lease against the first stream that it left unfinished, unless its holder is done after some progress.
@@ -48,6 +52,10 @@ impl<'a> Transition<'a> {
         };
         let (pause, is_firm) = self.pause_after(generation, attempts);
         let mut stalled = self.stalled(cursor, attempts, pause, is_firm);
+        if attempts > 0 {
+            stalled.reason = self.unreported_reason(generation, wake);
+        }
+
         let mut pause_of_all = Duration::ZERO;
         if state.has_stream_leases() {
             let is_crash = wake.holder.is_some() && self.is_expired(generation);
@@ -56,7 +64,7 @@ impl<'a> Transition<'a> {
         } else {
             pause_of_all = state.stalls.pause_of_all(name, self.context.random);
         }
-        self.remember(name, stalled, pause_of_all);
+        self.remember((name, tail), stalled, pause_of_all);
     }
 
     /// Ends the wake of a stream whose webhook fails, so that another stream gets its place. That is no attempt.
@@ -64,14 +72,24 @@ impl<'a> Transition<'a> {
         let Some(lease) = self.state.leases.get(generation) else { return };
         let Some(stream) = self.unfinished(&lease.wake, &lease.wake.stream) else { return };
         let (cursor, attempts) = self.attempts_on(stream);
-        self.remember(stream.0, self.stalled(cursor, attempts.unwrap_or_default(), pause, true), Duration::ZERO);
+
+        let earlier = self.state.stalls.streams.get(stream.0).filter(|_| attempts.is_some());
+        let reason = earlier.and_then(|stalled| stalled.reason.clone());
+        let stalled = Stalled { reason, ..self.stalled(cursor, attempts.unwrap_or_default(), pause, true) };
+
+        self.remember(stream, stalled, Duration::ZERO);
         self.end(generation, Ending::Blameless);
     }
 
     /// Forgets the attempts on messages that were deleted, trimmed or unlinked.
     pub(super) fn forget_stalls(&mut self) {
         let is_outdated = |name: &&Arc<str>| self.state.has_outdated_stall(name, self.tails.get(name));
-        let streams: Vec<_> = self.tails.inconsistent().filter(is_outdated).cloned().collect();
+        let outdated = self.tails.inconsistent().filter(is_outdated).cloned();
+
+        // A stream that exists must not be handed out with these attempts. The others can wait for the next decision.
+        let (mut streams, deleted): (Vec<_>, Vec<_>) = outdated.partition(|name| self.tails.get(name).is_some());
+        streams.extend(deleted.into_iter().take(AT_ONCE_MAX));
+
         if !streams.is_empty() {
             self.note(Note::Vanished(streams));
         }
@@ -109,6 +127,7 @@ impl<'a> Transition<'a> {
             is_reported: false,
             is_suspect: false,
             error: None,
+            reason: None,
         };
         if !self.state.is_given_up(&stalled) {
             stalled.retry_at = self.end_of(pause);
@@ -122,20 +141,28 @@ impl<'a> Transition<'a> {
         if pause.is_zero() { 0 } else { self.context.now.after(pause).0 }
     }
 
-    /// Stores an attempt. If there is no room, another stream with the fewest attempts goes to the end of the queue.
-    fn remember(&mut self, name: &Arc<str>, stalled: Stalled, mut pause_of_all: Duration) {
-        while !self.has_room_for_stall(name) {
-            let all = self.state.stalls.streams.iter();
-            let Some((evicted, _)) = all.min_by_key(|(_, it)| (it.attempts, it.retry_at)) else { break };
-            self.note(Note::Vanished(vec![evicted.clone()]));
-            pause_of_all = pause_of_all.max(OVERFLOW_PAUSE);
+    /// Stores an attempt, and the position of its stream, so that no move of the horizon needs its tail.
+    fn remember(&mut self, (name, tail): Stream<'_>, stalled: Stalled, pause_of_all: Duration) {
+        let mut cursors = CursorMap::new();
+        if !self.state.cursors.get(name).is_some_and(|cursor| cursor.is_of_same_stream(&stalled.cursor)) {
+            cursors.insert(name.clone(), self.state.pin(name, tail));
         }
-        self.note(Note::Stalled { stream: name.clone(), stalled, retry_at: self.end_of(pause_of_all) });
+
+        let note = Note::Stalled { stream: name.clone(), stalled, retry_at: self.end_of(pause_of_all) };
+        self.emit(Event::Acked { cursors, until: None, note: Some(note) });
     }
 
-    fn has_room_for_stall(&self, name: &str) -> bool {
-        let mut tally = self.state.stalls.streams.tally();
-        tally.add(name);
-        self.state.stalls.streams.contains(name) || !tally.exceeds(self.tails.sizes().stalled)
+    /// What the server knows about a lease that has ended without a report.
+    fn unreported_reason(&self, generation: u64, wake: &Wake) -> Option<Arc<str>> {
+        let holder = match &wake.holder {
+            Some(worker) => format!("the worker {worker}"),
+            None => "the receiver".to_owned(),
+        };
+
+        if self.is_expired(generation) {
+            reason_of(&format!("the lease has expired: {holder} has crashed, hangs or is cut off"))
+        } else {
+            reason_of(&format!("{holder} has ended its lease without acknowledging the event"))
+        }
     }
 }

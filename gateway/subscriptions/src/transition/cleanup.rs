@@ -11,14 +11,16 @@ use ursula_common::{Millis, Selection};
 use super::Transition;
 use crate::cursors::CursorMap;
 use crate::event::Event;
+use crate::snapshot::Erased;
 use crate::state::State;
+use crate::tail::Tail;
 use crate::tails::Stream;
 
 impl<'a> Transition<'a> {
-    /// Lets a subscription that has too many streams for a cursor each begin to sweep.
-    pub fn begin_sweep(&mut self) {
-        self.state.sweep.get_or_insert_default();
-        self.events.push(Event::whole(&self.state));
+    /// Lets a subscription that has too many streams for a cursor each leave out the idle ones.
+    pub fn omit_idle(&mut self) {
+        self.state.omit_idle();
+        self.emit_state(Erased::default());
     }
 
     /// Moves the horizon if that is due, and removes cursors. The tails have the kept streams; `looked_up` are the
@@ -31,79 +33,105 @@ impl<'a> Transition<'a> {
         }
         let is_due = self.tails.must_advance() || self.tails.should_advance();
         let Some(time) = self.tails.complete_before().filter(|_| is_due) else { return };
-        if self.state.sweep.is_some() { self.sweep(time) } else { self.retire(time) }
+        self.sweep(time);
     }
 
-    /// Moves the horizon of the window.
-    fn sweep(&mut self, horizon: Millis) {
-        let mut after = self.state.clone();
-        let sweep = Arc::make_mut(after.sweep.get_or_insert_default());
+    /// Moves the horizon of the window, at most up to a time before which the tails are complete.
+    fn sweep(&mut self, complete_before: Millis) {
+        let latest =
+            self.state.sweep.as_ref().map_or(Millis(0), |sweep| sweep.latest()).max(Millis(self.state.horizon));
         // An earlier horizon would deliver messages again.
-        if horizon < sweep.latest().max(Millis(self.state.horizon)) {
+        if complete_before < latest {
             return;
         }
+
         let window = self.tails.window().clone();
-        sweep.advance(&window, horizon);
-        let passed = self.without_cursor().filter(|(name, tail)| window.contains(name) && tail.created < horizon);
-        let cursors = passed.map(|(name, tail)| (name.clone(), self.state.pin(name, tail))).collect();
+        let unpinned: Vec<Stream<'_>> = self.without_cursor().filter(|(name, _)| window.contains(name)).collect();
+        let Some(horizon) = self.next_horizon(&unpinned, complete_before) else { return };
+        let horizon = horizon.max(latest);
+
+        let mut after = self.state.clone();
+        Arc::make_mut(after.sweep.get_or_insert_default()).advance(&window, horizon);
         let streams = self.behind_horizon(&after);
+        if streams.is_empty() && !self.state.omits_idle {
+            return;
+        }
+
+        let passed = unpinned.into_iter().filter(|(_, tail)| tail.created < horizon);
+        let cursors = passed.map(|(name, tail)| (name.clone(), self.state.pin(name, tail))).collect();
         self.emit(Event::Swept { window, horizon: horizon.0, streams, cursors });
     }
 
-    /// Moves the horizon of closed streams, which is all that earlier versions know. A batch of closed streams with work
-    /// gets a cursor so that it can pass them, and further ones hold it back.
-    fn retire(&mut self, complete_before: Millis) {
-        let state = &self.state;
-        let is_held = |(name, tail): &Stream<'_>| tail.is_closed && !self.tails.is_kept(name);
-        let (mut closed, others): (Vec<_>, Vec<_>) = self.without_cursor().partition(is_held);
-        if closed.iter().any(|(name, tail)| !state.is_located(name, tail)) {
-            return;
+    /// How far the horizon can move past these streams, each of which then needs a cursor. A window limits their
+    /// number. A subscription that lists all streams has none, so a backlog holds its horizon back.
+    fn next_horizon(&self, unpinned: &[Stream<'_>], complete_before: Millis) -> Option<Millis> {
+        if self.state.omits_idle {
+            return Some(complete_before);
         }
-        closed.sort_by_key(|(_, tail)| tail.appended_at_least());
-        let pending = self.tails.iter().filter(|(name, tail)| tail.is_closed && state.has_work(name, tail));
-        let room = self.tails.sizes().batch.saturating_sub(pending.count() - closed.len());
-        let first_unpinned = closed.get(room).map_or(complete_before, |(_, tail)| tail.appended_at_least());
-        let horizon = complete_before.min(first_unpinned).0.max(state.horizon);
-        let streams = self.behind_horizon(&State { horizon, ..state.clone() });
-        if streams.is_empty() {
-            return;
+
+        // Only a search can tell whether the horizon of an earlier version covers such a stream.
+        let is_in_doubt =
+            |(name, tail): &Stream<'_>| self.state.swept_until(name).is_none() && !self.state.is_located(name, tail);
+        if unpinned.iter().any(is_in_doubt) {
+            return None;
         }
-        // Open streams need a cursor too, because they may be closed without another record.
-        let passed = closed.into_iter().take(room).filter(|(_, tail)| tail.appended_at_least().0 < horizon);
-        let cursors = passed.chain(others).map(|(name, tail)| (name.clone(), state.pin(name, tail))).collect();
-        self.emit(Event::Retired { horizon, streams, cursors });
+
+        // Open streams keep their cursors anyway, and their number has a limit.
+        let closed = unpinned.iter().filter(|(name, tail)| tail.is_closed && !self.tails.is_kept(name));
+        let mut created: Vec<Millis> = closed.map(|(_, tail)| tail.created).collect();
+        created.sort_unstable();
+
+        let room = self.tails.sizes().batch.saturating_sub(self.tails.pending_count());
+        Some(created.get(room).map_or(complete_before, |first_left| complete_before.min(*first_left)))
     }
 
-    /// The live and the kept streams whose work a later horizon would hide.
+    /// The live and the kept streams that need a cursor before a horizon passes them. It would hide their work.
     fn without_cursor(&self) -> impl Iterator<Item = Stream<'a>> {
         let streams = self.tails.iter().chain(self.tails.kept());
-        streams.filter(|(name, tail)| self.state.cursor(name, tail).is_none() && self.state.has_work(name, tail))
+        let unpinned = streams.filter(|(name, tail)| self.state.cursor(name, tail).is_none());
+
+        unpinned.filter(|(name, tail)| self.state.has_work(name, tail) || self.keeps_cursor(tail))
+    }
+
+    /// While a subscription is small, the next event of an open stream needs no search for its position.
+    fn keeps_cursor(&self, tail: &Tail) -> bool {
+        !self.state.omits_idle && !tail.is_closed
     }
 
     /// The streams that no longer need their cursors in a state with a later horizon.
     fn behind_horizon(&self, after: &State) -> Vec<Arc<str>> {
-        let streams = self.tails.retirable().chain(self.tails.kept());
+        let streams = self.tails.retirable().chain(self.tails.kept()).filter(|(_, tail)| !self.keeps_cursor(tail));
         let processed = streams.filter(|(name, tail)| self.state.has_cursor(name) && !self.state.has_work(name, tail));
         processed.filter(|(name, tail)| after.is_behind_horizon(name, tail)).map(|(name, _)| name.clone()).collect()
     }
 
     /// Marks the links by name to streams that are about to be erased. After a crash, nothing else would tell them from
-    /// links that wait for their streams.
-    pub fn mark_for_erasure(&mut self, names: &[&str]) {
+    /// links that wait for their streams. The same holds for the streams that have a dead letter, or may get one.
+    pub fn mark_for_erasure(&mut self, names: &[&str], with_letters: &BTreeSet<Arc<str>>) {
         let state = &mut self.state;
         let marked = state.erasing.len();
         for name in names.iter().copied() {
-            if state.explicit.contains(name) || state.config.streams.contains(name) {
+            let is_linked = state.explicit.contains(name) || state.config.streams.contains(name);
+            let may_get_letter = state.config.dead_letter.is_some() && state.stalls.streams.contains(name);
+
+            if is_linked || may_get_letter || with_letters.contains(name) {
                 Arc::make_mut(&mut state.erasing).insert(name.into());
             }
         }
         if state.erasing.len() > marked {
-            self.events.push(Event::whole(state));
+            self.emit_state(Erased::default());
         }
     }
 
-    /// Removes the names of erased streams, also from the links. Ends with the whole state, so that everything before it can be
-    /// trimmed.
+    /// Notes that an erasure begins to copy the dead letters, or has finished. No replay begins in between.
+    pub fn set_copying_letters(&mut self, is_copying: bool) {
+        if self.state.is_copying_letters != is_copying {
+            self.state.is_copying_letters = is_copying;
+            self.emit_state(Erased::default());
+        }
+    }
+
+    /// Removes the names of erased streams, also from the links. The log has them until it gets a new base.
     ///
     /// `unkept` are the deleted streams that cannot be undeleted. Their names are removed too, because an interrupted
     /// erasure may have left them. The others need their cursors after an undelete. `successors` has the next stream
@@ -116,7 +144,8 @@ impl<'a> Transition<'a> {
     ) {
         let state = &mut self.state;
         let gone = self.tails.gone();
-        let is_gone = |name: &str| erased.contains(name) || unkept.contains(name) && gone.contains(name);
+        let removed = Erased::new(erased, unkept.intersection(gone).cloned());
+        let is_gone = |name: &str| removed.contains(name);
         Arc::make_mut(&mut state.explicit).retain(|name| !erased.contains(name));
         Arc::make_mut(&mut state.config).streams.retain(|name| !erased.contains(name));
         state.erasing = Arc::default();
@@ -143,7 +172,11 @@ impl<'a> Transition<'a> {
             }
             Some(wake)
         });
-        self.events = vec![Event::whole(state)];
+        state.index_stalls();
+
+        // Earlier records of this decision may have the names.
+        self.events.clear();
+        self.emit_state(removed);
     }
 
     /// Moves cursors back to the ends of streams that lost bytes in a restore: new bytes could be missed otherwise.

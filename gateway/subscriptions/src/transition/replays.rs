@@ -29,10 +29,11 @@ impl State {
 
 impl Transition<'_> {
     /// Queues the messages of the dead letters up to `until`, which were read after the state `read_with`. Returns
-    /// `false` and changes nothing if another replay was faster.
+    /// `false` and changes nothing if another replay was faster, or an erasure has begun to copy them.
     pub fn replay(&mut self, read_with: &State, messages: &[(Arc<str>, ReplayedMessage)], until: Cursor) -> bool {
         let Some(dead_letter) = &read_with.config.dead_letter else { return false };
-        if self.state.replayed != read_with.replayed || !self.state.is_same(read_with) {
+        if self.state.replayed != read_with.replayed || !self.state.is_same(read_with) || self.state.is_copying_letters
+        {
             return false;
         }
         let mut replays: BTreeMap<&Arc<str>, Replay> = BTreeMap::new();

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ursula_common::Offset;
 
@@ -67,13 +66,13 @@ impl Transition<'_> {
             if !wake.snapshot.contains_key(name) && !wake.has_erased {
                 return Err(invalid("failed has a stream that this lease has not handed out"));
             }
-            failed.insert(name, failure.retry_after_ms.map(Duration::from_millis));
+            failed.insert(name, failure);
         }
         self.accept(generation, &lease.acks)?;
         if lease.done {
             let ending = if lease.stopped || !failed.is_empty() { Ending::Blameless } else { Ending::Done };
-            for (name, pause) in failed {
-                self.count_failure(generation, name, pause);
+            for (name, failure) in failed {
+                self.count_failure(generation, name, failure);
             }
             self.end(generation, ending);
         }

@@ -9,6 +9,7 @@ use crate::error::{SubscriptionError, invalid};
 use crate::event::{Event, Note};
 use crate::limits::SHORT_LIST_MAX;
 use crate::patch::Patch;
+use crate::snapshot::Erased;
 
 impl Transition<'_> {
     /// Confirms that a subscription exists with this configuration. What failed is tried again at once, unless the
@@ -77,7 +78,8 @@ impl Transition<'_> {
             if self.state.is_explicit(own) {
                 return Err(links_own_stream());
             }
-            if self.tails.get(own).is_some_and(|tail| self.state.has_work(own, tail)) {
+            let has_work = self.tails.get(own).is_some_and(|tail| self.state.has_work(own, tail));
+            if has_work || self.state.stalls.streams.contains(own) {
                 return Err(invalid(format!("{own} has work of this subscription: use another dead-letter stream")));
             }
         }
@@ -98,7 +100,9 @@ impl Transition<'_> {
         let has_new_receiver = config.kind != before.kind || config.authorization != before.authorization;
         state.config = Arc::new(config);
         if state != self.state {
-            self.emit(Event::whole(&state));
+            self.state = state;
+            self.state.index_stalls();
+            self.emit_state(Erased::default());
         }
         if has_new_receiver {
             self.emit(Event::Retried);

@@ -100,7 +100,8 @@ impl World {
         let feed = &mut self.feeds[name.bytes().map(usize::from).sum::<usize>() % GROUPS];
         let mut selections = feed.followed.iter().flat_map(|followed| followed.selections.iter());
         if selections.any(|selection| selection.bucket() == bucket && selection.contains(name)) {
-            feed.events.push_back(FeedEvent::Changed(vec![(bucket.to_string(), name.to_owned())]));
+            let change = Change { bucket: bucket.to_string(), name: name.to_owned(), end: None };
+            feed.events.push_back(FeedEvent::Changed(vec![change]));
         }
     }
 

@@ -1,8 +1,8 @@
-//! The steps of a decision: read the state, take the turn, bring the tails up to date, decide, and append the records.
+//! The steps of a decision: take the turn, get the state, bring the tails up to date, decide, and append the records.
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use futures_util::future::{join_all, select_ok, try_join_all};
@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout};
 use ursula_common::Error;
 use ursula_subscriptions::{Context, Event, Kind, SHORT_LIST_MAX, State, SubscriptionError, Tails, Transition};
 
+use super::swap::Try;
 use super::{ENTRY_BYTES, Known, Store, SubscriptionKey};
 use crate::services::register::{compare_and_swap, unless_conflict};
 use crate::services::subscriptions::RequestError;
@@ -22,6 +23,8 @@ use crate::services::subscriptions::tracker::Tracker;
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after tidying has left as much to tidy.
 const TIDYING_PAUSE: Duration = Duration::from_secs(1);
+/// How long a reader of the log waits for a decision that may have written what it wants.
+const DECISION_PATIENCE: Duration = Duration::from_millis(50);
 /// How long streams that could be handed out wait for the searches of others.
 const SEARCH_PATIENCE: Duration = Duration::from_millis(200);
 
@@ -37,8 +40,9 @@ pub(crate) enum Needs<'a> {
     Positions(usize),
     /// The tails, and as many positions as are searched at a time.
     AllPositions,
-    /// What a wake needs. Cursors leave the state first, if there are many that it does not need.
-    Check,
+    /// What a wake needs. Cursors leave the state first, if there are many that it does not need. The caller vouches for the
+    /// cached state, and for tails that were read after this [moment](Store::moment).
+    Check(Instant),
 }
 
 /// The result of a decision. While it has tails, other decisions about the subscription wait.
@@ -61,8 +65,8 @@ pub(super) struct Tracked {
     locator: Locator,
     known: Option<Arc<Known>>,
     tidy_after: Option<Instant>,
-    /// The ticket from before both were read, while only this gateway has changed the state since. Otherwise 0.
-    read_at: u64,
+    /// The moment before the tails were read, while they fit that state.
+    refreshed: Option<Instant>,
 }
 
 type Turn = OwnedMutexGuard<Tracked>;
@@ -70,10 +74,12 @@ type Check<'a> = &'a (dyn Fn(&State) -> Result<(), SubscriptionError> + Sync);
 type Decide<'a> = &'a mut (dyn FnMut(&mut Transition<'_>) + Send);
 
 impl Tracked {
-    /// The state, if it and the tails were read after an attempt began: then they have all that was acknowledged before.
-    /// So the decisions that wait together share one read.
-    fn read_since(&self, ticket: u64, own: &Known) -> Option<Arc<Known>> {
-        self.known.clone().filter(|last| self.read_at >= ticket && last.at >= own.at && last.state.is_same(&own.state))
+    /// Whether the tails have all that was acknowledged before a moment, and can be used with a state. So the decisions that
+    /// wait together share one read.
+    fn is_fresh(&self, since: Instant, known: &Known) -> bool {
+        let fits = |last: &Arc<Known>| known.includes(last) && known.state.has_streams_of(&last.state);
+
+        self.refreshed > Some(since) && self.known.as_ref().is_some_and(fits)
     }
 }
 
@@ -87,11 +93,11 @@ impl Store {
         check: impl Fn(&State) -> Result<(), SubscriptionError> + Sync,
         decide: impl Fn(&mut Transition<'_>) -> Result<T, SubscriptionError> + Sync,
     ) -> Result<Decided<T>, RequestError> {
-        let has_lost = AtomicBool::new(false);
+        let tries = AtomicU32::new(0);
         compare_and_swap(|| async {
             let mut answer = None;
             let mut decide = |transition: &mut Transition<'_>| answer = Some(decide(transition));
-            let attempt = self.attempt(key, needs, has_lost.swap(true, Ordering::Relaxed), &check, &mut decide);
+            let attempt = self.attempt(key, needs, &tries, &check, &mut decide);
             let committed = Box::pin(attempt).await?;
             let Some(((known, turn), answer)) = committed.zip(answer) else { return Ok(None) };
             Ok(Some(Decided { answer: answer?, known, turn }))
@@ -114,14 +120,24 @@ impl Store {
     }
 
     pub(super) async fn lock(&self, key: &SubscriptionKey) -> Result<Turn, Error> {
+        timeout(TURN_TIMEOUT, self.tracked(key).lock_owned()).await.map_err(|_| Error::Overloaded)
+    }
+
+    /// Waits a moment for the decisions that are under way.
+    pub(super) async fn await_decision(&self, key: &SubscriptionKey) {
+        drop(timeout(DECISION_PATIENCE, self.tracked(key).lock_owned()).await);
+    }
+
+    fn tracked(&self, key: &SubscriptionKey) -> Arc<Mutex<Tracked>> {
         let new = || Ok::<_, Infallible>((Arc::new(Mutex::new(self.untracked())), ENTRY_BYTES));
         let Ok((tracked, _)) = self.tails.get_or_insert_with(key, new);
-        timeout(TURN_TIMEOUT, tracked.lock_owned()).await.map_err(|_| Error::Overloaded)
+
+        tracked
     }
 
     fn untracked(&self) -> Tracked {
-        let tracker = Tracker::new(self.sizes);
-        Tracked { tracker, locator: Locator::default(), known: None, tidy_after: None, read_at: 0 }
+        let tracker = Tracker::new(self.sizes());
+        Tracked { tracker, locator: Locator::default(), known: None, tidy_after: None, refreshed: None }
     }
 
     /// Returns the state after the decision; `None` if another gateway was faster.
@@ -129,48 +145,79 @@ impl Store {
         &self,
         key: &SubscriptionKey,
         needs: Needs<'_>,
-        has_lost: bool,
+        tries: &AtomicU32,
         check: Check<'_>,
         decide: Decide<'_>,
     ) -> Result<Option<(Arc<Known>, Option<Turn>)>, RequestError> {
+        let mut this = self.next_try(key, tries).await?;
+
+        // A refusal needs no turn, and a long read of the log must not have it.
+        if self.cached(key).is_none_or(|known| check(&known.state).is_err()) {
+            self.checked_state(key, Try { has_lost: true, ..this }, check).await?;
+        }
+
         if let Needs::Nothing = needs {
-            // A renewal first avoids the queue, which waits for all groups. But it would never overtake a busy one.
-            let mut turn = None;
-            if has_lost {
-                turn.insert(self.lock(key).await?).read_at = 0;
-            }
-            let (_, known) = self.read(key, check).await?;
-            let (state, events) = self.transit(key, &known, &Tails::default(), decide);
-            let known = unless_conflict(self.commit(key, known, state, &events).await)?;
+            let known = self.attempt_without_tails(key, this, check, decide).await?;
             return Ok(known.map(|known| (known, None)));
         }
-        let mut read = self.read(key, check).await?;
+
         let mut has_waited = false;
         loop {
-            let (known, mut turn) = self.take_turn(key, needs, read.clone(), check).await?;
+            let (known, mut turn) = self.take_turn(key, needs, this, check).await?;
             let Some(known) = self.keep_up(key, needs, known, &mut turn).await? else { return Ok(None) };
+
             let searches = self.searches(key, needs, &known.state, &mut turn);
             let can_proceed = searches.is_empty() || known.state.has_located_work(&turn.tracker.tails, self.now());
             if searches.is_empty() || has_waited && can_proceed {
-                let known = self.decide_in_turn(key, known, &mut turn, decide).await?;
-                return Ok(known.map(|known| (known, Some(turn))));
+                let Some(known) = self.decide_in_turn(key, known, &mut turn, decide).await? else { return Ok(None) };
+                let is_valid = matches!(needs, Needs::Check(_)) || self.was_current(key, &known, this).await?;
+                return Ok(is_valid.then_some((known, Some(turn))));
             }
+
             drop(turn);
             await_searches(searches, needs, can_proceed).await?;
             if has_waited {
                 // A search finds nothing in a stream that was deleted after the tails were read.
-                read = self.read(key, check).await?;
+                this = Try { began: self.moment(), has_lost: true };
             }
             has_waited = true;
         }
     }
 
-    /// The current state, with a ticket from before it was read.
-    async fn read(&self, key: &SubscriptionKey, check: Check<'_>) -> Result<(u64, Arc<Known>), RequestError> {
-        let ticket = self.tickets.fetch_add(1, Ordering::SeqCst);
-        let known = self.load(key).await?.ok_or(SubscriptionError::NotFound)?;
+    async fn attempt_without_tails(
+        &self,
+        key: &SubscriptionKey,
+        this: Try,
+        check: Check<'_>,
+        decide: Decide<'_>,
+    ) -> Result<Option<Arc<Known>>, RequestError> {
+        // A renewal first avoids the queue, which waits for all groups. But it would never overtake a busy one.
+        let turn = if this.has_lost { Some(self.lock(key).await?) } else { self.tracked(key).try_lock_owned().ok() };
+        let known = self.checked_state(key, this, check).await?;
+
+        let no_tails = Tails::new(self.sizes(), Arc::default());
+        let (state, events) = self.transit(key, &known, &no_tails, decide);
+        let Some(known) = unless_conflict(self.commit(key, known, state, &events).await)? else { return Ok(None) };
+        drop(turn);
+
+        Ok(self.was_current(key, &known, this).await?.then_some(known))
+    }
+
+    /// A state that passes the check. Only a current one can refuse a request.
+    async fn checked_state(
+        &self,
+        key: &SubscriptionKey,
+        this: Try,
+        check: Check<'_>,
+    ) -> Result<Arc<Known>, RequestError> {
+        let guess = self.guess(key, this).await?;
+        if check(&guess.state).is_ok() {
+            return Ok(guess);
+        }
+
+        let known = self.guess(key, Try { has_lost: true, ..this }).await?;
         check(&known.state)?;
-        Ok((ticket, known))
+        Ok(known)
     }
 
     /// Waits for the earlier decisions in this gateway, and brings the tails up to date.
@@ -178,33 +225,48 @@ impl Store {
         &self,
         key: &SubscriptionKey,
         needs: Needs<'_>,
-        (mut ticket, mut known): (u64, Arc<Known>),
+        this: Try,
         check: Check<'_>,
     ) -> Result<(Arc<Known>, Turn), RequestError> {
         let mut turn = self.lock(key).await?;
         let Tracked { locator, tracker, .. } = &mut *turn;
         locator.collect(&mut tracker.tails);
-        let more = if let Needs::TailsWith(more) = needs { more } else { &[] };
-        if let Some(shared) = turn.read_since(ticket, &known).filter(|_| more.is_empty()) {
-            check(&shared.state)?;
-            self.settle(key, &shared.state, &mut turn).await?;
-            return Ok((shared, turn));
-        }
-        turn.read_at = 0;
+
+        let (vouched, since) = match needs {
+            Needs::Check(since) if !this.has_lost => (self.cached(key), since),
+            _ => (None, this.began),
+        };
+        let mut known = match vouched {
+            Some(known) => known,
+            None => self.checked_state(key, this, check).await?,
+        };
+
         // The tails must not meet a state that is older than the last one.
-        if turn.known.as_ref().is_some_and(|last| last.at > known.at) {
-            (ticket, known) = self.read(key, check).await?;
+        if turn.known.as_ref().is_some_and(|last| !known.includes(last)) {
+            known = self.checked_state(key, Try { began: self.moment(), has_lost: true }, check).await?;
         }
-        if turn.known.as_ref().is_some_and(|last| last.cluster != known.cluster || !last.state.is_same(&known.state)) {
+        if turn.known.as_ref().is_some_and(|last| !known.includes(last)) {
             *turn = self.untracked();
         }
+
+        let more = if let Needs::TailsWith(more) = needs { more } else { &[] };
+        let is_fresh = more.is_empty() && turn.is_fresh(since, &known);
         turn.known = Some(known.clone());
+
+        if is_fresh {
+            self.settle(key, &known.state, &mut turn).await?;
+            return Ok((known, turn));
+        }
+
+        turn.refreshed = None;
+        let began = self.moment();
         let linked = known.state.linked().with(more);
         let lister = Lister { cluster: &self.cluster, bucket: &key.bucket, state: &known.state, linked: &linked };
+
+        turn.tracker.set_sizes(self.sizes());
         turn.tracker.refresh(&lister).await?;
-        if more.is_empty() {
-            turn.read_at = ticket;
-        }
+        turn.refreshed = more.is_empty().then_some(began);
+
         self.weigh(key, &turn);
         Ok((known, turn))
     }
@@ -222,13 +284,13 @@ impl Store {
             return Ok(Some(known));
         }
         // Checks can lose every race against a gateway with busy workers. That one must tidy then.
-        let is_responsible = matches!(needs, Needs::Check) || turn.tracker.tails.is_overdue();
+        let is_responsible = matches!(needs, Needs::Check(_)) || turn.tracker.tails.is_overdue();
         let mut may_tidy = is_responsible && turn.tidy_after.is_none_or(|at| at <= Instant::now());
         loop {
-            let before = known.at;
+            let before = known.at();
             let tails = &turn.tracker.tails;
             let after = if tails.is_overfull(&known.state) {
-                self.decide_in_turn(key, known, turn, &mut |transition| transition.begin_sweep()).await?
+                self.decide_in_turn(key, known, turn, &mut |transition| transition.omit_idle()).await?
             } else if tails.must_advance() || may_tidy && tails.should_tidy() {
                 may_tidy = false;
                 self.tidy(key, known, turn).await?
@@ -240,7 +302,7 @@ impl Store {
             self.settle(key, &known.state, turn).await?;
             self.weigh(key, turn);
             turn.tidy_after = turn.tracker.tails.should_tidy().then(|| Instant::now() + TIDYING_PAUSE);
-            if known.at == before && !turn.tracker.tails.is_overfull(&known.state) {
+            if known.at() == before && !turn.tracker.tails.is_overfull(&known.state) {
                 return Ok(Some(known));
             }
         }
@@ -259,7 +321,7 @@ impl Store {
         lister.find_kept(&mut turn.tracker.tails, &looked_up).await?;
         lister.advance_time().await?;
         // That took long, so on a busy subscription other gateways have appended. The state is read again.
-        turn.read_at = 0;
+        turn.refreshed = None;
         let Some(current) = self.load(key).await?.filter(|current| current.state.has_horizons_of(&known.state)) else {
             return Ok(None);
         };
@@ -282,9 +344,9 @@ impl Store {
             Needs::Positions(count) if state.has_stream_leases() => count,
             Needs::Positions(_) => SHORT_LIST_MAX,
             Needs::AllPositions => usize::MAX,
-            Needs::Check if matches!(state.config.kind, Kind::Webhook(_)) && state.has_room() => SHORT_LIST_MAX,
+            Needs::Check(_) if matches!(state.config.kind, Kind::Webhook(_)) && state.has_room() => SHORT_LIST_MAX,
             // Workers would be woken again and again for a stream in which their gateway has found nothing.
-            Needs::Check => 0,
+            Needs::Check(_) => 0,
             Needs::Nothing | Needs::Tails | Needs::TailsWith(_) => return Vec::new(),
         };
         let tails = &tracked.tracker.tails;
@@ -306,11 +368,11 @@ impl Store {
     ) -> Result<Option<Arc<Known>>, Error> {
         let (state, events) = self.transit(key, &known, &turn.tracker.tails, decide);
         let has_same_links = events.is_empty() || state.linked() == known.state.linked();
-        let read_at = std::mem::take(&mut turn.read_at);
+        let refreshed = turn.refreshed.take();
         let Some(known) = unless_conflict(self.commit(key, known, state, &events).await)? else { return Ok(None) };
         turn.known = Some(known.clone());
         if has_same_links {
-            turn.read_at = read_at;
+            turn.refreshed = refreshed;
         }
         Ok(Some(known))
     }

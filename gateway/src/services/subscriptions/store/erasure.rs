@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ursula_common::selection::Part;
-use ursula_common::{BucketName, Error, Offset, Selection, StreamKey};
-use ursula_subscriptions::SubscriptionError;
+use ursula_common::{BucketName, Error, Selection, StreamKey};
+use ursula_subscriptions::{State, SubscriptionError};
 
 use super::{Needs, Store, SubscriptionKey};
 use crate::services::subscriptions::RequestError;
+use crate::services::subscriptions::lister::Lister;
 
 /// Names that an erasure looks up at once for one subscription.
 const LOOKUPS_AT_ONCE: usize = 16;
+/// The same for live streams, which need only one call for each group.
+const LISTED_AT_ONCE: usize = 4096;
 
 /// How much of an erasure is done.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,8 +30,13 @@ pub(crate) enum Cleanup<'a> {
 
 impl Store {
     /// See [`ursula_subscriptions::Transition::mark_for_erasure`].
-    pub(crate) async fn mark_for_erasure(&self, key: &SubscriptionKey, names: &[&str]) -> Result<(), RequestError> {
-        match self.update(key, Needs::Nothing, |transition| transition.mark_for_erasure(names)).await {
+    pub(crate) async fn mark_for_erasure(
+        &self,
+        key: &SubscriptionKey,
+        names: &[&str],
+        with_letters: &BTreeSet<Arc<str>>,
+    ) -> Result<(), RequestError> {
+        match self.update(key, Needs::Nothing, |transition| transition.mark_for_erasure(names, with_letters)).await {
             Ok(_) | Err(RequestError::Refused(SubscriptionError::NotFound)) => Ok(()),
             Err(error) => Err(error),
         }
@@ -51,15 +59,17 @@ impl Store {
             }
             names.extend(state.marked_for_erasure().cloned());
             let mut deleted = BTreeSet::new();
+            let mut untracked = BTreeSet::new();
             if let Some(tails) = decided.tails() {
                 deleted.extend(tails.deleted(&state).cloned());
                 // A link by name may wait for its stream.
                 let linked = state.linked();
                 let is_link = |name: &str| linked.is_explicit(name) || state.config.streams.contains(name);
-                let untracked = state.names().filter(|name| tails.get(name).is_none() && !deleted.contains(*name));
-                names.extend(untracked.filter(|name| !is_link(name)).cloned());
+                let absent = state.names().filter(|name| tails.get(name).is_none() && !deleted.contains(*name));
+                untracked.extend(absent.filter(|name| !is_link(name)).cloned());
             }
             drop(decided);
+            names.extend(self.not_live(&key.bucket, &state, untracked).await?);
             let mut parts = Vec::new();
             if let Cleanup::AllOf(part) = cleanup {
                 names.retain(|name| !part.contains(name));
@@ -84,15 +94,43 @@ impl Store {
             // What is left of a lost log may have the names, too.
             Err(error) => return Err(error),
         };
-        // A trim ends at the start of the record that has its offset.
-        match self.log(key)?.trim(Offset(known.at.0 - 1)).await {
-            Err(Error::StreamNotFound | Error::OffsetGone { .. }) => Ok(()),
-            trimmed => Ok(trimmed?),
+
+        // The base of a large state takes long, so only the last piece writes one.
+        let has_new_base = known.log.base().covers == known.at();
+        if cleanup == Cleanup::Partial && !has_new_base {
+            return Ok(());
+        }
+
+        match self.replace_base(key, &known, known.at()).await {
+            Err(RequestError::Refused(SubscriptionError::NotFound)) => Ok(()),
+            replaced => replaced,
         }
     }
 
+    /// Those of these names that no linked stream has. Most are usually stalled streams that are not among the tails.
+    async fn not_live(
+        &self,
+        bucket: &BucketName,
+        state: &State,
+        mut names: BTreeSet<Arc<str>>,
+    ) -> Result<BTreeSet<Arc<str>>, Error> {
+        let lister = Lister { cluster: &self.cluster, bucket, state, linked: &state.linked() };
+
+        for wanted in Vec::from_iter(names.iter().cloned()).chunks(LISTED_AT_ONCE) {
+            for (name, _) in lister.look_up(wanted).await? {
+                names.remove(&name);
+            }
+        }
+
+        Ok(names)
+    }
+
     /// Those of these names that no live or kept stream has.
-    async fn unused(&self, bucket: &BucketName, names: BTreeSet<Arc<str>>) -> Result<BTreeSet<Arc<str>>, Error> {
+    pub(crate) async fn unused(
+        &self,
+        bucket: &BucketName,
+        names: BTreeSet<Arc<str>>,
+    ) -> Result<BTreeSet<Arc<str>>, Error> {
         let look_up = |name: Arc<str>| async move {
             // A boundary can be the name of an internal stream.
             let Ok(key) = StreamKey::parse(bucket.as_str(), &name) else { return Ok(None) };

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::*;
 
-pub(super) const SIZES: Sizes = Sizes { batch: 2, open: 3, window: 2, pending: 64, stalled: 64, kept: 64 };
+/// Ten streams exceed each of these that has a fallback, and no state fits into a record.
+pub(super) const SIZES: Sizes =
+    Sizes { batch: 2, open: 3, window: 2, ahead: 4, pending: 64, stalled: 6, kept: 64, record_bytes: 0 };
 
 pub(super) struct Stream {
     pub(super) tail: Tail,
@@ -24,8 +26,8 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn new(config: Config) -> Cluster {
-        let tails = Tails::new(SIZES, Arc::default());
+    pub(super) fn new(config: Config, sizes: Sizes) -> Cluster {
+        let tails = Tails::new(sizes, Arc::default());
         let world = World { tails: tails.clone(), ..World::new(config, &[]) };
         Cluster { world, streams: BTreeMap::new(), other_tails: tails, recent: Default::default() }
     }
@@ -46,7 +48,7 @@ impl Cluster {
     }
 
     pub(super) fn restart_gateway(&mut self) {
-        self.world.tails = Tails::new(SIZES, Arc::default());
+        self.world.tails = Tails::new(self.world.tails.sizes(), Arc::default());
         self.recent[0].clear();
     }
 
@@ -56,10 +58,10 @@ impl Cluster {
             self.refresh();
             let World { tails, state, .. } = &mut self.world;
             if tails.is_overfull(state) {
-                self.world.decide(|transition| transition.begin_sweep());
+                self.world.decide(|transition| transition.omit_idle());
             } else if tails.must_advance() || std::mem::take(&mut may_tidy) && tails.should_tidy() {
                 let deleted = tails.begin_kept(state, Millis(u64::MAX));
-                let since = state.kept_horizon_from(&tails.window().from);
+                let since = state.horizon_from(&tails.window().from);
                 for (name, stream) in self.streams.iter().filter(|(_, stream)| stream.is_kept) {
                     if deleted.contains(name) || tails.window().contains(name) && stream.tail.appended >= since {
                         assert!(tails.keep(state, name.clone(), stream.tail.clone(), Millis(0)));
@@ -97,7 +99,7 @@ impl Cluster {
             tails.settle(state);
             names = tails.unknown().cloned().collect();
             if tails.take_search() {
-                let (of_open, of_closed) = state.horizons_from(&tails.window().from);
+                let (of_open, of_closed) = state.search_times_from(&tails.window().from);
                 for (name, Stream { tail, .. }) in self.streams.iter().filter(|(_, stream)| !stream.is_kept) {
                     let since = if tail.is_closed { of_closed } else { of_open };
                     if tails.window().contains(name) && tail.appended >= since {
