@@ -30,7 +30,9 @@ pub use floor::{OLDEST_PEER, below_floor};
 pub use forward::{Forwarding, NextHop, forwarded_by};
 pub use handshake::{Handshake, PeerClient, peer_client, peer_server};
 pub use starts::{ProcessRun, Start, Starts};
-pub use status::{explain, from_status, is_unknown_call, needs_tls, refusal, to_status};
+pub use status::{
+    decode_failure, encode_failure, explain, from_status, is_unknown_call, needs_tls, refusal, to_status,
+};
 
 /// Generated from `node.proto`.
 #[allow(missing_docs, clippy::all, unreachable_pub)]

@@ -1,5 +1,6 @@
 //! Conversions between errors and gRPC statuses. No other file has gRPC codes.
 
+use bytes::Bytes;
 use prost::Message;
 use tonic::{Code, Status};
 use ursula_common::Error;
@@ -45,7 +46,17 @@ pub fn to_status(error: Error) -> Status {
         Error::StreamFull | Error::ClusterRefused { .. } => Code::FailedPrecondition,
     };
     let message = error.to_string();
-    Status::with_details(code, message, Failure::from(error).encode_to_vec().into())
+    Status::with_details(code, message, encode_failure(error))
+}
+
+/// Encodes an error that concerns only a part of a call.
+pub fn encode_failure(error: Error) -> Bytes {
+    Failure::from(error).encode_to_vec().into()
+}
+
+/// Undoes [`encode_failure`].
+pub fn decode_failure(failure: &[u8]) -> Error {
+    Failure::decode(failure).map_or(Error::Malformed, Error::from)
 }
 
 /// Extracts the error from a status. A status without one comes from the transport: the node was not reached. Only
@@ -57,7 +68,7 @@ pub fn from_status(status: &Status) -> Error {
             _ => Error::Unavailable,
         };
     }
-    Failure::decode(status.details()).map_or(Error::Malformed, Error::from)
+    decode_failure(status.details())
 }
 
 /// Whether the node does not know the call.

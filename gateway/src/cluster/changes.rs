@@ -12,6 +12,7 @@ use ursula_common::selection::Part;
 use ursula_common::{BucketName, ClusterId, CommitPosition, Error, GroupId, Millis, Selection, StreamKey, StreamName};
 use ursula_proto::v1;
 
+use super::link::RecentQuery;
 use super::{Cluster, ReadCandidate, Tail, TailSource};
 use crate::cluster::link::NodeLink;
 use crate::cluster::view::View;
@@ -84,7 +85,8 @@ impl Cluster {
         // A leader can tell that nothing has changed after the end of time, unless it does not know its own position.
         let nothing = &Selection::new(BucketName::default_bucket(), Vec::new());
         let end_of_time = Some(CommitPosition::at(Millis(u64::MAX)));
-        let ask = |ReadCandidate { link, .. }| async move { link.list_recent(group, nothing, end_of_time).await };
+        let query = RecentQuery { group, selection: nothing, after: end_of_time };
+        let ask = |ReadCandidate { link, .. }| async move { link.list_recent(query).await };
 
         let deadline = self.deadline();
         let mut backoff = ENTRY_BACKOFF;

@@ -3,10 +3,14 @@
 //! The leader remembers its last changes, so the cost of an answer follows the changes and not the streams. For older ones the
 //! caller gets a search through the streams, which cannot find those that were deleted.
 
+use std::collections::BTreeMap;
+
+use futures_util::future::{join_all, try_join_all};
+use parking_lot::Mutex;
 use ursula_common::verb::{Sieve, StreamInfo};
 use ursula_common::{ClusterId, CommitPosition, Error, GroupId, Millis, Selection, StreamName};
 
-use super::link::RecentStreams;
+use super::link::{RecentQuery, RecentStreams, SharedAnswer, SharedCall};
 use super::{Cluster, ReadCandidate};
 
 /// A position in the changes of one group.
@@ -52,11 +56,69 @@ impl ChangeCursor {
     /// Returns the changes after this cursor, and the cursor after them. They include every change that was acknowledged before
     /// the call. A caller that fails to handle them keeps the old cursor, and gets them again.
     pub(crate) async fn step(self, cluster: &Cluster, selection: &Selection) -> Result<(Changes, ChangeCursor), Error> {
-        let ChangeCursor { group, .. } = self;
         let id = cluster.id();
-        let after = self.position.filter(|_| self.cluster == id);
+        let query = self.query(id, selection);
 
-        let ask = |ReadCandidate { link, .. }| async move { link.list_recent(group, selection, after).await };
+        ChangeCursor::answer(cluster, id, query, None).await
+    }
+
+    /// Makes a [step](ChangeCursor::step) with each cursor, with one call to each leader. The results are in the order of `steps`.
+    pub(crate) async fn step_all(
+        cluster: &Cluster,
+        steps: &[(ChangeCursor, &Selection)],
+    ) -> Result<Vec<(Changes, ChangeCursor)>, Error> {
+        let id = cluster.id();
+        let view = cluster.known();
+
+        let mut calls = BTreeMap::new();
+        let mut answers = Vec::new();
+        for (cursor, selection) in steps {
+            let query = cursor.query(id, selection);
+            let leader = view.placement(cursor.group).and_then(|placement| placement.leader);
+            let shared = leader.and_then(|node| {
+                let link = view.link(node)?;
+                let call = calls.entry(node).or_insert_with(|| SharedCall::new(link.clone()));
+                Some(call.add(query))
+            });
+            answers.push(ChangeCursor::answer(cluster, id, query, shared));
+        }
+
+        // The call to a node that hangs never ends, so only the answers decide when the steps are over.
+        let calls = async {
+            join_all(calls.into_values().map(SharedCall::run)).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            never = calls => never,
+            results = try_join_all(answers) => results,
+        }
+    }
+
+    fn query(self, id: Option<ClusterId>, selection: &Selection) -> RecentQuery<'_> {
+        let after = self.position.filter(|_| self.cluster == id);
+        RecentQuery { group: self.group, selection, after }
+    }
+
+    /// A shared call only replaces the first attempt of the hedged read, so retries and hedging are those of any read.
+    async fn answer(
+        cluster: &Cluster,
+        id: Option<ClusterId>,
+        query: RecentQuery<'_>,
+        shared: Option<SharedAnswer>,
+    ) -> Result<(Changes, ChangeCursor), Error> {
+        let RecentQuery { group, after, .. } = query;
+        let shared = Mutex::new(shared);
+
+        let ask = |ReadCandidate { link, .. }| {
+            let shared = shared.lock().take().filter(|shared| shared.comes_from(&link));
+            async move {
+                match shared {
+                    Some(shared) => shared.receive(query).await,
+                    None => link.list_recent(query).await,
+                }
+            }
+        };
         let RecentStreams { position, changed } = cluster.ask(group, ask).await?;
 
         let changes = match (after, changed) {

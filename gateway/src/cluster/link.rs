@@ -1,5 +1,6 @@
 //! The gRPC link to one storage node, and the calls that only read.
 
+mod recent;
 mod reported;
 
 use std::sync::Arc;
@@ -11,8 +12,7 @@ use tonic::{Request, Status, Streaming};
 use ursula_common::traces::TRACEPARENT;
 use ursula_common::verb::{BucketSettings, ReadFrom, Sieve, SnapshotInfo, StreamInfo, TimerList};
 use ursula_common::{
-    BucketName, ClusterId, CommitPosition, Error, GroupId, Millis, NodeId, Offset, RecordEnd, Selection, StreamKey,
-    StreamName, wire,
+    BucketName, ClusterId, Error, GroupId, Millis, NodeId, Offset, RecordEnd, Selection, StreamKey, StreamName, wire,
 };
 use ursula_proto::admin::v1::{DescribeRequest, FoldReport, NodeStatus};
 use ursula_proto::in_process::{self, Messages};
@@ -22,6 +22,7 @@ use ursula_proto::{
 };
 
 use crate::cluster::traced;
+pub(super) use recent::{RecentQuery, RecentStreams, SharedAnswer, SharedCall};
 pub(crate) use reported::ReportedInfo;
 
 /// A link to one node. Cheap to clone; the connection closes with the last clone.
@@ -55,15 +56,6 @@ pub(super) struct ChangedPage {
     pub(super) streams: Vec<(StreamName, StreamInfo)>,
     /// Where the search continues.
     pub(super) next: Option<String>,
-}
-
-/// The streams that changed after a position.
-#[derive(Debug)]
-pub(super) struct RecentStreams {
-    /// The position of the group.
-    pub(super) position: CommitPosition,
-    /// Without details if they no longer exist. `None` if the group cannot tell them.
-    pub(super) changed: Option<Vec<(StreamName, Option<StreamInfo>)>>,
 }
 
 /// The snapshots of a stream, with the stream at that moment.
@@ -298,30 +290,6 @@ impl NodeLink {
         let streams = found.items.into_iter().map(listed_stream).collect::<Result<_, _>>()?;
 
         Ok(ChangedPage { streams, next: found.next })
-    }
-
-    /// Selected streams that changed after a position, from the memory of the leader.
-    pub(super) async fn list_recent(
-        &self,
-        group: GroupId,
-        selection: &Selection,
-        after: Option<CommitPosition>,
-    ) -> Result<RecentStreams, Error> {
-        let request =
-            v1::ListRecentRequest { group: group.0, selection: Some(selection.into()), after: after.map(Into::into) };
-        let reply = self.client().list_recent(request).await.map_err(error_of)?.into_inner();
-
-        let mut changed = Vec::new();
-        for name in reply.removed {
-            changed.push((StreamName::parse_stored(&name).map_err(|_| Error::Malformed)?, None));
-        }
-        for item in reply.items {
-            let (name, info) = listed_stream(item)?;
-            changed.push((name, Some(info)));
-        }
-
-        let position = reply.position.ok_or(Error::Malformed)?.into();
-        Ok(RecentStreams { position, changed: reply.is_complete.then_some(changed) })
     }
 
     /// Makes the node remember recent changes, and moves the time of the groups that it leads up to `time`.

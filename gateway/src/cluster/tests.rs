@@ -10,6 +10,7 @@ use super::*;
 use crate::tests::{FakeLane, FakeNode, OFFLOADED, SentOp, quiet, topology};
 
 mod bucket_settings;
+mod cursors;
 mod replicas;
 
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,5 +1,8 @@
 //! Fake storage nodes. The test answers ops, stores streams, and decides whether a node leads, dies or freezes.
 
+mod modes;
+mod recent;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -26,35 +29,13 @@ use super::topologies::{address, topology};
 use crate::cluster::Seed;
 use crate::cluster::link::NodeLink;
 use crate::tests::within;
+use modes::awake;
+pub(super) use modes::broken;
+pub(crate) use modes::{Mode, Role};
+use recent::RecentCalls;
 
 /// The bucket whose ops wait for the object store.
 pub(crate) const OFFLOADED: &str = "offloaded";
-
-/// The error of a connection that breaks.
-pub(super) fn broken() -> Status {
-    Status::unavailable("the connection is broken")
-}
-
-/// Whether a node responds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mode {
-    Alive,
-    /// Connections stay open, but nothing arrives.
-    Frozen,
-    /// Connections break.
-    Dead,
-}
-
-/// The role of a node in all its groups.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
-    Leads,
-    /// The node has a replica, and may know the leader.
-    Follows {
-        leader: Option<u64>,
-        term: u64,
-    },
-}
 
 /// The test's handle to the node.
 pub(crate) struct FakeNode {
@@ -78,6 +59,7 @@ struct Inner {
     /// Whether it knows the call for all tails, and how often that was made.
     shares_tails: AtomicBool,
     tail_calls: AtomicUsize,
+    recent: Mutex<RecentCalls>,
 }
 
 impl FakeNode {
@@ -111,6 +93,7 @@ impl FakeNode {
             is_below_floor: AtomicBool::new(false),
             shares_tails: AtomicBool::new(true),
             tail_calls: AtomicUsize::new(0),
+            recent: Mutex::default(),
         };
         FakeNode { id, inner: Arc::new(inner), lanes }
     }
@@ -280,11 +263,6 @@ impl Service {
     }
 }
 
-async fn awake(mode: &mut watch::Receiver<Mode>) -> Result<(), Status> {
-    let awake = mode.wait_for(|mode| *mode != Mode::Frozen).await;
-    awake.is_ok_and(|mode| *mode == Mode::Alive).then_some(()).ok_or_else(broken)
-}
-
 #[tonic::async_trait]
 impl v1::node_server::Node for Service {
     type LaneStream = Messages<v1::ReplyBatch>;
@@ -292,6 +270,7 @@ impl v1::node_server::Node for Service {
     type TailsStream = Messages<v1::TailFrame>;
     type TailStream = Messages<v1::TailEvent>;
     type FollowStream = Messages<v1::FollowEvent>;
+    type ListRecentOfGroupsStream = Messages<v1::RecentOfGroup>;
     type WatchTopologyStream = Messages<v1::Topology>;
 
     async fn lane(&self, request: Request<Streaming<v1::OpBatch>>) -> Result<Response<Self::LaneStream>, Status> {
@@ -376,20 +355,20 @@ impl v1::node_server::Node for Service {
         Ok(Response::new(changes::list(&self.0.streams.lock(), request.into_inner())))
     }
 
-    /// Tells only the position. Unless nothing is selected, the caller must search.
     async fn list_recent(
         &self,
         asked: Request<v1::ListRecentRequest>,
     ) -> Result<Response<v1::ListRecentReply>, Status> {
         self.alive().await?;
-        let v1::ListRecentRequest { group, selection, .. } = asked.into_inner();
-        let position = match self.0.groups.get() {
-            Some(groups) => groups.position(group).await,
-            None => self.0.changes.lock().end(),
-        };
+        self.recent_of_one(asked.into_inner()).await.map(Response::new)
+    }
 
-        let is_complete = selection.is_some_and(|selection| selection.parts.is_empty());
-        Ok(Response::new(v1::ListRecentReply { position: Some(position.into()), is_complete, ..Default::default() }))
+    async fn list_recent_of_groups(
+        &self,
+        asked: Request<v1::ListRecentOfGroupsRequest>,
+    ) -> Result<Response<Self::ListRecentOfGroupsStream>, Status> {
+        self.alive().await?;
+        self.recent_of_many(asked.into_inner().requests).map(Response::new)
     }
 
     async fn keep_changes(

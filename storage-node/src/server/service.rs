@@ -7,6 +7,7 @@ mod forward;
 mod lane;
 mod peers;
 mod read;
+mod recent;
 mod stored;
 mod tail;
 mod tails;
@@ -83,6 +84,7 @@ impl v1::node_server::Node for NodeService {
     type TailsStream = Messages<v1::TailFrame>;
     type TailStream = Messages<v1::TailEvent>;
     type FollowStream = Messages<v1::FollowEvent>;
+    type ListRecentOfGroupsStream = Messages<v1::RecentOfGroup>;
     type WatchTopologyStream = Messages<v1::Topology>;
 
     async fn lane(&self, request: Request<Streaming<v1::OpBatch>>) -> Result<Response<Self::LaneStream>, Status> {
@@ -166,22 +168,17 @@ impl v1::node_server::Node for NodeService {
         &self,
         request: Request<v1::ListRecentRequest>,
     ) -> Result<Response<v1::ListRecentReply>, Status> {
-        let v1::ListRecentRequest { group, selection, after } = request.into_inner();
-        let selection = selection.ok_or(Error::Malformed).and_then(Selection::try_from).map_err(to_status)?;
-        let list = async move |group: Rc<Group>| reads::recent(&group, selection, after.map(Into::into)).await;
-        let (position, changed) = self.ask(GroupId(group), list).await?;
-        let mut reply = v1::ListRecentReply {
-            position: Some(position.into()),
-            is_complete: changed.is_some(),
-            ..Default::default()
-        };
-        for (name, info) in changed.into_iter().flatten() {
-            match info {
-                Some(info) => reply.items.push(item((name, info))),
-                None => reply.removed.push(name.to_string()),
-            }
-        }
-        Ok(Response::new(reply))
+        let reply = recent::of_group(&self.directory, request.into_inner()).await;
+        reply.map(Response::new).map_err(to_status)
+    }
+
+    async fn list_recent_of_groups(
+        &self,
+        request: Request<v1::ListRecentOfGroupsRequest>,
+    ) -> Result<Response<Self::ListRecentOfGroupsStream>, Status> {
+        let stays_here = in_process::is_accepted(&request);
+        let answers = recent::of_groups(self.directory.clone(), request.into_inner().requests);
+        Ok(in_process::response(stays_here, answers))
     }
 
     async fn keep_changes(

@@ -8,7 +8,8 @@ use tonic::Streaming;
 use ursula_common::clock::SystemClock;
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, CommitPosition, Error, Millis, Selection, StreamKey};
-use ursula_proto::{from_status, v1};
+use ursula_proto::v1::recent_of_group;
+use ursula_proto::{decode_failure, from_status, v1};
 use ursula_storage_node::NodeConfig;
 
 use super::world::{BINARY, CORES, GROUPS, World, close, eventually, within};
@@ -262,6 +263,34 @@ async fn lists_the_streams_that_changed_after_a_position() {
     let again = list(found.position).await;
     assert!(again.is_complete && again.items.is_empty());
     assert!(!list(Some(v1::CommitPosition { index: 0, time_ms: 0 })).await.is_complete, "these changes were not kept");
+}
+
+#[tokio::test]
+async fn each_group_of_a_shared_call_has_its_own_result() {
+    let mut world = World::start().await;
+    let keys = streams(&mut world, &["a"]).await;
+    let request = |group, after| v1::ListRecentRequest { group, selection: Some((&all()).into()), after };
+    let first = within(world.client.clone().list_recent(request(GROUP, None))).await.expect("a list");
+    let before = first.into_inner().position;
+    world.append(&keys[0], BINARY, "x").await;
+
+    let without_selection = v1::ListRecentRequest { group: GROUP, ..Default::default() };
+    let requests = vec![request(99, None), request(GROUP, before), without_selection];
+    let call = within(world.client.clone().list_recent_of_groups(v1::ListRecentOfGroupsRequest { requests })).await;
+    let mut answers = call.expect("a call").into_inner();
+
+    let mut results = Vec::new();
+    while let Some(answer) = within(answers.message()).await.expect("an answer") {
+        let result = match answer.result.expect("a result") {
+            recent_of_group::Result::Reply(reply) => Ok(Vec::from_iter(reply.items.into_iter().map(|item| item.name))),
+            recent_of_group::Result::Failure(failure) => Err(decode_failure(&failure)),
+        };
+        results.push((answer.request, result));
+    }
+    results.sort_by_key(|(request, _)| *request);
+
+    let changed = vec![keys[0].name.to_string()];
+    assert_eq!(results, [(0, Err(Error::NOT_HERE)), (1, Ok(changed)), (2, Err(Error::Malformed))]);
 }
 
 #[tokio::test]

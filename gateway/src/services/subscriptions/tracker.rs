@@ -59,9 +59,10 @@ impl Tracker {
         let mut steps = Vec::new();
         for (group, selections) in &groups {
             let cursor = self.cursors.get(group).copied().unwrap_or(ChangeCursor::new(*group));
-            steps.push(cursor.step(lister.cluster, &selections[0]));
+            steps.push((cursor, &selections[0]));
         }
-        let (changes, cursors): (Vec<_>, Vec<_>) = try_join_all(steps).await?.into_iter().unzip();
+        let (changes, cursors): (Vec<_>, Vec<_>) =
+            ChangeCursor::step_all(lister.cluster, &steps).await?.into_iter().unzip();
 
         let mut begins_anew = groups.is_empty() || groups.len() != self.cursors.len();
         let mut changed = Vec::new();

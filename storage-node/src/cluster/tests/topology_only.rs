@@ -22,6 +22,7 @@ impl v1::node_server::Node for TopologyOnly {
     type TailsStream = Messages<v1::TailFrame>;
     type TailStream = Messages<v1::TailEvent>;
     type FollowStream = Messages<v1::FollowEvent>;
+    type ListRecentOfGroupsStream = Messages<v1::RecentOfGroup>;
     type WatchTopologyStream = Messages<v1::Topology>;
 
     async fn lane(&self, _: Request<Streaming<v1::OpBatch>>) -> Result<Response<Self::LaneStream>, Status> {
@@ -46,6 +47,12 @@ impl v1::node_server::Node for TopologyOnly {
         no()
     }
     async fn list_recent(&self, _: Request<v1::ListRecentRequest>) -> Result<Response<v1::ListRecentReply>, Status> {
+        no()
+    }
+    async fn list_recent_of_groups(
+        &self,
+        _: Request<v1::ListRecentOfGroupsRequest>,
+    ) -> Result<Response<Self::ListRecentOfGroupsStream>, Status> {
         no()
     }
     async fn keep_changes(&self, _: Request<v1::KeepChangesRequest>) -> Result<Response<v1::KeepChangesReply>, Status> {
