@@ -22,7 +22,7 @@ from pathlib import Path
 
 from runs import LINES, SENDERS, Options, Process, address, answers, cpu_seconds, memory_samples, name, start
 from server import ANY_PORT, JSON, TARGET, URSULA, WAIT_SECONDS, Client, conclude, metric, wait_for
-from upkeep import WRITERS, require, steady_writer, wait_for_job
+from upkeep import JOB_SECONDS_MAX, WRITERS, require, steady_writer, wait_for_job
 
 # A gateway answers the requests of a connection in turn, so only many connections fill the batches of the log.
 CONNECTIONS = 256
@@ -34,6 +34,7 @@ DAY_SECONDS = 86_400
 # Longer than the interval of offloads.
 SETTLE_SECONDS = 6
 QUIET_SECONDS_MAX = 60
+IDLE_POLL_SECONDS = 0.1
 LINE = (
     '{"stream":"%s","data":"asleep","producer":{"id":"agent","epoch":0,"seq":0},'
     '"create":{"attributes":{"status":"running"}}}\n'
@@ -207,15 +208,27 @@ class Benchmark:
         )
         self.are_goals_met &= p99 <= 100
 
-    def burst(self, number: int) -> None:
-        """The moment is fixed before the timers are set, so it leaves them twice the expected time."""
-        due = self.options.due
-        expected = self.fired() + due
-        begin = time.time() + 2 * due / self.timers_per_second + 2 * SETTLE_SECONDS
-        moment = begin + self.options.seconds
-        self.set_timers(due, moment)
+    def prepare_burst(self, lead_seconds: float) -> float:
+        """Returns the moment of a burst, `lead_seconds` before it. It leaves the requests twice their expected time."""
+        begin = time.time() + 2 * self.options.due / self.timers_per_second + 2 * SETTLE_SECONDS
+        moment = begin + lead_seconds
+        self.set_timers(self.options.due, moment)
         require(time.time() < begin, "setting the timers took too long: the machine is too busy")
         time.sleep(max(begin - time.time(), 0))
+        return moment
+
+    def idle_burst(self) -> None:
+        expected = self.fired() + self.options.due
+        moment = self.prepare_burst(0)
+        while self.fired() < expected:
+            require(time.time() < moment + JOB_SECONDS_MAX, "the timers do not fire")
+            time.sleep(IDLE_POLL_SECONDS)
+        self.say(f"{self.options.due:,} timers due at once on an idle server fired within {time.time() - moment:.2f} s")
+
+    def burst(self, number: int) -> None:
+        due = self.options.due
+        expected = self.fired() + due
+        moment = self.prepare_burst(self.options.seconds)
         with steady_writer(self.gateway) as usual:
             time.sleep(moment - time.time() - 0.1)
         with steady_writer(self.gateway) as during:
@@ -231,12 +244,13 @@ class Benchmark:
         client = Client(self.gateway)
         for run in range(0, due, due // 200 + 1):
             events = json.loads(client.send("GET", f"/default/{name(run)}").body)
-            require(events == ["asleep"] + ["awake"] * number, f"run {run} has the events {events}")
+            require(events == ["asleep"] + ["awake"] * 2 * number, f"run {run} has the events {events}")
 
     def run(self) -> None:
         self.cost()
         for number in range(1, self.options.rounds + 1):
             self.lateness(number)
+            self.idle_burst()
             self.burst(number)
         conclude(self.are_goals_met)
 

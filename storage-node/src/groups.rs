@@ -2,6 +2,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod core;
+pub(crate) mod demand;
 pub(crate) mod directory;
 pub(crate) mod group;
 pub(crate) mod hot;

@@ -50,6 +50,7 @@ mod streams;
 mod tables;
 mod timer;
 mod timer_order;
+mod timer_turns;
 mod trim;
 mod upkeep;
 mod view;
@@ -78,7 +79,8 @@ pub use state::State;
 pub use stored_list::{StoredQuery, StoredStream};
 pub use streams::Evicted;
 pub use tables::{Change, Changes, Cursor, Tables};
-pub use timer_order::TimerScan;
+pub use timer_order::TimerProgress;
+pub use timer_turns::{TimerPiece, TimerTurns};
 pub use ursula_common::SharedMap;
 pub use view::View;
 

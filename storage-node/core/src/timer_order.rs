@@ -1,19 +1,21 @@
 //! The order in which the leader finds due timers, and the queries about timers. As in `indexes.rs`, memory has the
 //! entries of changed streams, and tables those of the others. No command reads this order.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use ursula_common::verb::{FireTimer, ListedTimer, TimerClock, TimerList};
-use ursula_common::{Error, Millis, StreamKey};
+use ursula_common::{Error, Millis, StreamId, StreamKey};
 
 use crate::entries::TIMER;
 use crate::indexes::{Deadline, stored_order};
 use crate::skew::Skew;
 use crate::stream::Stream;
+use crate::streams::merged;
 use crate::{SharedMap, State, View};
 
-/// A scan passes at most this many entries for each stream that it may find.
-const SCANNED_ENTRIES_PER_STREAM: usize = 32;
+/// No entry is earlier.
+pub(crate) const FIRST_ENTRY: Deadline = (Millis(0), StreamId(0));
 
 /// The streams with pending timers. Derived from the streams.
 #[derive(Debug, Clone, Default)]
@@ -25,11 +27,9 @@ pub(crate) struct TimerOrder {
     pub(crate) first_stored: Option<Deadline>,
 }
 
-/// What [`View::scan_timers`] has found in tables.
+/// How far the entries in tables are known to be outdated.
 #[derive(Debug)]
-pub struct TimerScan {
-    /// Streams whose timers may be due.
-    pub streams: Vec<StreamKey>,
+pub struct TimerProgress {
     first_stored: Option<Deadline>,
     tables_version: Arc<()>,
 }
@@ -81,41 +81,58 @@ impl State {
         self.timers.first().filter(|_| self.accepts_writes()).map(|(at, _)| at)
     }
 
-    /// Changed streams whose timers may be due, the earliest first.
-    pub fn due_in_memory(&self, now: Millis) -> impl Iterator<Item = &StreamKey> {
-        self.timers.changed.iter().take_while(move |((at, _), _)| *at <= now).map(|(_, key)| key)
-    }
-
-    /// Whether other streams may have due timers, which [`View::scan_timers`] finds.
+    /// Whether [`TimerTurns::next_piece`](crate::TimerTurns::next_piece) would read tables.
     pub fn needs_timer_scan(&self, now: Millis) -> bool {
         self.timers.first_stored.is_some_and(|(at, _)| at <= now)
     }
 
     /// Lets the next scan skip the entries that a scan of a copy has found outdated, unless a flush has come in between.
-    pub fn finish_timer_scan(&mut self, scan: &TimerScan) {
-        if Arc::ptr_eq(&scan.tables_version, &self.streams.reader.version) {
-            self.timers.first_stored = scan.first_stored;
+    pub fn finish_timer_scan(&mut self, progress: &TimerProgress) {
+        if Arc::ptr_eq(&progress.tables_version, &self.streams.reader.version) {
+            self.timers.first_stored = progress.first_stored;
         }
     }
 }
 
 impl View<'_> {
-    /// Looks in tables for up to `limit` streams whose timers may be due. It may stop before the first one.
-    pub fn scan_timers(&self, now: Millis, limit: usize) -> TimerScan {
+    /// The entries from a place on whose timers may be due, from memory and tables. An outdated entry has no key.
+    pub(crate) fn due_entries(
+        &self,
+        from: Deadline,
+        now: Millis,
+    ) -> impl Iterator<Item = (Deadline, Option<StreamKey>)> {
+        let changed = self.timers.changed.iter_from(Bound::Included(&from));
+        let changed = changed.map(|(entry, key)| (*entry, Some(key.clone())));
+
+        merged(changed, self.stored_timers(from, now)).take_while(move |((at, _), _)| *at <= now)
+    }
+
+    /// The earliest stream whose timers may be due. It passes at most `entries_max` outdated entries in tables.
+    pub(crate) fn oldest_due(&self, now: Millis, entries_max: usize) -> (Option<(Deadline, StreamKey)>, TimerProgress) {
         let tables_version = self.streams.reader.version.clone();
-        let mut scan = TimerScan { streams: Vec::new(), first_stored: None, tables_version };
-        for (passed, (entry, key)) in stored_order(&self.streams.reader, TIMER, self.timers.first_stored).enumerate() {
-            if entry.0 > now || scan.streams.len() == limit || passed == limit * SCANNED_ENTRIES_PER_STREAM {
-                scan.first_stored.get_or_insert(entry);
-                break;
-            }
-            if let Some(key) = key.filter(|key| self.streams.changed.get(key).is_none()) {
-                // The op for this stream may never be committed.
-                scan.first_stored.get_or_insert(entry);
-                scan.streams.push(key);
-            }
+        let mut progress = TimerProgress { first_stored: self.timers.first_stored, tables_version };
+
+        let mut stored = None;
+        if self.needs_timer_scan(now) {
+            let mut entries = self.stored_timers(FIRST_ENTRY, now).enumerate();
+            let stop = entries.find(|(passed, ((at, _), key))| key.is_some() || *at > now || *passed == entries_max);
+            // The next scan begins at this entry, because the op for its stream may never be committed.
+            progress.first_stored = stop.as_ref().map(|(_, (entry, _))| *entry);
+            stored = stop.and_then(|(_, (entry, key))| Some((entry, key?)));
         }
-        scan
+
+        let changed = self.timers.changed.first().map(|(entry, key)| (*entry, key.clone()));
+        let oldest = stored.into_iter().chain(changed).min_by_key(|(entry, _)| *entry);
+
+        (oldest.filter(|((at, _), _)| *at <= now), progress)
+    }
+
+    /// Reads no table unless [`State::needs_timer_scan`].
+    fn stored_timers(&self, from: Deadline, now: Millis) -> impl Iterator<Item = (Deadline, Option<StreamKey>)> {
+        let first = self.timers.first_stored.filter(|_| self.needs_timer_scan(now));
+        let entries = stored_order(&self.streams.reader, TIMER, first.map(|first| first.max(from)));
+
+        entries.map(|(entry, key)| (entry, key.filter(|key| self.streams.changed.get(key).is_none())))
     }
 
     /// The op for a stream whose timers may be due, and the deadline of its next timer.

@@ -30,6 +30,7 @@ use crate::disk::journal::Journal;
 use crate::disk::record_index::RecordIndex;
 use crate::disk::syncs::Slowness;
 use crate::disk::tables::SharedTables;
+use crate::groups::demand::Demand;
 use crate::groups::directory::{Directory, Request};
 use crate::groups::group::{Group, memory_for_bodies};
 use crate::groups::hot::HotBuffer;
@@ -87,6 +88,7 @@ pub(crate) struct Core {
     changed: Notify,
     found: RefCell<BTreeMap<GroupId, RecoveredGroup>>,
     hot: Rc<RefCell<HotBuffer>>,
+    demand: Demand,
     queue_memory: Budget,
     read_memory: Budget,
     tables: Arc<SharedTables>,
@@ -163,6 +165,7 @@ impl Core {
             changed: Notify::new(),
             found: RefCell::new(found),
             hot: Rc::new(RefCell::new(hot)),
+            demand: Demand::default(),
             queue_memory: memory_for_bodies(queue_bytes),
             tables_in_memory_bytes,
             read_memory,
@@ -226,6 +229,10 @@ impl Core {
     }
 
     fn serve(self: &Rc<Self>, request: Request) {
+        if matches!(request, Request::Propose(_) | Request::Run(..)) {
+            self.demand.note();
+        }
+
         let core = self.clone();
         match request {
             Request::Propose(proposals) => proposals.into_iter().for_each(|each| self.propose(each)),

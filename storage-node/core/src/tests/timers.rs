@@ -2,6 +2,7 @@
 
 mod random;
 mod skew;
+mod turns;
 
 use ursula_common::limits::{TIMER_KEYS_MAX, TIMERS_MAX};
 use ursula_common::verb::{
@@ -11,6 +12,7 @@ use ursula_common::verb::{
 use ursula_common::{AttributePatch, Error, GroupId, Millis};
 
 use super::world::*;
+use crate::TimerTurns;
 
 const GROUP: GroupId = GroupId(1);
 const CHANGED: Result<Reply, Error> = Ok(Reply::TimerChanged(true));
@@ -32,10 +34,9 @@ impl World {
         let clock = self.clock(available_since);
         let leader = &mut self.replicas[GROUP.0 as usize].state;
         let copy = leader.clone();
-        let scan = copy.view().scan_timers(clock.now, 1);
-        leader.finish_timer_scan(&scan);
-        let keys = scan.streams.iter().chain(copy.due_in_memory(clock.now).take(1));
-        keys.filter_map(|key| copy.view().timer_op(key, clock)).map(|(op, _)| op).collect()
+        let piece = TimerTurns::default().next_piece(&copy.view(), clock.now, 1);
+        leader.finish_timer_scan(&piece.progress);
+        piece.streams.iter().filter_map(|key| copy.view().timer_op(key, clock)).map(|(op, _)| op).collect()
     }
 
     fn has_due_timers(&self) -> bool {

@@ -261,6 +261,7 @@ impl Core {
         if id == GroupId::META {
             state.publish_cluster_to(self.signals.cluster.clone());
         }
+        state.demand = self.demand.clone();
         let state = Rc::new(RefCell::new(state));
         let replica = Replica::start(id, state.clone(), storage, self.peers.clone()).await?;
         state.borrow_mut().set_leadership_check(replica.prover());

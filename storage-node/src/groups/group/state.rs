@@ -16,13 +16,14 @@ use tokio::time::Instant;
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::{Lifetime, OpResult, StreamInfo};
 use ursula_common::{CommitPosition, Error, GroupId, Millis, Offset, Record, SagaId, StreamId, StreamKey};
-use ursula_stream_core::{Evicted, Loaded, Message, State, TimerScan};
+use ursula_stream_core::{Evicted, Loaded, Message, State, TimerProgress};
 
 use super::background::Background;
 use crate::disk::journal::Journal;
 use crate::disk::record_index::{GroupIndex, LoggedEntry, RecordIndex, TimeHit};
 use crate::disk::tables::Tables;
 use crate::groups::changes::RecentChanges;
+use crate::groups::demand::Demand;
 use crate::groups::hot::{Ends, HotBuffer, Range};
 use crate::groups::tails::{Source, StreamEnd, Tail, Tails};
 
@@ -37,6 +38,8 @@ pub(crate) struct GroupState {
     deciding: Rc<Mutex<()>>,
     phase: Phase,
     hot: Rc<RefCell<HotBuffer>>,
+    /// That of its core.
+    pub(crate) demand: Demand,
     /// Index of records in the log, if there is a log on disk.
     record_index: Option<RecordIndex>,
     /// Takes the reports of damage of this replica.
@@ -108,6 +111,7 @@ impl GroupState {
             group,
             streams,
             hot,
+            demand: Demand::default(),
             journal: record_index.as_ref().map(|index| index.journal().pinned()),
             apply_failure: None,
             record_index,
@@ -131,8 +135,8 @@ impl GroupState {
     }
 
     /// See [`State::finish_timer_scan`].
-    pub(crate) fn finish_timer_scan(&mut self, scan: &TimerScan) {
-        self.streams.finish_timer_scan(scan);
+    pub(crate) fn finish_timer_scan(&mut self, progress: &TimerProgress) {
+        self.streams.finish_timer_scan(progress);
     }
 
     /// Whether applied state certainly includes all acknowledged ops.

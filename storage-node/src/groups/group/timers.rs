@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::sync::Notify;
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 use ursula_common::verb::{FireTimer, Op, Reply, TimerClock};
-use ursula_common::{Error, Millis, StreamKey};
+use ursula_common::{Error, Millis};
+use ursula_stream_core::{TimerPiece, TimerTurns, View};
 
 use super::{Group, Leader};
 
@@ -40,6 +42,12 @@ struct Available {
     until: Millis,
 }
 
+/// What is due after a piece.
+enum Left {
+    Nothing,
+    More,
+}
+
 impl Leader {
     /// Records regularly whether clients can write to this leader.
     pub(super) fn watch_availability(&self, has_gateway: bool) {
@@ -67,29 +75,49 @@ impl Leader {
         loop {
             self.timers.due_soon.notified().await;
 
+            let mut turns = TimerTurns::default();
             while self.group.has_timer_within(LOOKAHEAD) {
-                let pause = self.fire_piece().await.unwrap_or(FAILED_PAUSE);
-                sleep(pause).await;
+                let began = Instant::now();
+                let demand = self.group.state.borrow().demand.clone();
+                let mark = demand.mark();
+
+                match self.fire_piece(&mut turns).await {
+                    Ok(Left::Nothing) => sleep(TICK).await,
+                    // The offload must catch up, whatever clients do.
+                    Ok(Left::More) if self.group.has_many_waiting_streams() => {
+                        sleep(self.group.pause_after_piece(began)).await;
+                    }
+                    Ok(Left::More) => demand.give_way(mark, self.group.pause_after_piece(began)).await,
+                    Err(_) => {
+                        turns = TimerTurns::default();
+                        sleep(FAILED_PAUSE).await;
+                    }
+                }
             }
             self.timers.oldest_due.set(None);
         }
     }
 
-    /// Proposes the ops for some due timers. Returns the pause before the next ones.
-    async fn fire_piece(&self) -> Result<Duration, Error> {
-        let began = Instant::now();
+    /// Proposes the ops for some due timers.
+    async fn fire_piece(&self, turns: &mut TimerTurns) -> Result<Left, Error> {
         let clock = self.group.timer_clock();
-        let limit = self.group.state.borrow().tables().store().shared.sizes.piece_streams.into();
         // Timers also become overdue while their tables cannot be read.
         self.timers.oldest_due.update(|known| known.or(Some(clock.now)));
-        let keys = self.group.due_streams(clock.now, limit).await?;
+
+        let TimerPiece { streams: keys, has_more, .. } = self.group.next_timer_piece(turns, clock.now).await?;
         let ops: Vec<(FireTimer, Millis)> =
             self.group.ask(|streams| keys.iter().filter_map(|key| streams.timer_op(key, clock)).collect()).await?;
         self.timers.oldest_due.set(ops.iter().map(|(_, due)| *due).min());
+
+        // Without an op, nothing else would let the other tasks of the core run.
+        if ops.is_empty() {
+            yield_now().await;
+        }
         for result in join_all(ops.into_iter().map(|(op, _)| self.fire(op))).await {
             result?;
         }
-        Ok(if keys.len() >= limit { self.group.pause_after_piece(began) } else { TICK })
+
+        Ok(if has_more { Left::More } else { Left::Nothing })
     }
 
     async fn fire(&self, op: FireTimer) -> Result<(), Error> {
@@ -124,19 +152,26 @@ impl Group {
         self.state.borrow().streams().now().max(self.now())
     }
 
-    /// Up to `limit` streams from tables and as many from memory, so that neither can starve the other.
-    async fn due_streams(&self, now: Millis, limit: usize) -> Result<Vec<StreamKey>, Error> {
-        let mut keys = Vec::new();
-        if self.state.borrow().streams().needs_timer_scan(now) {
-            let scan = self.inspect(move |streams| streams.scan_timers(now, limit)).await;
-            let scan = scan.map_err(|error| self.unreadable(&error))?;
-            self.state.borrow_mut().finish_timer_scan(&scan);
-            keys = scan.streams;
+    async fn next_timer_piece(&self, turns: &mut TimerTurns, now: Millis) -> Result<TimerPiece, Error> {
+        let limit = self.state.borrow().tables().store().shared.sizes.piece_streams.into();
+        let mut moved = std::mem::take(turns);
+        let choose = move |streams: &View<'_>| (moved.next_piece(streams, now, limit), moved);
+
+        let needs_tables = self.state.borrow().streams().needs_timer_scan(now);
+        let chosen = match needs_tables {
+            true => self.inspect(choose).await,
+            false => self.state.borrow().streams().read(choose),
+        };
+        let (piece, moved) = chosen.map_err(|error| self.unreadable(&error))?;
+        *turns = moved;
+
+        if needs_tables {
+            self.state.borrow_mut().finish_timer_scan(&piece.progress);
         }
-        if !keys.is_empty() {
+        if needs_tables && !piece.streams.is_empty() {
             debug!(situation = "timers_from_tables", group = %self.id, "due timers are loaded");
         }
-        keys.extend(self.state.borrow().streams().due_in_memory(now).take(limit).cloned());
-        Ok(keys)
+
+        Ok(piece)
     }
 }

@@ -60,6 +60,10 @@ impl StateMachine for GroupState {
         if let Some(changes) = &mut self.changes {
             changes.begin(self.applied, self.streams.now());
         }
+        // A follower gets no requests, but the appends of clients wait for it, too.
+        if commands.iter().any(|command| command.origin.is_some()) {
+            self.demand.note();
+        }
         let (streams, mut results) = prepared.map(|Decided { streams, results }| (streams, results)).unzip();
         streams.into_iter().for_each(|streams| self.replace_streams(streams));
         let (mut effects, mut ended) = (Vec::new(), Ended::new());
