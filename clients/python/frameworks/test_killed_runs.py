@@ -133,6 +133,20 @@ class KilledRuns(FrameworkTest):
         self.assertEqual(self.output_of(process, "\n"), ("", ""))
         self.assert_has_ended("running")
 
+    def test_the_end_of_a_turn_leaves_the_timer_of_a_later_one(self) -> None:
+        store = UrsulaSessionStore(self.client, prefix=self.prefix)
+        with mock.patch.object(renewal, "RENEWALS", 1):
+            asyncio.run(store.append(KEY, [PROMPT]))
+            self.await_timer()
+
+        # Another process begins the next turn.
+        later = {"status": "running", "run": "later"}
+        self.recorded().update_attributes(later)
+        self.recorded().set_timer("alive", idle=HOUR, attributes=renewal.ABANDONED, while_=later)
+        asyncio.run(store.flush())
+
+        self.assertEqual([timer.attributes for timer in self.recorded().timers().timers], [renewal.ABANDONED])
+
     def test_a_new_turn_removes_the_mark_and_a_rename_does_not(self) -> None:
         store = UrsulaSessionStore(self.client, prefix=self.prefix)
         self.client.stream(store.stream_name(KEY), attributes=renewal.ABANDONED).append(PROMPT)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import signal
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from datetime import datetime, timedelta, timezone
 from typing import Any
 from unittest import mock
@@ -158,7 +158,8 @@ class Writers(ServerTest):
                 stream.set_timer("alive", after=0, attributes=renewal.ABANDONED)
                 await_renewal(stream)
                 self.assertEqual(stream.attributes().data, after)
-                self.assertEqual(stream.timers().timers[0].while_, after or None)
+                condition = stream.timers().timers[0].while_ or {}
+                self.assertEqual(condition.get("status"), after.get("status"))
 
     def test_an_orderly_end_cancels_the_timer(self) -> None:
         stream = self.stream("text/plain")
@@ -194,6 +195,79 @@ class Writers(ServerTest):
             second.append(2)
             second.flush()
         self.assertEqual(ids(stream), ["alive"])
+
+    def test_a_writer_that_leaves_in_order_cancels_only_its_own_timer(self) -> None:
+        for before in ({}, {"status": "running"}):
+            stream = self.stream()
+            stream.create(attributes=before)
+
+            # A renewal would hide the loss of the timer.
+            with mock.patch.object(renewal, "RENEWALS", 1), ExitStack() as successor:
+                with stream.writer(abandon_after=HOUR):
+                    successor.enter_context(stream.writer(abandon_after=2 * HOUR))
+
+                self.assertEqual([(timer.id, timer.idle) for timer in stream.timers().timers], [("alive", 2 * HOUR)])
+                self.assertEqual(stream.attributes().data, before)
+
+            self.assertEqual((ids(stream), stream.attributes().data), ([], before))
+
+    def test_a_successor_replaces_the_timer_of_a_dead_writer(self) -> None:
+        stream = self.stream()
+        with suppress(KeyError), stream.writer(abandon_after=HOUR):
+            raise KeyError
+
+        with stream.writer(abandon_after=2 * HOUR):
+            self.assertEqual([timer.idle for timer in stream.timers().timers], [2 * HOUR])
+
+        self.assertEqual(ids(stream), [])
+
+    def test_a_writer_leaves_the_timer_of_an_earlier_library(self) -> None:
+        stream = self.stream()
+        with stream.writer(abandon_after=HOUR):
+            stream.set_timer("alive", idle=HOUR, attributes=renewal.ABANDONED)
+
+        self.assertEqual(ids(stream), ["alive"])
+
+    def test_an_orderly_end_needs_no_room_for_timers_or_attributes(self) -> None:
+        crowded = self.stream()
+        with crowded.writer(abandon_after=HOUR):
+            for number in range(15):
+                crowded.set_timer(str(number), after=HOUR, close=True)
+
+        full = self.stream()
+        with full.writer(abandon_after=HOUR):
+            full.update_attributes({"large": "x" * 4080})
+
+        self.assertNotIn("alive", ids(crowded) + ids(full))
+
+    def test_the_end_of_a_turn_leaves_the_status_to_a_later_one(self) -> None:
+        chat = self.stream()
+        with mock.patch.object(renewal, "RENEWALS", 1), ExitStack() as second:
+            with chat.writer(abandon_after=HOUR, sets_status=True):
+                self.assertEqual(chat.attributes().data["status"], "running")
+                second.enter_context(chat.writer(abandon_after=HOUR, sets_status=True))
+
+            self.assertEqual((ids(chat), chat.attributes().data["status"]), (["alive"], "running"))
+
+        self.assertEqual((ids(chat), chat.attributes().data["status"]), ([], "done"))
+
+    def test_the_end_of_a_turn_replaces_its_mark_but_no_status_of_the_program(self) -> None:
+        own = {"status": "failed", "error": "own"}
+        for during, after in ((renewal.ABANDONED, {"status": "done", "error": None}), (own, own)):
+            chat = self.stream()
+            with mock.patch.object(renewal, "RENEWALS", 1), chat.writer(abandon_after=HOUR, sets_status=True):
+                chat.update_attributes(during)
+
+            self.assertEqual({key: chat.attributes().data.get(key) for key in after}, after)
+
+    def test_a_finished_turn_is_done_and_closed(self) -> None:
+        chat = self.stream()
+        with chat.writer(abandon_after=HOUR, sets_status=True) as writer:
+            writer.finish("last")
+
+        self.assertEqual((data_of(chat.read()), chat.attributes().data["status"]), (["last"], "done"))
+        self.assertTrue(chat.info().is_closed)
+        self.assertRaisesRegex(TypeError, "needs abandon_after", chat.writer, sets_status=True)
 
     def test_appends_and_renewals_outlast_an_outage(self) -> None:
         proxy = self.proxy()

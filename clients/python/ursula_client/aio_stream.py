@@ -65,12 +65,17 @@ class AsyncStream(Generic[T]):
         *,
         buffer_bytes: int = BUFFER_BYTES,
         abandon_after: Duration | None = None,
+        sets_status: bool = False,
     ) -> AsyncWriter[T]:
         """A writer. Another one with the same name takes over, for example when a program starts again.
 
         With `abandon_after`, the server marks the stream as abandoned that many seconds after the writer has died.
+        With `sets_status` as well, the attribute `status` is `running` until the orderly end of the latest such writer, and then `done`.
         """
-        return AsyncWriter(self, Outbox(self._target, name, buffer_bytes, is_writer=True), abandon_after)
+        if sets_status and abandon_after is None:
+            raise TypeError("sets_status needs abandon_after, or the run of a dead writer would stay running")
+
+        return AsyncWriter(self, Outbox(self._target, name, buffer_bytes, is_writer=True), abandon_after, sets_status)
 
     async def append(self, data: T, *, if_match: Event | str | None = None) -> str:
         """Stores one message, and returns an offset after it. Creates a missing stream. Concurrent calls share requests.

@@ -28,13 +28,13 @@ class AsyncWriter(Generic[T]):
     the latest by `flush`, which the end of an `async with` block calls.
     """
 
-    def __init__(self, stream: AsyncStream[T], outbox: Outbox, abandon_after: Duration | None = None) -> None:
+    def __init__(self, stream: AsyncStream[T], outbox: Outbox, abandon_after: Duration | None = None, sets_status: bool = False) -> None:
         self.stream = stream
         self._outbox = outbox
         self._burst = 0
         self._keepalive: WriterKeepalive | None = None
         if abandon_after is not None:
-            self._keepalive = WriterKeepalive(self, outbox, stream._target, stream._settings, abandon_after)
+            self._keepalive = WriterKeepalive(self, outbox, stream._target, stream._settings, abandon_after, sets_status)
 
     async def append(self, data: T) -> None:
         """Takes a message. Waits only while the buffer is full."""
@@ -54,6 +54,14 @@ class AsyncWriter(Generic[T]):
 
     async def finish(self, data: T | Missing = MISSING) -> None:
         """Stores everything, with a last message if there is one, and closes the stream."""
+        if self._keepalive and self._keepalive.sets_status:
+            # The status must follow the last message, and a closed stream refuses the timer that sets it.
+            if not isinstance(data, Missing):
+                await self.append(data)
+            await self.flush()
+            await self._keepalive.cancel()
+            data = MISSING
+
         await self._write(self.stream._last_entry(data))
         await self.flush()
         self._stop_renewing()

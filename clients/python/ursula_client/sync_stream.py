@@ -46,12 +46,14 @@ class Stream(Generic[T]):
         *,
         buffer_bytes: int = BUFFER_BYTES,
         abandon_after: Duration | None = None,
+        sets_status: bool = False,
     ) -> Writer[T]:
         """A writer. Another one with the same name takes over, for example when a program starts again.
 
         With `abandon_after`, the server marks the stream as abandoned that many seconds after the writer has died.
+        With `sets_status` as well, the attribute `status` is `running` until the orderly end of the latest such writer, and then `done`.
         """
-        return Writer(self, self._stream.writer(name, buffer_bytes=buffer_bytes, abandon_after=abandon_after))
+        return Writer(self, self._stream.writer(name, buffer_bytes=buffer_bytes, abandon_after=abandon_after, sets_status=sets_status))
 
     def append(self, data: T, *, if_match: Event | str | None = None) -> str:
         """Stores one message, and returns an offset after it. Creates a missing stream. Concurrent calls share requests.
@@ -250,6 +252,11 @@ class Writer(Generic[T]):
 
     def finish(self, data: T | Missing = MISSING) -> None:
         """Stores everything, with a last message if there is one, and closes the stream."""
+        keepalive = self._writer._keepalive
+        if keepalive and keepalive.sets_status:
+            portal.call(self._writer.finish(data))
+            return
+
         self._write(self._writer.stream._last_entry(data))
         self.flush()
         self._writer._stop_renewing()

@@ -36,6 +36,8 @@ pub(crate) mod code {
     pub(crate) const OUTCOME_UNKNOWN: &str = "outcome_unknown";
     pub(crate) const INVALID_TIMER: &str = "invalid_timer";
     pub(crate) const TIMER_CONDITION_UNMET: &str = "timer_condition_unmet";
+    pub(crate) const TOO_MANY_TIMERS: &str = "too_many_timers";
+    pub(crate) const ATTRIBUTES_TOO_LARGE: &str = "attributes_too_large";
     pub(crate) const TIMER_NOT_FOUND: &str = "timer_not_found";
     pub(crate) const UPGRADE_PENDING: &str = "upgrade_pending";
     pub(crate) const SUBSCRIPTION_NOT_FOUND: &str = "SUBSCRIPTION_NOT_FOUND";

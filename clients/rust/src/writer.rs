@@ -34,6 +34,7 @@ pub struct WriterOptions {
     buffer_bytes: usize,
     warns: bool,
     abandon_after: Option<Duration>,
+    sets_status: bool,
 }
 
 impl Default for WriterOptions {
@@ -46,6 +47,7 @@ impl Default for WriterOptions {
             buffer_bytes: BUFFER_BYTES,
             warns: true,
             abandon_after: None,
+            sets_status: false,
         }
     }
 }
@@ -101,6 +103,13 @@ impl WriterOptions {
     pub fn abandon_after(self, time: Duration) -> WriterOptions {
         WriterOptions { abandon_after: Some(time), ..self }
     }
+
+    /// Like [`WriterOptions::abandon_after`], and the writer also sets the attribute `status`: it is `running` until
+    /// [`Writer::finish`] or [`Writer::release`] of the latest such writer, and then `done`.
+    #[must_use]
+    pub fn sets_status(self, abandon_after: Duration) -> WriterOptions {
+        WriterOptions { sets_status: true, ..self.abandon_after(abandon_after) }
+    }
 }
 
 /// What a writer has stored.
@@ -131,7 +140,8 @@ impl Writer {
 
     /// With a fence, the writer has its epoch, and lasts as long as its lease.
     pub(crate) fn with_fence(stream: Stream, options: WriterOptions, fence: Option<Arc<dyn Fence>>) -> Writer {
-        let WriterOptions { name, content_type, creates, joins, buffer_bytes, warns, abandon_after } = options;
+        let WriterOptions { name, content_type, creates, joins, buffer_bytes, warns, abandon_after, sets_status } =
+            options;
         // A writer that gives up during an outage would be marked as gone.
         let stream = if abandon_after.is_some() { stream.patient_by_default() } else { stream };
         let content_type = content_type.unwrap_or_else(|| stream.content_type().to_owned());
@@ -145,7 +155,8 @@ impl Writer {
         let epoch = fence.as_ref().map(|fence| fence.epoch());
         let invalid = name.as_deref().and_then(|name| producer::check_name(name).err());
         let idle = abandon_after.filter(|_| invalid.is_none());
-        let liveness = idle.map(|idle| Arc::new(Liveness::new(stream.clone(), content_type.clone(), creates, idle)));
+        let liveness =
+            idle.map(|idle| Arc::new(Liveness::new(stream.clone(), content_type.clone(), creates, idle, sets_status)));
         let owner = Owner {
             stream: stream.name().to_owned(),
             identity: name.as_ref().map(|name| format!("{} {} {name}", stream.transport().base(), stream.path())),
@@ -209,16 +220,16 @@ impl Writer {
     /// # Errors
     /// If a message was not stored, or the stream was not closed.
     pub async fn finish(self) -> Result<Offset, Error> {
-        self.end(Encoded::default()).await
+        self.end(None).await
     }
 
-    /// Appends a last message and closes the stream in one step.
+    /// Appends a last message and closes the stream, in one step unless the writer [sets the status](WriterOptions::sets_status).
     ///
     /// # Errors
     /// Those of [`Writer::append`] and [`Writer::finish`].
     pub async fn finish_with<T: Serialize + ?Sized>(self, last: &T) -> Result<Offset, Error> {
         let last = Encoded::one(self.kind, last)?;
-        self.end(last).await
+        self.end(Some(last)).await
     }
 
     /// Ends the writer after all messages, and cancels the timer of [`WriterOptions::abandon_after`]. The stream stays
@@ -246,8 +257,17 @@ impl Writer {
         self.queue.failure().await
     }
 
-    async fn end(self, last: Encoded) -> Result<Offset, Error> {
-        self.queue.push(last, true).await?;
+    async fn end(self, mut last: Option<Encoded>) -> Result<Offset, Error> {
+        // The status must follow the last message, and a closed stream refuses the timer that sets it.
+        if let Some(liveness) = self.queue.owner.liveness.as_ref().filter(|liveness| liveness.sets_status()) {
+            if let Some(last) = last.take() {
+                self.queue.push(last, false).await?;
+            }
+            self.queue.flush().await?;
+            Box::pin(liveness.cancel()).await?;
+        }
+
+        self.queue.push(last.unwrap_or_default(), true).await?;
         let next = self.queue.flush().await?.next;
         next.ok_or_else(|| Error::malformed("the server did not return the end of the stream"))
     }

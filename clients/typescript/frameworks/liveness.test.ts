@@ -255,6 +255,23 @@ test("Claude: a store that is dropped without a flush cancels its timer", async 
   assert.equal(await statusOf(stream), "running")
 })
 
+test("Claude: the end of a turn leaves the timer of a later one", async () => {
+  const key = keyOf(freshId())
+  const store = new UrsulaSessionStore(u)
+  const stream = u.stream(store.streamName(key))
+  await store.append(key, [prompt()])
+  await eventually(() => hasTimer(stream))
+
+  // Another process begins the next turn.
+  const later = { status: "running", run: "later" }
+  const mark = { status: "failed", error: "abandoned" }
+  await updateAttributes(stream, later)
+  await stream.setTimer("alive", { idleMs: LONG_MS, attributes: mark, while: later })
+  await store.flush()
+
+  assert.deepEqual((await stream.timers()).timers.map((timer) => timer.attributes), [mark])
+})
+
 const ORDERLY_ENDS = {
   "an answer without a stop reason": reply("text", null),
   "the exit of the SDK's program": { type: "cost-state" },
@@ -272,7 +289,7 @@ for (const [name, entry] of Object.entries(ORDERLY_ENDS)) {
     await (entry ? store.append(key, [entry]) : store.flush())
     await store.append(key, [{ type: "last-prompt" }])
     await eventually(async () => !(await hasTimer(stream)))
-    assert.deepEqual(wire.timerRequests, ["PUT", "DELETE"])
+    assert.deepEqual(wire.timerRequests, ["PUT", "PUT"])
     await store.append(key, [reply("tool_use", null)])
     await eventually(() => hasTimer(stream))
     await store.flush()

@@ -1,8 +1,12 @@
 // Renews the idle timer that marks a run as failed when its process dies. Writers and framework modules share it.
+//
+// All writers of a stream share the id of the timer, so that of a dead predecessor is replaced and marks no successor. Its
+// condition names its writer, so an orderly end leaves the timer of a successor. See docs/adr/0071-timers.md.
 
 import { Connection } from "./connection.js"
 import { UrsulaError, isOneOf } from "./errors.js"
 import type { Http, Source } from "./http.js"
+import { randomName } from "./producer.js"
 import { unref } from "./runtime.js"
 import { cancelTimer, renewTimer, setTimer } from "./timers.js"
 import type { Timer, TimerCall } from "./timers.js"
@@ -12,6 +16,9 @@ export const ABANDONED = { status: "failed", error: "abandoned" } as const
 export const RUN_PATIENCE_MS = 600_000
 
 const ID = "alive"
+/** The id of the timer that breaks the condition of a writer's own timer. */
+const END_ID = "alive-end"
+const RUNNING = { status: "running" }
 const RENEWALS_PER_IDLE_TIME = 3
 /** Keeps a long idle time within the range of `setTimeout`. */
 const INTERVAL_MS_MAX = 3_600_000
@@ -28,6 +35,8 @@ const notUpgraded = new WeakSet<Http>()
 
 export interface KeepaliveOptions {
   timer: Timer & { idleMs: number }
+  /** Whether a writer begins and ends a run in the attributes. */
+  setsStatus?: boolean
   /** Whether the run has ended without a call of `stop`. */
   isOver?(): boolean
   producer?(): TimerCall["producer"]
@@ -37,6 +46,10 @@ export interface KeepaliveOptions {
 
 export class Keepalive {
   readonly #intervalMs: number
+  /** An attribute that exists only for a moment, at the orderly end of a writer. */
+  readonly #endFlag: string
+  /** The part of each condition that names a writer. */
+  readonly #own: object
   /** Whether the server has ever accepted the timer. */
   #wasSet = false
   /** Whether it may have done so. */
@@ -55,10 +68,19 @@ export class Keepalive {
     private readonly options: KeepaliveOptions,
   ) {
     this.#intervalMs = Math.min(options.timer.idleMs / RENEWALS_PER_IDLE_TIME, INTERVAL_MS_MAX)
+
+    const name = randomName()
+    this.#endFlag = `ending-${name}`
+    this.#own = options.setsStatus ? { run: name } : { [this.#endFlag]: null }
   }
 
   /** Sets the timer or throws, and renews it from then on. */
   async start(call: TimerCall): Promise<void> {
+    if (this.options.setsStatus) {
+      await this.#setIfMet({ afterMs: 0, attributes: { ...RUNNING, ...this.#own, error: null } }, call)
+      this.#hasCondition = true
+    }
+
     await this.#set(call)
     this.#schedule(this.#intervalMs)
   }
@@ -90,12 +112,52 @@ export class Keepalive {
     // A renewal in flight could set the timer again.
     await this.stop()
     if (!this.#mayBeSet) return
-    const cancel = () => cancelTimer(this.source, ID, { ...call, producer: this.options.producer?.() })
+
+    const cancel = () => this.#end({ ...call, producer: this.options.producer?.() })
     try {
       await this.source.http.pacers.timers.run(cancel)
     } catch (error) {
       if (!isOneOf(error, ENDED)) throw error
     }
+  }
+
+  async #end(call: TimerCall): Promise<void> {
+    const { timer, setsStatus } = this.options
+
+    if (timer.while) {
+      // This timer replaces that of the run, fires at once, and changes nothing.
+      await this.#setIfMet({ afterMs: 0, attributes: RUNNING, while: timer.while }, call)
+    } else if (setsStatus) {
+      await this.#endRun(call)
+    } else {
+      await this.#cancelOwn(call)
+    }
+  }
+
+  /** Spares a later run and a final status of the program, but not the mark of a freeze. */
+  async #endRun(call: TimerCall): Promise<void> {
+    const attributes = { status: "done", error: null }
+
+    for (const before of [RUNNING, ABANDONED]) {
+      if (await this.#setIfMet({ afterMs: 0, attributes, while: { ...before, ...this.#own } }, call)) return
+    }
+  }
+
+  /** The flag cancels the timer only if its condition names this writer. */
+  async #cancelOwn(call: TimerCall): Promise<void> {
+    try {
+      await setTimer(this.source, END_ID, { afterMs: 0, attributes: { [this.#endFlag]: true } }, call)
+    } catch (error) {
+      if (!isOneOf(error, ["too_many_timers", "attributes_too_large"])) throw error
+      // A successor sets its timer again with its next renewal.
+      return cancelTimer(this.source, ID, call)
+    }
+
+    // Neither a takeover nor a close refuses a patch.
+    const { signal, patienceMs } = call
+    const headers = { "content-type": "application/merge-patch+json" }
+    const body = JSON.stringify({ [this.#endFlag]: null })
+    await this.source.http.send(`/__ds/attributes${this.source.path}`, { method: "PATCH", headers, body, signal, patienceMs })
   }
 
   #schedule(ms: number): void {
@@ -154,14 +216,14 @@ export class Keepalive {
     const timer = { ...this.options.timer, attributes: ABANDONED }
     // Framework modules have their own condition.
     if (timer.while) return this.#setIfMet(timer, call)
-    const whileRunning = { ...timer, while: { status: "running" } }
+    const whileRunning = { ...timer, while: { ...RUNNING, ...this.#own } }
     if (await this.#setIfMet(whileRunning, call)) {
       this.#hasCondition = true
       return true
     }
     const attributes = { status: this.#hasCondition ? "running" : null, error: null }
-    const wasMarked = await this.#setIfMet({ afterMs: 0, attributes, while: ABANDONED }, call)
-    if (!this.#hasCondition) return this.#setIfMet(timer, call)
+    const wasMarked = await this.#setIfMet({ afterMs: 0, attributes, while: { ...ABANDONED, ...this.#own } }, call)
+    if (!this.#hasCondition) return this.#setIfMet({ ...timer, while: this.#own }, call)
     return wasMarked && this.#setIfMet(whileRunning, call)
   }
 

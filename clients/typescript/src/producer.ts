@@ -36,6 +36,11 @@ export interface WriterOptions {
    * the attribute `status` to `failed`.
    */
   abandonAfterMs?: number
+  /**
+   * With `abandonAfterMs`: the attribute `status` is `running` until `finish` or `release` of the latest such writer, and
+   * then `done`.
+   */
+  setsStatus?: boolean
   /** Stops the writer. Messages that are not stored yet are lost. */
   signal?: AbortSignal
 }

@@ -20,7 +20,9 @@ export class Writer<T> {
   readonly #started: Promise<void> | undefined
 
   constructor(target: Target, name: string | undefined, options: WriterOptions, fence?: Fence) {
-    const { abandonAfterMs } = options
+    const { abandonAfterMs, setsStatus = false } = options
+    if (setsStatus && abandonAfterMs === undefined) throw new TypeError("`setsStatus` needs `abandonAfterMs`")
+
     this.#options = { ...options }
     if (abandonAfterMs !== undefined) this.#options.patienceMs ??= target.http.options.patienceMs ?? RUN_PATIENCE_MS
     this.#producer = new Producer(target, name, this.#options, false, fence)
@@ -28,7 +30,7 @@ export class Writer<T> {
     this.name = this.#producer.name
     if (abandonAfterMs === undefined) return
     const idleMs = wholeMs("abandonAfterMs", abandonAfterMs, IDLE_MS_MIN)
-    this.#keepalive = keepaliveOf(target, new WeakRef(this), this.#producer, idleMs)
+    this.#keepalive = keepaliveOf(target, new WeakRef(this), this.#producer, idleMs, setsStatus)
     const started = start(this.#keepalive, target, this.#options).catch(withOutcome(false))
     this.#started = this.#producer.pauseUntil(started)
   }
@@ -78,6 +80,9 @@ export class Writer<T> {
   /** Appends a last message, if there is one, and closes the stream. Rejects if any message was not stored. */
   async finish(last?: T): Promise<string> {
     if (last !== undefined) void this.append(last)
+    // The status must follow the last message, and a closed stream refuses the timer that sets it.
+    if (this.#options.setsStatus) await this.release()
+
     const next = await this.#producer.close()
     this.#keepalive?.abort()
     return next
@@ -85,9 +90,10 @@ export class Writer<T> {
 }
 
 /** The reference is weak, so the renewals end with a writer that the program has dropped. */
-function keepaliveOf(target: Target, writer: WeakRef<object>, producer: Producer, idleMs: number): Keepalive {
+function keepaliveOf(target: Target, writer: WeakRef<object>, producer: Producer, idleMs: number, setsStatus: boolean): Keepalive {
   return new Keepalive(target, {
     timer: { idleMs, data: target.encoder.isJson ? { type: "abandoned" } : undefined },
+    setsStatus,
     isOver: () => producer.hasFailed || writer.deref() === undefined,
     producer: () => producer.identity,
   })

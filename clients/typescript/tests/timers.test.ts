@@ -173,7 +173,8 @@ suite("a writer with abandonAfterMs", () => {
       clock.advance(330_000)
       await eventually(async () => (await idsOf(stream)).length === 1)
       assert.deepEqual((await attributes(stream)).attributes, after)
-      assert.deepEqual((await stream.timers()).timers[0]?.while ?? {}, after)
+      const [timer] = (await stream.timers()).timers
+      assert.equal("status" in timer!.while!, "status" in after)
       await writer.release()
     })
   }
@@ -196,6 +197,67 @@ suite("a writer with abandonAfterMs", () => {
     const warning = `ursula: cannot renew the timer of ${name}, so its run may be marked as abandoned: token_expired`
     assert.deepEqual(warn.mock.calls.flatMap((call) => call.arguments), [warning, warning])
   })
+
+  for (const before of [{}, RUNNING]) {
+    test(`cancels only its own timer in a stream with the attributes ${JSON.stringify(before)}`, async () => {
+      const stream = u.stream(freshName())
+      await stream.create({ attributes: before })
+      const first = stream.writer({ abandonAfterMs: HOUR_MS })
+      await first.flush()
+      const second = stream.writer({ abandonAfterMs: 2 * HOUR_MS })
+      await second.flush()
+
+      await first.release()
+      const { timers } = await stream.timers()
+      assert.deepEqual(timers.map(({ id, idleMs }) => [id, idleMs]), [["alive", 2 * HOUR_MS]])
+
+      await second.release()
+      assert.deepEqual(await idsOf(stream), [])
+      assert.deepEqual((await attributes(stream)).attributes, before)
+    })
+  }
+
+  test("needs no room for another timer at its end", async () => {
+    const stream = await created()
+    const writer = stream.writer({ abandonAfterMs: HOUR_MS })
+    await writer.flush()
+    for (let number = 0; number < 15; number++) await stream.setTimer(`${number}`, { afterMs: HOUR_MS, close: true })
+
+    await writer.release()
+
+    assert.equal((await idsOf(stream)).includes("alive"), false)
+  })
+
+  test("leaves the status to a later turn, which ends as done", async () => {
+    const chat = u.stream(freshName())
+    const state = async () => [(await attributes(chat)).attributes["status"], await idsOf(chat)]
+    const first = chat.writer({ abandonAfterMs: HOUR_MS, setsStatus: true })
+    await first.flush()
+    const second = chat.writer({ abandonAfterMs: HOUR_MS, setsStatus: true })
+    await second.flush()
+
+    await first.release()
+    assert.deepEqual(await state(), ["running", ["alive"]])
+
+    await second.finish("last")
+    assert.deepEqual(await state(), ["done", []])
+    assert.deepEqual(await dataOf(chat), ["last"])
+    assert.ok((await chat.info()).isClosed)
+    assert.throws(() => chat.writer({ setsStatus: true }), /needs `abandonAfterMs`/)
+  })
+
+  for (const [error, status] of [["abandoned", "done"], ["own", "failed"]]) {
+    test(`ends a turn that has failed with the error ${error} as ${status}`, async () => {
+      const chat = u.stream(freshName())
+      const writer = chat.writer({ abandonAfterMs: HOUR_MS, setsStatus: true })
+      await writer.flush()
+      await chat.setTimer("fail", { afterMs: 0, attributes: { status: "failed", error } })
+
+      await writer.release()
+
+      assert.equal((await attributes(chat)).attributes["status"], status)
+    })
+  }
 
   test("leaves the timer to a writer that has taken over", async () => {
     const stream = await created()

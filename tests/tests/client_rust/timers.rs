@@ -138,3 +138,60 @@ fn an_orderly_end_cancels_the_timer_but_not_that_of_a_successor() {
         assert_eq!(messages(&run, Position::Start).await, numbers(3));
     });
 }
+
+#[test]
+fn a_writer_without_a_name_cancels_only_its_own_timer() {
+    let server = server_with_timers();
+    block(async {
+        let run = client(&server.base_url).stream("run");
+        let first = run.writer_with(WriterOptions::default().abandon_after(HOUR));
+        first.flush().await.expect("a timer");
+        let second = run.writer_with(WriterOptions::default().abandon_after(HOUR));
+        second.flush().await.expect("a timer");
+
+        first.release().await.expect("it ends");
+        assert_eq!(ids(&run).await, ["alive"]);
+
+        second.release().await.expect("it ends");
+        assert!(ids(&run).await.is_empty());
+        assert_eq!(run.attributes().await.expect("attributes").data.text(), "{}");
+    });
+}
+
+#[test]
+fn an_orderly_end_needs_no_room_for_another_timer() {
+    let server = server_with_timers();
+    block(async {
+        let run = client(&server.base_url).stream("run");
+        let writer = watched(&run, HOUR);
+        writer.flush().await.expect("a timer");
+        for number in 0..15 {
+            run.set_timer(&number.to_string(), Timer::after(HOUR).data(&1)).await.expect("it is set");
+        }
+
+        writer.release().await.expect("it ends");
+
+        assert!(!ids(&run).await.contains(&"alive".to_owned()));
+    });
+}
+
+#[test]
+fn the_end_of_a_turn_leaves_the_status_to_a_later_one() {
+    let server = server_with_timers();
+    block(async {
+        let chat = client(&server.base_url).stream("chat");
+        let has = async |text| chat.attributes().await.expect("attributes").data.text().contains(text);
+        let first = chat.writer_with(WriterOptions::default().sets_status(HOUR));
+        first.flush().await.expect("a timer");
+        let second = chat.writer_with(WriterOptions::default().sets_status(HOUR));
+        second.flush().await.expect("a timer");
+
+        first.release().await.expect("it ends");
+        assert!(has(r#""status":"running""#).await);
+        assert_eq!(ids(&chat).await, ["alive"]);
+
+        second.finish_with(&0).await.expect("it ends");
+        assert!(has(r#""status":"done""#).await);
+        assert_eq!(messages(&chat, Position::Start).await, numbers(1));
+    });
+}

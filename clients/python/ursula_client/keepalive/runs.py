@@ -16,6 +16,7 @@ from typing import Any
 
 from .. import attributes, ending, timers
 from ..aio_stream import AsyncStream
+from ..encoding import Encoder
 from ..errors import UnavailableError, UrsulaError
 from ..outbox import LAST_ATTEMPT_SECONDS
 from ..portal import portal
@@ -166,7 +167,10 @@ class RunKeepalive(Keepalive):
         return True
 
     async def _delete(self) -> None:
-        request = timers.cancellation(ID)
+        """Replaces the timer by one that fires at once and changes nothing. Unlike a cancellation, that spares a later run."""
+        options = {"after": 0, "attributes": {"status": "running"}, "while_": {"status": "running", "run": self._run}}
+        request = timers.setting(ID, timers.definition(options, Encoder(None)))
+
         while True:
             try:
                 await self._send(request)

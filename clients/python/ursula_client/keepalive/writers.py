@@ -1,15 +1,21 @@
-"""The timer of a writer with `abandon_after`."""
+"""The timer of a writer with `abandon_after`.
+
+All writers of a stream share the id of the timer, so that of a dead predecessor is replaced and marks no successor. Its condition
+names its writer, so an orderly end leaves the timer of a successor. See `docs/adr/0071-timers.md`.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import json
 import secrets
 import weakref
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Future
 from dataclasses import replace
+from typing import Any
 
-from .. import producer, timers
+from .. import attributes, producer, timers
 from ..encoding import Encoder
 from ..errors import NotFoundError, UrsulaError
 from ..outbox import Outbox
@@ -20,6 +26,10 @@ from ..wire import Append
 from .renewal import ABANDONED, FINAL_CODES, ID, Keepalive
 
 IDLE_MS_MIN = 100
+# The id of the timer that breaks the condition of a writer's own timer.
+END_ID = "alive-end"
+NO_ROOM_CODES = ("too_many_timers", "attributes_too_large")
+RUNNING = {"status": "running"}
 
 Send = Callable[[timers.Request], Awaitable[None]]
 
@@ -34,6 +44,7 @@ class WriterKeepalive(Keepalive):
         target: Target,
         settings: Mapping[str, str],
         idle: timers.Duration,
+        sets_status: bool,
     ) -> None:
         idle_ms = timers.milliseconds("abandon_after", idle)
         if idle_ms < IDLE_MS_MIN:
@@ -41,10 +52,18 @@ class WriterKeepalive(Keepalive):
         options: timers.TimerOptions = {"idle": idle, "attributes": ABANDONED}
         if target.is_json:
             options["data"] = {"type": "abandoned"}
+
+        name = secrets.token_hex(8)
+        self.sets_status = sets_status
+        self._end_flag = f"ending-{name}"
+        """An attribute that exists only for a moment, at the orderly end."""
+        self._own: dict[str, str | None] = {"run": name} if sets_status else {self._end_flag: None}
+        """The part of each condition that names this writer."""
+
         target = replace(target, session=target.session.in_background(portal.start))
-        super().__init__(target, idle_ms / 1000, timers.definition(options, Encoder(None)))
-        self._while_running = timers.definition({**options, "while_": {"status": "running"}}, Encoder(None))
-        self._has_condition = False
+        super().__init__(target, idle_ms / 1000, definition({**options, "while_": self._own}))
+        self._while_running = definition({**options, "while_": {**RUNNING, **self._own}})
+        self._has_condition = sets_status
         self._key: str | None = None
         """Kept until a setting is complete, so that a delayed attempt has no effect."""
         self._writer = weakref.ref(writer)
@@ -95,10 +114,16 @@ class WriterKeepalive(Keepalive):
 
     async def _begin(self, settings: Mapping[str, str]) -> None:
         try:
-            await self._set_for_status(self._ask)
+            await self._set_first()
         except NotFoundError:
             await producer.create(self._target, Append(b"", settings), self._attempts("PUT"))
-            await self._set_for_status(self._ask)
+            await self._set_first()
+
+    async def _set_first(self) -> None:
+        if self.sets_status:
+            await self._ask(timers.setting(ID, patch_now({**RUNNING, **self._own, "error": None})))
+
+        await self._set_for_status(self._ask)
 
     async def _renew(self) -> None:
         await super()._renew()
@@ -120,14 +145,14 @@ class WriterKeepalive(Keepalive):
 
     async def _unmark(self, send: Send, status: str | None) -> bool:
         """Returns whether there was a mark. Unlike a patch, a timer is fenced and needs no read."""
-        options = {"after": 0, "attributes": {"status": status, "error": None}, "while_": ABANDONED}
-        return await self._set_if_met(send, "unmark", timers.definition(options, Encoder(None)))
+        unmark = patch_now({"status": status, "error": None}, {**ABANDONED, **self._own})
+        return await self._set_if_met(send, "unmark", unmark)
 
-    async def _set_if_met(self, send: Send, step: str, definition: bytes) -> bool:
+    async def _set_if_met(self, send: Send, step: str, body: bytes) -> bool:
         """Each step has its own key, because the server accepts a known key whatever the condition."""
         self._key = self._key or secrets.token_hex(16)
         try:
-            await send(timers.setting(ID, definition, f"{self._key}-{step}"))
+            await send(timers.setting(ID, body, f"{self._key}-{step}"))
         except UrsulaError as error:
             if error.code != "timer_condition_unmet":
                 raise
@@ -140,10 +165,45 @@ class WriterKeepalive(Keepalive):
     async def _cancel(self) -> None:
         await asyncio.shield(asyncio.wrap_future(self._running))
         await self.begun()
-        await self._ask(timers.cancellation(ID), FINAL_CODES)
 
-    async def _ask(self, request: timers.Request, expected: tuple[str, ...] = ()) -> None:
-        await timers.ask(self._target, request, self._producer_headers(), expected, self._attempts(request.method))
+        try:
+            await (self._end_run() if self.sets_status else self._cancel_own())
+        except UrsulaError as error:
+            if error.code not in FINAL_CODES:
+                raise
+
+    async def _end_run(self) -> None:
+        """Spares a later run and a final status of the program, but not the mark of a freeze."""
+        for step, before in (("done", RUNNING), ("done-after-mark", ABANDONED)):
+            done = patch_now({"status": "done", "error": None}, {**before, **self._own})
+            if await self._set_if_met(self._ask, step, done):
+                return
+
+    async def _cancel_own(self) -> None:
+        """The flag cancels the timer only if its condition names this writer."""
+        try:
+            await self._ask(timers.setting(END_ID, patch_now({self._end_flag: True})))
+        except UrsulaError as error:
+            if error.code not in NO_ROOM_CODES:
+                raise
+            # A successor sets its timer again with its next renewal.
+            await self._ask(timers.cancellation(ID))
+            return
+
+        # Neither a takeover nor a close refuses a patch.
+        await attributes.update(self._target, json.dumps({self._end_flag: None}), {})
+
+    async def _ask(self, request: timers.Request) -> None:
+        await timers.ask(self._target, request, self._producer_headers(), attempts=self._attempts(request.method))
 
     def _attempts(self, method: str) -> Attempts:
         return Attempts(self._target.session, method, is_of_run=True)
+
+
+def patch_now(patch: Mapping[str, Any], condition: Mapping[str, Any] | None = None) -> bytes:
+    """A timer that patches the attributes at once."""
+    return definition({"after": 0, "attributes": patch, "while_": condition})
+
+
+def definition(options: Mapping[str, Any]) -> bytes:
+    return timers.definition(options, Encoder(None))
