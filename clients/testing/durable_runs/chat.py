@@ -136,6 +136,9 @@ class User:
         return found["turn"]
 
     async def _approve(self, draft: str) -> None:
+        if self._chat.find(turn=draft, status="failed"):
+            return
+
         if await self._buttons.press("approve", self._chat.name, draft):
             await self._until("the approval", lambda: self._chat.find(type="approved", draft=draft))
         else:

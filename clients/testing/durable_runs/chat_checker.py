@@ -67,6 +67,9 @@ def check_all(chats: list[Chat], folder: Path, has_freezes: bool) -> Counter[str
             path = folder / "failed-chat.jsonl"
             path.write_text("\n".join(map(json.dumps, chat.events)))
             raise AssertionError(f"{chat.name}, whose events are in {path}: {error}") from error
+
+    unlucky = counts["turns that faults have failed"]
+    assert unlucky <= counts["turns"] // 100, f"{unlucky} healthy turns have used up their attempts"
     return counts
 
 
@@ -119,9 +122,14 @@ def check_ending(turn: Turn) -> None:
         assert turn.starts_before_stop is not None, f"{turn.input} has stopped by itself"
         return
 
+    # A crash or a lost lease is an attempt, so faults can use up those of any turn.
+    if turn.status == "failed":
+        assert turn.count("STEP_STARTED") > 1, f"{turn.input} has failed without a retry"
+        return
+
     expected = {"mail": "waiting", "broken": "failed", "endless": "stopped"}.get(turn.plan, "done")
     same(f"the end of {turn.input}", turn.status, expected)
-    assert turn.result or turn.status == "failed", f"{turn.input} has no result"
+    assert turn.result, f"{turn.input} has no result"
 
 
 def check_stop(turn: Turn, calls: list[Effect]) -> None:
@@ -159,6 +167,7 @@ def features_of(turn: Turn, calls: list[Effect], answers: list[Data]) -> dict[st
     return {
         "turns": 1,
         f"turns: {turn.status}": 1,
+        "turns that faults have failed": int(turn.status == "failed" and turn.plan != "broken"),
         "stopped during a step": int(is_stopped and bool(calls)),
         "stopped before a step": int(is_stopped and not calls),
         "mails after a further question": int(is_mail and answers[-1]["turn"] != turn.input["draft"]),
