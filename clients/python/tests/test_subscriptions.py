@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import threading
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from uuid import uuid4
 
-from ursula_client import DeadLetters, NotFoundError, Retry, UnsupportedError, UrsulaError
+from ursula_client import DeadLetters, NotFoundError, Retry, UnsupportedError, UrsulaError, WorkEvent
 
 from .support import ServerTest, refusal
 
@@ -113,7 +114,14 @@ class Settings(ServerTest):
         source.append("dies")
         source.append("waits")
 
-        self.jobs.work(lambda event: Retry(after=0 if event.data == "dies" else 3600, reason=event.data), until_idle=True)
+        stop = threading.Event()
+
+        def handle(event: WorkEvent) -> Retry:
+            if event.data == "waits":
+                stop.set()
+            return Retry(after=3600 if stop.is_set() else 0, reason=event.data)
+
+        self.jobs.work(handle, stop=stop)
 
         info = self.jobs.info()
         self.assertEqual((info.retry_reason, info.streams[0].reason), ("waits", "waits"))

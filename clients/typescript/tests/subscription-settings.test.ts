@@ -54,8 +54,13 @@ suite("settings of subscriptions", () => {
 
     await mail.update({ deadLetter: "failed", maxAttempts: 2 })
     await u.stream<string>("mail/1").appendMany(["dies", "waits"])
-    const retry = (reason: string) => new Retry({ afterMs: reason === "dies" ? 0 : HOUR_MS, reason })
-    await mail.work(({ data }) => retry(data), { untilIdle: true })
+
+    const stop = new AbortController()
+    const retry = (reason: string) => {
+      if (reason === "waits") stop.abort()
+      return new Retry({ afterMs: stop.signal.aborted ? HOUR_MS : 0, reason })
+    }
+    await mail.work(({ data }) => retry(data), { signal: stop.signal })
 
     const { retryReason, pending, deadLetters } = await mail.info()
     assert.deepEqual([retryReason, pending[0]?.reason], ["waits", "waits"])
