@@ -1,7 +1,9 @@
 //! Subscriptions of real servers: what workers see, also when processes are killed.
 
+mod dead_letters;
 mod faults;
 mod large;
+mod outage;
 mod progress;
 
 use std::thread;

@@ -143,7 +143,7 @@ impl Request {
             Request::Preview(_) => only!("fold", "offset", "at", "skip-refused"),
             Request::Control(parts) => match parts.action {
                 ControlAction::List(..) => only!("after", "limit"),
-                ControlAction::Describe(..) => only!("pending_only"),
+                ControlAction::Describe(..) => only!("pending_only", "stream"),
                 ControlAction::Jwks
                 | ControlAction::Create(_)
                 | ControlAction::Update(_)

@@ -20,6 +20,9 @@ pub(crate) const STREAM_WEBHOOKS_MAX: usize = 64;
 pub(crate) const REPLAYS_MAX: usize = 1024;
 /// Deleted streams that leave the state in one decision.
 pub(crate) const AT_ONCE_MAX: usize = 8192;
+/// A stream that gets more work during its lease keeps its place for so many further leases. So the steps of a run
+/// follow each other, and a busy stream still gives way.
+pub(crate) const CONTINUATIONS_MAX: u8 = 4;
 /// The average length of names up to which a set of streams is limited by their number, and not by their bytes.
 pub(crate) const AVERAGE_NAME_BYTES: usize = NAME_BYTES_MAX / LINKS_MAX;
 

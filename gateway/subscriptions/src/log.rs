@@ -94,6 +94,7 @@ impl Log {
             self.at.0 += bytes;
         }
 
+        self.at = Offset(from.0 + stored.len() as u64);
         Ok(())
     }
 

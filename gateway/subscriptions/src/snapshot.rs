@@ -10,6 +10,7 @@ use ursula_common::Selection;
 
 use crate::by_name::ByName;
 use crate::cursors::CursorMap;
+use crate::limits::AVERAGE_NAME_BYTES;
 use crate::stalls::{Stalled, Stalls};
 use crate::state::State;
 
@@ -59,13 +60,22 @@ impl Erased {
 }
 
 impl State {
-    /// About the size of the whole state in the log, and of its memory. It is rather too large: JSON can double a text.
+    /// About the size of the whole state in the log. It is rather too large, because JSON can double a text.
     pub fn stored_bytes(&self) -> usize {
-        let (cursors, stalls, leases) = (self.cursors.tally(), self.stalls.streams.tally(), self.leases.tally());
-        let links: usize = self.explicit.iter().chain(&self.config.streams).map(|name| name.len()).sum();
+        let links = self.explicit.iter().chain(&self.config.streams);
+        self.bytes_with(links.map(|name| name.len()).sum())
+    }
 
-        let names = cursors.name_bytes + stalls.name_bytes + 2 * leases.name_bytes + links;
+    /// The same without a walk over the links by name, whose names may be longer than this assumes.
+    pub fn rough_bytes(&self) -> usize {
+        self.bytes_with((self.explicit.len() + self.config.streams.len()) * AVERAGE_NAME_BYTES)
+    }
+
+    fn bytes_with(&self, link_bytes: usize) -> usize {
+        let (cursors, stalls, leases) = (self.cursors.tally(), self.stalls.streams.tally(), self.leases.tally());
+        let names = cursors.name_bytes + stalls.name_bytes + 2 * leases.name_bytes + link_bytes;
         let numbers = CURSOR_BYTES * cursors.streams + STALLED_BYTES * stalls.streams + LEASE_BYTES * leases.streams;
+
         numbers + 2 * (names + self.stalls.text_bytes())
     }
 

@@ -5,7 +5,8 @@
 //! those whose retries are next. Until a subscription omits them, it also has the idle open streams.
 
 mod bounds;
-mod entries;
+mod classify;
+mod entry;
 mod queue;
 mod upkeep;
 
@@ -19,9 +20,7 @@ use crate::limits::{Sizes, Tally};
 use crate::state::State;
 use crate::sweep::Window;
 use crate::tail::{Position, Tail};
-#[cfg(test)]
-pub(crate) use entries::CONTINUATIONS_MAX;
-use entries::{CLASSES, Entry};
+use entry::{CLASSES, Entry};
 use queue::{Queue, Turn};
 
 /// An estimate of the memory of a stream in all indexes, without its name.

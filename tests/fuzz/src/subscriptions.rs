@@ -1,9 +1,9 @@
 //! Bodies of subscriptions, their logs, and patterns.
 
-use ursula_common::StreamName;
 use ursula_common::selection::Part;
+use ursula_common::{Offset, StreamName};
 use ursula_subscriptions::{
-    AckBody, AddBody, ClaimBody, Config, Patch, Pattern, ReleaseBody, RenewBody, ReplayBody, decode,
+    AckBody, AddBody, ClaimBody, Config, Log, Patch, Pattern, ReleaseBody, RenewBody, ReplayBody,
 };
 
 use crate::{Target, split_line};
@@ -27,7 +27,7 @@ pub(crate) const BODIES: Target = Target {
 };
 
 fn parse(input: &[u8]) -> bool {
-    drop(decode(input));
+    let _ = Log::default().read(Offset::ZERO, input);
     let (config, added) = (Config::parse(input), AddBody::parse(input));
     let of_config = config.iter().flat_map(|config| config.own_streams().chain(&config.streams));
     for name in of_config.chain(added.iter().flat_map(|added| &added.0)) {

@@ -197,6 +197,34 @@ fn an_erasure_finds_the_name_in_the_log_of_a_subscription() {
 
 #[test]
 #[ignore = "slow"]
+fn an_erasure_finds_the_text_in_a_dead_letter() {
+    let world = World::start("");
+    let json = [("Content-Type", "application/json")];
+    let dead_letter = json!({ "stream": "dead", "max_attempts": 1 });
+    let subscription =
+        json!({ "type": "pull-wake", "pattern": "chats/*", "wake_stream": "wakes", "dead_letter": dead_letter });
+    world.send("PUT", "__ds/subscriptions/mail", &json, subscription.to_string().as_bytes());
+    world.send("PUT", "wakes", &json, b"");
+
+    // The letter shares its pack with a large stream, so no round finds that pack due.
+    let letter =
+        json!({ "subscription_id": "mail", "stream": "chats/ada", "offset": "", "next": "", "data": "SECRET" });
+    let large = String::from_iter(noise(7, 1_000_000).iter().map(|byte| char::from(b'a' + byte % 26)));
+    world.create_together(
+        [("dead", letter), ("large", large.into())]
+            .map(|(name, data)| json!({ "stream": name, "data": data, "create": {} })),
+    );
+    world.separate(1);
+    world.erase("nobody");
+    assert!(!world.objects_with("SECRET").is_empty());
+
+    world.erase("chats/ada");
+
+    assert_eq!(world.objects_with("SECRET"), BTreeSet::new());
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_erasure_finds_a_restored_stream() {
     let old = World::start("");
     old.send("PUT", "chats/ada", &[BINARY], b"SECRET");

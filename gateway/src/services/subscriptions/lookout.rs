@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 use ursula_common::verb::Sieve;
-use ursula_common::{Error, Selection};
-use ursula_subscriptions::{Tail, Tails};
+use ursula_common::{Error, GroupId, Selection};
+use ursula_subscriptions::{Tail, Tails, Window};
 
 use super::lister::Lister;
 use crate::cluster::ChangeSearch;
@@ -20,7 +20,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Lookout {
-    /// One for each group that this round has not finished, the next one first.
+    /// Those that this round has not finished, the next one first.
     searches: VecDeque<ChangeSearch>,
     next_look: Option<Instant>,
 }
@@ -47,12 +47,12 @@ impl Lookout {
 
     async fn read_page(&mut self, lister: &Lister<'_>, tails: &mut Tails) -> Result<(), Error> {
         if self.searches.is_empty() {
-            let (_, since) = lister.state.search_times_from("");
-            let groups = lister.cluster.data_group_ids().await?;
-            self.searches.extend(groups.into_iter().map(|group| ChangeSearch::new(group, since, Sieve::All)));
+            self.begin_round(lister, tails.window()).await?;
         }
 
-        let Some(mut search) = self.searches.pop_front() else { return Ok(()) };
+        let Some(search) = self.searches.pop_front() else { return Ok(()) };
+        let mut search = skip_folder_with_turns(search, tails);
+
         let pattern = Selection::new(lister.bucket.clone(), Vec::from_iter(lister.linked.pattern_part()));
         let page = search.next_page(lister.cluster, &pattern).await?.unwrap_or_default();
 
@@ -62,15 +62,31 @@ impl Lookout {
             }
         }
 
-        let Some(next) = search.next_name() else { return Ok(()) };
-        let folder = tails.folder_of(next);
-        if let Some(name) = folder.strip_suffix('/').filter(|_| tails.has_turns(folder)) {
-            // The first name after all of this folder.
-            let after_folder = format!("{name}0");
-            search = search.starting_at(&after_folder);
+        if search.next_name().is_some() {
+            self.searches.push_back(search);
         }
-
-        self.searches.push_back(search);
         Ok(())
     }
+
+    /// Plans the searches after the window, and those before it.
+    async fn begin_round(&mut self, lister: &Lister<'_>, window: &Window) -> Result<(), Error> {
+        let (_, since) = lister.state.search_times_from("");
+        let groups = lister.cluster.data_group_ids().await?;
+        let before = if window.from.is_empty() { None } else { Some("") };
+
+        for first in window.until.as_deref().into_iter().chain(before) {
+            let search = |group: &GroupId| ChangeSearch::new(*group, since, Sieve::All).starting_at(first);
+            self.searches.extend(groups.iter().map(search));
+        }
+        Ok(())
+    }
+}
+
+fn skip_folder_with_turns(search: ChangeSearch, tails: &Tails) -> ChangeSearch {
+    let folder = tails.folder_of(search.next_name().unwrap_or_default());
+    let Some(name) = folder.strip_suffix('/').filter(|_| tails.has_turns(folder)) else { return search };
+
+    // `0` is the character after `/`.
+    let after_folder = format!("{name}0");
+    search.starting_at(&after_folder)
 }

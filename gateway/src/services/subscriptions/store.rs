@@ -198,7 +198,7 @@ impl Store {
         }
 
         // Text in a log takes about half as much as what it describes.
-        let bytes = ENTRY_BYTES + 2 * known.state.stored_bytes() as u64;
+        let bytes = ENTRY_BYTES + 2 * known.state.rough_bytes() as u64;
         self.states.insert(key.clone(), (known.clone(), bytes));
         self.lease_ages(key, &known.state);
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Tails;
-use super::entries::Class;
+use super::entry::Class;
 use super::queue::{LineId, LineKind};
 use crate::limits::{AT_ONCE_MAX, SHORT_LIST_MAX};
 use crate::retry_order::Lane;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ursula_common::Millis;
 
-use super::entries::Class;
+use super::entry::Class;
 use super::{Stream, Tails};
 use crate::limits::{AT_ONCE_MAX, Sizes};
 use crate::state::State;

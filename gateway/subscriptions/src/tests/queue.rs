@@ -1,7 +1,7 @@
 //! The order in which streams are handed out, and what stays in memory for that.
 
 use super::*;
-use crate::tails::CONTINUATIONS_MAX;
+use crate::limits::CONTINUATIONS_MAX;
 
 fn world(pattern: &str, sizes: Sizes) -> World {
     let mut world = World::new(pull(&format!(r#""pattern":"{pattern}","leases":"stream""#)), &[]);

@@ -40,15 +40,14 @@ impl<'a> Transition<'a> {
     fn sweep(&mut self, complete_before: Millis) {
         let latest =
             self.state.sweep.as_ref().map_or(Millis(0), |sweep| sweep.latest()).max(Millis(self.state.horizon));
-        // An earlier horizon would deliver messages again.
-        if complete_before < latest {
-            return;
-        }
-
         let window = self.tails.window().clone();
         let unpinned: Vec<Stream<'_>> = self.without_cursor().filter(|(name, _)| window.contains(name)).collect();
         let Some(horizon) = self.next_horizon(&unpinned, complete_before) else { return };
-        let horizon = horizon.max(latest);
+
+        // An earlier horizon would deliver messages again.
+        if horizon < latest {
+            return;
+        }
 
         let mut after = self.state.clone();
         Arc::make_mut(after.sweep.get_or_insert_default()).advance(&window, horizon);
@@ -174,9 +173,12 @@ impl<'a> Transition<'a> {
         });
         state.index_stalls();
 
-        // Earlier records of this decision may have the names.
-        self.events.clear();
         self.emit_state(removed);
+
+        // Earlier records of this decision may have the names, and no trim could separate them from a whole state.
+        if let Some(whole) = self.events.pop_if(|event| event.state().is_some()) {
+            self.events = vec![whole];
+        }
     }
 
     /// Moves cursors back to the ends of streams that lost bytes in a restore: new bytes could be missed otherwise.

@@ -36,17 +36,13 @@ impl Store {
         key: &SubscriptionKey,
         known: &Arc<Known>,
     ) -> Result<(), RequestError> {
-        if known.log.bytes_after_base() < LOG_BYTES_MIN {
+        let state_bytes = known.log.base().bytes.min(known.state.rough_bytes() as u64);
+        let bytes_max = (state_bytes * LOG_STATES_MAX).min(state_bytes + LOG_SURPLUS_BYTES_MAX);
+        if known.log.bytes_after_base() < bytes_max.max(LOG_BYTES_MIN) {
             return Ok(());
         }
 
-        let stored_bytes = known.state.stored_bytes();
-        let state_bytes = known.log.base().bytes.min(stored_bytes as u64);
-        if known.log.bytes_after_base() < (state_bytes * LOG_STATES_MAX).min(state_bytes + LOG_SURPLUS_BYTES_MAX) {
-            return Ok(());
-        }
-
-        if stored_bytes <= INLINE_BYTES_MAX.min(self.sizes().record_bytes) {
+        if known.state.stored_bytes() <= INLINE_BYTES_MAX.min(self.sizes().record_bytes) {
             // After a lost race, the next check tries again.
             let Some(written) = self.write_whole(key).await? else { return Ok(()) };
             return self.trim(key, &written).await;

@@ -1,0 +1,144 @@
+//! What descriptions say about dead letters, and what an erasure does with them.
+
+use serde_json::{Value, json};
+use ursula_tests::{Server, eventually};
+
+use super::outage::name_of;
+use super::{JSON, ROOT, Subscription, put};
+
+fn subscribe(server: &Server, id: &str) -> Subscription {
+    put(server, "dead", "");
+    let dead_letter = json!({ "stream": "dead", "max_attempts": 1 });
+
+    Subscription::create(
+        server,
+        id,
+        json!({ "pattern": format!("{id}/*"), "leases": "stream", "dead_letter": dead_letter }),
+    )
+}
+
+fn letters(server: &Server) -> Vec<Value> {
+    let earliest = server.request("HEAD", &format!("{ROOT}/dead"), &[], "");
+    let from = earliest.header("stream-earliest-offset").unwrap_or("-1");
+
+    serde_json::from_slice(&server.request("GET", &format!("{ROOT}/dead?offset={from}"), &[], "").body).expect("JSON")
+}
+
+fn erase(server: &Server, query: &str) -> u16 {
+    server.request("POST", &format!("{ROOT}/__ds/erasures?{query}"), &[], "").status
+}
+
+impl Subscription {
+    /// Lets the message of a new stream become a dead letter.
+    fn fail(&mut self, server: &Server, name: &str) {
+        let before = self.shown()["dead_letters"]["count"].as_u64().expect("a count");
+        put(server, name, &json!({ "text": format!("text of {name}") }).to_string());
+
+        let claims = self.claim_streams(1);
+        self.end_leases(&claims, Some(0));
+        eventually("the dead letter", || {
+            let shown = self.shown();
+            (shown["dead_letters"]["count"] == before + 1 && shown["retrying_streams"].is_null()).then_some(())
+        });
+    }
+
+    /// Replays and handles the dead letters. Returns their streams.
+    fn replay(&mut self) -> Vec<String> {
+        let answer = self.ask("POST", "/replay", &json!({}));
+        assert_eq!(answer.status, 200, "{}", answer.text());
+
+        let claims = self.claim_streams(9);
+        self.end_leases(&claims, None);
+
+        let mut names = Vec::from_iter(claims.iter().map(name_of));
+        names.sort();
+        names
+    }
+}
+
+#[test]
+fn a_description_counts_the_letters_of_its_subscription_until_they_are_replayed() {
+    let server = Server::dev();
+    let (mut mail, mut other) = (subscribe(&server, "mail"), subscribe(&server, "other"));
+    assert_eq!(mail.shown()["dead_letters"], json!({ "count": 0 }));
+
+    mail.fail(&server, "mail/a");
+    other.fail(&server, "other/a");
+    mail.fail(&server, "mail/b");
+    assert_eq!(letters(&server)[0]["reason"], "no <database>");
+    assert_eq!(
+        mail.shown()["dead_letters"],
+        json!({ "count": 2, "last": { "stream": "mail/b", "reason": "no <database>" } })
+    );
+
+    assert_eq!(mail.replay(), ["mail/a", "mail/b"]);
+    assert_eq!(mail.shown()["dead_letters"], json!({ "count": 0 }));
+    assert_eq!(other.shown()["dead_letters"]["count"], 1);
+}
+
+#[test]
+fn erasures_remove_their_letters_and_each_other_letter_is_replayed_once() {
+    let server = Server::dev();
+    let (mut mail, mut other) = (subscribe(&server, "mail"), subscribe(&server, "other"));
+    mail.fail(&server, "mail/replayed");
+    assert_eq!(mail.replay(), ["mail/replayed"]);
+
+    for name in ["mail/ada", "mail/bob", "mail/eve", "mail/waits"] {
+        mail.fail(&server, name);
+    }
+    other.fail(&server, "other/waits");
+    assert_eq!(server.request("POST", &format!("{ROOT}/dead"), &[JSON], r#""a note""#).status, 204);
+
+    // By name, by attributes, and by a prefix whose stream was deleted before.
+    assert!(
+        server.request("PATCH", &format!("{ROOT}/__ds/attributes/mail/bob"), &[], r#"{"user":"bob"}"#).status < 300
+    );
+    assert_eq!(server.request("DELETE", &format!("{ROOT}/mail/eve"), &[], "").status, 204);
+    for query in ["stream=mail/ada", "matching=true&where=/user=bob", "prefix=mail/e"] {
+        assert!(erase(&server, query) < 300, "{query}");
+    }
+
+    let left = letters(&server);
+    let texts = Vec::from_iter(left.iter().map(|letter| letter.get("data").map_or(letter, |data| &data["text"])));
+    assert_eq!(texts, ["text of mail/replayed", "text of mail/waits", "text of other/waits", "a note"]);
+
+    assert_eq!(mail.shown()["dead_letters"]["count"], 1);
+    assert_eq!(mail.replay(), ["mail/waits"]);
+    assert_eq!(other.replay(), ["other/waits"]);
+    assert_eq!(mail.replay(), [] as [&str; 0]);
+}
+
+#[test]
+fn the_copies_of_an_interrupted_erasure_do_not_count() {
+    let server = Server::dev();
+    let mut mail = subscribe(&server, "mail");
+    let first = put(&server, "dead", "");
+    mail.fail(&server, "mail/waits");
+    mail.fail(&server, "mail/ada");
+
+    let mut copy = letters(&server).remove(0);
+    copy["copy_of"] = first.into();
+    assert_eq!(server.request("POST", &format!("{ROOT}/dead"), &[JSON], copy.to_string()).status, 204);
+    assert_eq!(mail.shown()["dead_letters"]["count"], 2);
+
+    assert!(erase(&server, "stream=mail/ada") < 300);
+    assert_eq!(letters(&server).len(), 1);
+    assert_eq!(mail.replay(), ["mail/waits"]);
+}
+
+#[test]
+fn an_erasure_that_cannot_copy_the_letters_fails_and_holds_up_replays() {
+    let server = Server::dev();
+    let mut mail = subscribe(&server, "mail");
+    mail.fail(&server, "mail/waits");
+    mail.fail(&server, "mail/ada");
+    assert_eq!(server.request("POST", &format!("{ROOT}/dead"), &[("Stream-Closed", "true")], "").status, 204);
+
+    assert!(erase(&server, "stream=mail/ada") >= 400);
+    assert!(mail.ask("POST", "/replay", &json!({})).text().contains("ERASURE_UNFINISHED"));
+
+    assert_eq!(server.request("DELETE", &format!("{ROOT}/dead"), &[], "").status, 204);
+    assert!(erase(&server, "stream=mail/ada") < 300);
+    put(&server, "dead", "");
+    assert_eq!(mail.replay(), [] as [&str; 0]);
+}
