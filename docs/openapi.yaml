@@ -1399,6 +1399,10 @@ paths:
           in: query
           description: Lists only the streams with work.
           schema: { type: boolean, default: false }
+        - name: stream
+          in: query
+          description: Lists only this stream.
+          schema: { type: string }
       responses: &subscription-description
         "200": *subscription
         "404": { $ref: "#/components/responses/NotFound" }
@@ -2346,6 +2350,7 @@ components:
               holder: { type: string, description: The worker that has the lease of this stream. }
               attempts: { type: integer, description: How often its next message has failed. }
               retry_at: { type: integer, description: "When its pause ends, in milliseconds since 1970." }
+              reason: { type: string, description: Why its last attempt has failed. }
         webhook:
           type: object
           required: [url]
@@ -2369,6 +2374,15 @@ components:
         has_backlog: { type: boolean, description: More streams may have work than are listed. }
         omits_idle: { type: boolean, description: The list leaves out open streams without work. }
         retrying_streams: { type: integer, description: Streams whose next message has failed. }
+        retry_reason: { type: string, description: Why the stream with the most attempts has failed. }
+        dead_letters:
+          description: Those that were not replayed. Only in the response to `GET`, and absent if their stream cannot be read.
+          type: object
+          required: [count]
+          properties:
+            count: { type: integer }
+            is_partial: { type: boolean, description: There may be more. The next request counts on. }
+            last: { type: object, required: [stream], properties: { stream: { type: string }, reason: { type: string } } }
         replaying: { type: integer, description: Dead letters that wait to be handled again. }
         description: { type: string }
     SubscriptionList:
@@ -2417,6 +2431,7 @@ components:
             properties:
               stream: { type: string }
               retry_after_ms: { type: integer, minimum: 0, maximum: 86400000 }
+              reason: { type: string, description: Why it has failed. It is cut to 256 bytes. }
     Acknowledgement:
       type: object
       required: [wake_id, generation]
