@@ -5,17 +5,23 @@ import json
 import random
 import statistics
 import tempfile
+import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from server import JSON, WAIT_SECONDS, Client, Server, serve, server_seconds, wait_for
+from calls import counting_relay
+from server import ANY_PORT, JSON, WAIT_SECONDS, Client, Server, process, serve, server_seconds, ursula, wait_for
 
 SUBSCRIPTION = "/default/__ds/subscriptions/runs"
 LINES_MAX = 1000
 CLAIMS_MAX = 256
-HELD = (100, 2500, 8000)
+PARTS = ["backlog", "calls", "job", "leases", "pauses"]
+HELD = 8000
+PAUSED = 200_000
 JOBS = 300
+HOUR_MS = 3_600_000
 
 
 class Chats:
@@ -72,6 +78,17 @@ class Chats:
         lease = {name: claim[name] for name in ("token", "wake_id", "generation")}
         return {**lease, "acks": [{"stream": link["path"], "offset": tail}], "done": True}
 
+    def fail_all(self) -> None:
+        """Lets each pending message fail, with a pause of an hour."""
+        while self.pending:
+            leases = []
+            for claim in self.claim() or []:
+                lease = self.handle(claim, reads=False)
+                failure = {"stream": lease["acks"][0]["stream"], "retry_after_ms": HOUR_MS}
+                leases.append({**lease, "acks": [], "failed": [failure]})
+
+            self.client.send("POST", f"{SUBSCRIPTION}/renew", json.dumps({"leases": leases}))
+
     def drain(self) -> None:
         progress = time.monotonic()
         while self.pending:
@@ -108,35 +125,89 @@ def measure_backlog(streams: int) -> float:
     return streams / seconds
 
 
-def measure_job(held: int) -> float:
-    """The CPU time of a single job in milliseconds, while other streams have leases."""
+def measure_job(held: int = 0, paused: int = 0) -> float:
+    """The CPU time of a single job in milliseconds, while other streams have leases or pauses."""
     with tempfile.TemporaryDirectory() as folder, serve(Path(folder, "node")) as server:
         chats = Chats(server)
         chats.subscribe()
-        chats.append(range(held))
+        chats.append(range(paused))
+        chats.fail_all()
+
+        chats.append(range(paused, paused + held))
         while chats.pending:
             for claim in chats.claim() or []:
                 chats.handle(claim, reads=False)
+
+        wait_for("idle servers", are_servers_idle)
         before = server_seconds()
-        for number in range(held, held + JOBS):
+        for number in range(paused + held, paused + held + JOBS):
             chats.append([number])
             chats.drain()
+
         return (server_seconds() - before) * 1000 / JOBS
+
+
+def are_servers_idle() -> bool:
+    before = server_seconds()
+    time.sleep(1)
+    return server_seconds() - before < 0.1
+
+
+def count_calls() -> float:
+    """The gRPC calls of a job that wakes an idle worker. Appends and tails share calls that stay open."""
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        process(ANY_PORT, "storage-node", "--node-id", "1", "--data-dir", folder) as (node, operations),
+        counting_relay(node) as relay,
+    ):
+        ursula("cluster", "init", "--node", f"1={relay.address}")
+        with process(ANY_PORT, "gateway", "--node", relay.address) as (gateway, _):
+            wait_for("the gateway", lambda: Client(gateway).attempt("GET", "/ready").status == 200)
+            chats = Chats(Server(gateway, node, operations))
+            chats.subscribe()
+
+            def wake_worker(number: int) -> None:
+                waiting = threading.Thread(target=Client(gateway).send, args=("POST", f"{SUBSCRIPTION}/wait", "{}"))
+                waiting.start()
+                time.sleep(0.02)
+
+                chats.append([number])
+                waiting.join()
+                chats.drain()
+
+            wake_worker(0)
+            before = relay.calls
+            for number in range(1, JOBS + 1):
+                wake_worker(number)
+
+            return (relay.calls - before) / JOBS
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("parts", nargs="*", default=PARTS, help=f"some of {', '.join(PARTS)}")
     parser.add_argument("--backlog", type=int, default=20_000, help="streams with a job each")
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     if min(options.backlog, options.rounds) < 1:
         parser.error("--backlog and --rounds must be at least 1")
-    rates = [measure_backlog(options.backlog) for _ in range(options.rounds)]
-    print(f"a backlog of {options.backlog:,} streams: {statistics.median(rates):.0f} jobs a second", flush=True)
-    rounds = [{held: measure_job(held) for held in HELD} for _ in range(options.rounds)]
-    for held in HELD:
-        cost = statistics.median(costs[held] for costs in rounds)
-        print(f"a job beside {held:,} leases: {cost:.2f} ms of CPU")
+    if not set(options.parts) <= set(PARTS):
+        parser.error(f"the parts are {', '.join(PARTS)}")
+
+    def median(measure: Callable[[], float]) -> float:
+        return statistics.median(measure() for _ in range(options.rounds))
+
+    if "backlog" in options.parts:
+        rate = median(lambda: measure_backlog(options.backlog))
+        print(f"a backlog of {options.backlog:,} streams: {rate:.0f} jobs a second", flush=True)
+    if "calls" in options.parts:
+        print(f"a job that wakes a worker: {median(count_calls):.1f} calls", flush=True)
+    if "job" in options.parts:
+        print(f"a job: {median(measure_job):.2f} ms of CPU", flush=True)
+    if "leases" in options.parts:
+        print(f"a job beside {HELD:,} leases: {median(lambda: measure_job(held=HELD)):.2f} ms of CPU", flush=True)
+    if "pauses" in options.parts:
+        print(f"a job beside {PAUSED:,} pauses: {median(lambda: measure_job(paused=PAUSED)):.2f} ms of CPU", flush=True)
 
 
 if __name__ == "__main__":
