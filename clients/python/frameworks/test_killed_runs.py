@@ -117,21 +117,38 @@ class KilledRuns(FrameworkTest):
         gc.collect()
         self.assert_has_ended("running")
 
-    def test_a_turn_that_ends_without_a_status_is_not_marked(self) -> None:
+    def test_a_turn_that_ends_without_a_result_is_not_marked(self) -> None:
         store = UrsulaSessionStore(self.client, prefix=self.prefix)
         answer = {"type": "assistant", "message": {"content": [{"type": "text", "text": "Fine."}]}}
         hook = {"type": "attachment", "attachment": {"type": "hook_stopped_continuation"}}
-        for last in list[Any]([answer, hook, {"type": "cost-state"}, None]):
+        for last, status in list[Any]([(answer, "running"), (hook, "stopped"), ({"type": "cost-state"}, "stopped")]):
             asyncio.run(store.append(KEY, [PROMPT, CALL]))
             self.await_timer()
-            asyncio.run(store.append(KEY, [last]) if last else store.flush())
-            self.assert_has_ended("running")
+            asyncio.run(store.append(KEY, [last]))
+            self.assert_has_ended(status)
 
-    def test_the_end_of_the_program_cancels_the_timer(self) -> None:
+    def test_an_aborted_turn_stops_after_a_flush_unless_it_goes_on(self) -> None:
+        store = UrsulaSessionStore(self.client, prefix=self.prefix)
+        asyncio.run(store.append(KEY, [PROMPT, CALL]))
+        self.await_timer()
+
+        with mock.patch.object(keepalive, "IDLE_SECONDS", 0.1):
+            asyncio.run(store.flush())
+        eventually(lambda: self.status() == ("stopped", None))
+
+        rename: Any = {"type": "custom-title", "customTitle": "Mine"}
+        asyncio.run(store.append(KEY, [rename]))
+        self.assert_has_ended("stopped")
+
+        asyncio.run(store.append(KEY, [CALL]))
+        self.await_timer()
+        self.assertEqual(self.status(), ("running", None))
+
+    def test_the_end_of_the_program_stops_a_turn(self) -> None:
         process = self.python(LEAVING, self.server.url, self.prefix)
         self.await_timer()
         self.assertEqual(self.output_of(process, "\n"), ("", ""))
-        self.assert_has_ended("running")
+        self.assertEqual([timer.attributes for timer in self.recorded().timers().timers], [{"status": "stopped"}])
 
     def test_the_end_of_a_turn_leaves_the_timer_of_a_later_one(self) -> None:
         store = UrsulaSessionStore(self.client, prefix=self.prefix)

@@ -121,7 +121,7 @@ test("is marked as failed after a kill in the middle of a step, and resumes", as
   assert.equal((await attributes(stream)).attributes.error, undefined)
 })
 
-test("an aborted agent leaves no timer when its process ends", async (t) => {
+test("the turn of an aborted agent stops when its process has ended", async (t) => {
   const project = new Project(t)
   const agent = project.agent("new", ["say:one", "say:hang"])
   const stream = project.transcript(await sessionOf(agent))
@@ -129,8 +129,11 @@ test("an aborted agent leaves no timer when its process ends", async (t) => {
   await eventually(async () => (await stream.timers()).timers.length > 0)
   agent.child.kill("SIGUSR2")
   await agent.output()
-  assert.deepEqual((await stream.timers()).timers, [])
-  assert.notEqual((await attributes(stream)).attributes.status, "failed")
+
+  // The SDK's program may have written the end of the turn. Otherwise a timer sets the status.
+  const [timer] = (await stream.timers()).timers
+  const { status } = (timer?.attributes ?? (await attributes(stream)).attributes) as { status?: string }
+  assert.equal(status, "stopped")
 })
 
 test("continues after /clear, and forgets a deleted session", async (t) => {

@@ -35,6 +35,11 @@ async function statusOf(stream: Stream): Promise<string> {
   return error === undefined ? `${status}` : `${status}: ${error}`
 }
 
+async function willStop(stream: Stream): Promise<boolean> {
+  const [timer] = (await stream.timers()).timers
+  return JSON.stringify(timer?.attributes) === '{"status":"stopped"}'
+}
+
 const becomes = (stream: Stream, status: string) => eventually(async () => (await statusOf(stream)) === status, status)
 
 interface Module {
@@ -239,7 +244,7 @@ test("a program keeps its own attribute `run`, which is then the condition", asy
   await Promise.all([chats.flush(), store.flush()])
 })
 
-test("Claude: a store that is dropped without a flush cancels its timer", async () => {
+test("Claude: a store that is dropped without a flush lets its turn stop", async () => {
   setFlagsFromString("--expose-gc")
   const collect: () => void = runInNewContext("gc")
   const id = freshId()
@@ -250,9 +255,29 @@ test("Claude: a store that is dropped without a flush cancels its timer", async 
   stores.pop()
   await eventually(async () => {
     collect()
-    return !(await hasTimer(stream))
+    return willStop(stream)
   })
+})
+
+test("Claude: an aborted turn stops after a flush, unless it goes on", async () => {
+  const key = keyOf(freshId())
+  const store = new UrsulaSessionStore(u)
+  const stream = u.stream(store.streamName(key))
+  await store.append(key, [prompt()])
+  await eventually(() => hasTimer(stream))
+
+  await store.flush()
+  assert.ok(await willStop(stream))
+
+  // As if the timer had fired.
+  await updateAttributes(stream, { status: "stopped" })
+  await store.append(key, [{ type: "custom-title", customTitle: "Mine" }])
+  assert.equal(await statusOf(stream), "stopped")
+
+  await store.append(key, [reply("tool_use", null)])
+  await eventually(() => hasTimer(stream))
   assert.equal(await statusOf(stream), "running")
+  await store.flush()
 })
 
 test("Claude: the end of a turn leaves the timer of a later one", async () => {
@@ -272,13 +297,12 @@ test("Claude: the end of a turn leaves the timer of a later one", async () => {
   assert.deepEqual((await stream.timers()).timers.map((timer) => timer.attributes), [mark])
 })
 
-const ORDERLY_ENDS = {
-  "an answer without a stop reason": reply("text", null),
-  "the exit of the SDK's program": { type: "cost-state" },
-  "a stop by a hook": { type: "attachment", attachment: { type: "hook_stopped_continuation" } },
-  flush: undefined,
-}
-for (const [name, entry] of Object.entries(ORDERLY_ENDS)) {
+const ORDERLY_ENDS = [
+  ["an answer without a stop reason", reply("text", null), "running"],
+  ["the exit of the SDK's program", { type: "cost-state" }, "stopped"],
+  ["a stop by a hook", { type: "attachment", attachment: { type: "hook_stopped_continuation" } }, "stopped"],
+] as const
+for (const [name, entry, status] of ORDERLY_ENDS) {
   test(`Claude: ${name} cancels the timer, and only a message sets it again`, async () => {
     const key = keyOf(freshId())
     const wire = new Wire(server)
@@ -286,10 +310,11 @@ for (const [name, entry] of Object.entries(ORDERLY_ENDS)) {
     const stream = u.stream(store.streamName(key))
     await store.append(key, [prompt()])
     await eventually(() => hasTimer(stream))
-    await (entry ? store.append(key, [entry]) : store.flush())
+    await store.append(key, [entry])
     await store.append(key, [{ type: "last-prompt" }])
     await eventually(async () => !(await hasTimer(stream)))
-    assert.deepEqual(wire.timerRequests, ["PUT", "PUT"])
+    assert.equal(await statusOf(stream), status)
+    assert.deepEqual(wire.timerRequests, status === "running" ? ["PUT", "PUT"] : ["PUT"])
     await store.append(key, [reply("tool_use", null)])
     await eventually(() => hasTimer(stream))
     await store.flush()

@@ -106,14 +106,17 @@ export class Keepalive {
     this.#connection?.end()
   }
 
-  /** Ends the renewals, and cancels the timer unless a later writer has it. */
-  async cancel(call: TimerCall = {}): Promise<void> {
+  /**
+   * Ends the renewals, and cancels the timer unless a later writer has it.
+   * @param ending replaces the timer of a framework module. By default it fires at once, and changes nothing.
+   */
+  async cancel(call: TimerCall = {}, ending: Timer = { afterMs: 0, attributes: RUNNING }): Promise<void> {
     if (!this.#wasSet && notUpgraded.has(this.source.http)) return this.abort()
     // A renewal in flight could set the timer again.
     await this.stop()
     if (!this.#mayBeSet) return
 
-    const cancel = () => this.#end({ ...call, producer: this.options.producer?.() })
+    const cancel = () => this.#end({ ...call, producer: this.options.producer?.() }, ending)
     try {
       await this.source.http.pacers.timers.run(cancel)
     } catch (error) {
@@ -121,12 +124,12 @@ export class Keepalive {
     }
   }
 
-  async #end(call: TimerCall): Promise<void> {
+  async #end(call: TimerCall, ending: Timer): Promise<void> {
     const { timer, setsStatus } = this.options
 
     if (timer.while) {
-      // This timer replaces that of the run, fires at once, and changes nothing.
-      await this.#setIfMet({ afterMs: 0, attributes: RUNNING, while: timer.while }, call)
+      // Unlike a cancellation, a timer has a condition, and so spares a later run.
+      await this.#setIfMet({ ...ending, while: timer.while }, call)
     } else if (setsStatus) {
       await this.#endRun(call)
     } else {

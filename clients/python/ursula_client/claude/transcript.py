@@ -214,7 +214,8 @@ class Transcript:
         if self.digest.status != "running":
             keepalive.stop(self.stream)
         elif self.digest.expects_more and self._has_new_message:
-            keepalive.begin(self.stream, self._attributes.get("run", self.digest.run), self._store_ref)
+            run = self._attributes.get("run", self.digest.run)
+            keepalive.begin(self.stream, run, self._store_ref, stops_with_owner=True)
         self._has_new_message = False
 
     def _warn_once(self, message: str, *details: object) -> None:

@@ -31,15 +31,18 @@ UNCONFIRMED_SECONDS = 0.5
 _runs: dict[Target, RunKeepalive] = {}
 
 
-def begin(stream: AsyncStream, run: object, owner: weakref.ref[Any]) -> None:
-    """Covers a run whose `status` and `run` are stored. It has ended in order if its owner is garbage collected."""
+def begin(stream: AsyncStream, run: object, owner: weakref.ref[Any], stops_with_owner: bool = False) -> None:
+    """Covers a run whose `status` and `run` are stored. It has ended in order if its owner is garbage collected.
+
+    With `stops_with_owner`, a run that its owner leaves becomes `stopped`, unless it appends again within the idle time.
+    """
     earlier = _runs.get(stream._target)
     if earlier and earlier.covers(run):
         earlier.owner = owner
         return
     stop(stream)
     ending.guard_child_process()
-    _runs[stream._target] = RunKeepalive(stream, run, owner, earlier.task if earlier else None)
+    _runs[stream._target] = RunKeepalive(stream, run, owner, stops_with_owner, earlier.task if earlier else None)
 
 
 def stop(stream: AsyncStream) -> None:
@@ -58,7 +61,7 @@ async def cancel_owned(owner: object | None) -> None:
     """The same for the runs of an owner, or for all. Waits briefly, and then goes on in the background."""
     owned = [keepalive for keepalive in _runs.values() if owner is None or keepalive.owner() is owner]
     for keepalive in owned:
-        keepalive.cancel()
+        keepalive.leave()
     cancelled = [keepalive for keepalive in owned if keepalive.is_cancelled]
     if cancelled:
         has_timers = any(keepalive.is_confirmed for keepalive in cancelled)
@@ -79,6 +82,7 @@ class RunKeepalive(Keepalive):
         stream: AsyncStream,
         run: object,
         owner: weakref.ref[Any],
+        stops_with_owner: bool,
         earlier: asyncio.Task[None] | None,
     ) -> None:
         options = {"idle": IDLE_SECONDS, "attributes": ABANDONED, "while_": {"status": "running", "run": run}}
@@ -88,6 +92,9 @@ class RunKeepalive(Keepalive):
         self._run = json.loads(definition)["while"]["run"]
         self._is_refused = False
         """Whether the server or the token does not allow the timer."""
+        self._stops_with_owner = stops_with_owner
+        self._ending: Mapping[str, Any] = {"after": 0, "attributes": {"status": "running"}}
+        """The timer that replaces this one at an orderly end. By default it fires at once, and changes nothing."""
         self.is_cancelled = False
         self.is_confirmed = False
         self.task = asyncio.create_task(self._cover(earlier))
@@ -103,6 +110,12 @@ class RunKeepalive(Keepalive):
             self.is_cancelled = True
         self.stop()
 
+    def leave(self) -> None:
+        """The owner no longer watches the run. The run may still work, as after a flush for another session."""
+        if self._stops_with_owner and not self._stopped.is_set():
+            self._ending = {"idle": IDLE_SECONDS, "attributes": {"status": "stopped"}}
+        self.cancel()
+
     def _is_needed(self) -> bool:
         return self.owner() is not None
 
@@ -114,9 +127,9 @@ class RunKeepalive(Keepalive):
             await self._begin()
             await self._keep()
             # Unless it was stopped, its owner is gone.
-            self.cancel()
+            self.leave()
             if self.is_cancelled and not self._is_refused:
-                await self._delete()
+                await self._replace()
         finally:
             if _runs.get(self._target) is self:
                 del _runs[self._target]
@@ -166,9 +179,9 @@ class RunKeepalive(Keepalive):
         await self._attempt("PATCH", path, headers, b'{"status":"running","error":null}')
         return True
 
-    async def _delete(self) -> None:
-        """Replaces the timer by one that fires at once and changes nothing. Unlike a cancellation, that spares a later run."""
-        options = {"after": 0, "attributes": {"status": "running"}, "while_": {"status": "running", "run": self._run}}
+    async def _replace(self) -> None:
+        """Unlike a cancellation, a timer has a condition, and so spares a later run."""
+        options = {**self._ending, "while_": {"status": "running", "run": self._run}}
         request = timers.setting(ID, timers.definition(options, Encoder(None)))
 
         while True:

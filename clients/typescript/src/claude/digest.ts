@@ -51,6 +51,7 @@ export class Digest {
       this.title ||= title(promptOf(entry))
       if (status) [this.status, this.#error] = [status, status === "failed" ? textOf(field(entry.message, "content")) : undefined]
       if (status === "running" && (entry.type === "user" || !this.run)) this.run = uuidOf(entry)
+      if (this.isWorking && endsTurn(entry)) this.status = "stopped"
       this.isWorking = this.status === "running" && (needsMore(entry) ?? this.isWorking)
     }
     if (this.key.subpath === undefined) this.summary = this.fold(this.summary, this.key, [entry])
@@ -113,9 +114,12 @@ function needsMore(entry: Entry): boolean | undefined {
   // The SDK can write the text of the last answer without its stop reason.
   if (entry.type === "assistant") return hasBlock(entry, ["tool_use", "thinking"])
   if (promptOf(entry) || hasBlock(entry, ["tool_result"])) return true
-  // The SDK's program writes its costs when it exits.
-  if (entry.type === "cost-state" || field(entry.attachment, "type") === "hook_stopped_continuation") return false
   return undefined
+}
+
+/** The SDK's program writes its costs when it exits. */
+function endsTurn(entry: Entry): boolean {
+  return entry.type === "cost-state" || field(entry.attachment, "type") === "hook_stopped_continuation"
 }
 
 function hasBlock({ message }: Entry, types: unknown[]): boolean {

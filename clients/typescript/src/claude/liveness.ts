@@ -1,19 +1,22 @@
 // Keeps the timer of one transcript while its agent works in this process.
 //
 // The SDK does not tell a store that an agent has ended, and an aborted one writes nothing. So `flush`, the garbage
-// collection of the store and the normal end of the process cancel the timer.
+// collection of the store and the normal end of the process leave the turn, which then becomes `stopped`.
 
 import type { Keepalive } from "../keepalive.js"
 import { keepAlive } from "../liveness.js"
 import type { Stream } from "../stream.js"
+import type { Timer } from "../timers.js"
 
 const IDLE_MS = 30_000
 /** For so long, a server that does not respond delays the end of the process. */
 const EXIT_MS = 5000
+/** It waits, because the agent may still work, as after a flush for another session. */
+const STOP: Timer = { idleMs: IDLE_MS, attributes: { status: "stopped" } }
 
 const { process } = globalThis as { process?: Partial<Record<"on" | "off", (event: string, act: () => void) => void>> }
 const active = new Set<Liveness>()
-const owners = new FinalizationRegistry<Liveness>((liveness) => void liveness.cancel())
+const owners = new FinalizationRegistry<Liveness>((liveness) => void liveness.leave())
 
 export class Liveness {
   #current: { run: unknown; keepalive: Keepalive } | undefined
@@ -44,9 +47,14 @@ export class Liveness {
     this.#take()?.abort()
   }
 
+  /** Also lets the turn become `stopped`, unless it appends again. */
+  leave(signal?: AbortSignal): Promise<void> {
+    return this.cancel(signal, STOP)
+  }
+
   /** Also cancels the timer. A failure loses no entry, so it is no error of the store. */
-  async cancel(signal?: AbortSignal): Promise<void> {
-    const cancelling = this.#take()?.cancel({ signal }).catch(() => {}) ?? this.#cancelling
+  async cancel(signal?: AbortSignal, ending?: Timer): Promise<void> {
+    const cancelling = this.#take()?.cancel({ signal }, ending).catch(() => {}) ?? this.#cancelling
     this.#cancelling = cancelling
     await cancelling
     if (this.#cancelling === cancelling) this.#cancelling = undefined
@@ -62,5 +70,5 @@ export class Liveness {
 }
 
 function cancelAll(): void {
-  for (const liveness of active) void liveness.cancel(AbortSignal.timeout(EXIT_MS))
+  for (const liveness of active) void liveness.leave(AbortSignal.timeout(EXIT_MS))
 }

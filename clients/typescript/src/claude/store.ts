@@ -120,7 +120,7 @@ export class UrsulaSessionStore {
     const waiting = [...this.#transcripts.values()].filter(({ backlog }) => backlog.length > 0)
     const results = await Promise.allSettled(waiting.map((transcript) => transcript.exclusively(() => transcript.drain())))
     const working = [...this.#transcripts.values()].filter(({ users, liveness }) => users > 0 || liveness.isActive)
-    await Promise.all(working.map((transcript) => transcript.exclusively(() => transcript.liveness.cancel())))
+    await Promise.all(working.map((transcript) => transcript.exclusively(() => transcript.liveness.leave())))
     const error = this.#loss ?? results.find((result) => result.status === "rejected")?.reason
     this.#loss = undefined
     if (error) throw error

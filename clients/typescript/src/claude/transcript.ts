@@ -78,7 +78,7 @@ export class Transcript {
       await this.#store(chunk)
       hasMessage ||= chunk.entries.some(isMessage)
     }
-    await this.#label()
+    await this.#label(hasMessage)
     this.#updateTimer(hasMessage)
   }
 
@@ -199,10 +199,16 @@ export class Transcript {
   }
 
   /** Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again. */
-  async #label(): Promise<void> {
+  async #label(hasMessage: boolean): Promise<void> {
     const { title, run } = this.digest
     const maintained = { ...this.attributes.maintained, ...this.digest.outcome(), ...patchOf(this.digest) }
     if (run) Object.assign(maintained, runLabel(this.attributes.own, run))
+    if (this.digest.status === "running" && !hasMessage) {
+      // Renaming a session must not undo what its timer has set.
+      delete maintained["status"]
+      delete maintained["error"]
+    }
+
     try {
       this.#labelled = await label(this.stream, { maintained, defaults: defaultsOf(this.attributes.own, title) }, this.#labelled)
     } catch (error) {
