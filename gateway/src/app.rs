@@ -161,7 +161,7 @@ impl Gateway {
             health: Health::new(cluster.clone()),
             large_exports: Budget::new(config.upload_bytes_max / 4 * 3),
             compressors: Budget::new(config.page_bytes_max / 2),
-            outlines: Outlines::new(cluster.clone(), pages.clone()),
+            outlines: Outlines::new(cluster.clone(), pages.clone(), config.otlp_abandon_after_ms),
             config,
             cluster,
             hub,

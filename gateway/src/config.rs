@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ursula_common::config::{Setting, Settings};
-use ursula_common::limits::APPEND_BYTES_MAX;
+use ursula_common::limits::{APPEND_BYTES_MAX, TIMER_IDLE_MS_MIN};
 use ursula_common::logs::LogFormat;
 use ursula_common::resources::Resources;
 use ursula_common::{cluster_settings, workers};
@@ -80,6 +80,10 @@ cluster_settings! {
         ///
         /// Longer than the idle timeout of a load balancer in front of the gateway.
         idle_timeout_ms: u64 = 75_000;
+        /// Time without a span after which a running [trace of an agent](reference/opentelemetry.md#killed-runs) is marked as failed.
+        ///
+        /// Longer than the slowest call of a model or a tool. 0 marks none.
+        otlp_abandon_after_ms: u64 = 900_000;
         /// After the signal to stop, time in which requests are still served while `/ready` already fails.
         ///
         /// Responses carry `Connection: close`. Set this to the time that a load balancer needs to notice. 0 is allowed.
@@ -226,6 +230,11 @@ impl Settings for GatewayConfig {
         }
         if self.drain_delay_ms > TIMEOUT_MS_MAX {
             return Err(format!("drain_delay_ms must be at most {TIMEOUT_MS_MAX}"));
+        }
+        if self.otlp_abandon_after_ms != 0
+            && !(TIMER_IDLE_MS_MIN..=TIMEOUT_MS_MAX).contains(&self.otlp_abandon_after_ms)
+        {
+            return Err(format!("otlp_abandon_after_ms must be 0, or {TIMER_IDLE_MS_MIN} to {TIMEOUT_MS_MAX}"));
         }
         if !(0.0..=1.0).contains(&self.trace_ratio) {
             return Err("trace_ratio must be from 0 to 1".to_owned());

@@ -1,5 +1,7 @@
 //! The endpoint for exporters of OpenTelemetry: statuses, tokens and quotas. The tests of the agent frameworks run real exporters.
 
+mod abandoned;
+
 use std::io::Write as _;
 use std::process::Command;
 

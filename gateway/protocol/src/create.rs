@@ -48,7 +48,8 @@ impl CreateParts {
         Ok(CreateParts { key, fold, content_type, lifetime, retention, closed, fork, attributes })
     }
 
-    pub(crate) fn attributes(&self) -> Option<&Attributes> {
+    /// The attributes of the new stream.
+    pub fn attributes(&self) -> Option<&Attributes> {
         self.attributes.as_ref()
     }
 

@@ -1,6 +1,7 @@
 //! OTLP/HTTP, which exporters of OpenTelemetry send to `__ds/otlp`. Each span and log record becomes a message in the stream of its
 //! trace.
 
+mod abandon;
 mod decode;
 mod events;
 mod facts;

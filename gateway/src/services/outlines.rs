@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use tracing::debug;
 use ursula_common::budget::Budget;
 use ursula_common::resources::Resources;
-use ursula_common::verb::{ReadFrom, StreamInfo};
-use ursula_common::{Error, Offset, StreamId, StreamKey, pieces};
+use ursula_common::verb::{Lifetime, ReadFrom, StreamInfo};
+use ursula_common::{Error, FeatureLevel, Offset, StreamId, StreamKey, pieces};
 use ursula_protocol::otlp::{Labels, Outline};
 
 use crate::cluster::Cluster;
@@ -31,6 +32,8 @@ pub(crate) struct Outlines {
     cache: Cache<(StreamKey, StreamId), Arc<Progress>, ByMemory>,
     /// The memory for the copies that requests work on.
     copies: Budget,
+    /// The setting `otlp_abandon_after_ms`.
+    abandon_after_ms: u64,
 }
 
 /// The outline of a stream up to an offset.
@@ -50,12 +53,12 @@ impl<K> Weighter<K, Arc<Progress>> for ByMemory {
 }
 
 impl Outlines {
-    pub(crate) fn new(cluster: Cluster, pages: PageReader) -> Outlines {
+    pub(crate) fn new(cluster: Cluster, pages: PageReader, abandon_after_ms: u64) -> Outlines {
         // So few expected items give one shard, into which the largest outline fits.
         let cache_bytes = Resources::of_process().memory_part(16).min(CACHE_BYTES_MAX);
         let cache = Cache::with_weighter(32, cache_bytes as u64, ByMemory);
 
-        Outlines { cluster, pages, cache, copies: Budget::new(cache_bytes) }
+        Outlines { cluster, pages, cache, copies: Budget::new(cache_bytes), abandon_after_ms }
     }
 
     /// The memory of the cache, and of the copies.
@@ -70,15 +73,26 @@ impl Outlines {
     pub(crate) async fn update(&self, labels: Labels) -> Result<(), Error> {
         let labels = Arc::new(labels);
         let mut bytes_left = if labels.is_trace { READ_BYTES_MAX } else { 0 };
+        let mut was_running = true;
+
         for _ in 0..ROUNDS_MAX {
             let info = self.cluster.describe(&labels.key).await?;
             let copies = self.copies.share(&labels.key.bucket).reserve(self.copy_bytes(&labels, &info)).await;
             let whole = self.outline(&labels, &info, &mut bytes_left).await?;
 
-            let present = info.attributes.unwrap_or_default();
-            let labels = labels.clone();
-            let Some(patch) = compute(whole.bytes(), move || labels.patch(&whole, &present)).await else { break };
+            let present = info.attributes.clone().unwrap_or_default();
+            let is_running = labels.may_be_abandoned(&present);
+            was_running &= is_running;
+            let shared = labels.clone();
+            let patch = compute(whole.bytes(), move || shared.patch(&whole, &present)).await;
             drop(copies);
+
+            let Some(patch) = patch else {
+                if is_running && (!was_running || info.timers == 0) {
+                    self.set_timer(&labels, &info).await;
+                }
+                break;
+            };
 
             match self.cluster.submit(&patch).await {
                 Ok(_) | Err(Error::AttributesMismatch) => {}
@@ -86,6 +100,36 @@ impl Outlines {
             }
         }
         Ok(())
+    }
+
+    /// Sets the timer of a run that was created as running.
+    pub(crate) async fn watch_new(&self, labels: &Labels) {
+        // Only the stream knows the default lifetime of its bucket.
+        if self.sets_timers()
+            && let Ok(info) = self.cluster.describe(&labels.key).await
+        {
+            self.set_timer(labels, &info).await;
+        }
+    }
+
+    /// Lets a run fail if its exporter falls silent. The events are stored, so an error must not make the exporter repeat
+    /// them. Its next request sets a missing timer.
+    async fn set_timer(&self, labels: &Labels, info: &StreamInfo) {
+        // A pending timer would keep the stream beyond its time to live.
+        let expires_first =
+            matches!(info.lifetime, Lifetime::Ttl(seconds) if seconds.saturating_mul(1000) <= self.abandon_after_ms);
+        if expires_first || !self.sets_timers() {
+            return;
+        }
+
+        if let Err(error) = self.cluster.submit(&labels.abandon_timer(self.abandon_after_ms)).await {
+            debug!(%error, "a running trace has got no timer");
+        }
+    }
+
+    /// Below the level of timers, each op would wait for an upgrade.
+    fn sets_timers(&self) -> bool {
+        self.abandon_after_ms > 0 && self.cluster.known().feature_level >= FeatureLevel::UPKEEP
     }
 
     /// Estimates the memory of a round, which extends one copy of the outline and patches with another. Events take more memory

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::facts::{CONVERSATION, Facts, MODEL, Role, USER};
 use super::tree::{self, Node, Nodes};
-use super::{question, texts};
+use super::{abandon, question, texts};
 
 /// The memory of an outline, which is enough for about 100,000 spans.
 const BYTES_MAX: usize = 24 << 20;
@@ -168,7 +168,7 @@ impl Outline {
 
 /// A part of a trace can add what is missing, end the run or fail it. It cannot count the tokens.
 fn keep_certain(changes: &mut Map<String, Value>, present: &Map<String, Value>) {
-    let is_running = present.get("status").is_none_or(|status| status == "running");
+    let is_running = present.get("status").is_none_or(|status| status == "running") || abandon::is_marked(present);
     let has_failed = changes.get("status").is_some_and(|status| status == "failed");
     changes.retain(|key, value| match key.as_str() {
         "status" | "error" | "duration_ms" => is_running || has_failed,

@@ -14,6 +14,7 @@ use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::verb::{Op, PatchAttributes};
 use ursula_common::{AttributePatch, Attributes, ContentType, StreamKey};
 
+use super::abandon;
 use super::events::{self, Item, Record};
 use super::facts::CONVERSATION;
 use super::outline::Outline;
@@ -82,6 +83,17 @@ impl Labels {
         let found = serde_json::from_str(present.as_str()).unwrap_or_default();
         let patch = self.changes(whole, &found)?;
         Some(Op::PatchAttributes(PatchAttributes { key: self.key.clone(), patch, expected_tag: Some(present.tag()) }))
+    }
+
+    /// Whether a stream with these attributes needs the [timer](Labels::abandon_timer).
+    pub fn may_be_abandoned(&self, present: &Attributes) -> bool {
+        let is_fixed = self.fixed.contains_key("status") || self.fixed.contains_key("error");
+        !is_fixed && abandon::is_running_agent(present)
+    }
+
+    /// Sets the timer that fails the run after this time without an event.
+    pub fn abandon_timer(&self, idle_ms: u64) -> Op {
+        abandon::set_timer(self.key.clone(), idle_ms)
     }
 
     /// The attributes of a new stream, with those of the header.

@@ -74,6 +74,8 @@ async fn store(appender: &Appender<'_>, in_flight: &Semaphore, Trace { lines, la
         };
         // A stream that is created with all its events has their attributes.
         let mut is_described = true;
+        let first_attributes = lines.first().and_then(|(line, _)| line.create.as_ref()?.attributes());
+        let begins_running = first_attributes.is_some_and(|attributes| labels.may_be_abandoned(attributes));
         for (line, events) in lines {
             let _permit = in_flight.acquire_many(line.data.size().min(IN_FLIGHT_BYTES_MAX) as u32).await;
             is_described &= append(appender, line, exists).await?;
@@ -82,6 +84,8 @@ async fn store(appender: &Appender<'_>, in_flight: &Semaphore, Trace { lines, la
         if !is_described {
             let _permit = in_flight.acquire_many(UPDATE_BYTES).await;
             Box::pin(appender.gateway.outlines.update(labels)).await?;
+        } else if begins_running {
+            Box::pin(appender.gateway.outlines.watch_new(&labels)).await;
         }
         Ok(())
     };

@@ -167,6 +167,23 @@ fn a_part_of_a_trace_hides_no_failure_and_reports_no_wrong_sum() {
 }
 
 #[test]
+fn a_late_span_replaces_the_mark_of_an_abandoned_run() {
+    for is_partial in [false, true] {
+        let mut stream = Stream::default();
+        stream.send(&[span(2, 1, "chat", [2, 3])]);
+        stream.attributes["status"] = "failed".into();
+        stream.attributes.insert("error".to_owned(), "abandoned".into());
+        if is_partial {
+            stream.whole.set_partial();
+        }
+
+        let ended = stream.send(&[span(1, 0, "invoke_agent", [1, 9])]);
+
+        assert_eq!((&ended["status"], &ended["error"]), (&json!("done"), &Value::Null));
+    }
+}
+
+#[test]
 fn a_cycle_of_parents_and_other_events_do_no_harm() {
     let events =
         [using(span(1, 2, "chat", [2, 1]), 1), span(2, 1, "chain", [2, 1]), json!([1]), json!({ "attributes": 1 })];
