@@ -74,7 +74,11 @@ impl Outline {
             self.question.offer(last_call, || question::of_log(&facts));
             return;
         }
-        self.question.offer(outermost, || question::of_span(&facts, role));
+
+        let of_agent = if role == Role::Agent { question::of_span(&facts, role) } else { None };
+        let question = of_agent.as_ref().map(|text| xxh3_64(text.as_bytes()));
+        self.question.offer(outermost, || if role == Role::Agent { of_agent } else { question::of_span(&facts, role) });
+
         self.insert(Node {
             end: facts.end,
             start: facts.start,
@@ -85,6 +89,7 @@ impl Outline {
             usage: facts.usage(),
             scope: xxh3_64(facts.scope.as_bytes()),
             name: texts::label(facts.name).unwrap_or_default(),
+            question,
             error: facts.error(),
         });
     }

@@ -24,6 +24,8 @@ pub(super) struct Node {
     /// A hash of the library that has made the span.
     pub(super) scope: u64,
     pub(super) name: String,
+    /// A hash of the question of an agent, if its span has one.
+    pub(super) question: Option<u64>,
     pub(super) error: Option<String>,
 }
 
@@ -68,7 +70,7 @@ pub(super) fn ended(nodes: &Nodes) -> Option<Ended<'_>> {
         return None;
     }
 
-    let mut error = last_error(&agents).or_else(|| last_error(&roots));
+    let mut error = last_error(&last_attempts(&agents)).or_else(|| last_error(&roots));
     if agents.is_empty() && error.is_none() {
         // A handler that calls a model itself can catch the error, too.
         let last_call = nodes.values().filter(|node| node.role == Role::Model).max();
@@ -85,6 +87,24 @@ fn roots(nodes: &Nodes) -> Vec<&Node> {
         return roots;
     }
     nodes.values().filter(|node| node.has_remote_parent && !nodes.contains_key(&node.parent)).collect()
+}
+
+/// The agents without those that were retried: an agent with the same name and question has begun after their end.
+fn last_attempts<'a>(agents: &[&'a Node]) -> Vec<&'a Node> {
+    let mut last_starts = BTreeMap::new();
+    for agent in agents {
+        // A failed span may lack its question. Then the name decides.
+        for question in [agent.question, None] {
+            let last_start = last_starts.entry((agent.name.as_str(), question)).or_insert(agent.start);
+            *last_start = agent.start.max(*last_start);
+        }
+    }
+
+    let is_retried = |agent: &Node| {
+        let last_start = last_starts[&(agent.name.as_str(), agent.question)];
+        last_start > agent.start && last_start.saturating_add(SLACK_NANOS) >= agent.end
+    };
+    agents.iter().copied().filter(|agent| !is_retried(agent)).collect()
 }
 
 fn last_error<'a>(spans: &[&'a Node]) -> Option<&'a str> {

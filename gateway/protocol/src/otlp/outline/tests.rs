@@ -149,6 +149,30 @@ fn without_an_agent_the_last_call_can_fail_the_run() {
 }
 
 #[test]
+fn the_last_attempt_of_an_agent_gives_the_status() {
+    let agent = |id, times, question, fails| failing(asking(span(id, 1, "invoke_agent", times), question), fails);
+    let first = agent(2, [2, 4], "question", true);
+    let status = |second: Value| {
+        let mut stream = Stream::default();
+        assert_eq!(stream.send(std::slice::from_ref(&first))["status"], "failed");
+
+        let in_order = stream.send(std::slice::from_ref(&second));
+        assert_eq!(in_order, attributes(&[second, first.clone()]));
+        assert_eq!(in_order["error"].is_null(), in_order["status"] == "done");
+        in_order["status"].clone()
+    };
+
+    assert_eq!(status(agent(3, [4, 6], "question", false)), "done");
+    assert_eq!(status(agent(3, [4, 6], "question", true)), "failed", "the retry fails, too");
+    assert_eq!(status(agent(3, [3, 6], "question", false)), "failed", "they ran at the same time");
+    assert_eq!(status(agent(3, [4, 6], "another question", false)), "failed");
+
+    let mut other = agent(3, [4, 6], "question", false);
+    other["name"] = "another agent".into();
+    assert_eq!(status(other), "failed");
+}
+
+#[test]
 fn a_late_span_keeps_the_title_that_a_person_gave() {
     let mut stream = Stream::default();
     stream.send(&[asking(span(1, 0, "invoke_agent", [1, 9]), "question")]);
