@@ -145,8 +145,8 @@ class Benchmark:
         wait_for("the server", lambda: all(answers(self.gateway, "PUT", path, JSON) for path in steady))
         return server
 
-    def fired(self) -> float:
-        return metric(self.operations, "ursula_node_timer_lateness_seconds_count")
+    def is_burst_over(self) -> bool:
+        return metric(self.operations, "ursula_node_pending_timers") <= self.options.timers - self.options.due
 
     def cores(self, seconds: float) -> float:
         before = cpu_seconds(self.server)
@@ -218,21 +218,19 @@ class Benchmark:
         return moment
 
     def idle_burst(self) -> None:
-        expected = self.fired() + self.options.due
         moment = self.prepare_burst(0)
-        while self.fired() < expected:
+        while not self.is_burst_over():
             require(time.time() < moment + JOB_SECONDS_MAX, "the timers do not fire")
             time.sleep(IDLE_POLL_SECONDS)
         self.say(f"{self.options.due:,} timers due at once on an idle server fired within {time.time() - moment:.2f} s")
 
     def burst(self, number: int) -> None:
         due = self.options.due
-        expected = self.fired() + due
         moment = self.prepare_burst(self.options.seconds)
         with steady_writer(self.gateway) as usual:
             time.sleep(moment - time.time() - 0.1)
         with steady_writer(self.gateway) as during:
-            wait_for_job("the timers", lambda: self.fired() >= expected)
+            wait_for_job("the timers", self.is_burst_over)
             took = time.time() - moment
         ratio = during.p99() / usual.p99()
         self.say(
