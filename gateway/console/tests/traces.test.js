@@ -36,6 +36,19 @@ for (const [name, dialect] of Object.entries(DIALECTS)) {
     }))
 }
 
+test("the last attempt of a retried agent gives the status, as on the server", () => {
+  const agent = (start, end, error) => ({ start, end, error, attributes: { "gen_ai.operation.name": "invoke_agent" } })
+  const statusOf = (...spans) => {
+    const requests = requestsOf(spans.map((span, at) => ({ id: at + 1, ...span })))
+    for (const { spans } of requests[0].resourceSpans[0].scopeSpans) spans[0].name = "agent"
+    return traceAttributesOf(runOf(entriesOf(requests))).status
+  }
+
+  assert.equal(statusOf(agent(0, 10, "away"), agent(10, 20)), "done")
+  assert.equal(statusOf(agent(0, 10, "away"), agent(5, 20)), "failed")
+  assert.equal(statusOf(agent(0, 10), agent(10, 20, "away")), "failed")
+})
+
 test("while spans are missing, no call has the result of another", () =>
   forSeeds(150, (chance) => {
     const truth = new RandomRun(chance, chance.pick(Object.values(DIALECTS)))

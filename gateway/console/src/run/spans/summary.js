@@ -4,7 +4,7 @@ import { read, usageOf } from "../dialects/index.js"
 import { messagesOfState, said } from "../dialects/values.js"
 import { decoded, text } from "../messages.js"
 import { errorOf } from "./failures.js"
-import { ancestorsOf, distinctCalls, isAgent, isWithin, isWithinTool } from "./nesting.js"
+import { SLACK_MS, ancestorsOf, distinctCalls, isAgent, isWithin, isWithinTool } from "./nesting.js"
 import { isQuestion } from "./speech.js"
 
 /**
@@ -93,13 +93,28 @@ function endedRun(spans, walk) {
   }
   const byEnd = (/** @type {Node[]} */ nodes) => nodes.toSorted((a, b) => a.span.end - b.span.end)
   const lastCall = agents.length > 0 ? [] : byEnd(spans.filter(({ role }) => role === "model")).slice(-1)
-  const failed = [...lastCall, ...byEnd(roots), ...byEnd(agents)].findLast((node) => errorOf(node) !== undefined)
+  const failed = [...lastCall, ...byEnd(roots), ...byEnd(lastAttempts(agents))].findLast((node) => errorOf(node) !== undefined)
   return {
     name: run[0].span.name,
     status: failed ? "failed" : "done",
     error: failed && causeOf(failed),
     durationMs: Math.round(period.end - period.start),
   }
+}
+
+/** The agents without those that were retried. A failed span may lack its question. @param {Node[]} agents By their start. */
+function lastAttempts(agents) {
+  const keyOf = (/** @type {Node} */ node) => JSON.stringify([node.span.name, questionOf(node)])
+  const lastStarts = new Map()
+  for (const node of agents) {
+    lastStarts.set(keyOf(node), node.span.start)
+    lastStarts.set(JSON.stringify([node.span.name, null]), node.span.start)
+  }
+
+  return agents.filter((node) => {
+    const lastStart = lastStarts.get(keyOf(node))
+    return lastStart === node.span.start || lastStart + SLACK_MS < node.span.end
+  })
 }
 
 /** Of each node and its ancestors: the highest one, and the highest agent, step or tool. @param {Visit[]} walk */
