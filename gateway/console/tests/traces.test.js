@@ -39,7 +39,7 @@ for (const [name, dialect] of Object.entries(DIALECTS)) {
 test("the last attempt of a retried agent gives the status, as on the server", () => {
   const agent = (start, end, error) => ({ start, end, error, attributes: { "gen_ai.operation.name": "invoke_agent" } })
   const statusOf = (...spans) => {
-    const requests = requestsOf(spans.map((span, at) => ({ id: at + 1, ...span })))
+    const requests = requestsOf(spans.map((span, at) => ({ id: at + 1, parent: 9, ...span })))
     for (const { spans } of requests[0].resourceSpans[0].scopeSpans) spans[0].name = "agent"
     return traceAttributesOf(runOf(entriesOf(requests))).status
   }
