@@ -76,7 +76,7 @@ pub struct Tails {
     found: BTreeSet<Arc<str>>,
     /// The round of the last move of the horizon. The next waits until the streams up to that round had their turn.
     barrier: u64,
-    /// Idle streams that were entered in vain since that move.
+    /// Idle and paused streams that were entered in vain since that move.
     passed: usize,
     /// Changes that are missing here have this commit time or a later one, in every group; `None` if that is not known.
     complete_before: Option<Millis>,

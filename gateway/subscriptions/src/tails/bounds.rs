@@ -64,6 +64,8 @@ impl Tails {
 
             for name in Vec::from_iter(paused.map(|(name, _)| name.clone())) {
                 self.take(&name);
+                // Until a horizon has passed it, the search of each new gateway finds it in vain.
+                self.passed += 1;
             }
         }
     }
