@@ -2,6 +2,7 @@
 
 mod releases;
 mod stores;
+mod subscriptions;
 
 use std::fs;
 use std::path::{Path, PathBuf};

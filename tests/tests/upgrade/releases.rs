@@ -6,11 +6,11 @@ use ursula_tests::{Cluster, Http, Member, Options, Process, Release, eventually,
 use super::{JSON, TEXT};
 
 /// The commits of the releases, oldest first. The last one is the floor.
-const RELEASES: [&str; 5] = ["480765f", "d08a7f4", "8e8f8869", "4f88abdd", "347a938e"];
+pub(super) const RELEASES: [&str; 5] = ["480765f", "d08a7f4", "8e8f8869", "4f88abdd", "347a938e"];
 const STREAMS: usize = 100;
 const PRODUCER: [(&str, &str); 4] = [TEXT, ("Producer-Id", "p"), ("Producer-Epoch", "3"), ("Producer-Seq", "0")];
 
-fn connect(cluster: &Cluster) -> Http {
+pub(super) fn connect(cluster: &Cluster) -> Http {
     let gateway = cluster.gateways().remove(0).expect("the gateway runs");
     Http::connect(&format!("http://{gateway}"))
 }
@@ -61,11 +61,11 @@ fn check(cluster: &Cluster) {
 }
 
 /// Stops all members before it starts any.
-fn restart_with_this_build(cluster: &mut Cluster) {
+pub(super) fn restart_with(cluster: &mut Cluster, release: Release) {
     let members = cluster.members();
     for member in members.iter().rev() {
         cluster.stop(*member);
-        cluster.set_release(*member, Release::Current);
+        cluster.set_release(*member, release);
     }
 
     let (nodes, gateways): (Vec<_>, Vec<_>) = members.into_iter().partition(|it| matches!(it, Member::Node(_)));
@@ -94,13 +94,13 @@ fn nightly_stopped_servers_of_all_releases_keep_their_data_and_reach_the_highest
             let mut cluster = Cluster::start(Options { nodes, gateways: 1, earlier, node_flags, ..Options::default() });
             fill(&cluster);
 
-            restart_with_this_build(&mut cluster);
+            restart_with(&mut cluster, Release::Current);
             check(&cluster);
             eventually("the highest level", || has_highest_level(&cluster).then_some(()));
             check(&cluster);
 
             // The directories have been converted meanwhile.
-            restart_with_this_build(&mut cluster);
+            restart_with(&mut cluster, Release::Current);
             check(&cluster);
         }
     }
