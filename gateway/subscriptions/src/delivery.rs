@@ -20,6 +20,9 @@ pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// More than any other pause, and than the usual difference between the clocks of gateways.
 const PAUSE_MAX: Duration = Duration::from_secs(180);
 
+/// New dead letters wait while an erasure copies the earlier ones, to stay behind them. But that erasure may have crashed.
+const COPYING_PATIENCE_MS: u64 = 30_000;
+
 /// What wakes a worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Delivery {
@@ -110,7 +113,8 @@ impl State {
     /// When to check again for other reasons than the wakes that are under way: a pause ends, or a message is given up.
     pub fn next_check(&self, tails: &Tails) -> Option<Millis> {
         let next_wake = if self.has_room() { self.next_wake_at(tails) } else { None };
-        let next_letter = self.given_up().next().map(|(_, stalled)| Millis(stalled.retry_at));
+        let held_until = self.copying_letters_since.map_or(0, |since| since.saturating_add(COPYING_PATIENCE_MS));
+        let next_letter = self.given_up().next().map(|(_, stalled)| Millis(stalled.retry_at.max(held_until)));
 
         next_letter.into_iter().chain(next_wake).min()
     }
@@ -150,7 +154,9 @@ impl State {
 
     /// The messages that should be moved to the dead-letter stream now.
     pub fn dead_letters(&self, now: Millis) -> impl Iterator<Item = DeadLetter> {
-        let due = self.given_up().take_while(move |(_, stalled)| stalled.retry_at <= now.0);
+        let is_held = self.copying_letters_since.is_some_and(|since| since.abs_diff(now.0) < COPYING_PATIENCE_MS);
+        let due = self.given_up().take_while(move |(_, stalled)| !is_held && stalled.retry_at <= now.0);
+
         due.filter_map(|(stream, stalled)| self.dead_letter_of(stream, stalled))
     }
 

@@ -206,6 +206,12 @@ impl Event {
         record(Box::new(state.clone()))
     }
 
+    /// Asks the other gateways to wait for the next record, because this one keeps losing the race. It changes no state, so
+    /// every version can read it.
+    pub fn request_to_wait() -> Event {
+        Event::Acked { cursors: CursorMap::new(), until: None, note: None }
+    }
+
     /// The whole state, if the record has one.
     pub fn state(&self) -> Option<&State> {
         match self {

@@ -28,6 +28,8 @@ pub struct Log {
     base: Snapshot,
     /// The snapshot that has begun last, while it has no end.
     unfinished: Option<Snapshot>,
+    /// Whether the last record is a [request](Event::request_to_wait).
+    ends_with_request: bool,
     /// Without a state: the snapshot so far, and the decisions since its first record.
     assembly: Option<(State, Vec<Event>)>,
 }
@@ -70,6 +72,11 @@ impl Log {
         self.unfinished
     }
 
+    /// Whether a gateway has [asked](Event::request_to_wait) to append the next record.
+    pub fn ends_with_request(&self) -> bool {
+        self.ends_with_request
+    }
+
     /// The size of the records that a new base would replace, without the present one.
     pub fn bytes_after_base(&self) -> u64 {
         self.at.0.saturating_sub(self.base.from.0 + self.base.bytes)
@@ -84,10 +91,12 @@ impl Log {
 
         for message in json::messages(stored) {
             let bytes = message.len() as u64 + 1;
+            self.ends_with_request = false;
 
             if self.state.is_some() && message.starts_with(PART_PREFIX) {
                 self.count_part(bytes);
             } else if let Some(event) = decode_one(message).map_err(|_| Unreadable)? {
+                self.ends_with_request = event == Event::request_to_wait();
                 self.add(event, bytes)?;
             }
 
@@ -101,7 +110,7 @@ impl Log {
     /// The log after the records of a decision, which end at an offset and lead to this state.
     #[must_use]
     pub fn after_decision(&self, state: State, events: &[Event], end: Offset) -> Log {
-        let mut log = Log { state: Some(state), at: end, assembly: None, ..*self };
+        let mut log = Log { state: Some(state), at: end, ends_with_request: false, assembly: None, ..*self };
 
         if events.iter().any(|event| event.state().is_some()) {
             log.base = Snapshot { from: self.at, covers: end, bytes: end.0 - self.at.0, parts: 0 };
@@ -115,7 +124,7 @@ impl Log {
         let record = Snapshot { from: self.at, covers: Offset(self.at.0 + bytes), bytes, parts: 0 };
 
         if let Some(state) = event.state() {
-            *self = Log { state: Some(state.clone()), at: self.at, base: record, unfinished: None, assembly: None };
+            *self = Log { state: Some(state.clone()), at: self.at, base: record, ..Log::default() };
             return Ok(());
         }
 

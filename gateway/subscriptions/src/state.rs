@@ -35,12 +35,12 @@ pub struct State {
     /// Streams that are linked by name.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) explicit: Arc<BTreeSet<Arc<str>>>,
-    /// Links by name, and streams with dead letters, that an erasure with conditions is about to remove. 0.3.0 drops this.
+    /// Links by name whose streams an erasure with conditions is about to remove. 0.3.0 drops this.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) erasing: Arc<BTreeSet<Arc<str>>>,
-    /// Whether an erasure copies the dead letters. Until it is done, some are in their stream twice.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_copying_letters: bool,
+    /// Since when an erasure copies the dead letters. Until it is done, some are in their stream twice.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copying_letters_since: Option<u64>,
     /// How far streams were processed. For a stream without a cursor, the horizons tell.
     #[serde(default, skip_serializing_if = "ByName::is_empty")]
     pub(crate) cursors: ByName<Cursor>,
@@ -127,7 +127,7 @@ impl State {
             replays: ByName::default(),
             replayed: None,
             erasing: Arc::default(),
-            is_copying_letters: false,
+            copying_letters_since: None,
         }
     }
 
@@ -230,7 +230,7 @@ impl State {
         links.chain(progress).chain(woken).chain(self.boundaries())
     }
 
-    /// The names that an erasure must remove from the links and the dead letters, if their streams are gone.
+    /// The links by name that an erasure must remove if their streams are gone.
     pub fn marked_for_erasure(&self) -> impl Iterator<Item = &Arc<str>> {
         self.erasing.iter()
     }
@@ -253,7 +253,7 @@ impl State {
     }
 
     /// Whether a stream only waits for its retry, and has a cursor. No decision needs its tail before that retry.
-    pub(crate) fn is_only_stalled(&self, name: &str) -> bool {
+    pub fn is_only_stalled(&self, name: &str) -> bool {
         let Some(stalled) = self.stalls.streams.get(name) else { return false };
         let has_cursor = self.cursors.get(name).is_some_and(|cursor| cursor.is_of_same_stream(&stalled.cursor));
 

@@ -1,5 +1,7 @@
 //! What descriptions say about dead letters, and what an erasure does with them.
 
+use std::thread;
+
 use serde_json::{Value, json};
 use ursula_tests::{Server, eventually};
 
@@ -83,19 +85,22 @@ fn erasures_remove_their_letters_and_each_other_letter_is_replayed_once() {
     mail.fail(&server, "mail/replayed");
     assert_eq!(mail.replay(), ["mail/replayed"]);
 
-    for name in ["mail/ada", "mail/bob", "mail/eve", "mail/waits"] {
+    for name in ["mail/ada", "mail/bob", "mail/deleted", "mail/eve", "mail/waits"] {
         mail.fail(&server, name);
     }
     other.fail(&server, "other/waits");
     assert_eq!(server.request("POST", &format!("{ROOT}/dead"), &[JSON], r#""a note""#).status, 204);
 
-    // By name, by attributes, and by a prefix whose stream was deleted before.
+    // By name, by a prefix whose stream was deleted before, and by attributes, which a deleted stream may have had.
     assert!(
         server.request("PATCH", &format!("{ROOT}/__ds/attributes/mail/bob"), &[], r#"{"user":"bob"}"#).status < 300
     );
-    assert_eq!(server.request("DELETE", &format!("{ROOT}/mail/eve"), &[], "").status, 204);
-    for query in ["stream=mail/ada", "matching=true&where=/user=bob", "prefix=mail/e"] {
+    for name in ["mail/eve", "mail/deleted"] {
+        assert_eq!(server.request("DELETE", &format!("{ROOT}/{name}"), &[], "").status, 204);
+    }
+    for (query, left) in [("stream=mail/ada", 7), ("prefix=mail/e", 6), ("matching=true&where=/user=bob", 4)] {
         assert!(erase(&server, query) < 300, "{query}");
+        assert_eq!(letters(&server).len(), left, "{query}");
     }
 
     let left = letters(&server);
@@ -106,6 +111,33 @@ fn erasures_remove_their_letters_and_each_other_letter_is_replayed_once() {
     assert_eq!(mail.replay(), ["mail/waits"]);
     assert_eq!(other.replay(), ["other/waits"]);
     assert_eq!(mail.replay(), [] as [&str; 0]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn letters_that_arrive_during_erasures_stay_behind_the_earlier_ones() {
+    const EVENTS: usize = 60;
+    let server = Server::dev();
+    let mut mail = subscribe(&server, "mail");
+    put(&server, "mail/busy", &json!(Vec::from_iter(0..EVENTS)).to_string());
+
+    thread::scope(|scope| {
+        let worker = scope.spawn(|| {
+            for _ in 0..EVENTS {
+                let claims = eventually("a lease", || Some(mail.claim_streams(1)).filter(|claims| !claims.is_empty()));
+                mail.end_leases(&claims, Some(0));
+            }
+        });
+
+        let letter = json!({ "subscription_id": "mail", "stream": "mail/ada", "offset": "", "next": "" }).to_string();
+        for _ in (0..EVENTS).take_while(|_| !worker.is_finished()) {
+            assert_eq!(server.request("POST", &format!("{ROOT}/dead"), &[JSON], &letter).status, 204);
+            assert!(erase(&server, "stream=mail/ada") < 300);
+        }
+    });
+
+    let left = eventually("all letters", || Some(letters(&server)).filter(|letters| letters.len() >= EVENTS));
+    assert_eq!(json!(Vec::from_iter(left.iter().map(|letter| &letter["data"]))), json!(Vec::from_iter(0..EVENTS)));
 }
 
 #[test]

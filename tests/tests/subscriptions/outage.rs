@@ -1,6 +1,8 @@
 //! A database is away, and so many chats fail that the state of their subscription exceeds every record and every cache.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread;
 
 use serde_json::{Value, json};
 use ursula_tests::{Server, eventually};
@@ -169,4 +171,40 @@ fn a_new_gateway_finds_a_tenant_beyond_the_window_of_a_backlog() {
     });
 
     assert!(claimed < 1000, "it came after {claimed} claims");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_gateway_gets_its_turns_beside_one_whose_workers_never_pause() {
+    const JOBS: usize = 20;
+    let server = Server::tiers();
+    let other = server.another_gateway();
+    Subscription::create(&server, "s", settings());
+    write(&server, &Vec::from_iter((0..200).map(|number| format!("chats/a/{number}"))));
+
+    let (busy_jobs, is_done) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let fail_one = |subscription: &mut Subscription| {
+        let claims = subscription.claim_streams(1);
+        subscription.end_leases(&claims, Some(0));
+    };
+
+    let passed = thread::scope(|scope| {
+        for _ in 0..8 {
+            scope.spawn(|| {
+                let mut subscription = Subscription::at(&server, "s");
+                while !is_done.load(Ordering::Relaxed) && busy_jobs.fetch_add(1, Ordering::Relaxed) < 100 * JOBS {
+                    fail_one(&mut subscription);
+                }
+            });
+        }
+
+        let mut subscription = connect(&other);
+        let before = busy_jobs.load(Ordering::Relaxed);
+        (0..JOBS).for_each(|_| fail_one(&mut subscription));
+
+        is_done.store(true, Ordering::Relaxed);
+        busy_jobs.load(Ordering::Relaxed) - before
+    });
+
+    assert!(passed < 50 * JOBS, "the busy gateway had {passed} jobs meanwhile");
 }

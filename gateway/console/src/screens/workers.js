@@ -100,7 +100,7 @@ function facts(subscription, now) {
   const { retrying_streams: failing = 0, replaying = 0 } = subscription
   const lacksWorker = type === "pull-wake" && !subscription.holder && !leased
   const hasDueWork = streams.some(({ retry_at: retryAt = 0 }) => retryAt <= now)
-  const listed = `${count(streams.length, "stream")} with work`
+  const listed = `${count(Math.max(streams.length, failing), "stream")} with work`
   return [
     span("", type),
     span("", `${leased === undefined ? "a lease" : "the lease of each stream"} lasts ${duration(subscription.lease_ttl_ms)}`),

@@ -173,7 +173,7 @@ impl<'a> Removal<'a> {
             } else if !is_last {
                 Cleanup::Partial
             } else if parts.is_conditional() {
-                Cleanup::Last
+                Cleanup::SomeOf(&parts.part)
             } else {
                 Cleanup::AllOf(&parts.part)
             };

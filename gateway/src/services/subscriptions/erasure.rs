@@ -13,19 +13,11 @@ use super::{Cleanup, RequestError, Subscriptions, registry};
 const ERASED_AT_ONCE: usize = 16;
 
 impl Subscriptions {
-    /// Marks the links by name, and the dead letters, of streams that conditions have selected. A repeated erasure would not
-    /// find their names.
+    /// Marks the links by name to streams that conditions have selected. A repeated erasure would not find their names.
     pub(crate) async fn mark_for_erasure(&self, bucket: &BucketName, names: &[&str]) -> Result<(), RequestError> {
         let keys = registry::search(&self.cluster, bucket).await?;
 
-        let selected = BTreeSet::from_iter(names.iter().copied());
-        let mut with_letters = BTreeSet::new();
-        for eraser in LetterEraser::all(&self.cluster, &self.store, &keys).await? {
-            with_letters.extend(eraser.streams_of(&|letter| selected.contains(&*letter.stream)).await?);
-        }
-
-        let with_letters = &with_letters;
-        let mark = |key| async move { self.store.mark_for_erasure(&key, names, with_letters).await };
+        let mark = |key| async move { self.store.mark_for_erasure(&key, names).await };
         stream::iter(keys).map(mark).buffer_unordered(ERASED_AT_ONCE).try_collect().await
     }
 
@@ -38,7 +30,6 @@ impl Subscriptions {
     ) -> Result<(), RequestError> {
         let keys = registry::search(&self.cluster, bucket).await?;
 
-        // First, because the next step removes the marks.
         for eraser in LetterEraser::all(&self.cluster, &self.store, &keys).await? {
             Box::pin(self.erase_letters(bucket, &eraser, names, cleanup)).await?;
         }
@@ -55,7 +46,7 @@ impl Subscriptions {
         cleanup: Cleanup<'_>,
     ) -> Result<(), RequestError> {
         let is_certain = |name: &str| matches!(cleanup, Cleanup::AllOf(part) if part.contains(name));
-        let may_be_erased = |name: &str| is_certain(name) || names.contains(name) || eraser.marked.contains(name);
+        let may_be_erased = |name: &str| is_certain(name) || names.contains(name) || cleanup.is_in_doubt(name);
         let found = eraser.streams_of(&|letter| may_be_erased(&letter.stream)).await?;
 
         let (mut erased, in_doubt): (BTreeSet<_>, _) = found.into_iter().partition(|name| is_certain(name));

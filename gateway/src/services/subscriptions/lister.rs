@@ -38,22 +38,7 @@ impl Lister<'_> {
 
     /// Those of these streams that exist and are linked.
     pub(super) async fn look_up(&self, names: &[Arc<str>]) -> Result<Vec<(Arc<str>, Tail)>, Error> {
-        let parts = names.iter().filter(|name| self.linked.contains(name)).map(|name| Part::name(&**name));
-        let mut lists = Vec::new();
-        for (group, selections) in self.cluster.split(&Selection::new(self.bucket.clone(), parts.collect())).await? {
-            lists.extend(selections.into_iter().map(|selection| self.list(group, selection)));
-        }
-        Ok(try_join_all(lists).await?.concat())
-    }
-
-    async fn list(&self, group: GroupId, selection: Selection) -> Result<Vec<(Arc<str>, Tail)>, Error> {
-        let mut search = ChangeSearch::new(group, Millis(0), Sieve::All);
-        let mut streams = Vec::new();
-        while let Some(page) = search.next_page(self.cluster, &selection).await? {
-            streams.extend(page.iter().map(|(name, info)| (name.as_str().into(), Tail::from(info))));
-        }
-
-        Ok(streams)
+        live_streams(self.cluster, self.bucket, names.iter().filter(|name| self.linked.contains(name))).await
     }
 
     /// Enters the kept streams with these names, and those of the window with an append since their horizon.
@@ -108,6 +93,32 @@ impl Lister<'_> {
         }
         dropped
     }
+}
+
+/// Those of these streams that exist.
+pub(super) async fn live_streams(
+    cluster: &Cluster,
+    bucket: &BucketName,
+    names: impl Iterator<Item = &Arc<str>>,
+) -> Result<Vec<(Arc<str>, Tail)>, Error> {
+    let selection = Selection::new(bucket.clone(), names.map(|name| Part::name(&**name)).collect());
+
+    let mut lists = Vec::new();
+    for (group, selections) in cluster.split(&selection).await? {
+        lists.extend(selections.into_iter().map(|selection| list(cluster, group, selection)));
+    }
+
+    Ok(try_join_all(lists).await?.concat())
+}
+
+async fn list(cluster: &Cluster, group: GroupId, selection: Selection) -> Result<Vec<(Arc<str>, Tail)>, Error> {
+    let mut search = ChangeSearch::new(group, Millis(0), Sieve::All);
+    let mut streams = Vec::new();
+    while let Some(page) = search.next_page(cluster, &selection).await? {
+        streams.extend(page.iter().map(|(name, info)| (name.as_str().into(), Tail::from(info))));
+    }
+
+    Ok(streams)
 }
 
 /// A read of the record that contains an offset, from there on.

@@ -23,7 +23,7 @@ pub(super) async fn replay(
     let Some(config) = &state.config.dead_letter else {
         return Err(SubscriptionError::Invalid("the subscription has no dead-letter stream".to_owned()).into());
     };
-    if state.is_copying_letters {
+    if state.copying_letters_since.is_some() {
         return Err(SubscriptionError::Erasing.into());
     }
     let Some(stream) = LetterStream::open(cluster, &key.bucket, &config.stream).await? else {

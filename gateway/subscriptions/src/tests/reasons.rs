@@ -38,6 +38,18 @@ fn the_last_reason_reaches_the_description_and_the_dead_letter() {
 }
 
 #[test]
+fn a_dead_letter_waits_for_an_erasure_but_not_for_ever() {
+    let mut world = world();
+    fail(&mut world, "first");
+    fail(&mut world, "second");
+    world.decide(|transition| transition.set_copying_letters(true));
+
+    let due = world.state.next_check(&world.tails).expect("a time");
+    assert_eq!(world.state.dead_letters(Millis(due.0 - 1)).count(), 0);
+    assert_eq!(world.state.dead_letters(due).count(), 1);
+}
+
+#[test]
 fn an_expired_lease_names_its_worker() {
     let mut world = world();
     world.claim_short().expect("a lease");

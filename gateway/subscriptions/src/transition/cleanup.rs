@@ -105,15 +105,12 @@ impl<'a> Transition<'a> {
     }
 
     /// Marks the links by name to streams that are about to be erased. After a crash, nothing else would tell them from
-    /// links that wait for their streams. The same holds for the streams that have a dead letter, or may get one.
-    pub fn mark_for_erasure(&mut self, names: &[&str], with_letters: &BTreeSet<Arc<str>>) {
+    /// links that wait for their streams.
+    pub fn mark_for_erasure(&mut self, names: &[&str]) {
         let state = &mut self.state;
         let marked = state.erasing.len();
         for name in names.iter().copied() {
-            let is_linked = state.explicit.contains(name) || state.config.streams.contains(name);
-            let may_get_letter = state.config.dead_letter.is_some() && state.stalls.streams.contains(name);
-
-            if is_linked || may_get_letter || with_letters.contains(name) {
+            if state.explicit.contains(name) || state.config.streams.contains(name) {
                 Arc::make_mut(&mut state.erasing).insert(name.into());
             }
         }
@@ -124,8 +121,10 @@ impl<'a> Transition<'a> {
 
     /// Notes that an erasure begins to copy the dead letters, or has finished. No replay begins in between.
     pub fn set_copying_letters(&mut self, is_copying: bool) {
-        if self.state.is_copying_letters != is_copying {
-            self.state.is_copying_letters = is_copying;
+        let since = is_copying.then_some(self.context.now.0);
+
+        if self.state.copying_letters_since != since {
+            self.state.copying_letters_since = since;
             self.emit_state(Erased::default());
         }
     }

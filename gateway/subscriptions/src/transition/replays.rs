@@ -32,7 +32,9 @@ impl Transition<'_> {
     /// `false` and changes nothing if another replay was faster, or an erasure has begun to copy them.
     pub fn replay(&mut self, read_with: &State, messages: &[(Arc<str>, ReplayedMessage)], until: Cursor) -> bool {
         let Some(dead_letter) = &read_with.config.dead_letter else { return false };
-        if self.state.replayed != read_with.replayed || !self.state.is_same(read_with) || self.state.is_copying_letters
+        if self.state.replayed != read_with.replayed
+            || !self.state.is_same(read_with)
+            || self.state.copying_letters_since.is_some()
         {
             return false;
         }

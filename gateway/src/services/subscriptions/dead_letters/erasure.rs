@@ -27,6 +27,9 @@ const LEASE_PERIOD: Duration = Duration::from_secs(4);
 const LEASE_PATIENCE: Duration = Duration::from_secs(10);
 const LEASE_PAUSE: Duration = Duration::from_millis(100);
 
+/// Only a client that keeps appending to the stream causes more. An erasure must end all the same.
+const CONFLICTS_MAX: u32 = 8;
+
 type IsErased<'a> = &'a (dyn Fn(&Letter) -> bool + Sync);
 
 /// One dead-letter stream, and the subscriptions that append to it.
@@ -36,8 +39,6 @@ pub(crate) struct LetterEraser<'a> {
     bucket: &'a BucketName,
     name: Arc<str>,
     subscriptions: Vec<SubscriptionKey>,
-    /// The streams that an erasure with conditions was about to remove.
-    pub(crate) marked: BTreeSet<Arc<str>>,
     /// Whether an erasure has not come to its end. It may have trimmed, and not asked for a purge.
     is_unfinished: bool,
 }
@@ -61,12 +62,10 @@ impl<'a> LetterEraser<'a> {
                 bucket: &key.bucket,
                 name: config.stream.clone(),
                 subscriptions: Vec::new(),
-                marked: BTreeSet::new(),
                 is_unfinished: false,
             });
             eraser.subscriptions.push(key.clone());
-            eraser.marked.extend(known.state.marked_for_erasure().cloned());
-            eraser.is_unfinished |= known.state.is_copying_letters;
+            eraser.is_unfinished |= known.state.copying_letters_since.is_some();
         }
 
         Ok(erasers.into_values().collect())
@@ -116,12 +115,21 @@ impl<'a> LetterEraser<'a> {
     async fn rewrite(&self, is_erased: IsErased<'_>) -> Result<(), RequestError> {
         let states = self.set_copying(true).await?;
 
-        // A letter may have come during the copy.
+        let mut conflicts = 0;
         while !self.streams_of(is_erased).await?.is_empty() {
             let Some(stream) = self.open().await? else { break };
             let replayed = states.iter().map(|(id, state)| (id.as_str(), state.replayed_in(&self.name, &stream.tail)));
 
-            stream.copy_others(is_erased, &replayed.collect()).await?;
+            // A letter that arrives among the copies would overtake earlier ones of its stream, so the copy begins again.
+            let keeps_order = conflicts < CONFLICTS_MAX;
+            match stream.copy_others(is_erased, &replayed.collect(), keeps_order).await {
+                Err(Error::OffsetMismatch { .. }) => {
+                    conflicts += 1;
+                    continue;
+                }
+                copied => copied?,
+            }
+
             self.cluster.submit(&Op::Trim(Trim { key: stream.key, to: stream.tail.tail, cut: None })).await?;
         }
 
@@ -155,8 +163,14 @@ impl<'a> LetterEraser<'a> {
 
 impl LetterStream<'_> {
     /// Appends all messages again that are not erased. `replayed` has how far each subscription has replayed them.
-    async fn copy_others(&self, is_erased: IsErased<'_>, replayed: &BTreeMap<&str, Offset>) -> Result<(), Error> {
+    async fn copy_others(
+        &self,
+        is_erased: IsErased<'_>,
+        replayed: &BTreeMap<&str, Offset>,
+        keeps_order: bool,
+    ) -> Result<(), Error> {
         let mut unread = self.retained();
+        let mut expected = keeps_order.then_some(self.tail.tail);
         let mut copies = Vec::new();
 
         while !unread.is_empty() {
@@ -169,7 +183,7 @@ impl LetterStream<'_> {
 
                 let copy = copy_of(&message, replayed)?;
                 if copies.len() + copy.len() > PAGE_BYTES {
-                    self.append(std::mem::take(&mut copies)).await?;
+                    self.append(std::mem::take(&mut copies), &mut expected).await?;
                 }
                 copies.extend(copy);
                 copies.push(b',');
@@ -178,13 +192,17 @@ impl LetterStream<'_> {
             unread.start = page.next();
         }
 
-        self.append(copies).await
+        self.append(copies, &mut expected).await
     }
 
-    async fn append(&self, stored: Vec<u8>) -> Result<(), Error> {
+    /// Appends at the expected offset, if there is one, and moves it.
+    async fn append(&self, stored: Vec<u8>, expected: &mut Option<Offset>) -> Result<(), Error> {
         if stored.is_empty() {
             return Ok(());
         }
+
+        let expected_offset = *expected;
+        *expected = expected_offset.map(|at| Offset(at.0 + stored.len() as u64));
 
         let append = Append {
             key: self.key.clone(),
@@ -193,7 +211,7 @@ impl LetterStream<'_> {
             close: false,
             producer: None,
             stream_seq: None,
-            expected_offset: None,
+            expected_offset,
         };
         self.cluster.submit(&Op::Append(append)).await.map(drop)
     }

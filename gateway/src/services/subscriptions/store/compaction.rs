@@ -20,8 +20,8 @@ const LOG_STATES_MAX: u64 = 4;
 const LOG_SURPLUS_BYTES_MAX: u64 = 16 << 20;
 /// No check waits for the base of a larger state.
 const INLINE_BYTES_MAX: usize = 1 << 20;
-/// Decisions wait for one part, and the decisions of other gateways race with it.
-const PART_BYTES_MAX: usize = 256 << 10;
+/// Decisions wait for one part, and each part waits for the decisions before it.
+const PART_BYTES_MAX: usize = 2 << 20;
 /// A whole state that has lost so many races is too slow for its subscription.
 const WHOLE_LOSSES_MAX: u32 = 3;
 /// The snapshot of another task counts as abandoned after this time without a record.

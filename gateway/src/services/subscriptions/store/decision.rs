@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use ursula_common::Error;
 use ursula_subscriptions::{Context, Event, Kind, SHORT_LIST_MAX, State, SubscriptionError, Tails, Transition};
 
-use super::swap::Try;
+use super::swap::{Race, Try};
 use super::{ENTRY_BYTES, Known, Store, SubscriptionKey};
 use crate::services::register::{compare_and_swap, unless_conflict};
 use crate::services::subscriptions::RequestError;
@@ -67,10 +67,11 @@ pub(super) struct Tracked {
     tidy_after: Option<Instant>,
     /// The moment before the tails were read, while they fit that state.
     refreshed: Option<Instant>,
+    pub(super) race: Race,
 }
 
 type Turn = OwnedMutexGuard<Tracked>;
-type Check<'a> = &'a (dyn Fn(&State) -> Result<(), SubscriptionError> + Sync);
+pub(super) type Check<'a> = &'a (dyn Fn(&State) -> Result<(), SubscriptionError> + Sync);
 type Decide<'a> = &'a mut (dyn FnMut(&mut Transition<'_>) + Send);
 
 impl Tracked {
@@ -137,7 +138,14 @@ impl Store {
 
     fn untracked(&self) -> Tracked {
         let tracker = Tracker::new(self.sizes());
-        Tracked { tracker, locator: Locator::default(), known: None, tidy_after: None, refreshed: None }
+        Tracked {
+            tracker,
+            locator: Locator::default(),
+            known: None,
+            tidy_after: None,
+            refreshed: None,
+            race: Race::default(),
+        }
     }
 
     /// Returns the state after the decision; `None` if another gateway was faster.
@@ -149,7 +157,7 @@ impl Store {
         check: Check<'_>,
         decide: Decide<'_>,
     ) -> Result<Option<(Arc<Known>, Option<Turn>)>, RequestError> {
-        let mut this = self.next_try(key, tries).await?;
+        let mut this = self.next_try(tries);
 
         // A refusal needs no turn, and a long read of the log must not have it.
         if self.cached(key).is_none_or(|known| check(&known.state).is_err()) {
@@ -192,15 +200,45 @@ impl Store {
         decide: Decide<'_>,
     ) -> Result<Option<Arc<Known>>, RequestError> {
         // A renewal first avoids the queue, which waits for all groups. But it would never overtake a busy one.
-        let turn = if this.has_lost { Some(self.lock(key).await?) } else { self.tracked(key).try_lock_owned().ok() };
-        let known = self.checked_state(key, this, check).await?;
+        let mut turn =
+            if this.has_lost { Some(self.lock(key).await?) } else { self.tracked(key).try_lock_owned().ok() };
+        let known = match &mut turn {
+            Some(turn) => self.state_in_turn(key, &mut turn.race, this, check).await?,
+            None => self.checked_state(key, this, check).await?,
+        };
+
+        if turn.is_none() && known.log.ends_with_request() {
+            return Ok(None);
+        }
 
         let no_tails = Tails::new(self.sizes(), Arc::default());
         let (state, events) = self.transit(key, &known, &no_tails, decide);
-        let Some(known) = unless_conflict(self.commit(key, known, state, &events).await)? else { return Ok(None) };
+        let committed = self.commit(key, known, state, &events).await;
+        let committed = match &mut turn {
+            Some(turn) => turn.race.note(committed)?,
+            None => unless_conflict(committed)?,
+        };
         drop(turn);
 
+        let Some(known) = committed else { return Ok(None) };
         Ok(self.was_current(key, &known, this).await?.then_some(known))
+    }
+
+    /// The state for the next append of this gateway, once the race with other gateways is fair.
+    pub(super) async fn state_in_turn(
+        &self,
+        key: &SubscriptionKey,
+        race: &mut Race,
+        this: Try,
+        check: Check<'_>,
+    ) -> Result<Arc<Known>, RequestError> {
+        let this = if race.has_lost() { Try { began: self.moment(), has_lost: true } } else { this };
+        let known = self.checked_state(key, this, check).await?;
+
+        match self.give_or_ask_way(key, &known, race).await? {
+            Some(later) => self.checked_state(key, later, check).await,
+            None => Ok(known),
+        }
     }
 
     /// A state that passes the check. Only a current one can refuse a request.
@@ -236,9 +274,9 @@ impl Store {
             Needs::Check(since) if !this.has_lost => (self.cached(key), since),
             _ => (None, this.began),
         };
-        let mut known = match vouched {
+        let mut known = match vouched.filter(|known| !turn.race.has_lost() && !known.log.ends_with_request()) {
             Some(known) => known,
-            None => self.checked_state(key, this, check).await?,
+            None => self.state_in_turn(key, &mut turn.race, this, check).await?,
         };
 
         // The tails must not meet a state that is older than the last one.
@@ -369,7 +407,7 @@ impl Store {
         let (state, events) = self.transit(key, &known, &turn.tracker.tails, decide);
         let has_same_links = events.is_empty() || state.linked() == known.state.linked();
         let refreshed = turn.refreshed.take();
-        let Some(known) = unless_conflict(self.commit(key, known, state, &events).await)? else { return Ok(None) };
+        let Some(known) = turn.race.note(self.commit(key, known, state, &events).await)? else { return Ok(None) };
         turn.known = Some(known.clone());
         if has_same_links {
             turn.refreshed = refreshed;

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ursula_common::name::is_internal;
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, Error, Selection, StreamKey};
-use ursula_subscriptions::{State, SubscriptionError};
+use ursula_subscriptions::SubscriptionError;
 
 use super::{Needs, Store, SubscriptionKey};
 use crate::services::subscriptions::RequestError;
-use crate::services::subscriptions::lister::Lister;
+use crate::services::subscriptions::lister::live_streams;
 
 /// Names that an erasure looks up at once for one subscription.
 const LOOKUPS_AT_ONCE: usize = 16;
@@ -26,17 +27,21 @@ pub(crate) enum Cleanup<'a> {
     Last,
     /// Like `Last`, and all streams with these names were erased.
     AllOf(&'a Part),
+    /// Like `Last`, and conditions have selected among these names. They may also have fitted any stream that was deleted before.
+    SomeOf(&'a Part),
+}
+
+impl Cleanup<'_> {
+    /// Whether a name counts as erased if no stream has it.
+    pub(crate) fn is_in_doubt(self, name: &str) -> bool {
+        matches!(self, Cleanup::SomeOf(part) if part.contains(name))
+    }
 }
 
 impl Store {
     /// See [`ursula_subscriptions::Transition::mark_for_erasure`].
-    pub(crate) async fn mark_for_erasure(
-        &self,
-        key: &SubscriptionKey,
-        names: &[&str],
-        with_letters: &BTreeSet<Arc<str>>,
-    ) -> Result<(), RequestError> {
-        match self.update(key, Needs::Nothing, |transition| transition.mark_for_erasure(names, with_letters)).await {
+    pub(crate) async fn mark_for_erasure(&self, key: &SubscriptionKey, names: &[&str]) -> Result<(), RequestError> {
+        match self.update(key, Needs::Nothing, |transition| transition.mark_for_erasure(names)).await {
             Ok(_) | Err(RequestError::Refused(SubscriptionError::NotFound)) => Ok(()),
             Err(error) => Err(error),
         }
@@ -59,17 +64,17 @@ impl Store {
             }
             names.extend(state.marked_for_erasure().cloned());
             let mut deleted = BTreeSet::new();
-            let mut untracked = BTreeSet::new();
             if let Some(tails) = decided.tails() {
                 deleted.extend(tails.deleted(&state).cloned());
                 // A link by name may wait for its stream.
                 let linked = state.linked();
                 let is_link = |name: &str| linked.is_explicit(name) || state.config.streams.contains(name);
                 let absent = state.names().filter(|name| tails.get(name).is_none() && !deleted.contains(*name));
-                untracked.extend(absent.filter(|name| !is_link(name)).cloned());
+                // Most stalled streams are not among the tails, and a million lookups take long.
+                let is_paused = |name: &str| state.is_only_stalled(name) && !cleanup.is_in_doubt(name);
+                names.extend(absent.filter(|name| !is_link(name) && !is_paused(name)).cloned());
             }
             drop(decided);
-            names.extend(self.not_live(&key.bucket, &state, untracked).await?);
             let mut parts = Vec::new();
             if let Cleanup::AllOf(part) = cleanup {
                 names.retain(|name| !part.contains(name));
@@ -107,30 +112,18 @@ impl Store {
         }
     }
 
-    /// Those of these names that no linked stream has. Most are usually stalled streams that are not among the tails.
-    async fn not_live(
-        &self,
-        bucket: &BucketName,
-        state: &State,
-        mut names: BTreeSet<Arc<str>>,
-    ) -> Result<BTreeSet<Arc<str>>, Error> {
-        let lister = Lister { cluster: &self.cluster, bucket, state, linked: &state.linked() };
-
-        for wanted in Vec::from_iter(names.iter().cloned()).chunks(LISTED_AT_ONCE) {
-            for (name, _) in lister.look_up(wanted).await? {
-                names.remove(&name);
-            }
-        }
-
-        Ok(names)
-    }
-
     /// Those of these names that no live or kept stream has.
     pub(crate) async fn unused(
         &self,
         bucket: &BucketName,
-        names: BTreeSet<Arc<str>>,
+        mut names: BTreeSet<Arc<str>>,
     ) -> Result<BTreeSet<Arc<str>>, Error> {
+        for wanted in Vec::from_iter(names.iter().filter(|name| !is_internal(name)).cloned()).chunks(LISTED_AT_ONCE) {
+            for (live, _) in live_streams(&self.cluster, bucket, wanted.iter()).await? {
+                names.remove(&live);
+            }
+        }
+
         let look_up = |name: Arc<str>| async move {
             // A boundary can be the name of an internal stream.
             let Ok(key) = StreamKey::parse(bucket.as_str(), &name) else { return Ok(None) };

@@ -2,17 +2,20 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
-use tokio::time::Instant;
-use ursula_common::Error;
-use ursula_subscriptions::{CursorMap, Event, State, SubscriptionError, encode};
+use tokio::time::{Instant, timeout};
+use ursula_common::{Error, Offset};
+use ursula_subscriptions::{Event, State, SubscriptionError, encode};
 
 use super::{Known, Store, SubscriptionKey};
 use crate::services::register::{compare_and_swap, unless_conflict};
 use crate::services::subscriptions::RequestError;
 
-/// A gateway that has lost so many races in a row interrupts the winner.
-const LOSSES_BEFORE_INTERRUPT: u32 = 4;
+/// A gateway that has lost so many races in a row asks the others to wait.
+const LOSSES_BEFORE_REQUEST: u32 = 2;
+/// How long they wait for its record. It may have nothing to append any more, or have crashed.
+const REQUEST_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The stored records for a state; `None` if there is nothing to append any more.
 type Records<'a> = &'a (dyn Fn(&Known) -> Option<Vec<u8>> + Sync);
@@ -26,18 +29,57 @@ pub(super) struct Try {
     pub(super) has_lost: bool,
 }
 
+/// How the appends of this gateway to one log have fared against those of other gateways.
+#[derive(Debug, Default)]
+pub(super) struct Race {
+    /// The races that it has lost in a row.
+    losses: u32,
+    /// The end of the last request that it has made, or waited for.
+    last_request: Option<Offset>,
+}
+
+impl Race {
+    /// Whether the cached state is outdated.
+    pub(super) fn has_lost(&self) -> bool {
+        self.losses > 0
+    }
+
+    /// Notes the result of a conditional append, which is `None` after a conflict.
+    pub(super) fn note<T>(&mut self, appended: Result<T, Error>) -> Result<Option<T>, Error> {
+        let appended = unless_conflict(appended)?;
+        self.losses = if appended.is_some() { 0 } else { self.losses.saturating_add(1) };
+
+        Ok(appended)
+    }
+}
+
 impl Store {
     /// Begins the next try. `tries` counts them.
-    pub(super) async fn next_try(&self, key: &SubscriptionKey, tries: &AtomicU32) -> Result<Try, Error> {
-        let losses = tries.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn next_try(&self, tries: &AtomicU32) -> Try {
+        Try { began: self.moment(), has_lost: tries.fetch_add(1, Ordering::Relaxed) > 0 }
+    }
 
-        // A busy gateway that reads nothing would win every race. After a record of another gateway it reads, too.
-        if losses > 0 && losses.is_multiple_of(LOSSES_BEFORE_INTERRUPT) {
-            let nothing = encode(&[Event::Acked { cursors: CursorMap::new(), until: None, note: None }]);
-            unless_conflict(self.log(key)?.append_at_end(nothing).await)?;
+    /// Lets gateways take turns. A busy one would otherwise win every race, because the others must first catch up with its
+    /// records. So a loser asks it to wait. If either has happened, returns a try that reads the log again.
+    pub(super) async fn give_or_ask_way(
+        &self,
+        key: &SubscriptionKey,
+        known: &Known,
+        race: &mut Race,
+    ) -> Result<Option<Try>, Error> {
+        if known.log.ends_with_request() {
+            if race.last_request.replace(known.at()) == Some(known.at()) {
+                return Ok(None);
+            }
+            drop(timeout(REQUEST_PATIENCE, self.await_change(key, known)).await);
+        } else if race.losses >= LOSSES_BEFORE_REQUEST {
+            let request = encode(&[Event::request_to_wait()]);
+            race.last_request = unless_conflict(self.log(key)?.append_at_end(request).await)?;
+        } else {
+            return Ok(None);
         }
 
-        Ok(Try { began: self.moment(), has_lost: losses > 0 })
+        Ok(Some(Try { began: self.moment(), has_lost: true }))
     }
 
     /// The state to begin with. It may be outdated, unless it is confirmed after the try began.
@@ -95,15 +137,15 @@ impl Store {
         let tries = AtomicU32::new(0);
 
         compare_and_swap(|| async {
-            let _turn = self.lock(key).await?;
-            let this = self.next_try(key, &tries).await?;
-            let before = self.guess(key, this).await?;
+            let mut turn = self.lock(key).await?;
+            let this = self.next_try(&tries);
+            let before = self.state_in_turn(key, &mut turn.race, this, &|_| Ok(())).await?;
             let Some(stored) = records(&before) else { return Ok(Some(None)) };
 
             let mut log = before.log.clone();
             log.read(before.at(), &stored).map_err(|_| Error::Malformed)?;
 
-            let appended = unless_conflict(self.log(key)?.append(stored, before.at()).await)?;
+            let appended = turn.race.note(self.log(key)?.append(stored, before.at()).await)?;
             Ok(appended.map(|_| Some(self.remember(key, before.after_append(log, this.began)))))
         })
         .await
