@@ -37,7 +37,9 @@ const TIMEOUTS: &str = "header_timeout_ms = 2000\nbody_timeout_ms = 2000\n";
 /// Codes that no row can cause: they need 10 PB in a stream, 100 folds, retention, an object store, a fault between the tiers, a
 /// concurrent request, a node of an older version, the token of a claim, a setting, or an operator. The codes of tokens have their own
 /// table in `gateway/src/http/access/tests.rs`.
-const OUT_OF_REACH: [&str; 30] = [
+const OUT_OF_REACH: [&str; 31] = [
+    // It needs an erasure that has failed: see `subscriptions/dead_letters.rs`.
+    "ERASURE_UNFINISHED",
     "FENCED",
     "INVALID_OFFSET",
     "bucket_busy",
