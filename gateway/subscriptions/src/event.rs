@@ -212,6 +212,11 @@ impl Event {
         Event::Acked { cursors: CursorMap::new(), until: None, note: None }
     }
 
+    /// Ends the wait after such a request, if its gateway has nothing to append after all.
+    pub fn nothing() -> Event {
+        Event::Forgotten { streams: Vec::new() }
+    }
+
     /// The whole state, if the record has one.
     pub fn state(&self) -> Option<&State> {
         match self {

@@ -212,7 +212,11 @@ impl Store {
         }
 
         let no_tails = Tails::new(self.sizes(), Arc::default());
-        let (state, events) = self.transit(key, &known, &no_tails, decide);
+        let (state, mut events) = self.transit(key, &known, &no_tails, decide);
+        if let Some(turn) = &turn {
+            turn.race.end_wait(&known, &mut events);
+        }
+
         let committed = self.commit(key, known, state, &events).await;
         let committed = match &mut turn {
             Some(turn) => turn.race.note(committed)?,
@@ -404,7 +408,9 @@ impl Store {
         turn: &mut Turn,
         decide: Decide<'_>,
     ) -> Result<Option<Arc<Known>>, Error> {
-        let (state, events) = self.transit(key, &known, &turn.tracker.tails, decide);
+        let (state, mut events) = self.transit(key, &known, &turn.tracker.tails, decide);
+        turn.race.end_wait(&known, &mut events);
+
         let has_same_links = events.is_empty() || state.linked() == known.state.linked();
         let refreshed = turn.refreshed.take();
         let Some(known) = turn.race.note(self.commit(key, known, state, &events).await)? else { return Ok(None) };

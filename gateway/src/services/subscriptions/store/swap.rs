@@ -14,7 +14,7 @@ use crate::services::subscriptions::RequestError;
 
 /// A gateway that has lost so many races in a row asks the others to wait.
 const LOSSES_BEFORE_REQUEST: u32 = 2;
-/// How long they wait for its record. It may have nothing to append any more, or have crashed.
+/// How long they wait for its record. It may have crashed.
 const REQUEST_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The stored records for a state; `None` if there is nothing to append any more.
@@ -36,12 +36,21 @@ pub(super) struct Race {
     losses: u32,
     /// The end of the last request that it has made, or waited for.
     last_request: Option<Offset>,
+    /// Whether it has made that request.
+    is_own_request: bool,
 }
 
 impl Race {
     /// Whether the cached state is outdated.
     pub(super) fn has_lost(&self) -> bool {
         self.losses > 0
+    }
+
+    /// Gives a decision without records an empty one, if other gateways wait for it.
+    pub(super) fn end_wait(&self, known: &Known, events: &mut Vec<Event>) {
+        if events.is_empty() && self.is_own_request && self.last_request == Some(known.at()) {
+            events.push(Event::nothing());
+        }
     }
 
     /// Notes the result of a conditional append, which is `None` after a conflict.
@@ -71,10 +80,13 @@ impl Store {
             if race.last_request.replace(known.at()) == Some(known.at()) {
                 return Ok(None);
             }
+
+            race.is_own_request = false;
             drop(timeout(REQUEST_PATIENCE, self.await_change(key, known)).await);
         } else if race.losses >= LOSSES_BEFORE_REQUEST {
             let request = encode(&[Event::request_to_wait()]);
             race.last_request = unless_conflict(self.log(key)?.append_at_end(request).await)?;
+            race.is_own_request = true;
         } else {
             return Ok(None);
         }
