@@ -83,7 +83,7 @@ export function workerTests(stage) {
     const added = { has_backlog: true, retrying_streams: 3 }
     await amendDescription(dev, page, added)
     await tab.go("/workers")
-    await tab.sees(/at least 1 stream with work[^]*Not shown: 3 failing streams[^]*the total is unknown/)
+    await tab.sees(/at least 3 streams with work[^]*Not shown: 3 failing streams[^]*the total is unknown/)
     Object.assign(added, { streams: [], retrying_streams: undefined })
     await tab.sees("Streams that are not listed yet may have work")
     await page.unrouteAll({ behavior: "wait" })
