@@ -82,6 +82,7 @@ export function agUi(run, event) {
     run.end(agent)
   } else if (!/^REASONING_(START|END)$/.test(type) && event.name !== "ursula.heartbeat") return false
   if (type === "STEP_STARTED") nestStep(state.steps)
+  if (type.startsWith("STEP_") && typeof event.event === "string") run.isWorkflow = true
   run.format ||= "ag-ui"
   return true
 }

@@ -59,6 +59,8 @@ export class Run {
   format = ""
   /** Whether anything in it is a message, a call or a span. */
   isAgent = false
+  /** Whether it has records of `event.step`, which a worker of a subscription writes. */
+  isWorkflow = false
   /** Changes with each event. */
   version = 0
   /** The ids of messages, which some formats store twice: as deltas, and whole. @type {Set<string>} */
