@@ -9,6 +9,7 @@ import { Latest, detach, poll, sleep } from "../lib/tasks.js"
 import { timelineBar } from "../stream/bar.js"
 import { askToDelete, offerUndo } from "../stream/delete.js"
 import { isSourceGone } from "../stream/divergence.js"
+import { elsewhere } from "../stream/elsewhere.js"
 import { askToFork } from "../stream/fork.js"
 import { heading, relativesOf } from "../stream/head.js"
 import { Inspector } from "../stream/inspector.js"
@@ -43,9 +44,10 @@ export function streamScreen(context) {
   const { log, reader } = player
   /** @type {View | undefined} */
   let chosenView = /** @type {View[]} */ (Object.keys(VIEWS)).find((name) => name === query.get("view"))
-  /** The stream of an agent opens as a conversation, and a trace without messages as a timeline. @returns {View} */
+  /** The stream of an agent opens as a conversation, and a workflow or a trace without messages as a timeline. @returns {View} */
   const view = () => {
     if (chosenView) return chosenView
+    if (reader.run?.isWorkflow) return "timeline"
     if (reader.agent && player.isTrace && !hasMessages(reader.agent)) return "timeline"
     return (reader.run?.isAgent ?? reader.isWanted) ? "conversation" : "events"
   }
@@ -92,6 +94,8 @@ export function streamScreen(context) {
     div("absent"),
     div("notices"),
   ]
+  /** Points to a stream of this name in another bucket. It fills itself, so `render` must not merge it. */
+  const namesake = div("namesake")
   const timers = new TimerPanel(player)
   const retries = new RetryPanel(player)
   const chips = div("chips filters")
@@ -158,6 +162,8 @@ export function streamScreen(context) {
     body.hidden = status !== "ready"
     absent.hidden = !body.hidden
     if (status !== lastStatus && (status === "deleted" || status === "missing")) offerUndo(context, name, undo)
+    if (status !== lastStatus && status === "missing") namesake.replaceChildren(elsewhere(context, stream))
+    namesake.hidden = status !== "missing"
     ;[lastStatus, undo.hidden] = [status, !body.hidden]
     const waiting = note("This page shows it as soon as a stream of this name exists.")
     if (status === "deleted") render(absent, emptyState("This stream was deleted", waiting))
@@ -253,6 +259,6 @@ export function streamScreen(context) {
     },
     stream.stateRequest(player.at, inspector.query.fold),
   ]
-  const element = div("stream", head, retries.element, timers.element, notices, undo, absent, body)
+  const element = div("stream", head, retries.element, timers.element, notices, undo, absent, namesake, body)
   return { element, title: oneLine(name, 80), requests, draw: redraw }
 }
