@@ -186,15 +186,29 @@ export class Stream {
     }
   }
 
-  /**
-   * The offsets of all snapshots.
-   * @param {AbortSignal} signal
-   * @returns {Promise<string[]>}
-   */
+  /** All snapshots, the oldest first. @param {AbortSignal} signal */
   async snapshots(signal) {
-    /** @type {{ snapshots: { offset: string }[] }} */
+    /** @type {{ snapshots: { offset: string, content_type: string }[] }} */
     const { snapshots } = await this.server.json({ path: `${this.path}/snapshot`, query: { list: "" } }, signal)
-    return snapshots.map(({ offset }) => offset)
+    return snapshots.map(({ offset, content_type }) => ({ offset, type: content_type }))
+  }
+
+  /** The oldest snapshot of a suitable type. @param {(type: string) => boolean} isSuitable @param {AbortSignal} signal */
+  async firstSnapshot(isSuitable, signal) {
+    const offset = (await this.snapshots(signal)).find(({ type }) => isSuitable(type))?.offset
+    if (offset === undefined) return undefined
+
+    const { bytes } = await this.server.send({ path: `${this.path}/snapshot/${offset}` }, signal)
+    return { offset, bytes }
+  }
+
+  /**
+   * The first messages after an offset as one JSON array, without their offsets and times.
+   * @param {string} offset @param {number} limit @param {AbortSignal} signal
+   */
+  async messages(offset, limit, signal) {
+    const { headers, text } = await this.server.send({ path: this.path, query: { offset, limit } }, signal)
+    return { text, end: headers.get("stream-next-offset") ?? "" }
   }
 
   /**
@@ -299,7 +313,14 @@ export class Stream {
     const { headers, bytes, text } = await this.server.send(this.stateRequest(offset, preview), signal)
     const type = headers.get("content-type") ?? ""
     const kind = isJsonType(type) && text.trim() !== "" ? "json" : type.startsWith("text/") ? "text" : "binary"
-    return { kind, text: kind === "json" ? text.trim() : text, bytes, ...foldHeaders(headers) }
+    const fold = foldHeaders(headers)
+
+    if (kind === "binary" && /^yjs\b/.test(preview ?? fold.version)) {
+      const { textOfState } = await import("../document/state.js")
+      const documentText = textOfState(bytes)
+      if (documentText !== undefined) return { kind: "text", text: documentText, bytes, ...fold }
+    }
+    return { kind, text: kind === "json" ? text.trim() : text, bytes, ...fold }
   }
 
   /** How far the fold has come, without the state. @param {AbortSignal} signal */

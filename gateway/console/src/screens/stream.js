@@ -3,6 +3,7 @@
 import { filterQuery, Stream, streamAt } from "../api/stream.js"
 import { hasMessages } from "../conversation/rows.js"
 import { runView } from "../conversation/view.js"
+import { DocumentLoader } from "../document/loader.js"
 import { oneLine } from "../lib/format.js"
 import { condition, isContainer, pick } from "../lib/json.js"
 import { Latest, detach, poll, sleep } from "../lib/tasks.js"
@@ -24,10 +25,11 @@ import { filterChips } from "../ui/values.js"
 
 /**
  * @typedef {import("../api/stream.js").Filter} Filter
- * @typedef {keyof typeof VIEWS} View
+ * @typedef {keyof typeof VIEWS | keyof typeof DOCUMENT_VIEWS} View
  */
 
 const VIEWS = { conversation: "Conversation", timeline: "Timeline", events: "Events" }
+const DOCUMENT_VIEWS = { document: "Document", events: "Events" }
 const DETAILS_EVERY_MS = 3000
 /** Browsers limit how often the URL may be replaced. */
 const URL_EVERY_MS = 150
@@ -43,10 +45,11 @@ export function streamScreen(context) {
   const player = new Player(stream, filter, signal)
   const { log, reader } = player
   /** @type {View | undefined} */
-  let chosenView = /** @type {View[]} */ (Object.keys(VIEWS)).find((name) => name === query.get("view"))
+  let chosenView = /** @type {View[]} */ (Object.keys({ ...VIEWS, ...DOCUMENT_VIEWS })).find((name) => name === query.get("view"))
   /** The stream of an agent opens as a conversation, and a workflow or a trace without messages as a timeline. @returns {View} */
   const view = () => {
-    if (chosenView) return chosenView
+    if (player.document) return chosenView === "events" ? "events" : "document"
+    if (chosenView && chosenView !== "document") return chosenView
     if (reader.run?.isWorkflow) return "timeline"
     if (reader.agent && player.isTrace && !hasMessages(reader.agent)) return "timeline"
     return (reader.run?.isAgent ?? reader.isWanted) ? "conversation" : "events"
@@ -59,7 +62,7 @@ export function streamScreen(context) {
 
   /** @param {Filter} wanted */
   const linkWith = (wanted) =>
-    streamLink(stream, { at: player.at, ...wanted, view: chosenView, mark: query.getAll("mark"), ...inspector.query })
+    streamLink(stream, { at: player.at, ...wanted, view: chosenView, mark: query.getAll("mark"), ...inspector.query, ...documents.query })
   /** @param {string[]} path @param {string} value */
   const filterBy = (path, value) => {
     const where = isContainer(value) ? condition(path, "").slice(0, -1) : condition(path, value)
@@ -83,6 +86,8 @@ export function streamScreen(context) {
     player.selectItem(item, false)
     inspector.show("span")
   }
+  const documents = new DocumentLoader(player, query, redraw, signal)
+  const documentHost = div("document-host")
   const events = eventList(player, filterBy, redraw)
   const run = runView(player, query.getAll("mark"), redraw, inspect)
   const ownTime = () => (view() === "events" ? undefined : player.ownTime)
@@ -99,7 +104,7 @@ export function streamScreen(context) {
   const timers = new TimerPanel(player)
   const retries = new RetryPanel(player)
   const chips = div("chips filters")
-  const left = h("section", { class: "pane", "aria-label": "Events" }, chips, events.element, run.element)
+  const left = h("section", { class: "pane", "aria-label": "Events" }, chips, events.element, run.element, documentHost)
   const body = div("stream-body", div("stream-tools", tools, bar.element), div("panes", left, inspector.element))
   const canFork = () => log.status === "ready" && may("create")
   const fork = () => {
@@ -109,13 +114,16 @@ export function streamScreen(context) {
     const ask = async () => askToFork(player, await stream.attributes(signal), inspector.query.fold, signal)
     detach(ask(), (error) => player.tell(error))
   }
-  const reveal = () => [events, run].forEach((one) => one.reveal())
+  const reveal = () => [events, run, player.document].forEach((one) => one?.reveal())
   /** @param {View} wanted */
   const showView = (wanted) => {
     ;[chosenView, player.mustOpen] = [wanted, true]
     reveal()
     redraw()
   }
+
+  /** @param {Partial<Record<View, string>>} views */
+  const viewSwitcher = (views) => switcher("View", /** @type {Record<View, string>} */ (views), view(), showView)
 
   function drawHead() {
     const info = log.status === "ready" ? log.info : undefined
@@ -136,30 +144,61 @@ export function streamScreen(context) {
 
   function drawTools() {
     const onsubmit = onSubmit((value) => go(linkWith(withTyped(filter, value("filter").trim(), stream.isJson))))
-    render(
-      tools,
-      switcher("View", VIEWS, view(), showView),
-      h(
-        "form",
-        { class: "grow", onsubmit },
-        searchBox(stream.isJson ? "Filter: text, or /type=value" : "Filter: text", { name: "filter" }),
-      ),
+    const usualTools = () => [
+      viewSwitcher(VIEWS),
+      h("form", { class: "grow", onsubmit }, searchBox(stream.isJson ? "Filter: text, or /type=value" : "Filter: text", { name: "filter" })),
       button([icon("alert"), "Next error"], () => player.nextError(), { class: "button quiet" }),
-      !inspector.isOpen && iconButton("panel", "Open the inspector", () => inspector.toggle()),
-    )
+    ]
+    const opener = !inspector.isOpen && iconButton("panel", "Open the inspector", () => inspector.toggle())
+    render(tools, player.document ? documentTools() : usualTools(), opener)
     render(chips, filterChips(filter, linkWith))
+  }
+
+  /** A filter would only see base64, so the box searches the history of the document. */
+  function documentTools() {
+    /** @param {{ target: HTMLInputElement }} event */
+    const oninput = ({ target }) => {
+      documents.wanted = target.value
+      if (view() === "events") showView("document")
+      redraw()
+    }
+    // The arrow keys step through the edits again.
+    const onsubmit = onSubmit((_, form) => form.querySelector("input")?.blur())
+    const box = searchBox("Find text, also deleted text", { name: "find", value: documents.wanted, oninput })
+    const cursors = { class: "button quiet cursors", "aria-pressed": documents.showsCursors }
+    return [
+      viewSwitcher(DOCUMENT_VIEWS),
+      h("form", { class: "grow", onsubmit }, box),
+      view() === "events" && button("Show cursors", () => documents.toggleCursors(), cursors),
+    ]
+  }
+
+  /** @param {View} shown */
+  function drawView(shown) {
+    events.element.hidden = shown !== "events"
+    documentHost.hidden = shown !== "document"
+    run.element.hidden = shown === "events" || shown === "document"
+
+    if (shown === "events") return events.draw()
+    if (shown !== "document") return run.draw(shown)
+    if (!player.document) return
+
+    const { element } = player.document
+    if (documentHost.firstChild !== element) documentHost.replaceChildren(element)
+    player.document.draw(documents.wanted, () => showView("events"))
   }
 
   function draw() {
     const { status, error } = log
-    reader.isWanted ||= (chosenView ?? "events") !== "events"
+    documents.update()
+    reader.isWanted ||= !player.document && (chosenView === "conversation" || chosenView === "timeline")
     reader.update(player.at)
     drawHead()
     timers.draw()
     retries.draw()
     const notice = player.notice instanceof Error ? failure(player.notice) : !!player.notice && div("callout", String(player.notice))
     render(notices, notice, !!error && failure(error), !!error && status !== "ready" && div("chips", filterChips(filter, linkWith)))
-    body.hidden = status !== "ready"
+    body.hidden = status !== "ready" || documents.isDeciding
     absent.hidden = !body.hidden
     if (status !== lastStatus && (status === "deleted" || status === "missing")) offerUndo(context, name, undo)
     if (status !== lastStatus && status === "missing") namesake.replaceChildren(elsewhere(context, stream))
@@ -173,13 +212,12 @@ export function streamScreen(context) {
     if (body.hidden) return
     const shown = view()
     inspector.isBesideSpans = player.isTrace && shown !== "events"
+    inspector.isBesideDocument = shown === "document"
     drawTools()
-    bar.element.classList.toggle("wide", shown === "events")
+    bar.element.classList.toggle("wide", shown === "events" || shown === "document")
     bar.draw()
     inspector.draw()
-    ;[events.element.hidden, run.element.hidden] = [shown !== "events", shown === "events"]
-    if (shown === "events") events.draw()
-    else run.draw(shown)
+    drawView(shown)
     keepInUrl()
   }
 
@@ -197,8 +235,11 @@ export function streamScreen(context) {
     1: () => inspector.show("event"),
     2: () => inspector.show("state"),
     3: () => inspector.show("change"),
-    c: () => showView(view() === "conversation" ? "events" : "conversation"),
-    t: () => showView("timeline"),
+    c: () => {
+      const other = player.document ? "document" : "conversation"
+      showView(view() === other ? "events" : other)
+    },
+    t: () => showView(player.document ? view() : "timeline"),
     i: () => inspector.toggle(),
     e: () => player.nextError(),
     f: fork,
@@ -209,7 +250,7 @@ export function streamScreen(context) {
     if (!(target instanceof Element) || event.ctrlKey || event.metaKey || event.altKey || log.status !== "ready") return
     if (takesKeys(target) || (key === " " && target.closest("button"))) return
     // These keys scroll a long value.
-    if (target.closest(".inspector-body, .conversation") && /Up|Down/.test(key)) return
+    if (target.closest(".inspector-body, .conversation, .document-text") && /Up|Down/.test(key)) return
     const action = keys[key.length === 1 ? key.toLowerCase() : key]
     if (!action) return
     event.preventDefault()
@@ -224,7 +265,8 @@ export function streamScreen(context) {
     player.hasFailed = status === '"failed"'
     player.durationMs = Number(pick(details.attributes, ["duration_ms"])) || undefined
     redraw()
-    details.snapshots = log.info?.snapshotOffset ? await stream.snapshots(signal) : []
+    const snapshots = log.info?.snapshotOffset ? await stream.snapshots(signal) : []
+    details.snapshots = snapshots.map(({ offset }) => offset)
     details.isSourceGone = !!log.info && (await isSourceGone(server, log.info, signal))
     reader.update(player.at)
     while (reader.isBusy) await sleep(20, signal)
@@ -255,7 +297,7 @@ export function streamScreen(context) {
   const requests = () => [
     {
       path: stream.path,
-      query: { format: "records", last: 20, before: player.at, live: player.at ? undefined : "sse", ...filterQuery(filter) },
+      query: { format: "records", last: 20, before: player.at, live: player.at ? undefined : "sse", ...filterQuery(log.filter) },
     },
     stream.stateRequest(player.at, inspector.query.fold),
   ]

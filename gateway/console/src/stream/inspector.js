@@ -49,6 +49,8 @@ export class Inspector {
   #isWide = innerWidth >= BESIDE_PX
   /** Whether the screen shows a trace as a conversation or a timeline. */
   isBesideSpans = false
+  /** Whether it shows a document, which says itself what an event has changed. */
+  isBesideDocument = false
   /** Whether the link leads to the hit of a search, which may be in an attribute. */
   #hasMarks
   #spans
@@ -97,7 +99,7 @@ export class Inspector {
 
   /** Beside spans, it waits until the user chooses one. @returns {Tab | "none"} */
   get #usual() {
-    if (!this.#isWide) return "none"
+    if (!this.#isWide || this.isBesideDocument) return "none"
     if (!this.isBesideSpans) return "event"
     return this.#hasMarks ? "span" : "none"
   }

@@ -78,7 +78,7 @@ export function eventList(player, filterBy, redraw) {
         onclick,
       },
       h("span", { class: "time", title: dateTime(entry.time) }, clock(entry.time)),
-      entrySummary(entry),
+      player.document?.summary(entry) ?? entrySummary(entry),
       idleMs >= IDLE_MS && span("idle", `after ${duration(idleMs)}`),
     )
   }
@@ -106,7 +106,7 @@ export function eventList(player, filterBy, redraw) {
     const [wantsEarlier, wantsLater] = [hasRoom && isNearStart && log.hasEarlier, hasRoom && isNearEnd && log.hasLater]
     if (wantsEarlier) void log.earlier()
     if (wantsLater) void log.later()
-    const isFiltered = isFiltering(player.filter)
+    const isFiltered = isFiltering(log.filter)
     if (wantsEarlier || wantsLater) render(hint, (isFiltered || entries.length === 0) && loading(isFiltered ? "Searching…" : "Loading…"))
     else if (entries.length === 0)
       render(

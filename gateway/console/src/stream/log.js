@@ -35,7 +35,6 @@ export class Log extends EventTarget {
   /** Whether it lacks a working connection for that. */
   isInterrupted = false
   #stream
-  #filter
   #reads
   #tailing
   /** Where the window is wanted; `undefined` for the tail. @type {string | undefined} */
@@ -51,7 +50,8 @@ export class Log extends EventTarget {
   constructor(stream, filter, signal) {
     super()
     this.#stream = stream
-    this.#filter = filter
+    /** Another filter needs another window: call `show`. */
+    this.filter = filter
     this.#reads = new Latest(signal)
     this.#tailing = new Latest(signal)
   }
@@ -93,10 +93,10 @@ export class Log extends EventTarget {
     this.#cancel()
     this.#anchor = at
     await this.#load("window", async (signal) => {
-      const page = await this.#stream.backwards(at, PAGE, signal, this.#filter)
+      const page = await this.#stream.backwards(at, PAGE, signal, this.filter)
       const window = new EventWindow(page.end)
       window.prepend(page.entries, page.start)
-      const next = at === undefined ? undefined : await this.#stream.forwards(window.end, PAGE, signal, this.#filter)
+      const next = at === undefined ? undefined : await this.#stream.forwards(window.end, PAGE, signal, this.filter)
       if (next) window.append(next.entries, next.end)
       this.window = window
       this.status = "ready"
@@ -111,7 +111,7 @@ export class Log extends EventTarget {
     if (!window || !this.hasEarlier) return
     await this.#load("earlier", async (signal) => {
       const from = window.start
-      const page = await this.#stream.backwards(from, PAGE, signal, this.#filter)
+      const page = await this.#stream.backwards(from, PAGE, signal, this.filter)
       // New events have pushed the beginning of the window on.
       if (window.start !== from) return
       const end = window.end
@@ -126,7 +126,7 @@ export class Log extends EventTarget {
     if (!window || !this.hasLater) return
     await this.#load("later", async (signal) => {
       const from = window.end
-      const page = await this.#stream.forwards(from, PAGE, signal, this.#filter)
+      const page = await this.#stream.forwards(from, PAGE, signal, this.filter)
       if (window.end !== from) return
       window.append(page.entries, page.end)
       this.#reached(page.end)
@@ -189,7 +189,7 @@ export class Log extends EventTarget {
     try {
       while (this.info && !(this.info.isClosed && window.end >= this.info.tail)) {
         // However the response ends, the description says why. It also keeps the events of a new stream out of this window.
-        await this.#stream.follow(window.end, this.#filter, connection.begin(), receive).then(expectEvents, interrupt)
+        await this.#stream.follow(window.end, this.filter, connection.begin(), receive).then(expectEvents, interrupt)
         await sleep(RECONNECT_MS, signal)
         await whenVisible(signal)
         await this.#describe(signal)

@@ -46,6 +46,8 @@ export class Player extends EventTarget {
   #chosen
   /** @type {{ run: unknown, version: number, ends: Set<string> } | undefined} */
   #failures
+  /** Set if the stream is a document of Yjs. @type {import("../document/view.js").DocumentView | undefined} */
+  document
 
   /**
    * @param {import("../api/stream.js").Stream} stream
@@ -139,7 +141,7 @@ export class Player extends EventTarget {
   }
 
   /**
-   * The state of the stream's fold. Without a fold, a run has its own: channels, or the conversation.
+   * The state of the stream's fold. Without a fold, a document has its text, and a run its channels or its conversation.
    * @param {string} offset @param {string | undefined} preview @param {AbortSignal} signal
    * @returns {Promise<import("../api/stream.js").State>}
    */
@@ -148,6 +150,10 @@ export class Player extends EventTarget {
       return await this.stream.state(offset, preview, signal)
     } catch (error) {
       if (!(error instanceof ApiError && error.code === "state_not_found")) throw error
+
+      const text = await this.document?.textAt(offset, signal)
+      if (text !== undefined) return stateWithoutFold("text", text, offset, "The text of the document")
+
       while (this.reader.isBusy) await sleep(20, signal)
       if (!this.reader.agent) throw error
       return ownState(this.reader.agent, offset)
@@ -226,6 +232,11 @@ export class Player extends EventTarget {
     const known = window?.entries[window.countUntil(position)]
     if (known && known.offset <= position) return this.select(known)
     this.seekAfter(position)
+  }
+
+  /** To the event that ends at an offset. @param {string} offset */
+  jump(offset) {
+    this.#move((signal) => this.#jump(offset, signal))
   }
 
   /** To the event that contains a position. @param {string} position */
@@ -419,6 +430,14 @@ export class Player extends EventTarget {
 
 /** @param {import("../run/model.js").Run} run @param {string} at @returns {import("../api/stream.js").State} */
 export function ownState(run, at) {
-  const [text, fold] = [stateAt(run, at), run.format === "langgraph" ? "The channels of the graph" : "The conversation so far"]
-  return { kind: "json", text, bytes: new TextEncoder().encode(text), at, fold, version: "", problem: undefined, skipped: 0 }
+  const title = run.format === "langgraph" ? "The channels of the graph" : "The conversation so far"
+  return stateWithoutFold("json", stateAt(run, at), at, title)
+}
+
+/**
+ * @param {"json" | "text"} kind @param {string} text @param {string} at @param {string} fold What stands for the name of a fold.
+ * @returns {import("../api/stream.js").State}
+ */
+function stateWithoutFold(kind, text, at, fold) {
+  return { kind, text, bytes: new TextEncoder().encode(text), at, fold, version: "", problem: undefined, skipped: 0 }
 }
