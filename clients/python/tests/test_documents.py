@@ -49,8 +49,7 @@ class Documents(unittest.TestCase):
                     client.close()
 
     def test_examples_print_what_is_shown_each_time(self) -> None:
-        for document in ("clients/python/README.md", "docs/guides/replay.md"):
-            self.run_examples(document, 2)
+        self.run_examples("clients/python/README.md", 2)
 
     def test_earlier_programs_keep_working(self) -> None:
         self.run_examples("clients/python/tests/compatibility.md", 1, needs_subscription=True)

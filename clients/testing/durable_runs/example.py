@@ -1,4 +1,4 @@
-"""The blocks of the guides work as they are, and print what they show."""
+"""The examples work as they are, and print what their guides show."""
 
 from pathlib import Path
 

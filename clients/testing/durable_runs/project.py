@@ -1,4 +1,4 @@
-"""A folder with the files of a guide, and the processes that run in it."""
+"""A folder with the files of an example, and the processes that run in it."""
 
 import asyncio
 import contextlib
@@ -15,8 +15,8 @@ from pathlib import Path
 from workers.servers import ROOT
 from workers.waiting import same, until
 
-GUIDES = ROOT / "docs/guides"
-BLOCK = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+GUIDES = {"durable-run": ROOT / "docs/guides/durable-runs.md", "chat": ROOT / "docs/guides/chat.md"}
+OUTPUT_BLOCK = re.compile(r"^```text output\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 LANGUAGES = ("python", "typescript")
 
 
@@ -38,23 +38,19 @@ class Settings:
 
 
 class Project(contextlib.AbstractAsyncContextManager):
-    def __init__(self, folder: Path, url: str, guide: str = "durable-runs") -> None:
+    def __init__(self, folder: Path, url: str, example: str = "durable-run") -> None:
         self.folder = folder
+        self._url = url
         self._logs: dict[Process, Path] = {}
         self._numbers = itertools.count()
-        self.shown_output = ""
-        (folder / "node_modules").mkdir(parents=True)
+        self.shown_output = "".join(OUTPUT_BLOCK.findall(GUIDES[example].read_text()))
+
+        shutil.copytree(ROOT / "examples" / example, folder, ignore=shutil.ignore_patterns("node_modules"), dirs_exist_ok=True)
+        (folder / "node_modules").mkdir()
         (folder / "node_modules/ursula-client").symlink_to(ROOT / "clients/typescript")
-        for language, text in BLOCK.findall((GUIDES / f"{guide}.md").read_text()):
-            if language == "text output":
-                self.shown_output += text
-                continue
-            name = re.match(r"(?:#|//) (\w+\.(?:py|mjs))\n", text)
-            assert name, f"this block of the guide names no file:\n{text}"
-            (folder / name[1]).write_text(text.replace("http://127.0.0.1:4437", url))
 
     def replace_app(self, settings: Settings, app: str = "app") -> None:
-        """The workers and the buttons stay as the guide has them."""
+        """The workers and the buttons stay as the example has them."""
         shutil.copytree(Path(__file__).parent / "programs", self.folder, dirs_exist_ok=True)
         for suffix in ("py", "mjs"):
             (self.folder / f"{app}.{suffix}").replace(self.folder / f"app.{suffix}")
@@ -66,7 +62,7 @@ class Project(contextlib.AbstractAsyncContextManager):
         command = [sys.executable, "-S", f"{name}.py"]
         if language == "typescript":
             command = ["node", "--liftoff-only", f"{name}.mjs"]
-        environment = {**os.environ, "PYTHONPATH": str(ROOT / "clients/python")}
+        environment = {**os.environ, "PYTHONPATH": str(ROOT / "clients/python"), "URSULA_URL": self._url}
         path = self.folder / f"{name}-{language}-{next(self._numbers)}.log"
         with path.open("w") as log:
             process = await asyncio.create_subprocess_exec(
@@ -96,7 +92,7 @@ class Project(contextlib.AbstractAsyncContextManager):
 
 
 class Buttons:
-    """The buttons of the guide in one language, pressed by `programs/press`."""
+    """The buttons of the example in one language, pressed by `programs/press`."""
 
     def __init__(self, project: Project, process: Process) -> None:
         self._project = project

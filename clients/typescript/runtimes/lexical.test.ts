@@ -56,6 +56,10 @@ for (const [form, code] of Object.entries(forms)) {
     await a.reload()
     await shows(a, "one two")
     assert.deepEqual(await a.locator("main p").allTextContents(), ["one two"])
+    // Another name in the address opens another document.
+    await Promise.all([a.waitForEvent("load"), a.goto(`${url}#another`)])
+    await write(a, "three")
+    assert.deepEqual(await a.locator("main p").allTextContents(), ["three"])
     assert.deepEqual(errors, [])
   })
 }

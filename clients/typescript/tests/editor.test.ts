@@ -1,4 +1,4 @@
-// The editor guide works as it is written, in a real browser.
+// The example of an editor, and the page for Tiptap in its guide, work in a real browser.
 import assert from "node:assert/strict"
 import { before, suite, test } from "node:test"
 import type { TestContext } from "node:test"
@@ -39,6 +39,7 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
   /** Builds the guide, with these changes of its code. */
   async function start(t: TestContext, changes: Record<string, string> = {}) {
     const place = guides.extract("editor", { "http://127.0.0.1:4437": server.url, ...changes })
+    guides.buildScript(place, "editor.js")
     guides.build("editor", place)
     return { browser: await Browser.start(t), pages: await guides.pages(t, place) }
   }
@@ -96,6 +97,24 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
       await isStored("theirs")
       await page.press("Control+y")
       await isStored("theirs!")
+    })
+
+    test(`another name in the address opens another document: ${editor}.html`, async (t) => {
+      const { browser, pages } = await start(t)
+      const [first, second] = [freshName(), freshName()]
+      const page = await browser.open(`${pages}/${editor}.html#${first}`)
+      await shows(page, "saved")
+      await write(page, "old")
+      await eventually(async () => read(await stored(`${folder}/${first}`)) === "old", "the first text")
+      await shows(page, "saved")
+
+      await page.evaluate(`setTimeout(() => location.assign("#${second}"))`)
+      await page.until(`!document.querySelector("[contenteditable=true]").textContent.includes("old")`)
+      await shows(page, "saved")
+      await write(page, "new")
+
+      await eventually(async () => read(await stored(`${folder}/${second}`)) === "new", "the second text")
+      assert.equal(read(await stored(`${folder}/${first}`)), "old")
     })
   }
 

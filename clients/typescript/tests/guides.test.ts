@@ -50,9 +50,10 @@ suite("guides", () => {
 
   test("agent-log: the page shows the log and stops the agent", options, async (t) => {
     const place = guides.extract("agent-log", addresses())
+    guides.buildScript(place, "page.js")
     const browser = await Browser.start(t)
     const run = freshName()
-    const page = await browser.open(`${await guides.pages(t, place)}/page.html#${run}`)
+    const page = await browser.open(`${await guides.pages(t, place)}/index.html#${run}`)
     const agent = guides.start(t, place, "agent.mjs", run)
     await page.until(`document.querySelector("ol").innerText.includes("step 1 is done")`)
     await page.evaluate(`document.querySelector("button").click()`)

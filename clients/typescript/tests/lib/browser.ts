@@ -60,7 +60,7 @@ export class Page {
   }
 }
 
-const TYPES: Record<string, string> = { ".html": "text/html", ".js": "text/javascript", ".mjs": "text/javascript" }
+const TYPES: Record<string, string> = { ".css": "text/css", ".html": "text/html", ".js": "text/javascript", ".mjs": "text/javascript" }
 
 /** Serves the files of a folder. Returns the URL. */
 export async function serve(t: Owner, folder: string): Promise<string> {

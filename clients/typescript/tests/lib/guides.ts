@@ -1,7 +1,8 @@
-// Runs the code of documents: the blocks of JavaScript and HTML whose first line is a comment with the name of a file.
+// Runs the code of guides: the files of their folder in `examples`, and the other blocks of JavaScript and HTML whose first line is a
+// comment with the name of a file.
 import assert from "node:assert/strict"
 import { execFileSync, spawn } from "node:child_process"
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import { copyFileSync, existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join, relative } from "node:path"
 import type { TestContext } from "node:test"
@@ -13,6 +14,7 @@ import { keepLog } from "./processes.js"
 const packageFolder = fileURLToPath(new URL("../..", import.meta.url))
 const guides = join(packageFolder, "guides")
 const documents = join(packageFolder, "../../docs/guides")
+const examples = join(packageFolder, "../../examples")
 
 const BLOCK = /^```(?:js|jsx|html)\n(?:\/\/ |<!-- )(\S+?)(?: -->)?\n([^]*?)^```$/gm
 
@@ -53,10 +55,14 @@ export function install(): void {
   rmSync(file)
 }
 
-/** An empty folder outside the repository, with what the commands of a guide install. */
-function fresh(text: string): string {
+/** An empty folder outside the repository, with what a guide's example and its commands install. */
+function fresh(guide: string, text: string): string {
   const folder = mkdtempSync(join(tmpdir(), "ursula-guide-"))
   process.once("exit", () => rmSync(folder, { recursive: true, force: true }))
+
+  const manifest = join(examples, guide, "package.json")
+  if (existsSync(manifest)) copyFileSync(manifest, join(folder, "package.json"))
+
   for (const command of [`npm install ${pack(folder)}`, ...(text.match(/^npm install .*$/gm) ?? [])]) {
     run("bash", ["-c", command], folder)
   }
@@ -71,17 +77,35 @@ export async function pages(t: TestContext, folder: string): Promise<string> {
 /** Writes the files of a guide into a folder of its own. `addresses` replaces those of the guide. */
 export function extract(guide: string, addresses: Record<string, string>, parent = join(guides, "target")): string {
   const text = readFileSync(join(documents, `${guide}.md`), "utf8")
-  const folder = isFresh ? fresh(text) : join(parent, guide)
+  const folder = isFresh ? fresh(guide, text) : join(parent, guide)
   if (!isFresh) rmSync(folder, { recursive: true, force: true })
-  const files = [...text.matchAll(BLOCK)]
-  assert.ok(files.length > 0, `${guide} has files`)
-  for (const [, name = "", content = ""] of files) {
+  const files = filesOf(guide, text)
+  assert.ok(files.size > 0, `${guide} has files`)
+  for (const [name, content] of files) {
     let code = isFresh ? content : content.replaceAll("./node_modules/", "/node_modules/")
     for (const [from, to] of Object.entries(addresses)) code = code.replaceAll(from, to)
     mkdirSync(dirname(join(folder, name)), { recursive: true })
     writeFileSync(join(folder, name), code)
   }
   return folder
+}
+
+/** The code of a guide by the names of its files. A file of the example replaces the block that shows it. */
+function filesOf(guide: string, text: string): Map<string, string> {
+  const files = new Map<string, string>()
+  for (const [, name = "", content = ""] of text.matchAll(BLOCK)) files.set(name, content)
+
+  const example = join(examples, guide)
+  if (!existsSync(example)) return files
+
+  const sources = readdirSync(example).filter((name) => /\.(m?js|html|css)$/.test(name))
+  for (const name of sources) files.set(name, readFileSync(join(example, name), "utf8"))
+  return files
+}
+
+/** Bundles the script of an example's page into `build`, where its `start.mjs` would serve it. */
+export function buildScript(folder: string, script: string): void {
+  run("npx", ["--no-install", "esbuild", script, "--bundle", "--format=esm", "--outdir=build"], folder)
 }
 
 /** Runs the commands of a guide that end by themselves and build something. */
@@ -98,7 +122,9 @@ export function start(
   folder: string,
   ...args: string[]
 ): { output: () => string; ended: Promise<number | null> } {
-  const child = spawn(process.execPath, args, { cwd: folder, stdio: ["ignore", "pipe", "pipe"] })
+  // The program must use the address that `extract` has written into it.
+  const env = { ...process.env, URSULA_URL: "" }
+  const child = spawn(process.execPath, args, { cwd: folder, env, stdio: ["ignore", "pipe", "pipe"] })
   t.after(() => child.kill("SIGKILL"))
   keepLog(t, child)
   let output = ""

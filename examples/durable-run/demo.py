@@ -1,0 +1,13 @@
+import sys
+from uuid import uuid4
+
+from app import client
+from buttons import approve, start
+
+name = sys.argv[1] if len(sys.argv) > 1 else f"runs/{uuid4()}"
+run = client.stream(name)
+start(run, "Write to Ada")
+for event in run.follow():
+    print(*(value for key, value in event.data.items() if key not in ("messageId", "event")))
+    if event.data.get("type") == "asked":
+        approve(run)

@@ -1,0 +1,26 @@
+"""Starts a worker, and shows one run from its question to its end."""
+
+import runpy
+import sys
+from contextlib import suppress
+from uuid import uuid4
+
+import background
+import preflight
+
+
+def main() -> None:
+    preflight.check()
+
+    name = f"runs/{uuid4()}"
+    print("Console:", preflight.console_url(name))
+    print("The mail server fails once, so the worker logs one error.")
+    print(flush=True)
+
+    with background.worker():
+        sys.argv = ["demo.py", name]
+        runpy.run_path(str(preflight.FOLDER / "demo.py"))
+
+
+with suppress(KeyboardInterrupt):
+    main()

@@ -1,0 +1,67 @@
+import { defaultKeymap } from "@codemirror/commands"
+import { EditorView, keymap, lineNumbers, placeholder } from "@codemirror/view"
+import { ursula } from "ursula-client"
+import { YjsProvider, readHistory } from "ursula-client/yjs"
+import { yCollab, yUndoManagerKeymap } from "y-codemirror.next"
+import * as Y from "yjs"
+
+const client = ursula(globalThis.URSULA_URL ?? "http://127.0.0.1:4437")
+const name = `notes/${location.hash.slice(1) || "untitled"}`
+document.querySelector("h1").textContent = name
+
+const doc = new Y.Doc()
+const provider = new YjsProvider(client, name, doc, { onStatus: showStatus })
+const user = { name: `Guest ${doc.clientID % 100}`, color: `hsl(${doc.clientID % 360} 80% 35%)` }
+provider.awareness.setLocalStateField("user", user)
+
+const extensions = [
+  lineNumbers(),
+  placeholder("Type here, and in a second window."),
+  keymap.of([...yUndoManagerKeymap, ...defaultKeymap]),
+  yCollab(doc.getText("body"), provider.awareness),
+]
+const editor = new EditorView({ parent: document.querySelector("main"), extensions })
+editor.focus()
+
+// The browser asks before it leaves a page with edits that are not stored.
+addEventListener("beforeunload", (event) => {
+  if (provider.status !== "saved") event.preventDefault()
+})
+
+// A browser does not load the page again if only the part after # changes.
+addEventListener("hashchange", () => location.reload())
+
+const details = document.querySelector("details")
+details.addEventListener("toggle", () => {
+  if (details.open) showHistory().catch(showHistoryError)
+})
+
+/** @type {import("ursula-client/yjs").YjsOptions["onStatus"]} */
+function showStatus(status, error) {
+  document.querySelector("output").value = error instanceof Error ? `${status}: ${error.message}` : status
+}
+
+/** The slider gets one version for each keystroke. */
+async function showHistory() {
+  const history = await readHistory(client, name)
+  const newest = history.versions.length - 1
+  if (newest < 0) return
+
+  const slider = document.querySelector("input")
+  slider.max = String(newest)
+  slider.valueAsNumber = newest
+  slider.disabled = false
+
+  function showVersion() {
+    const version = slider.valueAsNumber
+    document.querySelector("time").textContent = history.versions[version].time?.toLocaleString() ?? "earlier"
+    document.querySelector("pre").textContent = history.at(version).getText("body").toString()
+  }
+  slider.oninput = showVersion
+  showVersion()
+}
+
+/** @param {Error} error */
+function showHistoryError(error) {
+  document.querySelector("pre").textContent = error.message
+}
