@@ -38,7 +38,7 @@ test *arguments:
     [ ! -f "${1:-none}/Cargo.toml" ] || { scope=(--manifest-path "$1/Cargo.toml") && shift; }
     cargo test "${scope[@]}" -- --include-ignored --skip nightly_ --skip manual_ "$@"
 
-# The tests of `python`, `typescript`, `console`, `workers` or `runtimes`; on three nodes `runs`, `outage` or `endurance`
+# The tests of `python`, `typescript`, `console`, `examples`, `workers` or `runtimes`; on three nodes `runs`, `outage` or `endurance`
 test-suite name: build
     case {{ name }} in workers | endurance) cargo build --workspace --example scenario_worker ;; esac
     .ci/suite {{ name }} "${CARGO_TARGET_DIR:-target}/debug/ursula"

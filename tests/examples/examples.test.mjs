@@ -1,0 +1,256 @@
+// Each example starts with its one command and does what its README says: in a checkout, and in copies with both kinds of client.
+import assert from "node:assert/strict"
+import { appendFileSync, cpSync, mkdtempSync } from "node:fs"
+import { delimiter, dirname, join } from "node:path"
+import { suite, test } from "node:test"
+
+import { program } from "../../clients/testing/kit.mjs"
+import { GUIDES, blocks, commandInFolder, shownOutput } from "./documents.mjs"
+import { INSTALLED, SOURCES, Terminal, messages, pathWithPython, startBrowser, startExample, startServer, until } from "./world.mjs"
+
+/** @typedef {import("playwright-core").Page} Page */
+
+for (const source of SOURCES) {
+  suite(`with the client from ${source}`, () => {
+    test("agent-log: the page follows the agent, stops it, and changes to another run", async (t) => {
+      const { url } = await startServer(t)
+      const open = await startBrowser(t)
+      const example = startExample(t, "agent-log", source, { URSULA_URL: url })
+
+      const page = await open(await example.link("Page"))
+      await shows(page, "step 1 is done")
+      await page.getByRole("button", { name: "Stop" }).click()
+      await shows(page, "stopped")
+      await example.prints("The agent has ended")
+
+      const consolePage = await open(await example.link("Console"))
+      await consolePage.getByText("I begin").first().waitFor()
+
+      await changeHash(page, "another")
+      await shows(page, "agent/another")
+      assert.equal(await page.locator("li").count(), 0)
+
+      await example.interrupt()
+    })
+
+    test("editor: two pages share a text and its history, and one changes to another document", async (t) => {
+      const { url } = await startServer(t)
+      const open = await startBrowser(t)
+      const example = startExample(t, "editor", source, { URSULA_URL: url })
+
+      const link = await example.link("Page")
+      const [author, reader] = [await open(link), await open(link)]
+      await shows(author, "saved")
+      await author.getByRole("textbox").pressSequentially("milk")
+      await reader.getByRole("textbox").filter({ hasText: "milk" }).waitFor()
+
+      await reader.getByText("History").click()
+      await reader.locator("pre", { hasText: "milk" }).waitFor()
+      await reader.getByRole("slider").press("ArrowLeft")
+      assert.equal(await reader.locator("pre").textContent(), "mil")
+
+      const consolePage = await open(await example.link("Console"))
+      await consolePage.getByRole("heading", { name: "todo" }).waitFor()
+      assert.equal(await example.link("Console"), `${url}/console/#/default/stream/notes/todo`)
+
+      await changeHash(reader, "another")
+      await shows(reader, "notes/another")
+      await shows(reader, "saved")
+      assert.doesNotMatch(await reader.getByRole("textbox").textContent(), /milk/)
+
+      await example.interrupt()
+    })
+
+    test("replay: each start prints what the guide shows", async (t) => {
+      const { url } = await startServer(t)
+      const streams = `${url}/console/#/default/stream/replay`
+
+      for (let count = 0; count < 2; count++) {
+        const example = startExample(t, "replay", source, { URSULA_URL: url })
+        await example.endsWith(0)
+        assert.equal(example.stdout, `${shownOutput("replay")}\nConsole: ${streams}/orders/42\nThe fix: ${streams}/attempts/42\n`)
+      }
+      assert.deepEqual((await messages(url, "replay/attempts/42")).slice(3), [{ charged: 4 }, { sent: true }])
+    })
+
+    test("chat: the page asks, approves and stops, and shows the same after a reload", async (t) => {
+      const { url } = await startServer(t)
+      const open = await startBrowser(t)
+      const example = startExample(t, "chat", source, { URSULA_URL: url })
+
+      const page = await open(await example.link("Page"))
+      await shows(page, "chats/first")
+      await page.getByRole("button", { name: "Write to Ada" }).click()
+      await shows(page, "waiting")
+      await page.getByRole("textbox").fill("<b>Why?</b>")
+      await page.getByRole("textbox").press("Enter")
+      await shows(page, "done")
+      await page.getByRole("button", { name: "Approve" }).click()
+      await shows(page, "Send the mail")
+
+      await page.getByRole("button", { name: "Sing" }).click()
+      await page.getByText("la la").waitFor()
+      await page.reload()
+      await page.getByRole("button", { name: "Stop" }).click()
+      await shows(page, "stopped")
+
+      assert.deepEqual(await page.locator(".question").allTextContents(), ["Write to Ada", "<b>Why?</b>", "Send the mail", "Sing"])
+      assert.deepEqual(await page.locator(".status").allTextContents(), ["approved", "done", "done", "stopped"])
+      assert.equal(await page.locator(".answer").first().textContent(), "Dear Ada")
+
+      const consolePage = await open(await example.link("Console"))
+      await consolePage.getByRole("heading", { name: "first" }).waitFor()
+
+      await changeHash(page, "another")
+      await shows(page, "chats/another")
+      assert.equal(await page.locator("li").count(), 0)
+
+      await example.interrupt()
+    })
+
+    test("durable-run: it prints what the guide shows, and names its run", async (t) => {
+      const { url } = await startServer(t)
+      const example = startExample(t, "durable-run", source, { URSULA_URL: url })
+
+      await example.endsWith(0)
+      assert.equal(example.stdout.split("\n\n")[1].trim(), shownOutput("durable-run").trim())
+
+      const [, run] = (await example.link("Console")).split(`${url}/console/#/default/stream/`)
+      assert.deepEqual((await messages(url, run)).at(-1), { type: "RUN_FINISHED", status: "done" })
+    })
+  })
+}
+
+suite("the start and the end", () => {
+  for (const name of Object.keys(GUIDES)) {
+    test(`${name}: without a server, it names the command that starts one`, async (t) => {
+      const server = await startServer(t)
+      await server.stop()
+      const example = startExample(t, name, "packages", { URSULA_URL: server.url })
+
+      await example.endsWith(1)
+      assert.ok(example.stderr.includes(`No Ursula server answers at ${server.url}.\nStart one with \`ursula dev\``), example.stderr)
+    })
+  }
+
+  for (const name of ["agent-log", "replay"]) {
+    test(`${name}: a copy without the client names the command that installs it`, async (t) => {
+      const { url } = await startServer(t)
+      const example = new Terminal(t, commandInFolder(name), copyOf(name), { URSULA_URL: url, PATH: pathWithPython("bare") })
+
+      await example.endsWith(1)
+      assert.match(example.stderr, /is not installed.*\n +(npm|pip) install "git\+file:/)
+    })
+  }
+
+  for (const name of ["agent-log", "editor", "chat"]) {
+    test(`${name}: if its port is in use, it names the variable`, async (t) => {
+      const { url } = await startServer(t)
+      const example = startExample(t, name, "packages", { URSULA_URL: url, PORT: new URL(url).port })
+
+      await example.endsWith(1)
+      assert.match(example.stderr, /Cannot serve the page: .*in use.*PORT names another port/)
+    })
+  }
+
+  test("agent-log: Ctrl-C stops the agent, which stores its end", async (t) => {
+    const { url } = await startServer(t)
+    const open = await startBrowser(t)
+    const example = startExample(t, "agent-log", "packages", { URSULA_URL: url })
+    await shows(await open(await example.link("Page")), "step 1 is done")
+
+    await example.interrupt()
+
+    assert.deepEqual((await messages(url, "agent/run-1")).at(-1), { end: "stopped" })
+  })
+
+  test("durable-run: Ctrl-C ends the run's script and its worker", async (t) => {
+    const { url } = await startServer(t)
+    const copy = copyOf("durable-run")
+    appendFileSync(join(copy, "app.py"), "SLEEP_SECONDS = 86_400\n")
+
+    const variables = { URSULA_URL: url, PATH: pathWithPython("packages"), PYTHONUNBUFFERED: "1" }
+    const example = new Terminal(t, commandInFolder("durable-run"), copy, variables)
+    await example.prints("approved running")
+
+    await example.interrupt()
+  })
+
+  test("chat: Ctrl-C ends an endless answer, and the next start takes it over", async (t) => {
+    const { url } = await startServer(t)
+    const open = await startBrowser(t)
+    const first = startExample(t, "chat", "packages", { URSULA_URL: url })
+    const page = await open(await first.link("Page"))
+    await shows(page, "chats/first")
+    await page.getByRole("button", { name: "Sing" }).click()
+    await page.getByText("la la").waitFor()
+
+    await first.interrupt()
+    await page.getByRole("button", { name: "Stop" }).click()
+    await shows(page, "The web service does not answer.")
+
+    const second = startExample(t, "chat", "packages", { URSULA_URL: url })
+    await until("a second attempt", async () => (await answers(url)).length > 1)
+    const newPage = await open(await second.link("Page"))
+    await newPage.getByRole("button", { name: "Stop" }).click()
+    await shows(page, "stopped")
+    assert.equal(await page.locator(".answer").textContent(), (await answers(url)).at(-1))
+
+    await second.interrupt()
+  })
+})
+
+test("replay: the server folds the order with the commands of the guide", async (t) => {
+  const { url } = await startServer(t)
+  await startExample(t, "replay", "packages", { URSULA_URL: url }).endsWith(0)
+
+  const [, commands] = blocks(GUIDES.replay, "sh")
+  const path = [dirname(program()), process.env.PATH].join(delimiter)
+  const terminal = new Terminal(t, `set -e\n${commands}`, INSTALLED, { URSULA_URL: url, PATH: path })
+  await terminal.endsWith(0)
+
+  const state = JSON.parse(terminal.stdout.slice(terminal.stdout.indexOf("{")))
+  assert.deepEqual(state, { price: 40, coupon: 80, charged: -12, sent: true })
+})
+
+/**
+ * A new copy of an example, in which nothing is installed.
+ * @param {string} example
+ */
+function copyOf(example) {
+  const copy = mkdtempSync(join(INSTALLED, "copy-"))
+  cpSync(join(INSTALLED, "ursula/examples", example), copy, { recursive: true })
+  return copy
+}
+
+/**
+ * The text of each attempt to answer in the example's chat.
+ * @param {string} url of the server
+ * @returns {Promise<string[]>}
+ */
+async function answers(url) {
+  const texts = new Map()
+  for (const { messageId, delta } of await messages(url, "chats/first")) {
+    if (delta) texts.set(messageId, (texts.get(messageId) ?? "") + delta)
+  }
+  return [...texts.values()]
+}
+
+/**
+ * @param {Page} page
+ * @param {string} text the whole text of an element
+ */
+async function shows(page, text) {
+  await page.getByText(text, { exact: true }).waitFor()
+}
+
+/**
+ * Edits the address as a user does, which does not load the page again.
+ * @param {Page} page
+ * @param {string} name
+ */
+async function changeHash(page, name) {
+  await page.evaluate((hash) => {
+    setTimeout(() => location.assign(`#${hash}`))
+  }, name)
+}
