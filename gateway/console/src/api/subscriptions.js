@@ -3,7 +3,7 @@
 import { condition, fields, stringOf } from "../lib/json.js"
 import { areRelated } from "../lib/offsets.js"
 import { ignoreRefusal } from "./server.js"
-import { Stream, recordsIn } from "./stream.js"
+import { Stream, recordsIn, timeOf } from "./stream.js"
 
 /**
  * @typedef {object} Subscription
@@ -39,13 +39,25 @@ import { Stream, recordsIn } from "./stream.js"
  * @property {boolean} [is_partial] whether there may be more
  * @property {{ stream: string, reason?: string }} [last]
  *
- * @typedef {{ stream: string, reason?: string | undefined, next?: string | undefined, attempts?: number, isReplayed?: boolean }} Letter
+ * @typedef {object} Letter
+ * @property {string} stream
+ * @property {string | undefined} [reason]
+ * @property {string | undefined} [offset] before its event
+ * @property {string | undefined} [next] after its event
+ * @property {number | undefined} [time] when it was written
+ * @property {number} [attempts]
+ * @property {boolean} [isReplayed] known only of a copy that an erasure has made
+ *
  * @typedef {{ subscription: Subscription, link: Link }} Retry
+ * @typedef {{ subscription: Subscription, letter: Letter }} DeadEvent
+ * @typedef {{ retries: Retry[], letters: DeadEvent[] }} Failures
  * @typedef {import("./server.js").Server} Server
  */
 
 /** The page of a stream asks at most so many subscriptions about it. */
 const ASKED_MAX = 8
+/** So many of the newest dead letters are searched for those of a stream. Beyond them, only its last one is found. */
+const LETTERS_SEARCHED_MAX = 50
 /** The page of a stream neither waits for these requests nor asks for a token. */
 const OPTIONAL = { isOptional: true, isRepeatable: false }
 
@@ -67,18 +79,80 @@ export async function subscriptionsNear({ server, bucket, name }, signal) {
 }
 
 /** Where the next event of a stream fails. @param {Stream} stream @param {Subscription[]} subscriptions @param {AbortSignal} signal */
-export async function retriesOf({ server, bucket, name }, subscriptions, signal) {
-  /** @type {Retry[]} */
-  const retries = []
+export async function retriesOf(stream, subscriptions, signal) {
+  const retrying = subscriptions.filter((one) => one.retrying_streams)
+  return retriesIn(await describeFor(stream, retrying, signal), stream.name)
+}
 
-  for (const { id } of subscriptions.filter((one) => one.retrying_streams).slice(0, ASKED_MAX)) {
+/** The descriptions of subscriptions, with only this stream. @param {Stream} stream @param {Subscription[]} subscriptions @param {AbortSignal} signal */
+async function describeFor({ server, bucket, name }, subscriptions, signal) {
+  /** @type {Subscription[]} */
+  const described = []
+
+  for (const { id } of subscriptions.slice(0, ASKED_MAX)) {
     const request = { path: subscriptionsPath(bucket, id), query: { stream: name }, ...OPTIONAL }
-    /** @type {Subscription | undefined} */
     const subscription = await server.json(request, signal).catch(ignoreRefusal)
-    const link = subscription?.streams?.find(({ path, attempts }) => path === name && attempts)
-    if (subscription && link) retries.push({ subscription, link })
+    if (subscription) described.push(subscription)
   }
-  return retries
+  return described
+}
+
+/** @param {Subscription[]} described @param {string} name @returns {Retry[]} */
+function retriesIn(described, name) {
+  return described.flatMap((subscription) => {
+    const link = subscription.streams?.find(({ path, attempts }) => path === name && attempts)
+    return link ? [{ subscription, link }] : []
+  })
+}
+
+/** Reads the retries and dead letters of one stream. Letters can be large, so it reads them again only when their count changes. */
+export class FailureReader {
+  /** By subscription. @type {Map<string, { version: string, letters: Letter[] }>} */
+  #known = new Map()
+
+  /** @param {Stream} stream */
+  constructor(stream) {
+    this.stream = stream
+  }
+
+  /** @param {string} tail @param {Subscription[]} subscriptions @param {AbortSignal} signal @returns {Promise<Failures>} */
+  async read(tail, subscriptions, signal) {
+    const suspects = subscriptions.filter((one) => one.retrying_streams || one.dead_letter)
+    const described = await describeFor(this.stream, suspects, signal)
+
+    /** @type {DeadEvent[]} */
+    const letters = []
+    for (const subscription of described) {
+      for (const letter of await this.#lettersOf(subscription, signal)) {
+        // An earlier stream may have had the name.
+        if (!letter.next || areRelated(letter.next, tail)) letters.push({ subscription, letter })
+      }
+    }
+    return { retries: retriesIn(described, this.stream.name), letters }
+  }
+
+  /** @param {Subscription} subscription @param {AbortSignal} signal */
+  async #lettersOf(subscription, signal) {
+    const { server, bucket, name } = this.stream
+    const { id, dead_letters: dead } = subscription
+    if (!dead?.count) return []
+
+    const version = JSON.stringify(dead)
+    const known = this.#known.get(id)
+    if (known?.version === version) return known.letters
+
+    // A replay takes the oldest letters first, so the counted ones are the newest.
+    const hasMany = dead.count > LETTERS_SEARCHED_MAX
+    const newest = hasMany
+      ? await lastLetters(server, bucket, subscription, 1, signal, name)
+      : await lastLetters(server, bucket, subscription, dead.count, signal)
+    // The token may not read the dead-letter stream.
+    if (newest.length === 0 && dead.last) newest.push(dead.last)
+
+    const letters = newest.filter((letter) => letter.stream === name && !letter.isReplayed).toReversed()
+    this.#known.set(id, { version, letters })
+    return letters
+  }
 }
 
 /**
@@ -109,12 +183,17 @@ export async function lastLetters(server, bucket, { id, dead_letter: deadLetter 
   const { path } = new Stream(server, bucket, deadLetter.stream)
   const reply = await server.send({ path, query, isOptional: true }, signal).catch(ignoreRefusal)
 
-  const letters = recordsIn(reply?.text ?? "").map((record) => fields(record.get("data")))
-  return letters.toReversed().map((letter) => ({
-    stream: stringOf(letter.get("stream")) ?? "",
-    reason: stringOf(letter.get("reason")),
-    next: stringOf(letter.get("next")),
-    attempts: Number(letter.get("attempts")),
-    isReplayed: letter.get("replayed") === "true",
-  }))
+  const records = recordsIn(reply?.text ?? "")
+  return records.toReversed().map((record) => {
+    const letter = fields(record.get("data"))
+    return {
+      stream: stringOf(letter.get("stream")) ?? "",
+      reason: stringOf(letter.get("reason")),
+      offset: stringOf(letter.get("offset")),
+      next: stringOf(letter.get("next")),
+      time: timeOf(stringOf(record.get("time"))),
+      attempts: Number(letter.get("attempts")),
+      isReplayed: letter.get("replayed") === "true",
+    }
+  })
 }

@@ -24,10 +24,14 @@ const QUIET = /^(system|developer|context)$/
 const PREVIEW_CHARACTERS = { typed: 1200, cause: 300 }
 const MATCHES_MAX = 3
 const MAIN_ARGUMENT = /^(description|command|cmd|query|pattern|file_path|path|url)$/
+/** For an attempt without a result or an error. */
+const ATTEMPT_GISTS = { open: "not finished yet", failed: "failed, no error recorded", cancelled: "", done: "" }
 
 /** What says most about an item, on one line. @param {Item} item */
 export function gistOf(item) {
   const { input } = item
+  if (item.gist !== undefined) return oneLine(item.gist, 200)
+  if (item.attempt && item.parts.length === 0) return ATTEMPT_GISTS[item.outcome ?? "open"]
   if (input === undefined)
     return oneLine((item.parts[0]?.kind === "image" ? "an image" : (item.parts[0]?.text ?? "")).slice(0, 400).replace(/\s+/g, " "), 200)
   const all = input[0] === "{" && input.length < 1 << 20 && isJson(input) ? firstMembers(input, 8) : undefined
@@ -66,7 +70,7 @@ export const tokensOf = ({ usage }) =>
   usage && h("span", { title: `${number(usage.input)} in, ${number(usage.output)} out` }, count(usage.input + usage.output, "token"))
 
 /** @type {Record<string, string>} */
-const HUES = { tool: "hue-2", model: "hue-0", message: "hue-0", reasoning: "hue-3", agent: "hue-4", subagent: "hue-4" }
+const HUES = { wait: "plain", note: "plain", tool: "hue-2", model: "hue-0", message: "hue-0", reasoning: "hue-3", agent: "hue-4", subagent: "hue-4" }
 
 /** @param {Item} item */
 export const hueOf = ({ role, kind }) => HUES[role ?? kind] ?? "hue-1"
@@ -74,7 +78,14 @@ export const hueOf = ({ role, kind }) => HUES[role ?? kind] ?? "hue-1"
 /** What kind of work a span stands for. @param {Item} item */
 export function roleTag(item) {
   const role = item.role ?? item.kind
-  return !!item.exchange && /model|tool|agent|retriever/.test(role) && span(`role ${hueOf(item)}`, role)
+  const hasTag = !!item.attempt || (!!item.exchange && /model|tool|agent|retriever/.test(role))
+  return hasTag && span(`role ${hueOf(item)}`, role)
+}
+
+/** The number of an attempt, unless its step needs only one. @param {Item} item */
+export function attemptLabel({ attempt, isFailed }) {
+  if (!attempt || (attempt === 1 && !isFailed)) return undefined
+  return span("attempt", `attempt ${attempt}`)
 }
 
 /** @param {Item} item */
@@ -169,6 +180,9 @@ export class Cards {
       input?.length,
       item.lacksContent,
       item.isDeferred,
+      // The server can report an error or a later time without a new event.
+      (item.attempt || key.startsWith("ahead")) && gistOf(item),
+      item.attempt && endedAt,
     ]
     const toggle = () => {
       this.#opened.set(key, !isOpen)
@@ -177,7 +191,7 @@ export class Cards {
     const showWhole = () => (this.#whole.add(key), this.redraw())
     const status = () => {
       const isCall = kind === "tool" || item.role === "tool"
-      if (!isCall) return [item.isCut && badge("plain", "began earlier"), kind !== "error" && failureBadge(item)]
+      if (!isCall) return [attemptLabel(item), item.isCut && badge("plain", "began earlier"), kind !== "error" && failureBadge(item)]
       if (isPending || isRunning) return badge("live", isPending ? "running at the playhead" : "running")
       return [
         failureBadge(item),

@@ -6,7 +6,7 @@
  */
 
 /** Spans that only structure a run are in the timeline. @param {Node} node */
-export const isSpoken = ({ item }) => item.kind !== "span" || !!item.isFailed || /agent|tool/.test(item.role ?? "")
+export const isSpoken = ({ item }) => item.kind !== "span" || !!item.isFailed || !!item.attempt || /agent|tool/.test(item.role ?? "")
 
 /** The messages of a span take no time of their own, and the inspector shows them. @param {Node} node */
 export const isLane = ({ item, parent }) => item.kind === "span" || item.kind === "tool" || !parent?.item.exchange

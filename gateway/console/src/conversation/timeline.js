@@ -2,8 +2,8 @@
 
 import { lasted, oneLine } from "../lib/format.js"
 import { div, h, span } from "../ui/dom.js"
-import { button, icon, iconButton } from "../ui/parts.js"
-import { gistOf, hueOf, roleTag, tokensOf } from "./cards.js"
+import { badge, button, icon, iconButton } from "../ui/parts.js"
+import { attemptLabel, gistOf, hueOf, roleTag, tokensOf } from "./cards.js"
 import { isAnswer, isLane } from "./rows.js"
 
 /** @typedef {ReturnType<typeof import("../run/tree.js").axisOf>} Axis */
@@ -27,14 +27,19 @@ export function laneRow({ item, children, start, end, failures }, { total, at },
     (item.isFailed || (failures > 0 && !isOpen)) && h("span", { class: "tinted bad", role: "img", "aria-label": "failed" }, icon("alert"))
   const answer = children.findLast((child) => !isLane(child) && isAnswer(child.item))
   const gist = item.lacksContent && !item.isFailed ? "content not recorded" : gistOf(answer?.item ?? item)
+  const isCause = item.outcome === "failed" && item.parts.length > 0
+  const labels = [attemptLabel(item), item.outcome === "cancelled" && badge("warn", "cancelled")]
+  // The end of a failed attempt is not recorded, so its bar includes the pause after it.
+  const isIdle = item.role === "wait" || item.outcome === "failed"
+  const pattern = isIdle ? " hatched" : ""
   const name = [
     children.some(isLane)
       ? iconButton(isOpen ? "down" : "forward", isOpen ? "Fold" : "Unfold", toggle, { class: "lane-toggle" })
       : span("lane-toggle"),
-    button([sign, roleTag(item), title, span("gist", gist)], select, { class: "turn-main", "aria-current": isCurrent }),
+    button([sign, roleTag(item), title, ...labels, span(isCause ? "gist tinted bad" : "gist", gist)], select, { class: "turn-main", "aria-current": isCurrent }),
     span("turn-facts", tokensOf(item), end - start >= 1 && span("", lasted(end - start))),
   ]
-  const bar = total > 0 && start <= end && h("span", { class: `extent ${tone}`, style: `left: ${left}%; width: ${right - left}%;` })
+  const bar = total > 0 && start <= end && h("span", { class: `extent ${tone}${pattern}`, style: `left: ${left}%; width: ${right - left}%;` })
   return h(
     "div",
     { class: isCurrent ? "lane current" : "lane", style: `--depth: ${Math.min(depth, 12)};` },

@@ -3,7 +3,7 @@
 import { isFiltering } from "../api/stream.js"
 import { count, lasted, number, oneLine, patternOf, size } from "../lib/format.js"
 import { bytesAt } from "../lib/offsets.js"
-import { totalsOf } from "../run/model.js"
+import { totalsOf, workflowTotalsOf } from "../run/model.js"
 import { axisOf, flatten, treeOf } from "../run/tree.js"
 import { KeyedList, div, h, render, span } from "../ui/dom.js"
 import { button, emptyState, failure, loading, note } from "../ui/parts.js"
@@ -50,6 +50,8 @@ export function runView(player, marks, redraw, inspect) {
   /** @param {Run} run @param {string} matches */
   function drawTotals(run, matches) {
     const { messages, calls, results, failed, errors, input, output, tokens, cost, durationMs, model } = totalsOf(run)
+    const { steps, failedAttempts, waitedMs } = workflowTotalsOf(run)
+    const hasCalls = calls + results > 0 || !run.isWorkflow
     const { progress, range } = reader
     const isPart = !!log.info && (range.start > log.info.start || reader.isFull)
     // A trace can last longer than the run of its agent, which the table shows.
@@ -57,14 +59,17 @@ export function runView(player, marks, redraw, inspect) {
     const facts = [
       matches && h("strong", {}, matches),
       isPart && span("tinted warn", `In the ${size(bytesAt(range.end) - bytesAt(range.start))} around the playhead:`),
-      span("", count(messages, "message")),
-      span("", count(calls, "tool call")),
-      span("", count(results, "result")),
+      steps > 0 && span("", count(steps, "step")),
+      failedAttempts > 0 && span("tinted bad", count(failedAttempts, "failed attempt")),
+      (messages > 0 || !run.isWorkflow) && span("", count(messages, "message")),
+      hasCalls && span("", count(calls, "tool call")),
+      hasCalls && span("", count(results, "result")),
       failed > 0 && span("tinted bad", `${number(failed)} failed`),
-      errors > 0 && span("tinted bad", count(errors, "error")),
+      errors > failedAttempts && span("tinted bad", count(errors - failedAttempts, "error")),
       tokens > 0 && h("span", { title: `${number(input)} in, with cached ones; ${number(output)} out` }, count(tokens, "token")),
       cost > 0 && span("", `$${cost < 0.01 ? cost.toPrecision(2) : cost.toFixed(2)}`),
       tookMs >= 1 && span("", lasted(tookMs)),
+      waitedMs > 0 && span("", `${lasted(waitedMs)} of it in waits`),
       h("bdi", {}, oneLine(model, 60)),
     ]
     const raw = button("Raw text", () => ((cards.isRaw = !cards.isRaw), redraw()), { class: "button small", "aria-pressed": cards.isRaw })

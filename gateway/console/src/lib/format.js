@@ -100,6 +100,9 @@ export function dateTime(ms) {
   return `${time.getFullYear()}-${pad(time.getMonth() + 1)}-${pad(time.getDate())} ${clock(ms)}`
 }
 
+/** The local date and time without milliseconds. @param {number} ms */
+export const toSecond = (ms) => dateTime(ms).slice(0, -4)
+
 /**
  * Parses `10m` (ago), `14:32` or `14:32:05.120` (local, on the day of `day`), or a date with a time.
  * @param {string} text

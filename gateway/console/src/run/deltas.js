@@ -44,12 +44,8 @@ export function agUi(run, event) {
   if (typeof type !== "string" || !/^[A-Z_]+$/.test(type)) return false
   const state = run.memory(memory)
   const agent = event.subagentRunId ? run.find("span", `agent ${event.subagentRunId}`) : undefined
-  run.parent = agent ?? state.steps.at(-1)
-  // No event of its own ends a text in chunks.
-  if (type.startsWith("STEP_")) {
-    for (const item of state.chunked) item.isOpen = false
-    state.chunked = []
-  }
+  run.parent = agent ?? state.steps.at(-1) ?? run.attempt
+  if (type.startsWith("STEP_")) endChunks(run)
   const [, family, phase] = /^(TEXT_MESSAGE|REASONING_MESSAGE|TOOL_CALL)_(START|CONTENT|ARGS|CHUNK|END)$/.exec(type) ?? []
   if (family) {
     const kind = family === "TOOL_CALL" ? "tool" : family === "TEXT_MESSAGE" ? "message" : "reasoning"
@@ -82,9 +78,15 @@ export function agUi(run, event) {
     run.end(agent)
   } else if (!/^REASONING_(START|END)$/.test(type) && event.name !== "ursula.heartbeat") return false
   if (type === "STEP_STARTED") nestStep(state.steps)
-  if (type.startsWith("STEP_") && typeof event.event === "string") run.isWorkflow = true
   run.format ||= "ag-ui"
   return true
+}
+
+/** No event of its own ends a text in chunks, so the beginning or the end of a step does. @param {Run} run */
+export function endChunks(run) {
+  const state = run.memory(memory)
+  for (const item of state.chunked) item.isOpen = false
+  state.chunked = []
 }
 
 /** Steps that overlap run side by side, unless one names the other: LangGraph's are `graph/node`. @param {Item[]} steps */

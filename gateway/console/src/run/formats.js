@@ -12,6 +12,8 @@ import { gemini } from "./sessions/gemini.js"
 import { openHands, openHandsSdk } from "./sessions/openhands.js"
 import { shareGpt } from "./sessions/sharegpt.js"
 import { arrange, openAiTrace, openTelemetry } from "./traces.js"
+import { buildOutlook } from "./workflow/outlook.js"
+import { addSignal, addWait, isStepRecord, workflow } from "./workflow/steps.js"
 
 /**
  * @typedef {import("../api/stream.js").Entry} Entry
@@ -24,6 +26,7 @@ export const ABANDONED_MEANING = "The writer gave no sign of life in time."
 
 const FORMATS = [
   abandonment,
+  workflow,
   agUi,
   aiSdk,
   claude,
@@ -53,15 +56,24 @@ export const runOf = (entries) => addEvents(new Run(), entries)
 
 /** @param {Run} run @param {Entry[]} entries */
 export function addEvents(run, entries) {
+  // The events before the first step belong to the workflow too.
+  run.isWorkflow ||= entries.some(isStepRecord)
+
   for (const { offset, next, time, kind, text } of entries) {
     const event = kind === "json" || (kind === "text" && text[0] === "{" && isJson(text)) ? parse(text) : undefined
     run.enter({ offset, next, time: timeOf(run, ownTime(event), time) })
+    if (run.isWorkflow) addWait(run, event, typeOf(event))
     if (event === undefined) addOther(run, {}, kind === "text" ? text : "(binary)", /\bERROR\b/.test(kind === "text" ? text : atob(text)))
     else if (!addPart(run, event)) addEvent(run, event, text)
   }
+
   arrange(run)
+  if (run.isWorkflow) buildOutlook(run)
   return run
 }
+
+/** @param {Json} event */
+const typeOf = (event) => text(event?.[typeKeyOf((key) => typeof event?.[key] === "string") ?? ""])
 
 /** The state of a run without a fold, as JSON. @param {Run} run @param {string} offset */
 export const stateAt = (run, offset) => stringify(run.format === "langgraph" ? channelsAt(run, offset) : conversationAt(run, offset))
@@ -75,9 +87,9 @@ function addEvent(run, event, json) {
     // It only looks like a known event.
   }
   const isSet = (/** @type {Json} */ value) => !!value && !/^(\[\]|\{\})$/.test(text(value))
-  const type = event?.[typeKeyOf((key) => typeof event?.[key] === "string") ?? ""]
+  const type = typeOf(event)
   const isError =
-    /error/i.test(text(type)) ||
+    /error/i.test(type) ||
     ["level", "status", "severity"].some((key) => typeof event?.[key] === "string" && /^error$/i.test(event[key])) ||
     ["error", "is_error", "isError"].some((key) => isSet(event?.[key]))
   addOther(
@@ -106,6 +118,7 @@ function addOther(run, { type }, json, isError) {
   const state = run.memory(others)
   run.parent = undefined
   if (isError) return void run.add("error", type || "error", [{ kind: "json", text: json }])
+  if (run.isWorkflow) return addSignal(run, type ?? "", json)
   if (!state.last || state.last !== run.items.at(-1) || state.last.parts.length >= OTHERS_MAX) {
     Object.assign(state, { last: run.add("note", ""), types: new Set() })
   }

@@ -38,8 +38,11 @@
  * @property {Item} [lastInput] Of a span: the last item that its input adds to the conversation.
  * @property {boolean} [isOpen] More of it is expected.
  * @property {boolean} [isCut] Its first events are missing.
- * @property {"agent" | "subagent" | "model" | "retriever" | "step" | "tool" | "other"} [role] Of a span. A "tool" shows a call
+ * @property {"agent" | "subagent" | "model" | "retriever" | "step" | "wait" | "tool" | "other"} [role] Of a span. A "tool" shows a call
  *   that has no item of its own.
+ * @property {number} [attempt] Of a workflow's step: which attempt it is, from 1.
+ * @property {"done" | "failed" | "cancelled"} [outcome] Of an attempt, once that is known.
+ * @property {string} [gist] Its content on one line, where its beginning would say less.
  * @property {Json} [details] Of a span.
  * @property {() => Exchange} [exchange] Of a span, and of the call that it stands for. Each use computes it.
  * @property {boolean} [lacksContent] Whether it is a call of a model whose messages were not recorded.
@@ -61,6 +64,10 @@ export class Run {
   isAgent = false
   /** Whether it has records of `event.step`, which a worker of a subscription writes. */
   isWorkflow = false
+  /** The attempt of a workflow's step that writes the present output. @type {Item | undefined} */
+  attempt
+  /** What follows the last event of a workflow, by the reports of the server. @type {Item[]} */
+  outlook = []
   /** Changes with each event. */
   version = 0
   /** The ids of messages, which some formats store twice: as deltas, and whole. @type {Set<string>} */
@@ -246,6 +253,18 @@ export function totalsOf({ items, usages, model }) {
   }
   for (const usage of usages.values()) for (const key of /** @type {const} */ (["input", "output", "cost"])) totals[key] += usage[key]
   return { ...totals, tokens: totals.input + totals.output, durationMs: Math.max(0, end - start) }
+}
+
+/** @param {Run} run */
+export function workflowTotalsOf({ items }) {
+  const totals = { steps: 0, failedAttempts: 0, waitedMs: 0 }
+
+  for (const { attempt, role, isFailed, startedAt = 0, endedAt = 0 } of items) {
+    if (attempt === 1) totals.steps += 1
+    if (attempt && isFailed) totals.failedAttempts += 1
+    if (role === "wait") totals.waitedMs += endedAt - startedAt
+  }
+  return totals
 }
 
 /** The conversation up to an offset, as a state. @param {Run} run @param {string} offset */

@@ -42,6 +42,8 @@ export class RunReader {
   /** @type {unknown} */
   error
   #probes = { count: 0, end: "" }
+  /** Whether the run was known to be a workflow when it was last read whole. */
+  #wasWorkflow = false
   isBusy = false
   #reads
 
@@ -85,7 +87,9 @@ export class RunReader {
     if (!this.isWanted) return
     const { run, range, isFull } = this
     const isOutside = (at ?? info.tail) < range.start || (isFull && (at ?? info.tail) > range.end)
-    if (!run || isOutside || range.start < info.start) return this.#start((signal) => this.#load(info, at, signal))
+    // The first step changes what the events before it mean.
+    const isOutdated = run?.isWorkflow !== this.#wasWorkflow || range.start < info.start
+    if (!run || isOutside || isOutdated) return this.#start((signal) => this.#load(info, at, signal))
     if (isFull || range.end >= info.tail) return
     if (this.isFiltered || window.start > range.end || window.end <= range.end) {
       const until = offsetAt(Math.min(bytesAt(info.tail), bytesAt(range.start) + RUN_BYTES_MAX), info.tail)
@@ -93,6 +97,7 @@ export class RunReader {
     }
     addEvents(run, window.entries.slice(window.countUntil(range.end)))
     range.end = window.end
+    if (run.isWorkflow !== this.#wasWorkflow) this.update(at)
   }
 
   /** @param {(signal: AbortSignal) => Promise<unknown>} work */
@@ -133,5 +138,6 @@ export class RunReader {
       this.changed()
     })
     ;[this.run, this.range] = [run, { start, end }]
+    this.#wasWorkflow = run.isWorkflow
   }
 }

@@ -25,10 +25,10 @@ export function treeOf(run) {
 }
 
 /** @param {import("./model.js").Run} run */
-function build({ items, format }) {
+function build({ items, outlook, format, isWorkflow }) {
   /** @type {Map<Item, Node>} */
   const nodes = new Map()
-  for (const item of items.filter(({ same }) => !same)) {
+  for (const item of [...items, ...outlook].filter(({ same }) => !same)) {
     const [start = Infinity, end = -Infinity] = [item.startedAt, item.endedAt]
     nodes.set(item, { item, parent: undefined, children: [], owner: undefined, owned: [], start, end, failures: 0 })
   }
@@ -37,7 +37,7 @@ function build({ items, format }) {
   for (const node of nodes.values()) {
     const { parent, kind, title } = node.item
     node.parent = parent && nodes.get(parent.same ?? parent)
-    if (node.parent || format === "otel" || format === "trace") continue
+    if (node.parent || format === "otel" || format === "trace" || isWorkflow) continue
     if (kind === "message" && title === "user") turn = node
     else node.parent = turn
   }

@@ -1,6 +1,6 @@
-// The controls of the playhead, and the bar of the whole stream. The bar measures bytes, so idle time takes no room.
+// The controls of the playhead, and the bar of the whole stream with its legend. The bar measures bytes, so idle time takes no room.
 
-import { clock, dateTime, parseTime } from "../lib/format.js"
+import { clock, dateTime, oneLine, parseTime } from "../lib/format.js"
 import { bytesAt } from "../lib/offsets.js"
 import { div, h, onSubmit, render, span, svg } from "../ui/dom.js"
 import { button, icon, iconButton, input } from "../ui/parts.js"
@@ -9,6 +9,8 @@ import { meaningOf } from "./meaning.js"
 const STEPS = 1000
 /** More loaded events than this are drawn as one block. */
 const TICKS_MAX = 600
+/** The legend names so many kinds of events for one colour. */
+const LEGEND_TYPES_MAX = 2
 
 /**
  * @param {import("./player.js").Player} player
@@ -17,6 +19,7 @@ const TICKS_MAX = 600
  */
 export function timelineBar(player, snapshots, ownTime) {
   const [controls, picture, end] = [div("controls"), div("picture"), div("controls")]
+  const legend = h("ul", { class: "legend", "aria-label": "Colours of the bar" })
   const range = h("input", { type: "range", min: 0, max: STEPS, "aria-label": "Position in the stream" })
   let isDragging = false
   range.addEventListener("input", () => player.seek(range.valueAsNumber / STEPS))
@@ -44,15 +47,27 @@ export function timelineBar(player, snapshots, ownTime) {
     const paths = new Map(
       isDense ? [["hue-0", box(Math.min(STEPS - 3, x(window.start)), Math.max(3, x(window.end) - x(window.start)))]] : [],
     )
+    /** What each colour or mark stands for, by its class. @type {Map<string, Set<string>>} */
+    const meanings = new Map()
+    /** @param {string} name @param {string} meaning */
+    const explain = (name, meaning) => meanings.set(name, (meanings.get(name) ?? new Set()).add(meaning))
+    if (isDense && window.entries.length > 0) explain("hue-0", "loaded events")
+
     for (const entry of isDense ? [] : window.entries) {
       const [name, width] = [player.isError(entry) ? "bad" : `hue-${meaningOf(entry).hue}`, x(entry.next) - x(entry.offset)]
       paths.set(name, (paths.get(name) ?? "") + box(x(entry.offset), Math.max(0.8, width - Math.min(2.5, width / 4))))
+      if (name !== "bad") explain(name, familyOf(meaningOf(entry).type))
     }
     const failures = new Set([...(player.failures ?? [])].map((next) => Math.min(STEPS - 3, Math.round(x(next)) - 3)))
     paths.set("bad", (paths.get("bad") ?? "") + [...failures].map((left) => box(left, 3)).join(""))
+    if (paths.get("bad")) explain("bad", "error")
+
     const at = player.at === undefined ? STEPS : x(player.at)
     /** @param {string} kind @param {string} offset @param {string} label */
-    const mark = (kind, offset, label) => h("span", { class: `mark ${kind}`, style: `left: ${x(offset) / 10}%;`, title: label })
+    const mark = (kind, offset, label) => {
+      explain(`mark ${kind}`, label)
+      return h("span", { class: `mark ${kind}`, style: `left: ${x(offset) / 10}%;`, title: label })
+    }
     render(
       picture,
       svg(
@@ -61,9 +76,11 @@ export function timelineBar(player, snapshots, ownTime) {
         [...paths].map(([name, d]) => svg("path", { class: name, d })),
       ),
       h("span", { class: "future", style: `left: ${at / 10}%;` }),
-      snapshots().map((offset) => mark("snapshot", offset, "Snapshot")),
-      info.forkOffset !== undefined && info.forkOffset >= info.start && mark("forked", info.forkOffset, "The fork leaves its source here"),
+      snapshots().map((offset) => mark("snapshot", offset, "snapshot")),
+      info.forkOffset !== undefined && info.forkOffset >= info.start && mark("forked", info.forkOffset, "start of the fork"),
     )
+    render(legend, Array.from(meanings, legendEntry))
+
     if (!isDragging) range.value = String(at)
     const time = ownTime() ?? player.entry?.time
     range.setAttribute("aria-valuetext", dateTime(time) || "the start")
@@ -80,9 +97,7 @@ export function timelineBar(player, snapshots, ownTime) {
     )
     const { trouble, tokenProblem } = player.stream.server
     const isWaiting = trouble || tokenProblem || player.log.isInterrupted
-    const label = player.hasEnded
-      ? [icon("last"), "End"]
-      : [span("dot"), !isFollowing ? "Go live" : isWaiting ? "Waiting" : "Live"]
+    const label = player.hasEnded ? [icon("last"), "End"] : followLabel(isFollowing, !!isWaiting)
     render(
       end,
       h(
@@ -100,5 +115,25 @@ export function timelineBar(player, snapshots, ownTime) {
     )
   }
 
-  return { element: div("bar", controls, div("track", picture, range), end), draw }
+  return { element: div("bar", controls, div("track", picture, range), end, legend), draw }
+}
+
+/** The button says what the page does. The status of the run is in the header. @param {boolean} isFollowing @param {boolean} isWaiting */
+function followLabel(isFollowing, isWaiting) {
+  if (!isFollowing) return "Follow"
+  return isWaiting ? "Offline" : "Following"
+}
+
+/** Types with the same first word have one colour. @param {string} type */
+function familyOf(type) {
+  const [word] = /^[A-Z]?[a-z\d]+|^[A-Z\d]+/.exec(type) ?? [type]
+  if (!word) return "no type"
+  return word === type ? oneLine(type, 20) : `${oneLine(word, 20)}…`
+}
+
+/** @param {[string, Set<string>]} entry The class of a colour or a mark, and what it stands for. */
+function legendEntry([name, meanings]) {
+  const named = [...meanings].slice(0, LEGEND_TYPES_MAX).join(", ")
+  const others = meanings.size - LEGEND_TYPES_MAX
+  return h("li", {}, span(`swatch ${name}`), h("bdi", {}, named), others > 0 && `+${others}`)
 }

@@ -33,8 +33,11 @@ export function heading({ server, bucket, name }, info, { attributes, isSourceGo
     (isSourceGone
       ? [userText(source.name), ", which was deleted"]
       : h("a", { href: streamLink(source, { at: info?.forkOffset }) }, userText(source.name)))
+  // A stream has one status. That of its run comes first.
+  const status = statusBadge(all.get("status"))
   const facts = info && [
-    info.isClosed ? badge("plain", "closed") : !hasEnded && badge("live", "open"),
+    info.isClosed && span("", "closed"),
+    !info.isClosed && !hasEnded && !status && span("", "open"),
     title && span("path", path),
     span("", size(bytesAt(info.tail) - bytesAt(info.start))),
     info.type !== "application/json" && span("", oneLine(info.type, 60)),
@@ -45,7 +48,7 @@ export function heading({ server, bucket, name }, info, { attributes, isSourceGo
   ]
   const content = title ? h("bdi", {}, oneLine(plain(title), 120)) : path
   const headline = h("h1", { title: oneLine(title ? plain(title) : name, 300) }, content)
-  return [div("headline", headline, statusBadge(all.get("status"))), div("line meta", facts), causeOf(all)]
+  return [div("headline", headline, status), div("line meta", facts), causeOf(all)]
 }
 
 /** Why a run has failed. @param {Map<string, string>} attributes */

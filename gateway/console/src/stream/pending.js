@@ -1,12 +1,14 @@
-// What a stream waits for, in plain words: its timers, and the retries of workers. Their changes cause no event, so they are polled.
+// What a stream waits for, in plain words: its timers, and the retries and dead letters of workers.
+// Their changes cause no event, so they are polled. The run of a workflow gets them too.
 
 import { hasStatus } from "../api/server.js"
-import { retriesOf, subscriptionsNear } from "../api/subscriptions.js"
-import { dateTime, duration, lasted, number, oneLine } from "../lib/format.js"
+import { FailureReader, subscriptionsNear } from "../api/subscriptions.js"
+import { count, duration, lasted, number, oneLine, toSecond } from "../lib/format.js"
 import { members } from "../lib/json.js"
 import { poll, sleep } from "../lib/tasks.js"
+import { observe } from "../run/workflow/outlook.js"
 import { div, h, render, span } from "../ui/dom.js"
-import { link } from "../ui/links.js"
+import { link, streamLink } from "../ui/links.js"
 import { icon, note, userText } from "../ui/parts.js"
 
 /**
@@ -58,10 +60,13 @@ export class TimerPanel {
     this.#readAt = performance.now()
     this.#isStale = false
     this.draw()
+    redrawWorkflow(this.player)
   }
 
   draw() {
-    const { log, hasEnded } = this.player
+    const { log, reader, hasEnded } = this.player
+    observe(reader.run, "timers", log.info?.isClosed ? undefined : this.#list)
+
     if (!this.#list || log.status !== "ready") return render(this.element)
     const { now, timers, incomplete } = this.#list
     const pending = log.info?.isClosed ? [] : timers
@@ -76,11 +81,13 @@ export class TimerPanel {
   }
 }
 
+/** @param {import("./player.js").Player} player */
+function redrawWorkflow(player) {
+  if (player.reader.run?.isWorkflow) player.dispatchEvent(new Event("change"))
+}
+
 /** @param {Timer} timer */
 const isLiveness = ({ id, idleMs }) => id === LIVENESS_ID && idleMs !== undefined
-
-/** @param {number} ms */
-const toSecond = (ms) => dateTime(ms).slice(0, -4)
 
 /** @param {string} style @param {import("../ui/dom.js").Child[]} words */
 const line = (style, ...words) => div(style, icon("clock"), span("", ...words))
@@ -140,14 +147,16 @@ function sentence(opening, parts) {
 
 export class RetryPanel {
   element = h("section", { class: "retries", "aria-label": "Failures of workers", tabindex: 0 })
-  /** @type {import("../api/subscriptions.js").Retry[]} */
-  #retries = []
+  /** @type {import("../api/subscriptions.js").Failures | undefined} */
+  #failures
+  #reader
   #isStale = false
 
   /** @param {import("./player.js").Player} player */
   constructor(player) {
     this.player = player
-    player.log.addEventListener("replaced", () => (this.#retries = []))
+    this.#reader = new FailureReader(player.stream)
+    player.log.addEventListener("replaced", () => (this.#failures = undefined))
   }
 
   /** @param {AbortSignal} signal */
@@ -161,36 +170,49 @@ export class RetryPanel {
 
   /** @param {AbortSignal} signal */
   async #read(signal) {
-    const { stream } = this.player
+    const { stream, log } = this.player
     const subscriptions = await subscriptionsNear(stream, signal)
-    this.#retries = await retriesOf(stream, subscriptions, signal)
+    this.#failures = await this.#reader.read(log.info?.tail ?? "", subscriptions, signal)
     this.#isStale = false
     this.draw()
+    redrawWorkflow(this.player)
 
     if (subscriptions.length === 0) await sleep(WITHOUT_WORKERS_MS, signal)
   }
 
   draw() {
-    const { log, stream } = this.player
-    const retries = log.status === "ready" ? this.#retries : []
+    const { log, reader, stream } = this.player
+    const failures = log.status === "ready" ? this.#failures : undefined
+    observe(reader.run, "failures", failures)
 
-    render(
-      this.element,
-      this.#isStale && retries.length > 0 && note("The subscriptions cannot be read. This was their last state:"),
-      retries.map((retry) => retryLine(retry, stream)),
-    )
+    const retries = failures?.retries.map((retry) => retryLine(retry, stream)) ?? []
+    const letters = failures?.letters.map((dead) => letterLine(dead, stream)) ?? []
+    const lines = [...retries, ...letters]
+    render(this.element, this.#isStale && lines.length > 0 && note("The subscriptions cannot be read. This was their last state:"), lines)
   }
 }
 
+/** @param {string} bucket @param {string} id */
+const workersLink = (bucket, id) => h("a", { href: link(bucket, "workers", { id }) }, userText(oneLine(id, 40)))
+
 /** @param {import("../api/subscriptions.js").Retry} retry @param {import("../api/stream.js").Stream} stream */
 function retryLine({ subscription, link: failing }, { server, bucket }) {
-  const { id, dead_letter: deadLetter } = subscription
-  const workers = h("a", { href: link(bucket, "workers", { id }) }, userText(oneLine(id, 40)))
-  const attempts = attemptsOf(failing, deadLetter?.max_attempts)
+  const workers = workersLink(bucket, subscription.id)
+  const attempts = attemptsOf(failing, subscription.dead_letter?.max_attempts)
   const next = nextAttemptOf(failing, server.now())
 
   const facts = h("p", {}, "Workers of ", workers, ` fail on an event. Failed attempts: ${attempts}. Next attempt: ${next}.`)
   return div("callout warn", icon("alert"), div("", facts, reasonOf(failing.reason)))
+}
+
+/** @param {import("../api/subscriptions.js").DeadEvent} dead @param {import("../api/stream.js").Stream} stream */
+function letterLine({ subscription, letter }, stream) {
+  const workers = workersLink(stream.bucket, subscription.id)
+  const event = letter.next ? h("a", { href: streamLink(stream, { at: letter.next }) }, "an event") : "an event"
+  const attempts = letter.attempts ? ` after ${count(letter.attempts, "attempt")}` : ""
+
+  const facts = h("p", {}, "Workers of ", workers, " gave up on ", event, `${attempts}. It became a dead letter.`)
+  return div("callout bad", icon("alert"), div("", facts, reasonOf(letter.reason)))
 }
 
 /** @param {Link} failing @param {number | undefined} attemptsMax */

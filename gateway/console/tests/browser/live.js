@@ -31,9 +31,9 @@ export function liveTests(stage) {
     relay.silence()
     await refused
     await page.getByText("Reconnecting…").waitFor({ state: "hidden" })
-    await tab.sees("Waiting", page.locator(".follow"))
+    await tab.sees("Offline", page.locator(".follow"))
     isRefusing = false
-    await tab.sees("Live", page.locator(".follow"))
+    await tab.sees("Following", page.locator(".follow"))
     await dev.append("quiet", numbered(2, 1))
     await tab.hasRows(await dev.records("quiet"))
   })
@@ -144,7 +144,7 @@ export function liveTests(stage) {
       assert.equal(await page.locator(`#event-${records[0].next}`).count(), 1)
     })
     const next = await dev.append("busy", numbered(900, 6000))
-    await tab.button("Go live").click()
+    await tab.button("Follow").click()
     await tab.isAt({ next })
     assert.ok((await tab.rows.count()) < 100)
   })
