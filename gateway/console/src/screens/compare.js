@@ -4,7 +4,8 @@ import { listRequest, listStreams } from "../api/bucket.js"
 import { ApiError, hasStatus } from "../api/server.js"
 import { Stream, streamAt } from "../api/stream.js"
 import { align } from "../lib/diff.js"
-import { count, parseTime } from "../lib/format.js"
+import { count, fromBase64, hexDump, oneLine, parseTime, size } from "../lib/format.js"
+import { pick, stringOf } from "../lib/json.js"
 import { bytesAt, isOffset } from "../lib/offsets.js"
 import { Latest, detach } from "../lib/tasks.js"
 import { Run } from "../run/model.js"
@@ -12,10 +13,11 @@ import { RUN_BYTES_MAX, readRun } from "../run/reader.js"
 import { eventsOf, firstDifference } from "../stream/divergence.js"
 import { comparable } from "../stream/inspector.js"
 import { ownState } from "../stream/player.js"
+import { changeList } from "../ui/changes.js"
 import { div, h, onSubmit, render, span } from "../ui/dom.js"
 import { go, link, streamLink } from "../ui/links.js"
-import { emptyState, failure, field, input, loading, note, submitButton, userText } from "../ui/parts.js"
-import { changeList, entrySummary } from "../ui/values.js"
+import { emptyState, failure, field, input, loading, note, statusBadge, submitButton, table, userText } from "../ui/parts.js"
+import { entrySummary } from "../ui/values.js"
 
 /**
  * @typedef {import("../stream/divergence.js").Side} Side
@@ -24,7 +26,10 @@ import { changeList, entrySummary } from "../ui/values.js"
 
 const SIDES = /** @type {const} */ (["left", "right"])
 const EVENTS_MAX = 300
+/** The differences of so many events are shown at once, and the others on a click. */
 const DETAILED_MAX = 20
+const BINARY_BYTES_MAX = 256 << 10
+const OFFERED_MAX = 30
 
 /** @param {import("../ui/links.js").Context} context @returns {import("../ui/links.js").Screen} */
 export function compareScreen({ server, route: { bucket, query }, signal }) {
@@ -51,20 +56,22 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
       report(error)
     }
   })
-  const [names, suggesting] = [h("datalist", { id: "names" }), new Latest(signal)]
+  const names = h("datalist", { id: "names" })
+  const suggesting = new Latest(signal)
+  const isComplete = streams.every(Boolean)
+  /** @param {import("../api/bucket.js").Listed[]} listed */
+  const offer = (listed) => {
+    const options = listed.map(({ name }) => h("option", { value: name }))
+    render(names, options)
+    if (!isComplete) render(events, choices(server, bucket, query, listed))
+  }
   /** @param {{ currentTarget?: HTMLInputElement }} event */
   const suggest = ({ currentTarget }) => {
-    const request = listRequest(bucket, { order: "recent", contains: currentTarget?.value || undefined, limit: 30 })
+    const request = listRequest(bucket, { order: "recent", contains: currentTarget?.value || undefined, limit: OFFERED_MAX })
     const work = listStreams(server, { ...request, isOptional: true }, suggesting.begin())
-    detach(
-      work.then(({ streams }) =>
-        render(
-          names,
-          streams.map(({ name }) => h("option", { value: name })),
-        ),
-      ),
-      () => render(names),
-    )
+    const offering = work.then((page) => offer(page.streams))
+    // A token that cannot list streams can still name them.
+    detach(offering, () => offer([]))
   }
   suggest({})
   const fields = SIDES.flatMap((side, index) => [
@@ -105,19 +112,32 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
       rest,
     )
   }
-  if (streams.every(Boolean)) detach(compare(), report)
-  else
-    render(
-      events,
-      emptyState(
-        "Choose two streams",
-        note("Or name one stream twice, with two positions. A fork has a button that compares it with its source."),
-      ),
-    )
+  if (isComplete) detach(compare(), report)
 
   const requests = () =>
     sides.flatMap(({ stream, end }) => [{ path: stream.path, query: { format: "records", until: end } }, stream.stateRequest(end, fold)])
   return { element: div("page", h("h1", {}, "Compare"), form, names, states, events), title: "Compare", requests }
+}
+
+/**
+ * The latest streams, each a link that puts it on the first empty side.
+ * @param {import("../api/server.js").Server} server @param {string} bucket @param {URLSearchParams} query
+ * @param {import("../api/bucket.js").Listed[]} listed
+ */
+function choices(server, bucket, query, listed) {
+  const hint = note("Or name one stream twice, with two positions. A fork has a button that compares it with its source.")
+  if (listed.length === 0) return emptyState("Choose two streams", hint)
+
+  const side = query.get("left") ? "right" : "left"
+  const rows = listed.map(({ name, attributes, bytes }) => {
+    const href = link(bucket, "compare", { ...Object.fromEntries(query), [side]: new Stream(server, bucket, name).path })
+    const title = stringOf(pick(attributes, ["title"])) ?? ""
+    const choice = h("a", { class: "name", href }, userText(name))
+    return [choice, h("bdi", {}, oneLine(title, 80)), statusBadge(pick(attributes, ["status"])), span("figure", size(bytes))]
+  })
+
+  const heading = h("h2", {}, `Choose the stream on the ${side}`)
+  return [heading, table("Latest streams", ["Stream", "Title", "Status", "Size"], rows), hint]
 }
 
 /**
@@ -190,15 +210,32 @@ function sideBySide(a, b, left, right) {
   ).flatMap(([i, j]) => {
     const [one, other] = [left[i ?? -1], right[j ?? -1]]
     const isSame = one?.text === other?.text
-    const hasDetails = !isSame && one?.kind === "json" && other?.kind === "json" && detailed++ < DETAILED_MAX
+    const details = one && other && !isSame && eventChanges(one, other, detailed++ < DETAILED_MAX)
     return [
       cell(a, one, isSame ? "" : "removed"),
       cell(b, other, isSame ? "" : "added"),
-      hasDetails && div("across", changeList(one.text, other.text, "")),
+      details,
     ]
   })
   const names = [a, b].map(({ stream, end }) =>
     h("a", { class: "side-name", href: streamLink(stream, { at: end }) }, userText(stream.name)),
   )
   return div("card", div("card-head", h("h2", {}, "Events from the first difference")), div("sides", names, rows))
+}
+
+/** A row shows only the beginning of an event. @param {Entry} one @param {Entry} other @param {boolean} isShown */
+function eventChanges(one, other, isShown) {
+  const whenEqual = one.kind === "binary" ? `The first ${size(BINARY_BYTES_MAX)} are equal.` : "They differ only in their notation."
+  const changes = () => changeList(comparableEvent(one), comparableEvent(other), whenEqual)
+  if (isShown) return div("across", changes())
+
+  /** @param {{ currentTarget: HTMLElement }} event */
+  const onclick = ({ currentTarget }) => currentTarget.replaceWith(changes())
+  return div("across", h("button", { type: "button", class: "button small", onclick }, "Show the difference"))
+}
+
+/** An event as JSON. @param {Entry} entry */
+function comparableEvent({ kind, text }) {
+  if (kind === "json") return text
+  return JSON.stringify(kind === "text" ? text : hexDump(fromBase64(text, BINARY_BYTES_MAX)))
 }

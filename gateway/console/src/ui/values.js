@@ -1,13 +1,14 @@
-// Shows events, values of any size, and their differences. Large values are cut, and open on demand.
+// Shows events and values of any size. Large values are cut, and open on demand.
 
 import { gistOf } from "../conversation/cards.js"
-import { difference } from "../lib/diff.js"
 import { count, cut, fromBase64, hexDump, number, oneLine, visible } from "../lib/format.js"
 import { firstMembers, isContainer, pointer } from "../lib/json.js"
 import { bytesAt } from "../lib/offsets.js"
 import { meaningOf } from "../stream/meaning.js"
 import { div, h, onSingleClick, span } from "./dom.js"
-import { button, icon, note, shortValue } from "./parts.js"
+import { button, icon, shortValue } from "./parts.js"
+
+export { changeList } from "./changes.js"
 
 /**
  * @typedef {import("../api/stream.js").Entry} Entry
@@ -59,27 +60,6 @@ export function filterChips(filter, linkOf, subject = "event") {
       )
     }),
   )
-}
-
-/** @param {string | undefined} before @param {string | undefined} after @param {string} whenEqual */
-export function changeList(before, after, whenEqual) {
-  const { changes, hasMore } = difference(before, after)
-  if (changes.length === 0) return note(whenEqual)
-  const items = changes.map((change) => {
-    // A long value may differ only after what is shown of it.
-    let same = 0
-    while (change.before && change.after && same < change.before.length && change.before[same] === change.after[same]) same += 1
-    /** @param {string} text */
-    const excerpt = (text) => (same > 200 ? `…${oneLine(text.slice(same - 40), 400)}` : oneLine(text, 400))
-    return h(
-      "li",
-      {},
-      span("path", oneLine(pointer(change.path), 200) || "the whole value"),
-      change.before !== undefined && h("del", {}, excerpt(change.before)),
-      change.after !== undefined && h("ins", {}, excerpt(change.after)),
-    )
-  })
-  return div("", h("ul", { class: "changes" }, items), hasMore && note(`Only the first ${changes.length} differences are shown.`))
 }
 
 /** Remembers what the user has opened, so that it stays open from one event to the next. */

@@ -1,0 +1,71 @@
+// Compare: choosing its streams, and every change of long values.
+
+import assert from "node:assert/strict"
+import { test } from "node:test"
+
+import { overflow, violations } from "../lib/browser.js"
+import { eventually } from "../lib/server.js"
+
+const BOTH = "/compare?left=default/a&right=default/b"
+
+/** Rules with two changes that lie far apart. */
+function rules(count, separator, day, limit) {
+  const all = Array.from({ length: count }, (_, index) => `Rule ${index}: answer politely.`)
+  all[0] = `Today is ${day}.`
+  all[Math.floor((count * 2) / 3)] = `Return goods within ${limit} days.`
+  return all.join(separator)
+}
+
+const hasMarks = (within, expected) => eventually(async () => assert.deepEqual(await within.locator("mark").allInnerTexts(), expected))
+
+export function compareTests(stage) {
+  test("compare: two clicks choose the streams, and both changed lines of a prompt appear", async (t) => {
+    const { dev, tab, page } = await stage(t).start([], { viewport: { width: 390, height: 800 } })
+    await dev.create("a", [{ role: "system", content: rules(60, "\n", "Monday", "thirty") }])
+    await dev.create("b", [{ role: "system", content: rules(60, "\n", "Tuesday", "three") }])
+
+    await tab.go("/compare")
+    await tab.link("a").click()
+    await tab.sees("Choose the stream on the right")
+    await tab.link("b").click()
+
+    await hasMarks(page.locator(".card-body"), ["Monday", "Tuesday", "thirty", "three"])
+    await hasMarks(page.locator(".across"), ["Monday", "Tuesday", "thirty", "three"])
+    await tab.sees("line 41")
+    assert.deepEqual(await violations(page), [])
+    assert.ok((await overflow(page)) <= 0)
+  })
+
+  test("compare: all changes appear in one long line, in huge texts, and in records of text", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    const versions = { a: ["Monday", "thirty"], b: ["Tuesday", "three"] }
+    for (const [name, words] of Object.entries(versions)) {
+      await dev.create(name, [{ line: rules(600, " ", ...words) }, { lines: rules(100_000, "\n", ...words) }])
+      await dev.append(name, [{ hugeLine: rules(100_000, " ", ...words) }])
+      await dev.send("PUT", `text-${name}`, rules(60, "\n", ...words), { "Content-Type": "text/plain" })
+    }
+
+    await tab.go(BOTH)
+    await hasMarks(page.locator(".across").nth(0), ["Monday", "thirty", "Tuesday", "three"])
+    await hasMarks(page.locator(".across").nth(1), ["Monday", "Tuesday", "thirty", "three"])
+    await tab.sees(/Monday[^]*thirty[^]*Tuesday[^]*three/, page.locator(".across").nth(2))
+
+    await tab.go("/compare?left=default/text-a&right=default/text-b")
+    await hasMarks(page.locator(".across"), ["Monday", "Tuesday", "thirty", "three"])
+  })
+
+  test("compare: it says what it leaves out, and a click shows the difference of a later event", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    for (const name of ["a", "b"]) {
+      const lines = Array.from({ length: 50_000 }, (_, index) => `${name}${index}`)
+      const later = Array.from({ length: 20 }, (_, index) => ({ value: `${name}-${index}` }))
+      await dev.create(name, [{ text: lines.join("\n") }, ...later])
+    }
+
+    await tab.go(BOTH)
+    await tab.sees(/… [\d,]+ characters …/, page.locator(".across").first())
+
+    await tab.button("Show the difference").click()
+    await tab.sees(/"a-19"\s+"b-19"/, page.locator(".across").last())
+  })
+}
