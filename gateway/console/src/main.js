@@ -3,6 +3,7 @@
 import { listBuckets, permits } from "./api/bucket.js"
 import { writeDemo } from "./api/demo.js"
 import { Server, hasStatus } from "./api/server.js"
+import { shellWord } from "./lib/format.js"
 import { Latest, detach, isAbort, sleep } from "./lib/tasks.js"
 import { clusterScreen } from "./screens/cluster.js"
 import { compareScreen } from "./screens/compare.js"
@@ -179,7 +180,7 @@ function drawShell() {
   main.classList.toggle("waits", server.tokenProblem !== undefined)
   render(
     banners,
-    div("", (isEnteringToken || server.tokenProblem !== undefined) && tokenForm()),
+    div("", (isEnteringToken || server.tokenProblem !== undefined) && tokenForm(bucket)),
     h("div", { role: "status" }, trouble),
     problem !== undefined &&
       failure(
@@ -189,7 +190,8 @@ function drawShell() {
   )
 }
 
-function tokenForm() {
+/** @param {string} bucket */
+function tokenForm(bucket) {
   const onsubmit = onSubmit((value, form) => {
     const token = value("token")
       .trim()
@@ -210,7 +212,7 @@ function tokenForm() {
       { class: "grow", role: "alert" },
       server.tokenProblem ?? "Paste a token, or nothing to forget the present one.",
       span("muted", " It stays in the memory of this tab. The operator makes one with "),
-      h("code", {}, "ursula token create --key KEY.pem --allow read"),
+      h("code", {}, `ursula token create --key KEY.pem --allow read --bucket ${shellWord(bucket)}`),
     ),
     input({ type: "password", name: "token", "aria-label": "Token", placeholder: "Token" }),
     submitButton("Use token"),

@@ -146,6 +146,16 @@ export class Server extends EventTarget {
   }
 
   /**
+   * A command of `ursula` for a bucket of this server. Each word stays text in a shell, and a name is never taken for an option.
+   * @param {string} verb Such as `stream read`. @param {string} bucket @param {string} name @param {string[]} flags
+   */
+  command(verb, bucket, name, ...flags) {
+    const options = [...flags, "--url", this.base.href.slice(0, -1), "--bucket", bucket]
+    const words = name.startsWith("-") ? [...options, "--", name] : [name, ...options]
+    return `ursula ${verb} ${words.map(shellWord).join(" ")}`
+  }
+
+  /**
    * Sends a request until it succeeds or is refused for good.
    * @param {Request} request
    * @param {AbortSignal} signal

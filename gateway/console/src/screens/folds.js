@@ -102,7 +102,7 @@ function foldTable(bucket, folds, checks) {
 /** @param {Context} context */
 function noFolds({ server, route }) {
   const push = server.curl({
-    path: `${route.bucket}/__ds/folds/totals`,
+    path: `${encodeURIComponent(route.bucket)}/__ds/folds/totals`,
     method: "PUT",
     query: { prefix: "orders/" },
     body: "sum /amount by /customer",

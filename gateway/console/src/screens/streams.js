@@ -1,6 +1,7 @@
 // The screen with the table of runs and other streams, and one box that searches names, attributes and events.
 
-import { listDeleted, searchRequest } from "../api/bucket.js"
+import { listBuckets, listDeleted, searchRequest } from "../api/bucket.js"
+import { ignoreRefusal } from "../api/server.js"
 import { isFiltering } from "../api/stream.js"
 import { oneLine } from "../lib/format.js"
 import { fields, isContainer, plain } from "../lib/json.js"
@@ -24,6 +25,7 @@ import { showMatches } from "./matches.js"
 const LIST_EVERY_MS = 2000
 /** A costly list is read less often: its pause grows by this multiple of its own time, up to a limit. */
 const EXTRA_PAUSE = { factor: 3, msMax: 15_000 }
+const OTHER_BUCKETS_MAX = 8
 const MATCHES_OF_STREAM_MAX = 5
 const STATUSES = { "": "All", running: "Running", failed: "Failed" }
 const HOURS = { "": "Any time", 1: "Last hour", 24: "Last day", 168: "Last week" }
@@ -39,10 +41,12 @@ export function streamsScreen(context) {
   /** Whether a later page of a search continues its streams, and not its events. */
   const isNamed = query.has("named")
   const isList = !isSearch || (filter.where.length === 0 && (isNamed || !after))
+  const isUnfiltered = [...query.keys()].every((name) => name === "prefix")
   const scope = { prefix: prefix || undefined, at, having }
   const search = searchRequest(bucket, filter, { ...scope, limit: PAGE, last: MATCHES_OF_STREAM_MAX })
   const tabs = div("line")
   const undo = div("")
+  const otherBuckets = div("")
   const content = div("stack", isList && loading())
   const matches = div("stack")
   const further = div("")
@@ -55,7 +59,9 @@ export function streamsScreen(context) {
     draw()
     if (status === "deleted") return render(content, await deletedStreams(context, selection))
     const began = performance.now()
-    suggest(await list.refresh())
+    const streams = await list.refresh()
+    suggest(streams)
+    render(otherBuckets, streams.length === 0 && isUnfiltered && (await pointToBuckets(context)))
     await sleep(Math.min(EXTRA_PAUSE.msMax, EXTRA_PAUSE.factor * (performance.now() - began)), signal)
   }
 
@@ -71,7 +77,7 @@ export function streamsScreen(context) {
   if (query.has("deleted")) offerUndo(context, query.get("deleted") ?? "", undo)
   const head = div("page-head", h("h1", {}, h("a", { href: link(bucket) }, "Streams"), crumbs(selection)), form)
   const instead = alternatives(selection, query.get("typed"))
-  const element = div("page listing", head, tabs, instead, undo, content, matches, further)
+  const element = div("page listing", head, tabs, instead, undo, otherBuckets, content, matches, further)
   const requests = () => [...(isList ? [list.request] : []), ...(isSearch ? [search] : [])]
   return { element, title: "Streams", requests, draw }
 }
@@ -161,6 +167,20 @@ async function deletedStreams(context, selection) {
   return [table, pager(selection, next)]
 }
 
+/**
+ * After `PUT /demo` and `PUT /demo/hello`, the bucket `default` is still empty. The server lists only the buckets that the token may see.
+ * @param {Context} context
+ */
+async function pointToBuckets({ server, route, signal }) {
+  const buckets = (await listBuckets(server, signal).catch(ignoreRefusal)) ?? []
+  const others = buckets.filter(({ bucket }) => bucket !== route.bucket)
+  if (others.length === 0) return undefined
+
+  const links = others.slice(0, OTHER_BUCKETS_MAX).map(({ bucket }) => h("a", { class: "button small", href: link(bucket) }, bucket))
+  const text = span("", "This is the bucket ", h("strong", {}, userText(route.bucket)), ". Your streams may be in another one:")
+  return div("callout line", text, links, others.length > links.length && span("muted", "The menu at the top has more."))
+}
+
 /** @param {Context} context */
 function noStreams(context) {
   const { bucket, query } = context.route
@@ -171,7 +191,8 @@ function noStreams(context) {
 /** @param {Context} context */
 function welcome({ server, route, may, startDemo }) {
   const headers = { "Content-Type": "application/json" }
-  const command = server.curl({ path: `${route.bucket}/hello`, method: "PUT", headers, body: '{"type":"greeting","text":"hello"}' })
+  const path = `${encodeURIComponent(route.bucket)}/hello`
+  const command = server.curl({ path, method: "PUT", headers, body: '{"type":"greeting","text":"hello"}' })
   const canWrite = may("create", "demo/") && may("append", "demo/")
   /** @param {{ currentTarget: HTMLButtonElement }} event */
   const onclick = ({ currentTarget }) => {
@@ -181,7 +202,7 @@ function welcome({ server, route, may, startDemo }) {
   return div(
     "card welcome",
     emptyState(
-      server.hasToken ? "No streams that this token can read" : "No streams yet",
+      server.hasToken ? "No streams that this token can read" : "No streams yet in this bucket",
       note("Every stream appears here as it is written. Step through its events, see the state after each, and fork at any of them."),
       canWrite && button([icon("play"), "Write sample streams"], startDemo, { class: "button primary large", onclick }),
       canWrite &&

@@ -3,7 +3,7 @@
 import { hasStatus } from "../api/server.js"
 import { Stream } from "../api/stream.js"
 import { lastLetters, subscriptionsPath } from "../api/subscriptions.js"
-import { count, duration, number, oneLine, shellWord, size } from "../lib/format.js"
+import { count, duration, number, oneLine, size } from "../lib/format.js"
 import { areRelated, bytesAt, later } from "../lib/offsets.js"
 import { poll, sleep } from "../lib/tasks.js"
 import { attemptsOf, nextAttemptOf, reasonOf } from "../stream/pending.js"
@@ -79,23 +79,20 @@ function listRow(subscription, href) {
 
 /** @param {Context} context @param {Subscription} subscription @param {LetterTable} letters */
 async function details(context, subscription, letters) {
-  const { id, lease_ttl_ms: leaseMs } = subscription
+  const { id } = subscription
+  const deadLetters = await letters.build(subscription)
+
   return [
-    div("", h("h2", {}, userText(id)), div("line meta", facts(subscription, context.server.now()))),
-    div("stack", subscription.failure && failure(subscription.failure), await work(context, subscription)),
-    div("stack", h("h2", {}, "Events that fail"), await letters.build(subscription), deadLetters(context, subscription)),
-    div(
-      "stack",
-      h("h2", {}, "Settings"),
-      note("An update changes the leases, the dead-letter stream or the description, and keeps all pending work:"),
-      command(context, "update", id, "--lease", String(leaseMs)),
-      note("If your workers create the subscription when they start, give them the new settings too, and the option update."),
-    ),
+    div("", h("h2", {}, userText(id)), div("line meta", facts(context, subscription))),
+    div("stack", subscription.failure && failure(subscription.failure), await work(context, subscription, letters.hasReplayed)),
+    div("stack", deadLetters, replayAdvice(context, subscription)),
+    settings(context, subscription),
   ]
 }
 
-/** @param {Subscription} subscription @param {number} now */
-function facts(subscription, now) {
+/** @param {Context} context @param {Subscription} subscription */
+function facts(context, subscription) {
+  const now = context.server.now()
   const { type, streams = [], has_backlog: hasBacklog, leased_streams: leased, wakes_without_progress: stalls } = subscription
   const { retrying_streams: failing = 0, replaying = 0 } = subscription
   const lacksWorker = type === "pull-wake" && !subscription.holder && !leased
@@ -104,6 +101,7 @@ function facts(subscription, now) {
   return [
     span("", type),
     span("", `${leased === undefined ? "a lease" : "the lease of each stream"} lasts ${duration(subscription.lease_ttl_ms)}`),
+    failurePolicy(context, subscription),
     streams.length > 0 && span("", hasBacklog ? `at least ${listed}` : listed),
     hasBacklog && badge("warn", "backlog"),
     lacksWorker && hasDueWork && badge("warn", "work waits for a worker"),
@@ -114,10 +112,13 @@ function facts(subscription, now) {
   ]
 }
 
-/** The streams with work, beginning with those that fail. @param {Context} context @param {Subscription} subscription */
-async function work(context, subscription) {
+/**
+ * The streams with work, beginning with those that fail.
+ * @param {Context} context @param {Subscription} subscription @param {boolean} hasReplayed
+ */
+async function work(context, subscription, hasReplayed) {
   const { streams = [], has_backlog: hasBacklog, retrying_streams: failing = 0, dead_letter: deadLetter } = subscription
-  if (streams.length === 0) return note(withoutWork(subscription))
+  if (streams.length === 0) return note(withoutWork(subscription, hasReplayed))
 
   const shown = streams.toSorted((a, b) => (b.attempts ?? 0) - (a.attempts ?? 0)).slice(0, MEASURED_MAX)
   const shownFailing = shown.filter(({ attempts }) => attempts).length
@@ -140,13 +141,15 @@ async function work(context, subscription) {
   return [table("Streams with work", columns, rows), note(remarks.filter(Boolean).join(" ") || undefined)]
 }
 
-/** What an empty list of streams with work means. @param {Subscription} subscription */
-function withoutWork(subscription) {
+/** What an empty list of streams with work means. @param {Subscription} subscription @param {boolean} hasReplayed */
+function withoutWork(subscription, hasReplayed) {
   const { has_backlog: hasBacklog, retrying_streams: failing, replaying, dead_letters: dead } = subscription
 
   if (hasBacklog || failing || replaying) return "Streams that are not listed yet may have work."
   if (dead?.count) return "No stream has work, but the dead letters below were not processed."
   if (isCountUnknown(subscription)) return "No stream has work, but events may have become dead letters."
+  // The server does not remember which dead letters a replay has skipped.
+  if (hasReplayed) return "No stream has work. Earlier dead letters were replayed, except those whose events were deleted or trimmed."
   return "Workers have processed every event."
 }
 
@@ -176,22 +179,32 @@ function retryCells(link, attemptsMax, now) {
 }
 
 /** @param {Context} context @param {Subscription} subscription */
-function deadLetters(context, { id, dead_letter: deadLetter }) {
-  if (!deadLetter) {
-    return [
-      note("An event that fails is retried for ever, and holds up its stream. To set such events aside in a JSON stream:"),
-      command(context, "update", id, "--dead-letter", "STREAM"),
-    ]
-  }
-  const href = streamLink({ bucket: context.route.bucket, name: deadLetter.stream })
-  return [
-    note(
-      `After ${count(deadLetter.max_attempts, "attempt")}, an event becomes a dead letter in `,
-      h("a", { href }, userText(oneLine(deadLetter.stream, 40))),
-      ". Once the cause is repaired, hand the dead letters to the workers again:",
-    ),
-    command(context, "replay", id),
-  ]
+function failurePolicy({ route }, { dead_letter: deadLetter }) {
+  if (!deadLetter) return span("", "an event that fails is retried for ever")
+
+  const href = streamLink({ bucket: route.bucket, name: deadLetter.stream })
+  const target = h("a", { href }, userText(oneLine(deadLetter.stream, 40)))
+  return span("", `after ${count(deadLetter.max_attempts, "attempt")}, an event becomes a dead letter in `, target)
+}
+
+/** @param {Context} context @param {Subscription} subscription */
+function replayAdvice(context, subscription) {
+  if (!subscription.dead_letters?.count && !isCountUnknown(subscription)) return undefined
+
+  const advice = note("Once the cause is repaired, hand the dead letters to the workers again:")
+  return div("stack", advice, command(context, "replay", subscription.id))
+}
+
+/** Folded, because few visits need them. @param {Context} context @param {Subscription} subscription */
+function settings(context, { id, lease_ttl_ms: leaseMs, dead_letter: deadLetter }) {
+  const commands = div(
+    "stack",
+    note("An update keeps all pending work. If your workers create the subscription, give them the new settings and the option update."),
+    command(context, "update", id, "--lease", String(leaseMs)),
+    !deadLetter && note("An event that fails holds up its stream. To set such events aside in a JSON stream:"),
+    !deadLetter && command(context, "update", id, "--dead-letter", "STREAM"),
+  )
+  return h("details", { class: "folded" }, h("summary", {}, "Change the settings"), commands)
 }
 
 /** Whether a subscription may have dead letters of which its description counts none. @param {Subscription} subscription */
@@ -209,6 +222,8 @@ class LetterTable {
   #version = ""
   /** @type {import("../api/subscriptions.js").Letter[]} */
   #letters = []
+  /** Whether the subscription has had dead letters, and none of them waits for a replay. */
+  hasReplayed = false
 
   /** @param {Context} context */
   constructor(context) {
@@ -219,9 +234,10 @@ class LetterTable {
   async build(subscription) {
     const dead = subscription.dead_letters
     if (isCountUnknown(subscription)) return [note("The number of dead letters is unknown: the gateway has not read all of their stream.")]
+
+    await this.#read(subscription, dead ?? { count: 0 })
     if (!dead?.count) return []
 
-    await this.#read(subscription, dead)
     // The token may not read the dead-letter stream.
     const letters = this.#letters.length === 0 && dead.last ? [dead.last] : this.#letters
     const rows = letters.map((letter) => this.#row(letter))
@@ -237,7 +253,9 @@ class LetterTable {
     if (version === this.#version) return
 
     // A replay takes the oldest letters first, so the counted ones are the newest.
-    const letters = await lastLetters(server, route.bucket, subscription, Math.min(dead.count, LETTERS_MAX), signal)
+    const wanted = Math.max(1, Math.min(dead.count, LETTERS_MAX))
+    const letters = await lastLetters(server, route.bucket, subscription, wanted, signal)
+    this.hasReplayed = dead.count === 0 && letters.length > 0
     this.#letters = letters.filter(({ isReplayed }) => !isReplayed)
     this.#version = version
   }
@@ -251,9 +269,7 @@ class LetterTable {
 
 /** A command for this server and bucket. @param {Context} context @param {string} verb @param {string} id @param {string[]} flags */
 function command({ server, route }, verb, id, ...flags) {
-  const options = [...flags, "--url", server.base.href.slice(0, -1), "--bucket", route.bucket]
-  const words = id.startsWith("-") ? [...options, "--", id] : [id, ...options]
-  return codeBlock(`ursula subscription ${verb} ${words.map(shellWord).join(" ")}`)
+  return codeBlock(server.command(`subscription ${verb}`, route.bucket, id, ...flags))
 }
 
 /** @param {string | undefined} holder */
@@ -264,7 +280,7 @@ function holderOf(holder) {
 /** @param {Context} context */
 function noWorkers({ server, route }) {
   const body = '{"type":"webhook","pattern":"orders/*","webhook":{"url":"https://example.com/hook"}}'
-  const create = server.curl({ path: `${route.bucket}/__ds/subscriptions/mail`, method: "PUT", body })
+  const create = server.curl({ path: subscriptionsPath(route.bucket, "mail"), method: "PUT", body })
   return div(
     "card welcome",
     emptyState(

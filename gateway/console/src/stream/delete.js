@@ -7,7 +7,7 @@ import { dateTime, duration, size } from "../lib/format.js"
 import { detach } from "../lib/tasks.js"
 import { div, h, onSubmit, render, span } from "../ui/dom.js"
 import { go, link, streamLink } from "../ui/links.js"
-import { button, failure, field, input, note, openDialog, submitButton, table, userText } from "../ui/parts.js"
+import { button, codeBlock, failure, field, input, note, openDialog, submitButton, table, userText } from "../ui/parts.js"
 
 /** @typedef {import("../ui/links.js").Context} Context */
 
@@ -33,9 +33,14 @@ export function askToDelete({ signal: screen, keepsDeleted }, stream, createdAt)
 /** @param {Context} context @param {{ name: string, id: string }} deleted @param {string} label */
 function undeleteButton({ server, route: { bucket }, signal }, { name, id }, label) {
   const work = async () => (await new Stream(server, bucket, name).undelete(id, signal), go(streamLink({ bucket, name })))
-  const taken = "Another stream has its name. Delete that one first, or choose another name with `ursula stream undelete`"
-  const report = (/** @type {unknown} */ error) =>
-    openDialog("The stream is still deleted", signal).show(failure(hasStatus(error, 409) ? taken : error))
+  /** @param {unknown} error */
+  const report = (error) => {
+    const { show } = openDialog("The stream is still deleted", signal)
+    if (!hasStatus(error, 409)) return show(failure(error))
+
+    const command = server.command("stream undelete", bucket, name, "--id", id, "--as", "NEW_NAME")
+    show(failure("Another stream has its name. Delete that one first, or choose another name with this command"), codeBlock(command))
+  }
   return button(label, () => detach(work(), report), { class: "button small" })
 }
 

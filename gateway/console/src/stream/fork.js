@@ -200,10 +200,11 @@ async function createFork({ server, path }, fork, type, { offset, body, copy, at
  */
 function created(source, fork, tail, fold, framework) {
   const { server, bucket, name, path } = fork
-  const [address, text] = [JSON.stringify(server.base.href.slice(0, -1)), JSON.stringify(name)]
+  // A JSON string is a literal in both languages.
+  const [address, bucketText, text] = [server.base.href.slice(0, -1), bucket, name].map((value) => JSON.stringify(value))
   const general = {
-    TypeScript: `const u = ursula(${address}, { bucket: "${bucket}" })\nconst run = u.stream(${text})`,
-    Python: `u = Ursula(${address}, bucket="${bucket}")\nrun = u.stream(${text})`,
+    TypeScript: `const u = ursula(${address}, { bucket: ${bucketText} })\nconst run = u.stream(${text})`,
+    Python: `u = Ursula(${address}, bucket=${bucketText})\nrun = u.stream(${text})`,
     curl: server.curl({ path, query: { offset: tail, live: "sse" } }),
   }
   /** @type {Record<string, string>} */

@@ -3,7 +3,7 @@
 import { size } from "../lib/format.js"
 import { bytesAt } from "../lib/offsets.js"
 import { detach } from "../lib/tasks.js"
-import { failure, loading, openDialog } from "../ui/parts.js"
+import { codeBlock, failure, loading, openDialog } from "../ui/parts.js"
 import { download } from "../ui/values.js"
 
 const DOWNLOAD_BYTES_MAX = 512 << 20
@@ -15,8 +15,11 @@ const DOWNLOAD_BYTES_MAX = 512 << 20
 export function downloadStream(stream, { start, tail }, screen) {
   const { show, close, signal } = openDialog("Download", screen)
   const work = async () => {
-    if (bytesAt(tail) - bytesAt(start) > DOWNLOAD_BYTES_MAX)
-      throw new Error(`For more than ${size(DOWNLOAD_BYTES_MAX)}, use \`ursula stream read\``)
+    if (bytesAt(tail) - bytesAt(start) > DOWNLOAD_BYTES_MAX) {
+      const command = stream.server.command("stream read", stream.bucket, stream.name)
+      return show(failure(`The console downloads at most ${size(DOWNLOAD_BYTES_MAX)}. This command has no limit`), codeBlock(command))
+    }
+
     /** @type {Blob[]} */
     const pages = []
     for (let offset = start; offset < tail;) {

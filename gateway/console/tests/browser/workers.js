@@ -64,9 +64,12 @@ export function workerTests(stage) {
     await subscribe(dev)
     await dev.create("jobs/bad", [{ n: 1 }])
     await tab.go("/workers")
+    await tab.sees("an event that fails is retried for ever")
+    assert.equal(await page.locator("pre:visible").count(), 0)
+    await page.getByText("Change the settings").click()
     await runShown(page, "--lease")
     await runShown(page, "--dead-letter")
-    await tab.sees("After 5 attempts, an event becomes a dead letter in dead")
+    await tab.sees("after 5 attempts, an event becomes a dead letter in dead")
     for (let attempt = 0; attempt < 5; attempt++) await fail(dev, 0)
     await tab.sees(/1 dead letter\s+No stream has work, but the dead letters below were not processed/)
     await runShown(page, "replay")
@@ -74,6 +77,21 @@ export function workerTests(stage) {
     assert.equal(await page.getByText(PROCESSED).count(), 0)
     await tab.link("dead").click()
     await tab.sees("jobs/bad", tab.rows)
+  })
+
+  test("workers: a replay that skips a deleted stream does not count as processing", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    await subscribe(dev, { dead_letter: { stream: "dead", max_attempts: 1 } })
+    await dev.create("jobs/gone", [{ n: 1 }])
+    await fail(dev, 0, "refused")
+    await tab.go("/workers")
+    await tab.sees("1 dead letter")
+
+    await dev.delete("jobs/gone")
+    await runShown(page, "replay")
+
+    await tab.sees("Earlier dead letters were replayed, except those whose events were deleted or trimmed")
+    assert.equal(await page.getByText(PROCESSED).count(), 0)
   })
 
   test("workers: a part of a backlog is not shown as the total", async (t) => {
@@ -147,7 +165,7 @@ export function workerTests(stage) {
     await subscribe(dev, { dead_letter: { stream: "dead", max_attempts: 2 } })
     await fail(dev, 0, "refused")
     await eventually(async () => assert.equal((await dev.records("dead")).length, 1))
-    await panel.waitFor({ state: "hidden" })
+    await tab.sees(/^Workers of jobs gave up on an event after 2 attempts. It became a dead letter.\s+refused$/, panel)
     await tab.button("Next error").click()
     await tab.sees("After 2 failed attempts by workers of jobs, an event became a dead letter: refused")
   })
