@@ -4,10 +4,13 @@ import { after, before, describe } from "node:test"
 
 import { accessTests } from "./browser/access.js"
 import { appearanceTests } from "./browser/appearance.js"
+import { compareTests } from "./browser/compare.js"
 import { contentTests } from "./browser/content.js"
 import { liveTests } from "./browser/live.js"
+import { orientationTests } from "./browser/orientation.js"
 import { outcomeTests } from "./browser/outcomes.js"
 import { runTests } from "./browser/runs.js"
+import { stepTests } from "./browser/steps.js"
 import { tableTests } from "./browser/table.js"
 import { timerTests } from "./browser/timers.js"
 import { transcriptTests } from "./browser/transcripts.js"
@@ -42,6 +45,9 @@ describe("in Chromium", { concurrency: 2, skip: !CHROMIUM && "there is no Chromi
     transcriptTests,
     liveTests,
     workerTests,
+    stepTests,
+    compareTests,
+    orientationTests,
     timerTests,
     contentTests,
     accessTests,

@@ -1,19 +1,22 @@
-// The health of the cluster, and its groups by nodes. It changes nothing.
+// The health of the cluster, its traffic and disks, and its groups by nodes. It changes nothing.
 
 import { hasStatus } from "../api/server.js"
 import { prose } from "../conversation/content.js"
-import { number } from "../lib/format.js"
+import { count, number, size } from "../lib/format.js"
 import { detach, poll } from "../lib/tasks.js"
+import { TrafficMeter } from "../lib/traffic.js"
 import { div, h, render, span } from "../ui/dom.js"
 import { badge, button, emptyState, failure, icon, loading, messageOf, note, openDialog, table, userText } from "../ui/parts.js"
 
 /**
  * @typedef {{ node: number, role: string, lag: number | null }} Replica
+ * @typedef {{ free_bytes: number, log_bytes: number, full: boolean }} Disk
  * @typedef {object} Health
  * @property {"healthy" | "degraded" | "unavailable"} status
  * @property {string} summary
  * @property {{ message: string, runbook: string }[]} problems
- * @property {{ id: number, address: string, zone?: string, up: boolean, state: string, version?: string }[]} nodes
+ * @property {{ id: number, address: string, zone?: string, up: boolean, state: string, version?: string, disk?: Disk }[]} nodes
+ * @property {import("../lib/traffic.js").Counters} [traffic] Absent if the gateway is older.
  * @property {{ id: number, leader: number | null, replicas: Replica[] }[]} groups
  */
 
@@ -37,24 +40,33 @@ export function clusterScreen({ server, signal }) {
     }
     detach(read(), (error) => show(failure(error)))
   }
-  const refresh = async () => render(content, view(await server.json(request, signal), showRunbook))
+
+  const meter = new TrafficMeter()
+  const refresh = async () => {
+    /** @type {Health} */
+    const health = await server.json(request, signal)
+    const traffic = health.traffic && trafficFigures(meter.add(health.traffic, performance.now()))
+    render(content, view(health, traffic, showRunbook))
+  }
   poll(REFRESH_MS, signal, refresh, (error) => render(content, hasStatus(error, 403, 404) ? forbidden() : failure(error)))
   return { element: div("page", h("h1", {}, "Cluster"), content), title: "Cluster", requests: () => [request] }
 }
 
-/** @param {Health} health @param {(entry: string) => void} showRunbook */
-function view({ status, summary, problems, nodes, groups }, showRunbook) {
+/** @param {Health} health @param {HTMLElement | undefined} traffic @param {(entry: string) => void} showRunbook */
+function view({ status, summary, problems, nodes, groups }, traffic, showRunbook) {
   const causes = problems.map(({ message, runbook }) => {
     const entry = button("What to do", () => showRunbook(runbook), { class: "button small" })
     return h("li", {}, !summary.includes(message) && `${messageOf(message)} `, entry)
   })
-  const nodeRows = nodes.map(({ id, address, zone, up, state, version }) => [
+  const diskColumns = nodes.some(({ disk }) => disk) ? ["Free disk space", "Log"] : []
+  const nodeRows = nodes.map(({ id, address, zone, up, state, version, disk }) => [
     span("name", `Node ${id}`),
     !up ? badge("bad", "down") : state === "active" ? badge("good", "up") : badge("warn", state),
     userText(address),
     zone ? userText(zone) : span("muted", "none"),
     version ?? "",
     span("figure", `${groups.filter(({ leader }) => leader === id).length} of ${groups.length}`),
+    ...(diskColumns.length > 0 ? diskCells(disk) : []),
   ])
   const groupRows = groups.map(({ id, leader, replicas }) => [
     span("line", span("name", `Group ${id}`), id === 0 && span("muted", "meta"), leader === null && badge("bad", "no leader")),
@@ -72,9 +84,34 @@ function view({ status, summary, problems, nodes, groups }, showRunbook) {
       icon(status === "healthy" ? "check" : "alert"),
       div("grow", h("strong", {}, summary), causes.length > 0 && h("ul", {}, causes)),
     ),
-    table("Nodes", ["Node", "State", "Address", "Zone", "Version", "Leads"], nodeRows),
+    traffic,
+    table("Nodes", ["Node", "State", "Address", "Zone", "Version", "Leads", ...diskColumns], nodeRows),
     table("Groups by nodes", ["Group", ...nodes.map(({ id, zone }) => `Node ${id}${zone ? ` · ${zone}` : ""}`)], groupRows),
   ]
+}
+
+/** @param {import("../lib/traffic.js").Rates | undefined} rates Unknown until a gateway has answered twice. */
+function trafficFigures(rates) {
+  /** @param {string} label @param {string | undefined} value */
+  const figure = (label, value) => div("", span("label", label), h("strong", { class: "figure" }, value ?? "…"))
+  const source = rates ? `Through the ${rates.gateways === 1 ? "gateway" : count(rates.gateways, "gateway")} that this page reaches` : "Measuring…"
+
+  return h(
+    "section",
+    { class: "card traffic", "aria-label": "Traffic" },
+    figure("Appends", rates && `${number(Number(rates.appends.toFixed(rates.appends < 10 ? 1 : 0)))}/s`),
+    figure("Written", rates && `${size(rates.appended_bytes)}/s`),
+    figure("Read", rates && `${size(rates.delivered_bytes)}/s`),
+    note(source),
+  )
+}
+
+/** A node that is down, or keeps its streams in memory, reports no disk. @param {Disk | undefined} disk */
+function diskCells(disk) {
+  if (!disk) return ["", ""]
+
+  const free = span("line", span("figure", size(disk.free_bytes)), disk.full && badge("bad", "full"))
+  return [free, span("figure", size(disk.log_bytes))]
 }
 
 /** @param {Replica | undefined} replica @param {boolean} isUp */
