@@ -21,18 +21,29 @@ const PROTOCOL = "/v1/stream"
 
 export class Address {
   readonly origin: string
+  /** Whether the program has named a bucket, with the option or in the URL. Final once the paths are known. */
+  hasChosenBucket: boolean
   readonly #path: string
+  /** The path of the bucket that the option names, or else of the default one. */
+  readonly #bucket: string
   #paths: Paths | undefined
   #asking: Promise<Paths> | undefined
 
-  constructor({ protocol, origin, pathname }: URL) {
+  constructor({ protocol, origin, pathname }: URL, bucket?: string) {
     if (protocol !== "http:" && protocol !== "https:") {
       throw new UrsulaError("invalid_address", `the address must begin with http:// or https://, not with ${protocol}`)
     }
+    // A URL would lose a name of dots, and one with a slash would lead into another bucket.
+    if (bucket !== undefined && (typeof bucket !== "string" || !/^[\w-]+$/.test(bucket))) {
+      throw new UrsulaError("invalid_address", `${JSON.stringify(bucket)} is not the name of a bucket`)
+    }
+
     this.origin = origin
+    this.hasChosenBucket = bucket !== undefined
+    this.#bucket = `/${bucket ?? "default"}`
     const path = (this.#path = pathname.replace(/\/+$/, ""))
-    if (path === "") this.#paths = pathsOf("", "/default")
-    if (path.endsWith(PROTOCOL)) this.#paths = { ...pathsOf(path.slice(0, -PROTOCOL.length), "/default"), streams: PROTOCOL }
+    if (path === "") this.#paths = pathsOf("", this.#bucket)
+    if (path.endsWith(PROTOCOL)) this.#paths = { ...this.#inBucket(path.slice(0, -PROTOCOL.length), "/default"), streams: PROTOCOL }
   }
 
   /** The URL of the streams. Until the server has said otherwise, the path counts as a bucket. */
@@ -59,11 +70,22 @@ export class Address {
 
   async #ask(isInside: Probe): Promise<Paths> {
     const path = this.#path
-    if (!(await isInside(path))) return pathsOf(path, "/default")
+    if (!(await isInside(path))) return pathsOf(path, this.#bucket)
     const root = path.slice(0, path.lastIndexOf("/"))
-    if (root === "" || !(await isInside(root))) return pathsOf(root, path.slice(root.length))
+    if (root === "" || !(await isInside(root))) return this.#inBucket(root, path.slice(root.length))
     const text = `${this.origin}${path} lies inside a bucket: the rest belongs in the name of a stream`
     throw new UrsulaError("invalid_address", text)
+  }
+
+  /** The paths of a URL that names a bucket. Throws if the option names another. */
+  #inBucket(root: string, bucket: string): Paths {
+    if (this.hasChosenBucket && bucket !== this.#bucket) {
+      const text = `${this.origin}${this.#path} is the address of the bucket ${bucket.slice(1)}, not of ${this.#bucket.slice(1)}`
+      throw new UrsulaError("invalid_address", text)
+    }
+
+    this.hasChosenBucket = true
+    return pathsOf(root, bucket)
   }
 }
 

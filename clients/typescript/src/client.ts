@@ -20,7 +20,7 @@ import { needsUpgrade } from "./workers/endpoint.js"
 
 /**
  * A client for the server at `url`. A path in the URL is a bucket, such as `https://streams.example.com/shop`, the prefix of a
- * proxy, or both: the client asks the server. Without a bucket, streams are in the bucket `default`.
+ * proxy, or both: the client asks the server. Without a bucket there or in `options`, streams are in the bucket `default`.
  */
 export function ursula(url: string | URL, options: ClientOptions = {}): Ursula {
   reportAtExit()
@@ -37,6 +37,8 @@ export class Ursula {
 
   /** A stream. It is created by the first message, with these options. */
   stream<T = unknown, S = never>(name: string, options: StreamOptions = {}): Stream<T, S> {
+    if ((options as ClientOptions).bucket !== undefined) throw new TypeError("`bucket` is an option of the client: ursula(url, { bucket })")
+
     return new Stream(this.#http, name, options)
   }
 

@@ -9,6 +9,8 @@ const QUICK_RETRIES = 3
 export const BALANCER_RETRIES = 12
 const QUICK_PAUSE_MS = 50
 const RETRY_AFTER_MAX_MS = 86_400_000
+/** Where the server names the type of a stream, in the errors for a request with another one. Only messages depend on this wording. */
+const TYPE_IN_MESSAGE = /(?:has the type(?: of its source,)?|Content-Type is) (.+?)(?:: send this|: omit| there and) /
 
 /** The advice of an error response: see docs/errors.md of the server. */
 export type Retry = "no" | "later" | "if_idempotent"
@@ -137,10 +139,10 @@ export function amended(error: UrsulaError, changes: Details & { message?: strin
 }
 
 /** Names what is missing. The server advises a `PUT`, even if a stream only lies outside the scope of the token. */
-export function located(error: UrsulaError, path: string, hasToken: boolean): UrsulaError {
+export function located(error: UrsulaError, path: string, hasToken: boolean, advice = ""): UrsulaError {
   if (error.code !== "stream_not_found" && error.code !== "SUBSCRIPTION_NOT_FOUND") return error
   const what = error.code === "stream_not_found" ? "stream" : "subscription"
-  return amended(error, { message: `the ${what} does not exist${hasToken ? " for this token" : ""}: ${path}` })
+  return amended(error, { message: `the ${what} does not exist${hasToken ? " for this token" : ""}: ${path}${advice}` })
 }
 
 /** A handler for `catch`, which throws the error again with this outcome of the append. */
@@ -198,7 +200,18 @@ export function refusalOf(status: number, headers: Headers, body: ErrorBody, rep
   if (code === undefined) return foreign(status, headers)
   const isKnown = retry === "no" || retry === "later" || retry === "if_idempotent"
   const advice = isKnown ? { retry } : { mayBeApplied: true }
-  return errorOf(code, message ?? code, { status, headers, reported, forks, ...advice })
+  return errorOf(code, withOwnOption(code, message ?? code), { status, headers, reported, forks, ...advice })
+}
+
+/** The server advises the header `Content-Type`, which programs set with an option. */
+function withOwnOption(code: string, message: string): string {
+  const type = TYPE_IN_MESSAGE.exec(message)?.[1]
+  if (!type) return message
+
+  const advice = `pass { type: ${JSON.stringify(type)} } to stream()`
+  if (code === "stream_exists") return `${message}; ${advice}`
+  if (code === "content_type_mismatch" || code === "fork_content_type_mismatch") return `the stream has the type ${type}: ${advice}`
+  return message
 }
 
 function errorIn(body: string): ErrorBody {

@@ -4,6 +4,7 @@
 
 import { Address } from "./address.js"
 import type { Paths } from "./address.js"
+import { hintAtBucket } from "./bucket-hint.js"
 import { Connection, SILENT } from "./connection.js"
 import { byteLength } from "./encode.js"
 import {
@@ -45,8 +46,11 @@ const BYTES_PER_MS = 16
 const USUAL_BYTES_PER_MS = 250
 /** Browsers send small bodies even if the page is closed, up to 64 KiB at a time. */
 const KEEP_ALIVE_LENGTH = 8 << 10
+const DEFAULT_BUCKET_ADVICE = "; the client looked in the bucket default, and its option `bucket` chooses another"
 
 export interface ClientOptions {
+  /** The bucket of the streams: by default that of the URL, or else `default`. */
+  bucket?: string
   /**
    * An access token, or a function that returns one. The function is called before the first request, shortly before a
    * JWT ends, and when the server refuses its last token. If it fails or returns no token, it is called again later.
@@ -63,7 +67,7 @@ export interface ClientOptions {
 }
 
 /** What readers need of a client. They ask for messages with `open`, and for everything else with `send`. */
-export type Requests = Pick<Http, "options" | "policy" | "send" | "open" | "retries" | "forget">
+export type Requests = Pick<Http, "options" | "policy" | "send" | "open" | "retries" | "forget" | "hintAtBucket">
 
 /** Where a stream is. */
 export interface Source<H = Requests> {
@@ -144,7 +148,7 @@ export class Http {
     url: string | URL,
     readonly options: ClientOptions,
   ) {
-    this.address = new Address(new URL(url, globalThis.location?.href))
+    this.address = new Address(new URL(url, globalThis.location?.href), options.bucket)
     this.#tokens = new Tokens(options.token, options.patienceMs ?? PATIENCE_MS)
     if (!options.fetch) this.#node = NodeHttp.to(this.address.origin)
   }
@@ -242,6 +246,25 @@ export class Http {
     throw response.redirected && !isRead(request) ? redirected(response) : foreign(status, headers)
   }
 
+  /** A live reader waits for the stream at `path`. Returns a function that ends the wait. */
+  hintAtBucket(path: string): () => void {
+    return hintAtBucket(this, path)
+  }
+
+  /** Asks once whether a path below the root of the server is a stream. Any failure counts as no. */
+  async hasStream(path: string, signal: AbortSignal): Promise<boolean> {
+    const connection = new Connection(signal)
+    try {
+      const { root } = await this.paths()
+      const { headers } = await this.#fetch(root + path, { method: "HEAD", isHedged: false }, connection)
+      return headers.has("stream-next-offset") && !headers.has("stream-fold-version")
+    } catch {
+      return false
+    } finally {
+      connection.end()
+    }
+  }
+
   /** What the address means. */
   async paths(): Promise<Paths> {
     for (const retries = this.retries(); ; ) {
@@ -289,7 +312,8 @@ export class Http {
       if (response.ok) return response
       const text = await response.text()
       if (response.status === 401) this.forget(connection)
-      throw explained(refusal(response.status, response.headers, text), path, request, token)
+      const advice = method === "GET" && !this.address.hasChosenBucket ? DEFAULT_BUCKET_ADVICE : ""
+      throw explained(refusal(response.status, response.headers, text), path, request, token, advice)
     }
     const send = (pool: Pool | undefined, isCopy: boolean): Sent<Response> => {
       const attempt = new Connection(connection.signal)
@@ -356,12 +380,12 @@ function extraMsOf({ body, extraMs = 0 }: Request): number {
 }
 
 /** Adds to a refusal what only the client knows. */
-function explained(error: UrsulaError, path: string, { body = "" }: Request, token: string | undefined): UrsulaError {
+function explained(error: UrsulaError, path: string, { body = "" }: Request, token?: string, ifMissing?: string): UrsulaError {
   if (error.code === "foreign_response" && error.status === 413) {
     const message = `a proxy has refused a request of ${byteLength(body)} bytes with status 413: raise its body limit`
     return amended(error, { message })
   }
-  return located(error, path.split("?")[0]!, Boolean(token))
+  return located(error, path.split("?")[0]!, Boolean(token), ifMissing)
 }
 
 /** `fetch` reports an invalid header like a lost connection, which would be retried. */

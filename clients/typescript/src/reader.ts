@@ -277,6 +277,20 @@ async function* recover<T, S>(
 
 /** The messages from a position on, until the stream is closed. */
 export async function* follow<T, S>(source: Source, options: FollowOptions): AsyncGenerator<Event<T, S>, void, void> {
+  const wait: Wait = {}
+  try {
+    yield* followEvents<T, S>(source, options, wait)
+  } finally {
+    wait.end?.()
+  }
+}
+
+/** The wait of a live reader for its stream, which outlasts connections. It has begun if it has `end`. */
+interface Wait {
+  end?: () => void
+}
+
+async function* followEvents<T, S>(source: Source, options: FollowOptions, wait: Wait): AsyncGenerator<Event<T, S>, void, void> {
   const { http, path } = source
   const { signal } = options
   const retries = http.retries(signal)
@@ -300,6 +314,7 @@ export async function* follow<T, S>(source: Source, options: FollowOptions): Asy
       if (!isEventStream(response)) throw foreign(response.status, response.headers)
       // From now on, the address is known to be right.
       retries.patienceMs = Infinity
+      if (isWaiting && !isNow) wait.end ??= http.hintAtBucket(path)
       const parser = new EventParser()
       let hasContent = false
       reading: for await (const chunk of heartbeats.body(response, connection, parser)) {
@@ -307,6 +322,8 @@ export async function* follow<T, S>(source: Source, options: FollowOptions): Asy
         for (const { event, data, id } of parser.push(chunk)) {
           retries.reset()
           if (event === "error") throw reported(http, connection, data)
+          // Even an empty stream has a first event.
+          if (isWaiting) wait.end?.()
           isWaiting = false
           const skip = skipped(cursor.at)
           if (event === "data") {

@@ -80,7 +80,7 @@ suite("appends", () => {
     ]
     const refused = { code: "stream_not_found", stack: /^(?=.*bob\/chat)(?=.*token)(?!.*PUT)/ }
     for (const call of calls) await assert.rejects(async () => call(), refused)
-    await assert.rejects(direct.stream("bob/chat").info(), { message: /^the stream does not exist: .*bob\/chat$/ })
+    await assert.rejects(direct.stream("bob/chat").info(), { message: /^the stream does not exist: .*bob\/chat; the client looked in the bucket default/ })
   })
 
   test("a conditional append is stored only at its offset", async () => {

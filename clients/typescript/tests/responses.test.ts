@@ -38,15 +38,15 @@ suite("a refusal may hide the stored copy of a proxy", () => {
 
 suite("addresses", () => {
   const { cases, responses, undecided } = vectors("addresses")
-  // This library takes the bucket from the address only.
-  for (const { address, probes, root, uses, refused } of cases.filter((it: object) => !("bucket" in it))) {
-    test(`${address} ${JSON.stringify(probes ?? [])}`, async () => {
-      if (refused === "at_once") return assert.throws(() => ursula(address), { code: "invalid_address" })
+  for (const { address, bucket, probes, root, uses, refused } of cases) {
+    test(`${address} ${bucket ?? ""} ${JSON.stringify(probes ?? [])}`, async () => {
+      if (refused === "at_once") return assert.throws(() => ursula(address, { bucket }), { code: "invalid_address" })
       const asked: string[] = []
-      const u = mocked(address, ({ pathname, search }) => {
+      const answer = ({ pathname, search }: URL) => {
         const probe = probes[asked.push(pathname + search) - 1]
         return probe ? responses[probe[1]] : STORED
-      })
+      }
+      const u = mocked(address, answer, { bucket })
       const expected = probes.map(([path]: string[]) => `${path}?offset=now`)
       if (refused) {
         await assert.rejects(u.stream("a").append(1), { code: refused, mayBeApplied: false })

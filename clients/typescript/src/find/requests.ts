@@ -62,6 +62,7 @@ export function adding(http: Requests, parameters: string): Requests {
     send: http.send.bind(http),
     retries: http.retries.bind(http),
     forget: http.forget.bind(http),
+    hintAtBucket: http.hintAtBucket.bind(http),
     async open(path, request, connection) {
       try {
         // A page with a filter can take long.
