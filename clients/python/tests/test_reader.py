@@ -262,7 +262,8 @@ class Readers(ServerTest):
         stream = self.connect(server.url, token=token(3600, prefix="chats/ann/")).stream("chats/bob/1")
         for call in (lambda: stream.append(1), stream.create, stream.info, stream.attributes, lambda: list(stream.read())):
             self.assertRaisesRegex(NotFoundError, r"^(?=.*chats/bob/1)(?=.*token)(?=.*prefix)(?!.*PUT)", call)
-        self.assertRaisesRegex(NotFoundError, r"/no/zoë does not exist \(stream_not_found\)$", self.client.stream("no/zoë").info)
+        without_token = r"/no/zoë does not exist; the client looked in the bucket default, [^;]* \(stream_not_found\)$"
+        self.assertRaisesRegex(NotFoundError, without_token, self.client.stream("no/zoë").info)
 
     def test_encrypts_connections(self) -> None:
         folder = self.folder()

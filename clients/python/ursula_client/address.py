@@ -23,11 +23,14 @@ class Address:
         self._url, self._named = url, bucket
         self.root = urlsplit(url).path.rstrip("/")
         self.bucket = "default" if bucket is None else bucket
+        self.has_chosen_bucket = bucket is not None
+        """Whether the program has named a bucket, with the option or in the URL."""
         self.is_known = not self.root
         if self.root.endswith(PROTOCOL_PATH):
             if self.bucket != "default":
                 raise ValueError(f"{url} is the address of the bucket default, not of {bucket}: leave out {PROTOCOL_PATH}")
             self.root, self.is_known = self.root.removesuffix(PROTOCOL_PATH), True
+            self.has_chosen_bucket = True
 
     def in_server(self, target: str) -> str:
         """The target as the server sees it, without the prefix of a proxy."""
@@ -49,6 +52,7 @@ class Address:
             if self._named not in (None, unquote(last)):
                 return invalid(f"{self._url} is the address of the bucket {unquote(last)}, not of {self._named}")
             self.root, self.bucket = root, unquote(last)
+            self.has_chosen_bucket = True
         self.is_known = True
         return None
 

@@ -182,6 +182,16 @@ def from_record(record: dict[str, Any], stream: str) -> Event:
     )
 
 
+def from_lines(lines: bytes, stream: str) -> list[Event]:
+    """Objects of the format `records`, with line feeds between them."""
+    # One call of the parser for all lines is several times faster than one for each.
+    records = json.loads(b"[" + lines.replace(b"\n", b",") + b"]")
+    if len(records) != lines.count(b"\n") + 1:
+        raise ValueError("each line must have one record")
+
+    return [from_record(record, stream) for record in records]
+
+
 def from_page(content_type: str, body: bytes, end: str, stream: str) -> list[Event]:
     """The events of a page that has no offsets of its own. In servers that return such pages, an offset counts bytes, and a comma
     follows each JSON message. Other content does not show where a record ends, so it is one event.

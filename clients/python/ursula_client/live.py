@@ -25,9 +25,9 @@ WORKING_SECONDS = 1.0
 
 
 async def connections(
-    session: Session, attempts: Attempts, target: Callable[[], str], is_filtered: bool
+    session: Session, attempts: Attempts, target: Callable[[], str], is_filtered: bool, on_open: Callable[[], None] | None = None
 ) -> AsyncGenerator[list[ServerEvent], None]:
-    """Events as they arrive. `target` leads to the next event when a connection has ended.
+    """Events as they arrive. `target` leads to the next event when a connection has ended. `on_open` is called for each connection.
 
     Raises:
         UrsulaError: if the server refuses to go on.
@@ -42,6 +42,9 @@ async def connections(
             has_bytes = False
             try:
                 check_head(response, is_filtered)
+                if on_open:
+                    on_open()
+
                 async for piece in response.pieces():
                     has_bytes = True
                     received = parser.feed(piece)

@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncGenerator, Awaitable
-from contextlib import aclosing
+from contextlib import aclosing, closing
 from datetime import datetime
 from urllib.parse import quote
 
 from . import events, retries
+from .bucket_hint import BucketHint
 from .errors import NotFoundError, TrimmedError, UnsupportedError, UrsulaError, foreign, malformed, parsing
 from .events import NOW, RECORDS, START, ZERO, Event
 from .filters import has_more
@@ -110,12 +111,26 @@ class Reader:
 
     async def follow(self) -> AsyncGenerator[list[Event], None]:
         """The events up to the end of a closed stream, in parts, as they are stored."""
+        with closing(BucketHint(self._session, self._path, self._name)) as hint:
+            async with aclosing(self._follow(hint)) as batches:
+                async for batch in batches:
+                    yield batch
+
+    async def _follow(self, hint: BucketHint) -> AsyncGenerator[list[Event], None]:
+        def note_open() -> None:
+            if self._position == ZERO:
+                hint.start()
+
         has_records = True
         while has_records:
-            arriving = connections(self._session, self._attempts, self._live_target, bool(self._filter))
+            arriving = connections(self._session, self._attempts, self._live_target, bool(self._filter), note_open)
             try:
                 async with aclosing(arriving):
                     async for received in arriving:
+                        # Even an empty stream has a first event.
+                        if received:
+                            hint.close()
+
                         batch: list[Event] = []
                         is_closed = False
                         for event in received:
@@ -142,6 +157,7 @@ class Reader:
                 if self._position == NOW and error.code in MISSING_CODES:
                     self._position, self._is_at_start = ZERO, True
                 elif self._position == ZERO and error.code == "stream_not_found" and self._name.endswith("/state"):
+                    hint.start()
                     await asyncio.sleep(POLL_SECONDS)
                 else:
                     raise
@@ -187,19 +203,19 @@ class Reader:
         whole = []
         async for piece in response.pieces():
             if is_records:
-                *lines, rest = (rest + piece).split(b"\n")
+                lines, line_feed, rest = (rest + piece).rpartition(b"\n")
                 if len(rest) > EVENT_BYTES_MAX:
                     raise malformed("a record has no end")
-                if not lines:
+                if not line_feed:
                     continue
                 try:
                     with parsing("record"):
-                        batch = [events.from_record(json.loads(line), self._name) for line in lines]
+                        batch = events.from_lines(lines, self._name)
                 except UrsulaError:
                     if not is_first:
                         raise
                     # The content itself has this type, and the server does not know the format.
-                    is_records, piece = False, b"\n".join((*lines, rest))
+                    is_records, piece = False, lines + line_feed + rest
                 else:
                     is_first = False
                     yield batch

@@ -293,6 +293,15 @@ class Session:
             return None
         return None if response.code == "snapshot_not_found" else response
 
+    async def has_stream(self, path: str) -> bool:
+        """Asks once whether a path in the server is a stream. Any failure counts as no."""
+        response = await self._send("HEAD", self.address.root + path, {}, may_hedge=False)
+        if isinstance(response, Failure):
+            return False
+
+        response.close()
+        return "stream-next-offset" in response.headers and "stream-fold-version" not in response.headers
+
     async def _resolve(self) -> Failure | None:
         if self.address.is_known:
             return None
@@ -306,7 +315,7 @@ class Session:
         return self.address.in_server(target)
 
     async def _send(
-        self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", seconds: float | None = None
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", seconds: float | None = None, may_hedge: bool = True
     ) -> Response | Failure:
         if "authorization" not in headers:
             token = await self.tokens.current()
@@ -316,7 +325,7 @@ class Session:
         seconds = seconds or self.timeout
         send = partial(self._transmit, method, target, headers, body, seconds)
         self.hedging.note_request()
-        extra_seconds = allowance(method, target, headers, body)
+        extra_seconds = allowance(method, target, headers, body) if may_hedge else None
         if extra_seconds is None:
             if is_long_poll(method, target):
                 return await long_poll(self.hedging, send)
@@ -339,7 +348,8 @@ class Session:
                 if failure.is_broken_path or failure.is_unavailable:
                     self.http.fail_over(transfer)
                 if failure.code == "stream_not_found":
-                    failure.message = missing_stream(method, self.address.root, target, "authorization" in headers)
+                    in_server = target.removeprefix(self.address.root)
+                    failure.message = missing_stream(method, self.address, in_server, "authorization" in headers)
                 return failure
         except Unreachable as error:
             return retries.unreachable(f"cannot connect to {self.base_url} ({error})")
@@ -400,7 +410,7 @@ class Session:
 
     def explain_missing(self, target: str) -> str:
         """The message for an append that has found no stream."""
-        return missing_stream("POST", "", self.address.in_server(target), self.tokens.has_token)
+        return missing_stream("POST", self.address, self.address.in_server(target), self.tokens.has_token)
 
     async def delete(self, target: str, headers: Mapping[str, str] | None = None) -> None:
         """Deletes something. It counts as deleted if it is missing after an attempt whose response was lost."""
@@ -414,13 +424,17 @@ class Session:
             raise foreign(answer.status)
 
 
-def missing_stream(method: str, root: str, target: str, has_token: bool) -> str:
+def missing_stream(method: str, address: Address, target: str, has_token: bool) -> str:
     """The server advises a PUT, which this client sends by itself. A stream outside the token has the same code."""
-    path = unquote(target.partition("?")[0].removeprefix(root))
+    path = unquote(target.partition("?")[0])
+    advice = ""
+    if method == "GET" and path.startswith("/default/") and not address.has_chosen_bucket:
+        advice = "; the client looked in the bucket default, and its option bucket= chooses another"
+
     if not has_token:
-        return f"the stream at {path} does not exist (stream_not_found)"
+        return f"the stream at {path} does not exist{advice} (stream_not_found)"
     reason = "cannot be created, probably because" if method == "PUT" and "/snapshot/" not in path else "does not exist, or"
-    return f"the stream at {path} {reason} the token does not cover it: check the token's bucket and prefix (stream_not_found)"
+    return f"the stream at {path} {reason} the token does not cover it: check the token's bucket and prefix{advice} (stream_not_found)"
 
 
 def is_foreign(method: str, target: str, response: Response) -> bool:
