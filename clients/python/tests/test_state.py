@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections import Counter
 from collections.abc import Callable
 from typing import Any
+from unittest import mock
 
 from ursula_client import MISSING, AsyncUrsula, Event, TrimmedError
 from ursula_client import folding as folding_module
@@ -70,6 +72,33 @@ class States(ServerTest):
                     event = state.first(has(first["path"], first["value"]))
                     self.assertEqual(events.index(event) if event else None, first["event"])
                 self.assertEqual(state.now(), case["now"])
+
+    def test_a_difference_folds_each_event_once(self) -> None:
+        stream = self.stream()
+        stream.append_many({"key": f"k{n}", "value": n} for n in range(5))
+        events = list(stream.read())
+        folded: list[int] = []
+
+        def counting_put(state: dict[str, Any], data: dict[str, Any]) -> dict[str, Any]:
+            folded.append(data["value"])
+            return put(state, data)
+
+        for end, values in ((events[3].next, [0, 1, 2, 3]), ("now", [0, 1, 2, 3, 4])):
+            folded.clear()
+            changes = stream.state(counting_put, EMPTY).diff(events[1], end)
+            self.assertEqual([change.after for change in changes], values[2:])
+            self.assertEqual(folded, values)
+
+        backwards = stream.state(put, EMPTY).diff(events[3], events[1])
+        self.assertEqual([(change.before, change.after) for change in backwards], [(2, MISSING), (3, MISSING)])
+
+    def test_messages_that_arrive_together_are_parsed_together(self) -> None:
+        stream = self.stream()
+        stream.append_many({"add": 1} for _ in range(1000))
+
+        with mock.patch.object(json, "loads", wraps=json.loads) as loads:
+            self.assertEqual(stream.state(FOLDS["sum"], 0).now(), 1000)
+        self.assertLess(loads.call_count, 200)
 
     def test_reads_only_what_is_new(self) -> None:
         proxy, name = self.proxy(), self.name()

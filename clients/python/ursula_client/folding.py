@@ -14,6 +14,7 @@ from . import events
 from .encoding import exact_json
 from .errors import TrimmedError
 from .events import NOW, START, ZERO, Event, Position
+from .reader import are_comparable
 from .state import Change, compare
 
 S = TypeVar("S")
@@ -74,24 +75,50 @@ class Folding(Generic[S]):
         return copy.deepcopy(state)
 
     async def at(self, position: Position) -> S:
-        end = await self._end(position)
-        if end is None:
-            return await self.now()
-        if self._offset is not None and self._offset <= end:
-            with suppress(TrimmedError):
-                return await self._at(end)
-            self._offset = None
-        return await self._at(end)
-
-    async def _at(self, end: str) -> S:
-        state, start = await self._base(end)
-        async for batch in self._batches(start, end):
-            for event in batch:
-                state = self._fold(state, event.data)
+        state, _ = await self._at(await self._end(position))
         return state
 
+    async def _at(self, end: str | None) -> tuple[S, str]:
+        """The state at an offset or the tail, and the offset after its last event."""
+        if end is None:
+            state = await self.now()
+            return state, self._offset or ZERO
+
+        if self._offset is not None and self._offset <= end:
+            with suppress(TrimmedError):
+                return await self._continue(*await self._base(end), end)
+            self._offset = None
+        return await self._continue(*await self._base(end), end)
+
+    async def _continue(self, state: S, offset: str, end: str | None) -> tuple[S, str]:
+        """Folds the events from an offset on into a state, which may change in place."""
+        async for batch in self._batches(offset, end):
+            for event in batch:
+                state = self._fold(state, event.data)
+            offset = batch[-1].next
+        return state, offset
+
     async def diff(self, before: Position, after: Position) -> list[Change]:
-        return compare(await self.at(before), await self.at(after))
+        earlier, offset = await self._at(await self._end(before))
+        end = await self._end(after)
+
+        if self._is_nearest_base(offset, end):
+            with suppress(TrimmedError):
+                later, _ = await self._continue(copy.deepcopy(earlier), offset, end)
+                return compare(earlier, later)
+
+        later, _ = await self._at(end)
+        return compare(earlier, later)
+
+    def _is_nearest_base(self, offset: str, end: str | None) -> bool:
+        """Whether the state at `offset` saves work on the way to `end`. Checkpoints and the last state of `now` may save more."""
+        if self._type:
+            return False
+        if end is None:
+            return self._offset is None
+        if self._offset is not None and offset <= self._offset <= end:
+            return False
+        return are_comparable(offset, end) and offset <= end
 
     async def first(self, predicate: Callable[[S], bool]) -> Event | None:
         state, start = copy.deepcopy(self._initial), ZERO
