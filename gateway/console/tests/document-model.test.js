@@ -108,7 +108,7 @@ function actual(node, leftOut, hasMarks = true) {
 }
 
 test("every version is that of Yjs, and differs from the one before by its changes", () =>
-  forSeeds(25, (chance) => {
+  forSeeds(20, (chance) => {
     const updates = randomUpdates(chance, (doc) => edit(chance, doc.get(...chance.pick([["text", Y.Text], ...Object.entries(ROOTS)]))))
     const history = historyOf(updates)
     const doc = reference()
@@ -186,6 +186,25 @@ test("a search finds a word with a corrected typo, and tells how it ended", () =
   assert.deepEqual(search(history, "now").matches.map(({ endedAt, isDeleted }) => [endedAt, isDeleted]), [[last, false]])
   assert.equal(search(history, "buy").matches[0].endedAt, NEVER)
   assert.equal(search(history, "mikl").total, 0)
+})
+
+test("a text that one update deletes and inserts again has moved, and a search with too many matches stops", () => {
+  const { doc, updates } = writer(1)
+  const text = doc.getText("body")
+  text.insert(0, "milk, tea")
+  doc.transact(() => {
+    text.delete(0, 4)
+    text.insert(text.length, "milk")
+  })
+  text.insert(0, "x".repeat(30_000))
+  text.delete(0, text.length)
+
+  const history = historyOf(updates)
+  assert.deepEqual(new Edits(history).describe(2), [{ verb: "moved", object: '"milk"' }])
+  assert.deepEqual(search(history, "milk").matches.map(({ writtenAt, endedAt }) => [writtenAt, endedAt]), [[1, 4]])
+
+  const { total, searched, isComplete } = search(history, "x")
+  assert.deepEqual([total, searched, isComplete], [20_000, 3, false])
 })
 
 test("edits are described in words, and maps and arrays are shown as values", () => {

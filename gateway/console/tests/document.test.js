@@ -44,6 +44,20 @@ class DocumentTab extends Tab {
 
 const reaches = (editor, text) => eventually(async () => assert.ok((await editor.element.textContent()).includes(text)))
 
+/** Selects the last letters of a paragraph in Tiptap, which takes over a selection of the browser in a later task. */
+async function selectEnd(editor, paragraph, length) {
+  await editor.element.locator("p", { hasText: paragraph }).click()
+  await editor.press("End")
+  await editor.press("Shift+ArrowLeft", length)
+
+  const selection = (element) => {
+    const { $from, $to } = element.editor.state.selection
+    return [$to.parent.textContent, $from.parentOffset, $to.parentOffset]
+  }
+  const wanted = [paragraph, paragraph.length - length, paragraph.length]
+  await eventually(async () => assert.deepEqual(await editor.element.evaluate(selection), wanted))
+}
+
 /** A writer that has typed a text, and its events. */
 function typed(letters) {
   const { doc, updates } = writer(1)
@@ -59,6 +73,7 @@ describe("documents in Chromium", { skip: !CHROMIUM && "there is no Chromium on 
   before(async () => {
     browser = await launch(shared)
     dev = await Dev.start(shared)
+    await run("fold", "push", "yjs", "--name", "folded", "--prefix", "folded/", "--url", dev.url)
   })
   after(() => shared.end())
 
@@ -119,25 +134,14 @@ describe("documents in Chromium", { skip: !CHROMIUM && "there is no Chromium on 
     const { tab, page, edit } = await stage(t)
     const ada = await edit("tiptap", "notes/rich", "Ada")
     await ada.type("# Picnic\nBring **cold** lemonade\n- milk\nbread")
+    await ada.flush()
     const bob = await edit("tiptap", "notes/rich", "Bob")
     await reaches(bob, "bread")
 
-    // The editor takes over a selection of the browser in a later task.
-    const select = async (editor, paragraph, key, length) => {
-      await editor.element.locator("p", { hasText: paragraph }).click()
-      await editor.press("End")
-      await editor.press(key, length)
-      const selected = (element) => {
-        const { $from, $to } = element.editor.state.selection
-        return [$to.pos - $from.pos, $to.parent.textContent.includes(element.dataset.wanted), $to.parentOffset === $to.parent.content.size]
-      }
-      await editor.element.evaluate((element, wanted) => (element.dataset.wanted = wanted), paragraph)
-      await eventually(async () => assert.deepEqual(await editor.element.evaluate(selected), [length, true, true]))
-    }
-    await select(bob, "lemonade", "Shift+ArrowLeft", 8)
+    await selectEnd(bob, "Bring cold lemonade", 8)
     await bob.type("tea")
     await reaches(ada, "tea")
-    await select(ada, "bread", "Shift+ArrowLeft", 0)
+    await selectEnd(ada, "bread", 0)
     await ada.press("Backspace", 5)
     await ada.type("figs")
     await Promise.all([ada.flush(), bob.flush()])
@@ -178,8 +182,6 @@ describe("documents in Chromium", { skip: !CHROMIUM && "there is no Chromium on 
 
   test("State has the text, with and without the fold", async (t) => {
     const { tab } = await stage(t)
-    await run("fold", "push", "yjs", "--name", "folded", "--prefix", "folded/", "--url", dev.url)
-
     for (const [name, source] of [["folded/a", "Fold folded"], ["unfolded/a", "The text of the document"]]) {
       await dev.create(name, typed("Buy milk").take())
       await tab.open(name, { tab: "state" })
@@ -270,6 +272,15 @@ describe("documents in Chromium", { skip: !CHROMIUM && "there is no Chromium on 
     await tab.lists("update ")
   })
 
+  test("a document opens from the snapshot of its fold when all events are trimmed", async (t) => {
+    const { tab } = await stage(t)
+    await dev.create("folded/trimmed", typed("Buy milk").take())
+    await dev.trim("folded/trimmed", (await dev.records("folded/trimmed")).at(-1).next)
+
+    await tab.open("folded/trimmed")
+    await tab.shows("Buy milk")
+  })
+
   test("a long document turns to the page of each edit", async (t) => {
     const { tab, page } = await stage(t)
     const { text, take } = typed("")
@@ -292,5 +303,7 @@ describe("documents in Chromium", { skip: !CHROMIUM && "there is no Chromium on 
     await eventually(isInView("first"))
     await page.getByRole("button", { name: "Next page" }).click()
     await tab.sees("Page 2 of 3", tab.head)
+    await tab.find("first", "Written in")
+    await tab.sees("Page 1 of 3", tab.head)
   })
 })

@@ -49,7 +49,7 @@ export class DocumentLoader {
   }
 
   update() {
-    const { log, document } = this.#player
+    const { stream, log, document } = this.#player
     const { info, window } = log
     if (!info || !window || this.#isProbing) return
     if (document) return document.reader.update(info)
@@ -58,7 +58,7 @@ export class DocumentLoader {
     const isFirst = this.#probes.count === 0
     this.#probes = { count: this.#probes.count + 1, end: window.end }
     const candidates = window.entries.slice(-PROBE.events).filter(({ kind, text }) => kind === "json" && CANDIDATE.test(text))
-    const hasOnlySnapshot = info.start === info.tail && bytesAt(info.start) > 0 && info.snapshotOffset !== undefined
+    const hasOnlySnapshot = stream.isJson && info.start === info.tail && bytesAt(info.start) > 0 && info.snapshotOffset !== undefined
     if (candidates.length === 0 && !hasOnlySnapshot) return
 
     this.#isProbing = true

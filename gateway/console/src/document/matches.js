@@ -25,11 +25,14 @@ export class Matches {
     this.element.hidden = query === ""
     if (query === "") return
 
-    const { matches, total, isComplete } = this.#search(history, query)
+    const { matches, total, searched, isComplete } = this.#search(history, query)
     const rows = matches.map((match) => this.#row(match, current))
-    const amount = `${isComplete ? "" : "The first "}${count(total, "place")}`
-    const summary = total > matches.length ? `${amount}, of which ${matches.length} are listed` : amount
-    render(this.element, note(total === 0 ? "No version has this text." : summary), h("ul", {}, rows))
+    const summary = note(
+      total === 0 && isComplete ? "No version has this text." : count(total, "place"),
+      total > matches.length && `, of which ${matches.length} are listed`,
+      !isComplete && `. The search has reached its limit at edit ${number(searched)}.`,
+    )
+    render(this.element, summary, h("ul", {}, rows))
   }
 
   /** @param {import("./history.js").History} history @param {string} query */

@@ -21,7 +21,7 @@ export class Pages {
     return this.#pages.length
   }
 
-  /** Shows the page with the first change, and scrolls there. @param {Line[]} lines @param {boolean} mustReveal */
+  /** @param {Line[]} lines @param {boolean} mustReveal Whether to turn and scroll to the first change. */
   show(lines, mustReveal) {
     this.#pages = paginate(lines)
     const changed = this.#pages.findIndex((page) => page.some(({ spans }) => spans.some(({ change }) => change)))

@@ -23,26 +23,28 @@ import { NEVER } from "./update.js"
  */
 
 export const QUERY_LENGTH_MAX = 100
-/** The search ends when it has found so many. */
+/** The search stops early when it has found so many occurrences, or has taken so many steps from a letter to another. */
 const OCCURRENCES_MAX = 20_000
+const STEPS_MAX = 100_000_000
 const MATCHES_MAX = 50
-const CONTEXT_LENGTH = 28
+const CONTEXT_LENGTH = 30
 /** Letters are counted in groups of this size, so that a step can pass over many hidden ones at once. */
 const GROUP = 128
 
 /**
  * Ignores case. The matches that ended last come first, and then those that the document still has.
+ * A search that is not complete has stopped at the version `searched`.
  * @param {import("./history.js").History} history @param {string} query Not empty.
  */
 export function search(history, query) {
   const { letters, pieces } = flatten(history)
-  const occurrences = replay(new Letters(lowerCase(letters)), pieces, lowerCase(query), history.latest)
+  const { occurrences, searched, isComplete } = replay(new Letters(lowerCase(letters)), pieces, lowerCase(query), history.latest)
 
   const rank = (/** @type {Occurrence} */ { endedAt }) => (endedAt === NEVER ? 0 : endedAt)
   occurrences.sort((a, b) => rank(b) - rank(a))
 
-  const matches = occurrences.slice(0, MATCHES_MAX).map((occurrence) => matchOf(occurrence, letters, pieces, history.latest))
-  return { matches, total: occurrences.length, isComplete: occurrences.length < OCCURRENCES_MAX }
+  const matches = occurrences.slice(0, MATCHES_MAX).map((occurrence) => matchOf(occurrence, letters, pieces, searched))
+  return { matches, total: occurrences.length, searched, isComplete }
 }
 
 /** Keeps the length of the text, and so its positions. @param {string} text */
@@ -81,11 +83,10 @@ function replay(letters, pieces, query, latest) {
     for (const piece of changed) letters.show(piece, piece.insertedAt === version)
 
     const { ended, begun } = compare(letters, changed, query, present)
+    if (letters.steps > STEPS_MAX) return { occurrences, searched: version - 1, isComplete: false }
     for (const occurrence of ended) occurrence.endedAt = version
 
     for (const [start, positions] of begun) {
-      if (occurrences.length === OCCURRENCES_MAX) return occurrences
-
       // A text that one update deletes and inserts again has only moved.
       const moved = ended.shift()
       const occurrence = moved ?? { writtenAt: version, endedAt: NEVER, positions }
@@ -93,8 +94,9 @@ function replay(letters, pieces, query, latest) {
       else occurrences.push(occurrence)
       present.set(start, occurrence)
     }
+    if (occurrences.length >= OCCURRENCES_MAX) return { occurrences, searched: version, isComplete: false }
   }
-  return occurrences
+  return { occurrences, searched: latest, isComplete: true }
 }
 
 /**
@@ -109,7 +111,7 @@ function compare(letters, changed, query, present) {
 
   /** @param {number} start */
   const check = (start) => {
-    if (letters.text[start] !== query[0]) return
+    if (letters.text[start] !== query[0] || letters.steps > STEPS_MAX) return
     const positions = letters.match(start, query)
     const known = present.get(start)
 
@@ -126,6 +128,7 @@ function compare(letters, changed, query, present) {
   for (const { start, end } of changed) {
     let before = start
     for (let left = query.length - 1; left > 0 && before >= 0; left--) {
+      if (letters.steps > STEPS_MAX) break
       before = letters.neighbour(before, -1)
       check(before)
     }
@@ -136,8 +139,11 @@ function compare(letters, changed, query, present) {
 
 /** All letters, of which a version shows some. */
 class Letters {
+  steps = 0
   #isShown
   #shownInGroup
+  /** No letter from here on has been shown, as when a person types at the end. */
+  #end = 0
 
   /** @param {string} text */
   constructor(text) {
@@ -148,6 +154,7 @@ class Letters {
 
   /** @param {Piece} piece @param {boolean} isShown The opposite of what it is. */
   show({ start, end }, isShown) {
+    this.#end = Math.max(this.#end, end)
     this.#isShown.fill(Number(isShown), start, end)
     for (let position = start; position < end; position++) {
       const group = Math.floor(position / GROUP)
@@ -157,7 +164,8 @@ class Letters {
 
   /** The next shown position in a direction, or -1. @param {number} position @param {1 | -1} direction */
   neighbour(position, direction) {
-    for (let at = position + direction; at >= 0 && at < this.text.length; at += direction) {
+    for (let at = position + direction; at >= 0 && at < this.#end; at += direction) {
+      this.steps += 1
       if (this.#isShown[at]) return at
 
       const group = Math.floor(at / GROUP)
@@ -189,11 +197,11 @@ function matchOf({ writtenAt, endedAt, positions }, letters, pieces, latest) {
   const firstIndex = pieces.findIndex(({ end }) => end > first)
   const isShown = (/** @type {Piece} */ piece) => piece.insertedAt <= version && version < piece.deletedAt
 
-  for (let index = firstIndex; index >= 0 && before.length < CONTEXT_LENGTH; index--) {
+  for (let index = firstIndex; index >= 0 && before.length <= CONTEXT_LENGTH; index--) {
     const piece = pieces[index]
     if (piece && isShown(piece)) before = letters.slice(piece.start, Math.min(piece.end, first)) + before
   }
-  for (let index = firstIndex; index < pieces.length && after.length < CONTEXT_LENGTH; index++) {
+  for (let index = firstIndex; index < pieces.length && after.length <= CONTEXT_LENGTH; index++) {
     const piece = pieces[index]
     if (!piece || !isShown(piece)) continue
     if (piece.start <= last) deletions.push(piece.deletedAt)
@@ -206,6 +214,20 @@ function matchOf({ writtenAt, endedAt, positions }, letters, pieces, latest) {
     endedAt,
     isDeleted: deletions.includes(endedAt),
     goneAt: Math.max(...deletions),
-    excerpt: [before.slice(-CONTEXT_LENGTH).replace(/^.*\n/s, ""), own, after.slice(0, CONTEXT_LENGTH).replace(/\n.*/s, "")],
+    excerpt: [lastWords(before), own, firstWords(after)],
   }
+}
+
+/** The end of the last line. @param {string} text */
+function lastWords(text) {
+  const line = text.slice(text.lastIndexOf("\n") + 1)
+  if (line.length <= CONTEXT_LENGTH) return line
+  return `…${line.slice(-CONTEXT_LENGTH).replace(/^\S* /, "")}`
+}
+
+/** The beginning of the first line. @param {string} text */
+function firstWords(text) {
+  const [line = ""] = text.split("\n", 1)
+  if (line.length <= CONTEXT_LENGTH) return line
+  return `${line.slice(0, CONTEXT_LENGTH).replace(/ \S*$/, "")}…`
 }

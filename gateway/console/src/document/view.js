@@ -29,7 +29,7 @@ const TONES = { inserted: "good", deleted: "bad", damaged: "bad", waits: "warn",
  * @param {import("../api/stream.js").Stream} stream @param {Entry[]} entries @param {AbortSignal} signal
  */
 export async function isDocument(stream, entries, signal) {
-  if (entries.length === 0) return (await stream.snapshots(signal)).some(({ type }) => type.startsWith("application/x-yjs-update"))
+  if (entries.length === 0) return hasSnapshotOfYjs(stream, signal)
 
   return entries.some((entry) => {
     const update = readUpdate(updateIn(entry) ?? "")
@@ -44,11 +44,13 @@ export class DocumentView {
   #matches = new Matches((version) => this.#player.jump(this.reader.offsetOf(version)))
   #body = div("document-body", this.#pages.element, this.#matches.element)
   element = div("document", this.#head, this.#notices, this.#body)
-  /** @type {{ history: unknown, version: number, lineCount: number } | undefined} */
+  /** @type {{ history: unknown, version: number, lines: import("./lines.js").Line[] } | undefined} */
   #drawn
   /** @type {WeakMap<object, Edits>} */
   #edits = new WeakMap()
-  #mustReveal = true
+  /** Whether the view scrolls to the edit of each new version. */
+  #followsEdits = true
+  #mustReveal = false
   #player
   #redraw
 
@@ -60,11 +62,13 @@ export class DocumentView {
 
     // A person who scrolls through a live document must not be pulled to each keystroke.
     for (const type of ["wheel", "touchmove", "pointerdown", "keydown"]) {
-      this.#pages.element.addEventListener(type, () => (this.#mustReveal = false), { passive: true })
+      this.#pages.element.addEventListener(type, () => (this.#followsEdits = false), { passive: true })
     }
   }
 
+  /** The next drawing scrolls to the edit, also if the version stays the same. */
   reveal() {
+    this.#followsEdits = true
     this.#mustReveal = true
   }
 
@@ -113,12 +117,17 @@ export class DocumentView {
   /** @param {number} version */
   #drawText(version) {
     const { history, hasSnapshot } = this.reader
-    if (this.#drawn?.history === history && this.#drawn.version === version) return
+    let drawn = this.#drawn
+    const isNew = drawn?.history !== history || drawn.version !== version
+    if (!isNew && !this.#mustReveal) return
 
-    const isSnapshot = hasSnapshot && version === 1
-    const lines = linesOf(rootsAt(history, version, !isSnapshot))
-    this.#pages.show(lines, this.#mustReveal)
-    this.#drawn = { history, version, lineCount: lines.length }
+    if (isNew || !drawn) {
+      const isSnapshot = hasSnapshot && version === 1
+      drawn = { history, version, lines: linesOf(rootsAt(history, version, !isSnapshot)) }
+    }
+    this.#pages.show(drawn.lines, this.#followsEdits)
+    this.#drawn = drawn
+    this.#mustReveal = false
   }
 
   /** @param {number} version */
@@ -126,7 +135,7 @@ export class DocumentView {
     const pages = this.#pages
     /** @param {number} distance */
     const turn = (distance) => {
-      this.#mustReveal = false
+      this.#followsEdits = false
       pages.turn(distance)
       this.#redraw()
     }
@@ -173,7 +182,7 @@ export class DocumentView {
       !!firstDamaged && report(`This document is damaged. The text lacks ${count(damaged.size, "update")} that cannot be read.`, firstDamaged),
       isFull && report(`This document is too large for the console, which shows only its first ${count(latest, "edit")}.`),
       isLoaded && !isFull && waiting > 0 && warn("Some edits are not shown, because they build on one that the stream lacks."),
-      this.#drawn?.lineCount === LINES_MAX && warn(`Only the first ${number(LINES_MAX)} lines are shown.`),
+      this.#drawn?.lines.length === LINES_MAX && warn(`Only the first ${number(LINES_MAX)} lines are shown.`),
     ]
   }
 
@@ -198,6 +207,15 @@ export class DocumentView {
     this.#edits.set(history, edits)
     return edits.describe(version)
   }
+}
+
+/** The snapshots of the fold have a general type. @param {import("../api/stream.js").Stream} stream @param {AbortSignal} signal */
+async function hasSnapshotOfYjs(stream, signal) {
+  const snapshots = await stream.snapshots(signal)
+  if (snapshots.some(({ type }) => type.startsWith("application/x-yjs-update"))) return true
+
+  const fold = await stream.foldProgress(signal).catch(() => undefined)
+  return fold?.version === "yjs"
 }
 
 /** @param {Entry} entry */

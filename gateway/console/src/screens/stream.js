@@ -214,7 +214,8 @@ export function streamScreen(context) {
     inspector.isBesideSpans = player.isTrace && shown !== "events"
     inspector.isBesideDocument = shown === "document"
     drawTools()
-    bar.element.classList.toggle("wide", shown === "events" || shown === "document")
+    bar.element.classList.toggle("wide", shown === "events")
+    bar.element.classList.toggle("of-document", player.document !== undefined)
     bar.draw()
     inspector.draw()
     drawView(shown)
