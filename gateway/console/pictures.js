@@ -1,4 +1,7 @@
 // Takes the pictures of `docs/console.md` from the sample streams: `node pictures.js SERVER FOLDER`, after `ursula demo`.
+import { spawn } from "node:child_process"
+import { fileURLToPath } from "node:url"
+
 import { chromium } from "playwright-core"
 
 import { NAME, requestOf, support } from "./tests/lib/support.js"
@@ -42,6 +45,17 @@ await page.getByRole("region", { name: "Output" }).waitFor()
 await page.getByRole("link", { name: "Whole conversation" }).waitFor()
 await page.mouse.move(0, 0)
 await take("span")
+
+const near = (path) => fileURLToPath(new URL(path, import.meta.url))
+const env = { ...process.env, PYTHONPATH: near("../../clients/python") }
+const worker = spawn("python3", [near("tests/lib/worker.py"), server], { env, stdio: "ignore" })
+const order = { ...headers, "Stream-Attributes": '{"status":"running"}' }
+await fetch(`${server}/default/orders/7`, { method: "PUT", headers: order, body: '{"type":"placed","sleep":8,"failures":9}' })
+await page.setViewportSize({ width: 1360, height: 680 })
+await open("/stream/orders/7?tab=none")
+await page.locator(".timeline", { hasText: /refused call 5.*next attempt/ }).waitFor({ timeout: 120_000 })
+await take("workflow")
+worker.kill()
 
 await open("/stream/demo/runs/rounding?tab=none")
 await page.getByText("47 passed").waitFor()
