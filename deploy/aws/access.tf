@@ -38,6 +38,14 @@ locals {
   )
 }
 
+# Only a warning, because an error would block every change of a deployment that is open on purpose.
+check "open_to_the_internet" {
+  assert {
+    condition     = var.tokens || !contains(var.clients, "0.0.0.0/0")
+    error_message = "Without tokens, the whole internet can read, change and erase all streams: set clients to your own networks."
+  }
+}
+
 resource "aws_vpc_security_group_ingress_rule" "group" {
   for_each                     = local.from_groups
   description                  = each.key

@@ -33,8 +33,8 @@ output "instances" {
 }
 
 output "init" {
-  description = "Command that creates the cluster: run it once, on any storage node."
-  value       = "sudo ursula cluster init ${join(" ", [for id, node in local.nodes : "--node ${id}=${node.address}:4438"])}"
+  description = "Command that creates a cluster of nodes with other ids than 1, 2 and 3, which form theirs by themselves: run it once, on any storage node."
+  value       = "${local.init_guard}sudo ursula cluster init ${join(" ", [for id, node in local.nodes : "--node ${id}=${node.address}:4438"])}"
 }
 
 output "token" {

@@ -5,8 +5,18 @@ locals {
   private_subnets = [for place in range(3) : cidrsubnet(var.cidr, 4, 8 + place)]
   node_addresses  = [for position, id in var.nodes : cidrhost(local.private_subnets[position % 3], 10 + floor(position / 3))]
   nodes = {
-    for position, id in var.nodes : tostring(id) => { place = position % 3, address = local.node_addresses[position] } if id != null
+    for position, id in var.nodes : tostring(id) => {
+      place   = position % 3
+      address = local.node_addresses[position]
+      # Nodes 1 to 3 form the cluster from a list of peers (docs/adr/0051). A second cluster would need empty disks at all three
+      # addresses, and a store that no cluster has used. Peers take their ids from their positions, so any other node gets no
+      # list: it keeps its id, and waits for a command.
+      has_peers = position < 3 && id == position + 1
+    } if id != null
   }
+  # `init` while nodes form their cluster could leave them in two incomplete ones. Afterwards it changes nothing.
+  forms_itself = length([for id, node in local.nodes : id if node.has_peers]) == 3
+  init_guard   = local.forms_itself ? "sudo docker exec ursula-storage-node ready 4439 && " : ""
   # Of the subnet, which keeps its zone when the variable changes.
   node_zones = { for id, node in local.nodes : id => aws_subnet.private[node.place].availability_zone }
   # Gateways learn the other nodes from these, so they need no change when the cluster grows.
@@ -26,6 +36,7 @@ locals {
     for id, node in local.nodes : id => templatefile("${path.module}/templates/node.sh", {
       docker = local.docker.node
       id     = id
+      peers  = node.has_peers ? jsonencode(local.seeds) : ""
       zone   = local.node_zones[id]
       image  = var.image.storage_node
       ursula = var.image.ursula

@@ -21,7 +21,7 @@ variable "zones" {
 }
 
 variable "nodes" {
-  description = "Ids of the storage nodes, which take the three zones in turn. Append ids to grow. Put a new id in the place of a replaced node, and null in that of a removed one; ids are never reused."
+  description = "Ids of the storage nodes, which take the three zones in turn. Nodes 1, 2 and 3 form the cluster. Append ids to grow. Put a new id in the place of a replaced node, and null in that of a removed one; ids are never reused."
   type        = list(number)
   default     = [1, 2, 3]
   validation {
@@ -74,7 +74,7 @@ variable "groups" {
 }
 
 variable "store_prefix" {
-  description = "Prefix of the offloaded data in the bucket. Change it only together with all ids in nodes, after the loss of every node."
+  description = "Prefix of the offloaded data in the bucket. Change it only after the loss of every node."
   type        = string
   default     = "cluster"
 }
@@ -137,7 +137,7 @@ variable "token_providers" {
 }
 
 variable "certificate_arn" {
-  description = "Certificate of the load balancer (ACM). Without it, clients use plain HTTP, and tokens must be off."
+  description = "Certificate of the load balancer (ACM). Without it, clients use plain HTTP, and tokens must be off. docs/aws.md shows how to make one without a domain."
   type        = string
   default     = null
 }

@@ -1,5 +1,6 @@
 #!/bin/bash
-# First boot of a storage node: local disk, container engine, service. It waits there for `ursula cluster init`, `add-node` or `replace-node`.
+# First boot of a storage node: local disk, container engine, service.
+# With peers, the node then forms or joins the cluster. Without, it waits for `ursula cluster add-node`, `replace-node` or `init`.
 set -euo pipefail
 
 # The local disk, unlike an EBS volume, is empty on a new instance and after each stop of the instance.
@@ -78,6 +79,9 @@ ExecStart=/usr/bin/docker run --name ursula-storage-node --network host --ulimit
   --log-driver json-file --log-opt max-size=10m --log-opt max-file=3 \
   --volume /var/lib/ursula/data:/var/lib/ursula \
   --env URSULA_NODE_NODE_ID=${id} \
+%{ if peers != "" ~}
+  --env 'URSULA_NODE_PEERS=${peers}' \
+%{ endif ~}
   --env URSULA_NODE_ZONE=${zone} \
   --env URSULA_NODE_GROUPS=${groups} \
   --env URSULA_NODE_STORE=${store} \
