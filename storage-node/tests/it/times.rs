@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tempfile::TempDir;
-use ursula_common::verb::{Ack, Op, ReadFrom, Trim};
-use ursula_common::{BucketName, Clock, Millis, Offset, StreamKey};
+use ursula_common::verb::{Op, ReadFrom, Trim};
+use ursula_common::{Clock, Millis, Offset, StreamKey};
 use ursula_proto::v1;
 use ursula_storage_node::NodeConfig;
 
@@ -251,16 +251,6 @@ async fn finds_records_in_packs() {
     streams.check(&world).await;
 }
 
-/// Appends to a stream of the same group that is acknowledged after the offload.
-async fn offload_group_of(world: &mut World, key: &StreamKey) {
-    let new = Op::CreateBucket(BucketName::parse("safe").expect("a name"), Ack::Offloaded);
-    eventually("a claimed store", async || world.submit(new.clone()).await.is_ok()).await;
-    let mut keys = (0..).map(|number| StreamKey::parse("safe", &format!("s-{number}")).expect("a name"));
-    let neighbour = keys.find(|other| world.group_of(other) == world.group_of(key)).expect("a name in the group");
-    world.create(&neighbour, BINARY).await;
-    world.append(&neighbour, BINARY, "1").await;
-}
-
 /// A search also fails if an offloaded segment is removed meanwhile.
 #[tokio::test]
 #[ignore = "slow"]
@@ -268,12 +258,12 @@ async fn finds_a_record_that_only_the_log_has_after_a_failed_search_of_older_seg
     let dir = TempDir::new().expect("a directory");
     let clock = TestClock::new();
     let store = Some(format!("file://{}", dir.path().join("objects").display()));
-    // Offloads only when a reply waits for it.
+    // Offloads only on request.
     let config = NodeConfig { store, offload_interval_ms: 1_000_000, ..config(dir.path()) };
     let mut world = World::configured(config.clone(), clock.clone()).await;
     let mut streams = Streams::new(&mut world, &clock, 1).await;
     streams.fill(&mut world, 5, 1000).await;
-    offload_group_of(&mut world, &streams.known[0].0).await;
+    within(world.node.offload_all()).await.expect("an offload");
     within(world.node.stop()).await.expect("a stop");
 
     let mut world = World::configured(config, clock.clone()).await;
