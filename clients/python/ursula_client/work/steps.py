@@ -24,7 +24,9 @@ NAME_LENGTH_MAX = 256
 class Steps:
     """Those of one attempt on one event. Threads may call `running` and `encode`."""
 
-    def __init__(self, stream: AsyncStream, event: Event, key: str, writers: Writers, watch: Watch | None) -> None:
+    def __init__(
+        self, stream: AsyncStream, event: Event, key: str, writers: Writers, watch: Watch | None, previous_error: str | None
+    ) -> None:
         self.key = key
         self.timer_keys: TimerKeys | None = None
         """Those of the step that runs."""
@@ -32,6 +34,8 @@ class Steps:
         self._stream = stream
         self._writers = writers
         self._watch = watch
+        self._previous_error = previous_error
+        """Why the last attempt has failed, until a record has it."""
         self._scan = Scan(stream, event.next, {"event": key})
         self._results: dict[str, Any] = {}
         self._unfinished: str | None = None
@@ -74,7 +78,9 @@ class Steps:
             return self._results[name]
 
         self.check()
-        await self._append(STARTED, name)
+        fields = {"previousError": self._previous_error} if self._previous_error else {}
+        await self._append(STARTED, name, **fields)
+        self._previous_error = None
 
         # That append has fenced earlier holders of the lease. One of them may have finished the step just before.
         if not self._has_fenced:

@@ -12,8 +12,8 @@ STREAM = "jobs/a"
 JOB = {"type": "job"}
 
 
-def started(name: str, event: str = "jobs@0") -> dict[str, Any]:
-    return {"type": "STEP_STARTED", "stepName": name, "event": event}
+def started(name: str, event: str = "jobs@0", **fields: Any) -> dict[str, Any]:
+    return {"type": "STEP_STARTED", "stepName": name, "event": event, **fields}
 
 
 def finished(name: str, event: str = "jobs@0", **fields: Any) -> dict[str, Any]:
@@ -43,8 +43,13 @@ async def a_retry_in_another_language_skips_a_recorded_step_and_repeats_a_failed
     await world.drained()
 
     same("results", second.results, [{"text": "Dear Ada"}, "sent"])
-    records = [started("draft"), finished("draft", result={"text": "Dear Ada"}), started("send"), started("send")]
-    same("events", await world.read(STREAM), [JOB, *records, finished("send", result="sent")])
+    events = await world.read(STREAM)
+    error = events[4].get("previousError")
+    mentions(error, "scenario failure")
+
+    first_attempt = [started("draft"), finished("draft", result={"text": "Dear Ada"}), started("send")]
+    second_attempt = [started("send", previousError=error), finished("send", result="sent")]
+    same("events", events, [JOB, *first_attempt, *second_attempt])
 
 
 @scenario(libraries=LIBRARIES)

@@ -18,6 +18,8 @@ export interface Delivery {
   outputs: Outputs
   lost: AbortSignal
   watch: Watch | undefined
+  /** Why the last attempt on the message has failed. */
+  previousError: string | undefined
 }
 
 export class Attempt<T, S> {
@@ -29,10 +31,10 @@ export class Attempt<T, S> {
     private readonly task: Task<T, S>,
     private readonly delivery: Delivery,
   ) {
-    const { endpoint, outputs, lost, watch } = delivery
+    const { endpoint, outputs, lost, watch, previousError } = delivery
     this.#key = keyOf(endpoint.id, task)
     this.#timers = new TaskTimers(outputs, this.#key, watch?.signal)
-    this.#steps = new Steps({ http: endpoint.http, outputs, timers: this.#timers, lost, watch }, task, this.#key)
+    this.#steps = new Steps({ http: endpoint.http, outputs, timers: this.#timers, lost, watch }, task, this.#key, previousError)
   }
 
   get hasSteps(): boolean {
