@@ -166,7 +166,12 @@ impl Stalls {
         }
 
         let (count, at) = (self.count(), stalled.cursor.offset());
-        (count >= ATTEMPTS_TOLERATED)
-            .then(|| format!("{count} wake-ups ended without an acknowledgement; {name} waits at the offset {at}"))
+        if count < ATTEMPTS_TOLERATED {
+            return None;
+        }
+
+        let what =
+            if stalled.is_reported { "attempts have failed" } else { "wake-ups ended without an acknowledgement" };
+        Some(format!("{count} {what}; {name} waits at the offset {at}"))
     }
 }
