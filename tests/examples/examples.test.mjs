@@ -134,6 +134,13 @@ suite("the start and the end", () => {
   }
 
   for (const name of ["agent-log", "replay"]) {
+    test(`${name}: an address without http:// gets the same advice`, async (t) => {
+      const example = startExample(t, name, "packages", { URSULA_URL: "localhost:4437" })
+
+      await example.endsWith(1)
+      assert.match(example.stderr, /No Ursula server answers at localhost:4437/)
+    })
+
     test(`${name}: a copy without the client names the command that installs it`, async (t) => {
       const { url } = await startServer(t)
       const example = new Terminal(t, commandInFolder(name), copyOf(name), { URSULA_URL: url, PATH: pathWithPython("bare") })
