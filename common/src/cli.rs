@@ -28,7 +28,7 @@ pub struct ConfigFlags {
     /// Read settings from this TOML file.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Check the settings and exit.
+    /// Check the settings and the files that they name, and exit.
     #[arg(long)]
     check: bool,
     /// Print the settings that result from the file, the environment and the flags, and exit.
@@ -52,6 +52,13 @@ impl ConfigFlags {
         }
         if !self.check && !self.print_config {
             return Ok(Some(settings));
+        }
+
+        // Settings are often printed on a machine that does not have the secrets.
+        match settings.check_files() {
+            Err(why) if self.check => return Err(ConfigError::Rule(why)),
+            Err(why) => eprintln!("warning: {why}"),
+            Ok(()) => {}
         }
 
         // A server logs them itself.

@@ -6,6 +6,8 @@
 #[cfg(feature = "cli")]
 mod cluster_tls;
 mod declare;
+mod hints;
+mod notation;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,6 +23,10 @@ use crate::encoding;
 #[cfg(feature = "cli")]
 pub use cluster_tls::{ClusterTlsSettings, TlsMode};
 pub use declare::{Setting, help};
+use notation::WrongValue;
+#[cfg(feature = "cli")]
+pub use notation::flag_with_notations;
+pub use notation::with_loopback;
 
 /// Why settings cannot be used; the text names the key and the source that set it.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +62,14 @@ pub trait Settings: Serialize + DeserializeOwned + Default {
     /// # Errors
     /// A sentence that names the setting and the values that are allowed.
     fn check(&self) -> Result<(), String>;
+
+    /// Reads the keys, certificates and tokens that the settings name, as a start does. Connects to nothing.
+    ///
+    /// # Errors
+    /// A sentence that names the file.
+    fn check_files(&self) -> Result<(), String> {
+        Ok(())
+    }
 
     /// What is valid, but exceeds the limits of the process. Each sentence names both figures.
     fn warnings(&self) -> Vec<String> {
@@ -111,15 +125,18 @@ pub fn read<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<
     let (mut figment, mut names) = (Figment::from(Serialized::defaults(S::default())), Names::default());
     for mut source in sources {
         let name = source.metadata.name.clone();
-        source.use_new_keys::<S>(&mut names).map_err(|[old, new]| {
-            let place = place(&old, &name, file.as_ref(), S::ENV_PREFIX);
-            ConfigError::Value(format!("{place}: {new} is set, too, and is the same setting: remove one of them"))
-        })?;
+        let refuse = |WrongValue { key, why }| {
+            let place = place(&key, &name, file.as_ref(), S::ENV_PREFIX);
+            ConfigError::Value(format!("{place}: {why}"))
+        };
+
+        source.normalise().map_err(refuse)?;
+        source.use_new_keys::<S>(&mut names).map_err(refuse)?;
         figment = figment.merge(source);
     }
     match figment.extract() {
         Ok(settings) => Ok(Unchecked { settings, names }),
-        Err(error) => Err(ConfigError::Value(explain(&error, &names, file.as_ref(), S::ENV_PREFIX))),
+        Err(error) => Err(ConfigError::Value(explain::<S>(&error, &names, file.as_ref()))),
     }
 }
 
@@ -157,12 +174,16 @@ impl Source {
         self
     }
 
+    fn normalise(&mut self) -> Result<(), WrongValue> {
+        self.data.iter_mut().flat_map(Map::values_mut).try_for_each(|top| notation::normalise(top, ""))
+    }
+
     /// Replaces old keys by new ones. Aliases of serde cannot do that: defaults have the new key already, and a second key for
     /// the same field is an error.
     ///
     /// # Errors
-    /// The old and the new key if both are set.
-    fn use_new_keys<S: Settings>(&mut self, names: &mut Names) -> Result<(), [String; 2]> {
+    /// If the old and the new key are both set.
+    fn use_new_keys<S: Settings>(&mut self, names: &mut Names) -> Result<(), WrongValue> {
         for top in self.data.iter_mut().flat_map(Map::values_mut) {
             for (table, settings) in S::TABLES {
                 let keys = if table.is_empty() {
@@ -174,7 +195,10 @@ impl Source {
                 for (new, old) in settings.iter().filter_map(|setting| Some((setting.key, setting.old_key?))) {
                     let path = |key: &str| if table.is_empty() { key.to_owned() } else { format!("{table}.{key}") };
                     match (keys.remove(old), keys.contains_key(new)) {
-                        (Some(_), true) => return Err([path(old), path(new)]),
+                        (Some(_), true) => {
+                            let why = format!("{} is set, too, and is the same setting: remove one of them", path(new));
+                            return Err(WrongValue { key: path(old), why });
+                        }
                         (Some(value), false) => {
                             keys.insert(new.to_owned(), value);
                             names.0.insert(path(new), path(old));
@@ -213,7 +237,12 @@ impl File {
         let text = encoding::decode(&bytes).map_err(|error| ConfigError::Syntax(format!("{path}: {error}")))?;
         if let Err(error) = toml::from_str::<toml::Table>(&text) {
             let line = text[..error.span().map_or(0, |span| span.start)].matches('\n').count() + 1;
-            let why = error.message().replace('\n', ", ");
+            let hint = text.lines().nth(line - 1).and_then(hints::for_syntax_error);
+
+            let mut why = error.message().replace('\n', ", ");
+            if let Some(hint) = hint {
+                why = format!("{why}; {hint}");
+            }
             return Err(ConfigError::Syntax(format!("{path}, line {line}: {why}")));
         }
         Ok(File { path, text })
@@ -235,19 +264,19 @@ impl File {
 }
 
 /// Describes a wrong value: its source, its key as written there, and the reason.
-fn explain(error: &figment::Error, names: &Names, file: Option<&File>, env_prefix: &str) -> String {
+fn explain<S: Settings>(error: &figment::Error, names: &Names, file: Option<&File>) -> String {
     let mut key = error.path.join(".");
     let why = match &error.kind {
         Kind::UnknownField(name, known) => {
             if error.path.last() != Some(name) {
                 key = [&*key, name].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(".");
             }
-            format!("there is no such key; there are {}", known.join(", "))
+            format!("there is no such key; {}", hints::for_unknown_key(name, known, S::TABLES))
         }
         kind => kind.to_string(),
     };
     let source = error.metadata.as_ref().map_or("", |source| &source.name);
-    format!("{}: {why}", place(names.0.get(&key).unwrap_or(&key), source, file, env_prefix))
+    format!("{}: {why}", place(names.0.get(&key).unwrap_or(&key), source, file, S::ENV_PREFIX))
 }
 
 /// A key, after the file and line or the environment variable that set it.

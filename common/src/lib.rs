@@ -51,6 +51,7 @@ pub mod task;
 pub mod times;
 #[cfg(feature = "traces")]
 pub mod traces;
+pub mod units;
 pub mod verb;
 #[cfg(feature = "cli")]
 pub mod watched;

@@ -242,8 +242,7 @@ impl App {
 
 /// Reads the certificate for clients, if there is one, and follows its changes.
 fn acceptor(config: &GatewayConfig, metrics: &Metrics) -> Result<Option<Acceptor>, String> {
-    let Some(files) = config.certificate() else { return Ok(None) };
-    let acceptor = Acceptor::load(files, config.tls_client_ca.clone(), &[b"h2", b"http/1.1"])?;
+    let Some(acceptor) = config.load_acceptor()? else { return Ok(None) };
     let expires = metrics.certificate_expires.clone();
     let show = move |validity: Validity| expires.set(validity.until.0 as f64 / 1000.0);
     show(acceptor.validity());

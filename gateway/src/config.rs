@@ -10,15 +10,17 @@ use std::time::Duration;
 use ursula_common::config::{Setting, Settings};
 use ursula_common::limits::{APPEND_BYTES_MAX, TIMER_IDLE_MS_MIN};
 use ursula_common::logs::LogFormat;
+use ursula_common::operations_token::OperationsToken;
 use ursula_common::resources::Resources;
 use ursula_common::{cluster_settings, workers};
 use ursula_folds::Limits;
-use ursula_tls::CertificateFiles;
+use ursula_tls::{Acceptor, CertificateFiles, ClusterTls};
 use ursula_webhooks::Policy;
 
 use crate::http::origin::TrustedProxies;
 pub(crate) use limits::PAGE_BUDGET_BYTES_MIN;
 pub use token_provider::TokenProvider;
+pub(crate) use token_provider::warn_of_missing_keys;
 
 cluster_settings! {
     /// The settings of a gateway.
@@ -286,6 +288,17 @@ impl Settings for GatewayConfig {
         Ok(())
     }
 
+    fn check_files(&self) -> Result<(), String> {
+        self.load_acceptor()?;
+        ClusterTls::load(&self.cluster_tls())?;
+        OperationsToken::load(self.operations_token_file.as_deref())?;
+
+        for source in self.key_sources().iter().filter(|source| !source.is_address()) {
+            source.load_file()?;
+        }
+        Ok(())
+    }
+
     fn warnings(&self) -> Vec<String> {
         let resources = Resources::of_process();
         let warnings = [resources.memory_warning(&self.memory_budgets()), self.descriptor_warning(&resources)];
@@ -301,6 +314,12 @@ impl GatewayConfig {
 
     pub(crate) fn key_sources(&self) -> Vec<TokenProvider> {
         self.token_keys.iter().map(|keys| TokenProvider::of_keys(keys)).chain(self.token_providers.clone()).collect()
+    }
+
+    /// Reads the certificate for clients, if there is one.
+    pub(crate) fn load_acceptor(&self) -> Result<Option<Acceptor>, String> {
+        let Some(files) = self.certificate() else { return Ok(None) };
+        Acceptor::load(files, self.tls_client_ca.clone(), &[b"h2", b"http/1.1"]).map(Some)
     }
 
     pub(crate) fn webhook_policy(&self) -> Result<Policy, String> {

@@ -10,8 +10,10 @@ use std::path::PathBuf;
 
 use ursula_common::config::{Setting, Settings};
 use ursula_common::logs::LogFormat;
+use ursula_common::operations_token::OperationsToken;
 use ursula_common::resources::Resources;
 use ursula_common::{Zone, cluster_settings, workers};
+use ursula_tls::ClusterTls;
 
 use crate::platform::Sizes;
 pub(crate) use store_location::StoreLocation;
@@ -370,6 +372,12 @@ impl Settings for NodeConfig {
         self.check_peers()?;
         self.cluster_tls().check()?;
         StoreLocation::of(self).map(drop)
+    }
+
+    fn check_files(&self) -> Result<(), String> {
+        ClusterTls::load(&self.cluster_tls())?;
+        OperationsToken::load(self.operations_token_file.as_deref())?;
+        Ok(())
     }
 
     fn warnings(&self) -> Vec<String> {

@@ -51,6 +51,7 @@ mod restore;
 mod retention;
 mod self_forming;
 mod serving;
+mod settings;
 mod shutdown;
 mod snapshots;
 mod storage_quotas;

@@ -55,6 +55,11 @@ impl Settings for DevConfig {
         self.node.check()
     }
 
+    fn check_files(&self) -> Result<(), String> {
+        self.gateway.check_files()?;
+        self.node.check_files()
+    }
+
     fn warnings(&self) -> Vec<String> {
         let resources = Resources::of_process();
         let budgets = [self.gateway.memory_budgets(), self.node.memory_budgets()].concat();
@@ -65,6 +70,7 @@ impl Settings for DevConfig {
 
 /// Flags of `ursula dev`; each is serialized as the setting that it sets.
 #[derive(Debug, Default, clap::Args, Serialize)]
+#[command(mut_args = config::flag_with_notations)]
 pub(crate) struct DevFlags {
     #[command(flatten)]
     #[serde(skip)]

@@ -95,6 +95,7 @@ macro_rules! settings {
 
         /// Settings that were given on the command line.
         #[derive(Debug, Default, Clone, clap::Args, serde::Serialize)]
+        #[command(mut_args = $crate::config::flag_with_notations)]
         pub struct $flags {
             $($($(
                 #[arg(

@@ -46,9 +46,11 @@ fn names_file_and_line_of_a_wrong_value() {
     let wrong = |text: &str| with_file(text, &Flags::default()).expect_err(text).to_string();
     for (text, words) in [
         ("\n[table]\ncorse = 3", "example.toml, line 2: table: there is no such key; there are listen, cores"),
-        ("# none\n\"corse\" = 3", "example.toml, line 2: corse: there is no such key"),
+        ("# none\n\"corse\" = 3", "example.toml, line 2: corse: there is no such key; did you mean cores?"),
         ("listen = \"x\"\r\ncores = \"three\"", "example.toml, line 2: cores: invalid type"),
         ("listen = \"x\"\ncores = = 1", "example.toml, line 2: "),
+        ("listen = \u{201c}x\u{201d}", "the line has a curly quote (U+201C): write \" instead"),
+        ("listen = \"x\"\ncores\u{a0}= 2", "the line has a no-break space (U+00A0)"),
         ("cores = 0", "cores must be at least 1"),
     ] {
         let wrong = wrong(text);
@@ -167,7 +169,9 @@ mod renamed {
             let error = load_both(text, &none).expect_err(text);
             assert!(error.contains(words), "{error}");
         };
-        refused("[node]\nring_bytes = \"x\"", "example.toml, line 2: node.ring_bytes: invalid type");
+        refused("[node]\nring_bytes = true", "example.toml, line 2: node.ring_bytes: invalid type");
+        refused("[node]\nring_bytes = \"1MB\"", "line 2: node.ring_bytes: \"1MB\" cannot be read: use a whole number");
+        refused("cache_bytes = 1", "line 1: cache_bytes: there is no such key; it belongs in the table [node]");
         refused("[node]\nring_bytes = 0", "ring_bytes must be at least 1");
         refused("[node]\ncache_bytes = 0", "cache_bytes must be at least 1");
         refused("[node]\ncache_bytes = 1\nring_bytes = 1", "line 3: node.ring_bytes: node.cache_bytes is set, too");

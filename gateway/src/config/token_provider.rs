@@ -1,9 +1,13 @@
 //! A source of keys for tokens, with the rules for its tokens.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use ursula_tokens::Rules;
+use tracing::warn;
+use ursula_common::watched::Watched;
+use ursula_tokens::{Keys, Origin, Rules};
 
 use crate::http::access::address;
 
@@ -20,6 +24,23 @@ pub struct TokenProvider {
 }
 
 impl TokenProvider {
+    /// Reads the keys of a source that is a file. The error is a sentence that names it.
+    pub(crate) fn load_file(&self) -> Result<Arc<Watched<Keys>>, String> {
+        let (name, rules) = (self.keys().to_owned(), Arc::new(self.rules()));
+        let file = Watched::load(vec![PathBuf::from(&name)], move |contents| {
+            let keys =
+                Keys::parse(&contents[0], Origin::File).map_err(|error| format!("token_keys: {name}: {error}"))?;
+            warn_of_missing_keys(&name, &keys);
+            Ok(keys.with_rules(&rules))
+        })?;
+
+        let keys = file.get();
+        match keys.skipped().first().filter(|_| keys.is_empty()) {
+            Some(why) => Err(format!("token_keys: {}: it has no key that can verify tokens: {why}", self.keys())),
+            None => Ok(Arc::new(file)),
+        }
+    }
+
     /// An entry of `token_keys`.
     pub(super) fn of_keys(keys: &str) -> TokenProvider {
         TokenProvider { keys: keys.to_owned(), ..TokenProvider::default() }
@@ -52,5 +73,13 @@ impl TokenProvider {
         } else {
             Ok(())
         }
+    }
+}
+
+/// Logs the keys of a source that cannot be used.
+pub(crate) fn warn_of_missing_keys(source: &str, keys: &Keys) {
+    keys.skipped().iter().for_each(|reason| warn!(source, reason, "a key for tokens is skipped"));
+    if keys.is_empty() {
+        warn!(source, "this source has no keys for tokens: its tokens are refused");
     }
 }

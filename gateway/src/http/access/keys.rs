@@ -1,6 +1,5 @@
 //! The keys that verify tokens, from files and from addresses of identity providers.
 
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,7 +15,7 @@ use ursula_common::watched::Watched;
 use ursula_tokens::{Fingerprint, Keys, Origin, Rules, Token, TokenError, Verifier};
 
 use super::address::KeyAddress;
-use crate::config::TokenProvider;
+use crate::config::{TokenProvider, warn_of_missing_keys};
 use crate::metrics::Metrics;
 
 /// Interval between two requests for the keys of an identity provider.
@@ -48,7 +47,7 @@ impl KeyRing {
     /// Reads the files, and begins to follow the addresses. The error is a sentence that names the source.
     pub(super) fn start(sources: &[TokenProvider], audience: &str, metrics: &Metrics) -> Result<Arc<KeyRing>, String> {
         let (addresses, files): (Vec<_>, Vec<_>) = sources.iter().partition(|source| source.is_address());
-        let files = files.into_iter().map(load).collect::<Result<Vec<_>, _>>()?;
+        let files = files.into_iter().map(TokenProvider::load_file).collect::<Result<Vec<_>, _>>()?;
         let keys = files.iter().map(|file| Some(Keys::clone(&file.get()))).chain(addresses.iter().map(|_| None));
         let ring = Arc::new(KeyRing {
             verifier: Verifier::new(audience.to_owned(), Keys::default()),
@@ -134,27 +133,6 @@ impl KeyRing {
 }
 
 /// Reads a file. At the start, a file that has only unusable keys is a mistake.
-fn load(source: &TokenProvider) -> Result<Arc<Watched<Keys>>, String> {
-    let (name, rules) = (source.keys().to_owned(), Arc::new(source.rules()));
-    let file = Watched::load(vec![PathBuf::from(&name)], move |contents| {
-        let keys = Keys::parse(&contents[0], Origin::File).map_err(|error| format!("token_keys: {name}: {error}"))?;
-        warn_of_missing(&name, &keys);
-        Ok(keys.with_rules(&rules))
-    })?;
-    let keys = file.get();
-    match keys.skipped().first().filter(|_| keys.is_empty()) {
-        Some(why) => Err(format!("token_keys: {}: it has no key that can verify tokens: {why}", source.keys())),
-        None => Ok(Arc::new(file)),
-    }
-}
-
-fn warn_of_missing(source: &str, keys: &Keys) {
-    keys.skipped().iter().for_each(|reason| warn!(source, reason, "a key for tokens is skipped"));
-    if keys.is_empty() {
-        warn!(source, "this source has no keys for tokens: its tokens are refused");
-    }
-}
-
 /// An address with keys.
 struct Provider {
     address: KeyAddress,
@@ -195,7 +173,7 @@ impl Provider {
         if self.known.as_ref() != Some(&text) {
             let keys = Keys::parse(&text, Origin::Address).map_err(|error| error.to_string())?;
             info!(address = %self.address, keys = keys.len(), "new keys for tokens");
-            warn_of_missing(&self.address.to_string(), &keys);
+            warn_of_missing_keys(&self.address.to_string(), &keys);
             ring.update(|sources| sources[ring.files.len() + self.index] = Some(keys.with_rules(&self.rules)));
             self.known = Some(text);
         }

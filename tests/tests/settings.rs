@@ -1,0 +1,101 @@
+//! Settings as people write them: units, the home directory, and the files that `--check` reads.
+
+use std::fs;
+use std::process::{Command, Output};
+
+use tempfile::TempDir;
+use ursula_tests::program;
+
+/// Runs `ursula` in a folder, whose subfolder `home` is the home directory.
+fn ursula(folder: &TempDir, arguments: &str, variables: &[(&str, &str)]) -> Output {
+    let mut command = Command::new(program("ursula"));
+    command.args(arguments.split(' ')).current_dir(folder.path());
+    command.env("HOME", folder.path().join("home")).envs(variables.iter().copied());
+    command.output().expect("the program runs")
+}
+
+fn folder_with_settings(settings: &str) -> TempDir {
+    let folder = TempDir::new().expect("a directory");
+    fs::write(folder.path().join("ursula.toml"), settings).expect("a file");
+    folder
+}
+
+fn assert_prints(output: &Output, lines: &[&str]) {
+    let printed = String::from_utf8_lossy(&output.stdout);
+    for line in lines {
+        assert!(printed.lines().any(|printed| printed == *line), "{line} is missing in {output:?}");
+    }
+}
+
+fn assert_says(output: &Output, code: i32, words: &str) {
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains(words), "{words} is missing in {output:?}");
+}
+
+#[test]
+fn every_source_takes_units_and_localhost() {
+    let folder = folder_with_settings("op_timeout_ms = \"1m30s\"\nlisten = \"localhost:5000\"\nscan_timeout_ms = 250");
+    let arguments =
+        "gateway --config ursula.toml --long-poll-timeout-ms 5s --operations-listen localhost:5001 --print-config";
+
+    let gateway = ursula(&folder, arguments, &[("URSULA_GATEWAY_PAGE_BYTES_MAX", "256MiB")]);
+    assert_prints(&gateway, &["op_timeout_ms = 90000", "scan_timeout_ms = 250", "long_poll_timeout_ms = 5000"]);
+    assert_prints(&gateway, &["listen = \"127.0.0.1:5000\"", "operations_listen = \"127.0.0.1:5001\""]);
+    assert_prints(&gateway, &["page_bytes_max = 268435456"]);
+
+    for command in ["dev", "storage-node"] {
+        for flag in ["--hot-bytes", "--ring-bytes"] {
+            let output = ursula(&folder, &format!("{command} {flag} 64MiB --print-config"), &[]);
+            assert_prints(&output, &["hot_bytes = 67108864"]);
+        }
+    }
+}
+
+#[test]
+fn a_wrong_unit_or_key_gets_advice() {
+    let folder = folder_with_settings("[node]\nhot_bytes = \"256MB\"");
+    let sizes = "B, KiB, MiB, GiB or TiB";
+
+    assert_says(&ursula(&folder, "dev --config ursula.toml --check", &[]), 1, sizes);
+    assert_says(&ursula(&folder, "dev --hot-bytes 256M --check", &[]), 2, sizes);
+    assert_says(&ursula(&folder, "gateway --op-timeout-ms 1min --check", &[]), 2, "ms, s, m, h or d");
+
+    let mistyped = ursula(&folder, "gateway --check", &[("URSULA_GATEWAY_OP_TIMEOUT", "10s")]);
+    assert_says(&mistyped, 1, "did you mean op_timeout_ms?");
+}
+
+#[test]
+fn a_tilde_is_the_home_directory_unless_an_earlier_version_has_stored_data_under_it() {
+    let folder = folder_with_settings("[node]\ndata_dir = \"~/data\"");
+    let print = || ursula(&folder, "dev --config ursula.toml --print-config", &[]);
+    assert_prints(&print(), &[&format!("data_dir = \"{}/home/data\"", folder.path().display())]);
+
+    fs::create_dir_all(folder.path().join("~/data")).expect("a directory");
+    assert_prints(&print(), &["data_dir = \"./~/data\""]);
+    assert_says(&print(), 0, "move it to the home directory");
+
+    assert_says(&ursula(&folder, "dev --data-dir $HOME/data", &[]), 1, "is not expanded as in a shell");
+    assert!(!folder.path().join("$HOME").exists());
+}
+
+#[test]
+fn check_refuses_the_files_that_a_start_refuses() {
+    let folder = TempDir::new().expect("a directory");
+    assert!(ursula(&folder, "token key good", &[]).status.success());
+    assert!(ursula(&folder, "gateway --token-keys good.json --check", &[]).status.success());
+    fs::write(folder.path().join("broken"), "{,").expect("a file");
+
+    let cluster_tls = "--cluster-tls required --cluster-certificate broken --cluster-key broken --cluster-ca broken";
+    for (arguments, file) in [
+        ("gateway --token-keys broken", "broken"),
+        ("dev --token-keys absent", "absent"),
+        ("gateway --tls-certificate broken --tls-key broken", "broken"),
+        ("gateway --operations-token-file absent", "absent"),
+        ("storage-node --operations-token-file absent", "absent"),
+        (&format!("gateway {cluster_tls}"), "broken"),
+        (&format!("storage-node {cluster_tls}"), "broken"),
+    ] {
+        assert_says(&ursula(&folder, &format!("{arguments} --check"), &[]), 1, file);
+        assert_says(&ursula(&folder, &format!("{arguments} --print-config"), &[]), 0, "warning: ");
+    }
+}
