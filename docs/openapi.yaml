@@ -2147,7 +2147,7 @@ components:
         next: { type: string, description: The value of `after` for the next page. Absent on the last page. }
     ClusterHealth:
       type: object
-      required: [status, summary, problems, nodes, groups]
+      required: [status, summary, problems, nodes, groups, traffic]
       properties:
         status: { enum: [healthy, degraded, unavailable] }
         summary: { type: string, description: One sentence. }
@@ -2171,6 +2171,14 @@ components:
               up: { type: boolean }
               state: { enum: [active, draining, unknown] }
               version: { type: string, description: Absent if the node does not answer. }
+              disk:
+                type: object
+                description: Absent if the node does not answer, or has no data directory.
+                required: [free_bytes, log_bytes, full]
+                properties:
+                  free_bytes: { type: integer }
+                  log_bytes: { type: integer }
+                  full: { type: boolean, description: Whether the node refuses appends for lack of space. }
         groups:
           type: array
           items:
@@ -2188,6 +2196,16 @@ components:
                     node: { type: integer }
                     role: { enum: [leader, follower, learner] }
                     lag: { type: [integer, "null"], description: The replication lag in entries. }
+        traffic:
+          type: object
+          description: The counters of the gateway that answers, since its start.
+          required: [gateway, uptime_ms, appends, appended_bytes, delivered_bytes]
+          properties:
+            gateway: { type: string, description: Random for each process. }
+            uptime_ms: { type: integer }
+            appends: { type: integer }
+            appended_bytes: { type: integer }
+            delivered_bytes: { type: integer }
     StreamList:
       type: object
       required: [bucket, streams]
@@ -2414,6 +2432,7 @@ components:
               tail_offset: { $ref: "#/components/schemas/Offset" }
               has_pending: { type: boolean }
               attempt: { type: integer, description: "With `pending_only`: the number of this attempt on the first message." }
+              reason: { type: string, description: "With `pending_only`: why the attempt before has failed." }
               producer_id: { type: string, description: "With `pending_only`: for output, with the generation as its epoch." }
     Renewal:
       allOf: [{ $ref: "#/components/schemas/Acknowledgement" }]

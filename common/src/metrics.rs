@@ -117,6 +117,16 @@ impl Registry {
         self.recorder.register_histogram(&key(name, labels), &METADATA)
     }
 
+    /// The values of counters without labels. It renders all metrics, because the handle of a counter can only add.
+    pub fn read_counters<const N: usize>(&self, names: [&str; N]) -> [u64; N] {
+        let text = self.recorder.handle().render();
+
+        names.map(|name| {
+            let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+            value.and_then(|value| value.parse().ok()).unwrap_or_default()
+        })
+    }
+
     /// All metrics in the text format of Prometheus, including those of the process.
     pub fn render(&self) -> String {
         metrics::with_local_recorder(&self.recorder, || Collector::default().collect());

@@ -158,7 +158,7 @@ impl Gateway {
         // With the sandbox, the console is the only page that has the origin of the gateway.
         let cors = cors.with_own_pages(config.console && config.has_sandbox());
         Ok(Gateway(Arc::new(App {
-            health: Health::new(cluster.clone()),
+            health: Health::new(cluster.clone(), metrics.clone()),
             large_exports: Budget::new(config.upload_bytes_max / 4 * 3),
             compressors: Budget::new(config.page_bytes_max / 2),
             outlines: Outlines::new(cluster.clone(), pages.clone(), config.otlp_abandon_after_ms),

@@ -20,6 +20,8 @@ pub struct ClusterHealth {
     pub nodes: Vec<NodeHealth>,
     /// The groups, by id.
     pub groups: Vec<GroupHealth>,
+    /// What the gateway that answers has served.
+    pub traffic: Traffic,
 }
 
 impl ClusterHealth {
@@ -27,6 +29,21 @@ impl ClusterHealth {
     pub fn response(&self) -> Response<Bytes> {
         response::json(status::OK, self)
     }
+}
+
+/// The counters of one gateway since its start. Two readings of the same gateway give rates.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Traffic {
+    /// Random for each process, because a load balancer may choose another gateway for the next request.
+    pub gateway: String,
+    /// The time of this reading.
+    pub uptime_ms: u64,
+    /// Appends to streams.
+    pub appends: u64,
+    /// Their bytes.
+    pub appended_bytes: u64,
+    /// Bytes that were sent to readers.
+    pub delivered_bytes: u64,
 }
 
 /// How well a cluster is.
@@ -67,6 +84,20 @@ pub struct NodeHealth {
     /// The version of its program, if it answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// Its disk, if it answers and has a data directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk: Option<DiskHealth>,
+}
+
+/// The disk of a storage node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct DiskHealth {
+    /// What is left of the file system.
+    pub free_bytes: u64,
+    /// The size of the log.
+    pub log_bytes: u64,
+    /// Whether the node refuses appends for lack of space.
+    pub full: bool,
 }
 
 /// A group.

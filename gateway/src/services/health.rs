@@ -14,12 +14,13 @@ use ursula_proto::admin::v1::NodeStatus;
 use ursula_proto::explain;
 use ursula_proto::survey::{Problem, Runbook, Survey, voters, zones};
 use ursula_protocol::health::{
-    ClusterHealth, GroupHealth, HealthProblem, NodeHealth, ReplicaHealth, ReplicaRole, Verdict,
+    ClusterHealth, DiskHealth, GroupHealth, HealthProblem, NodeHealth, ReplicaHealth, ReplicaRole, Traffic, Verdict,
 };
 
 use crate::cluster::Cluster;
 use crate::cluster::link::NodeLink;
 use crate::cluster::view::View;
+use crate::metrics::Metrics;
 
 /// A node that does not answer in this time counts as down.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -33,12 +34,15 @@ type Answers = BTreeMap<NodeId, Result<NodeStatus, String>>;
 /// Runs one inquiry at a time, which concurrent requests share.
 pub(crate) struct Health {
     cluster: Cluster,
+    metrics: Arc<Metrics>,
+    id: u32,
+    started: Instant,
     last: Mutex<Option<Inquiry>>,
 }
 
 impl Health {
-    pub(crate) fn new(cluster: Cluster) -> Health {
-        Health { cluster, last: Mutex::default() }
+    pub(crate) fn new(cluster: Cluster, metrics: Arc<Metrics>) -> Health {
+        Health { cluster, metrics, id: rand::random(), started: Instant::now(), last: Mutex::default() }
     }
 
     /// The health of the cluster, also if no node answers.
@@ -51,25 +55,40 @@ impl Health {
         last.take_if(|inquiry| inquiry.peek().is_some_and(|(_, ended)| ended.elapsed() >= FRESH_TIME));
         let begin = || {
             let view = self.cluster.known();
-            let inquiry = async move { (inquire(&view).await.map(Arc::new), Instant::now()) }.boxed().shared();
+            let traffic = self.traffic();
+            let inquiry = async move { (inquire(&view, traffic).await.map(Arc::new), Instant::now()) }.boxed().shared();
             // The task completes the inquiry if its clients leave. Otherwise a later request would resume it after its timeouts.
             tokio::spawn(inquiry.clone());
             inquiry
         };
         last.get_or_insert_with(begin).clone()
     }
+
+    fn traffic(&self) -> Traffic {
+        let [appends, appended_bytes, delivered_bytes] = self.metrics.registry.read_counters([
+            "ursula_gateway_appends_total",
+            "ursula_gateway_appended_bytes_total",
+            "ursula_gateway_delivered_bytes_total",
+        ]);
+
+        let gateway = format!("{:08x}", self.id);
+        let uptime_ms = self.started.elapsed().as_millis() as u64;
+        Traffic { gateway, uptime_ms, appends, appended_bytes, delivered_bytes }
+    }
 }
 
-async fn inquire(view: &View) -> Result<ClusterHealth, Error> {
+async fn inquire(view: &View, traffic: Traffic) -> Result<ClusterHealth, Error> {
     let asked: Vec<_> = view.links().map(|(_, link)| ask(link)).collect();
     let asked = join_all(asked).await;
     let mut answers: Answers = view.links().map(|(node, _)| node).zip(asked).collect();
     let known = answers.values().flatten().filter_map(|status| status.known_cluster().ok().flatten());
     let ours = known.filter(|cluster| view.cluster().is_none_or(|id| id == cluster.id));
-    let Some(cluster) = ours.max_by_key(|cluster| cluster.version) else { return Ok(unreachable(view, &answers)) };
+    let Some(cluster) = ours.max_by_key(|cluster| cluster.version) else {
+        return Ok(unreachable(view, &answers, traffic));
+    };
     let unknown = || Err("this gateway does not know its address yet".to_owned());
     let members = cluster.members().map(|node| (node, answers.remove(&node).unwrap_or_else(unknown))).collect();
-    Ok(describe(view, &Survey::new(cluster, members)?))
+    Ok(describe(view, &Survey::new(cluster, members)?, traffic))
 }
 
 async fn ask(link: &NodeLink) -> Result<NodeStatus, String> {
@@ -79,7 +98,7 @@ async fn ask(link: &NodeLink) -> Result<NodeStatus, String> {
     }
 }
 
-fn describe(view: &View, survey: &Survey) -> ClusterHealth {
+fn describe(view: &View, survey: &Survey, traffic: Traffic) -> ClusterHealth {
     let zones = zones::of(survey, None);
     let node = |id: NodeId| {
         let record = survey.cluster.nodes.get(&id)?;
@@ -92,6 +111,7 @@ fn describe(view: &View, survey: &Survey) -> ClusterHealth {
             up: survey.answers(id),
             state: record.state.name(),
             version: survey.status(id).map(|status| status.version.clone()),
+            disk: survey.status(id).and_then(disk),
         })
     };
     let nodes: Vec<NodeHealth> = survey.cluster.members().filter_map(node).collect();
@@ -113,7 +133,12 @@ fn describe(view: &View, survey: &Survey) -> ClusterHealth {
             (Verdict::Unavailable, summary)
         }
     };
-    ClusterHealth { status, summary, problems: problems.into_iter().map(problem).collect(), nodes, groups }
+    ClusterHealth { status, summary, problems: problems.into_iter().map(problem).collect(), nodes, groups, traffic }
+}
+
+fn disk(status: &NodeStatus) -> Option<DiskHealth> {
+    let disk = status.disk.as_ref()?;
+    Some(DiskHealth { free_bytes: disk.free_bytes, log_bytes: disk.log_bytes, full: disk.full })
 }
 
 fn group(survey: &Survey, id: GroupId) -> GroupHealth {
@@ -144,13 +169,13 @@ fn group(survey: &Survey, id: GroupId) -> GroupHealth {
 }
 
 /// The health if no node tells the state of the cluster. Nodes and groups are those that the gateway remembers.
-fn unreachable(view: &View, answers: &Answers) -> ClusterHealth {
+fn unreachable(view: &View, answers: &Answers, traffic: Traffic) -> ClusterHealth {
     let down = answers.iter().filter_map(|(node, answer)| Some(Problem::no_answer(*node, answer.as_ref().err()?)));
     let lost = Runbook::NotReady.problem("this gateway reaches no node that knows the cluster".to_owned());
     let node = |(id, link): (NodeId, &NodeLink)| {
         let version = answers.get(&id).and_then(|answer| answer.as_ref().ok()).map(|status| status.version.clone());
         let address = link.address().to_owned();
-        NodeHealth { id: id.0, address, zone: None, up: version.is_some(), state: "unknown", version }
+        NodeHealth { id: id.0, address, zone: None, up: version.is_some(), state: "unknown", version, disk: None }
     };
     let group = |id: GroupId| {
         let nodes: BTreeSet<&NodeId> =
@@ -164,6 +189,7 @@ fn unreachable(view: &View, answers: &Answers) -> ClusterHealth {
         problems: down.chain([lost]).map(problem).collect(),
         nodes: view.links().map(node).collect(),
         groups: view.groups().map(group).collect(),
+        traffic,
     }
 }
 

@@ -33,6 +33,10 @@ fn health_follows_the_loss_of_nodes() {
     });
     let healthy = health(&cluster, "a healthy cluster", |health| health["status"] == "healthy");
     assert_eq!((&healthy["nodes"][2]["zone"], &healthy["nodes"][2]["up"]), (&json!("c"), &json!(true)));
+    let disk = &healthy["nodes"][2]["disk"];
+    assert!(disk["free_bytes"].as_u64() > Some(0) && disk["log_bytes"].as_u64() > Some(0), "{disk}");
+    assert_eq!(disk["full"], false);
+
     let replicas = healthy["groups"][1]["replicas"].as_array().expect("replicas");
     let count =
         |role: &str| replicas.iter().filter(|replica| replica["role"] == role && replica["lag"].is_u64()).count();
@@ -66,4 +70,18 @@ fn only_an_administrator_of_every_bucket_sees_the_health() {
     let tenant = bearer(&json!([{ "bucket": "default", "permissions": ["manage"] }]));
     assert!(server.request("GET", "/v1/cluster", &[("Authorization", &tenant)], "").has_code("forbidden"));
     assert_eq!(body(&must(&server, "GET", "/v1/cluster", &[], ""))["status"], "healthy");
+}
+
+#[test]
+fn health_counts_the_traffic_of_the_gateway() {
+    let (server, _folder) = guarded("");
+    let text = [("Content-Type", "text/plain")];
+    must(&server, "PUT", "/v1/stream/traffic", &text, "");
+    must(&server, "POST", "/v1/stream/traffic", &text, "seven b");
+    must(&server, "GET", "/v1/stream/traffic", &[], "");
+    must(&server, "GET", "/v1/stream/traffic", &[], "");
+
+    let health = body(&must(&server, "GET", "/v1/cluster", &[], ""));
+    let counters = ["appends", "appended_bytes", "delivered_bytes"].map(|name| health["traffic"][name].as_u64());
+    assert_eq!(counters, [Some(1), Some(7), Some(14)], "{health}");
 }
