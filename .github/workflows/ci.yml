@@ -32,6 +32,18 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: cargo test --workspace --locked
 
+  # The first command of the README on Apple silicon. The other tests need Linux.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo run --locked -- --version
+      - run: tests/macos/smoke target/debug/ursula
+
   all:
     runs-on: ubuntu-24.04
     timeout-minutes: 90

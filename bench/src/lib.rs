@@ -132,5 +132,10 @@ fn raise_open_files() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
+    if cfg!(target_os = "macos") {
+        // macOS reports no hard limit, but refuses to take none as the soft limit. This is its `OPEN_MAX`.
+        limit.current = Some(10_240);
+    }
+
     let _ = setrlimit(Resource::Nofile, limit);
 }

@@ -100,6 +100,7 @@ impl OwnServer {
     }
 
     /// Removes the files in the directory from the page cache.
+    #[cfg(target_os = "linux")]
     pub(crate) fn drop_page_cache(&self) -> io::Result<()> {
         each_file(&self.dir, &mut |path| {
             let file = fs::File::open(path)?;
@@ -107,6 +108,11 @@ impl OwnServer {
             file.sync_all()?;
             Ok(rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?)
         })
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    pub(crate) fn drop_page_cache(&self) -> io::Result<()> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux can remove a file from the page cache"))
     }
 
     fn failed(&self, source: io::Error) -> Error {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Recorder};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusRecorder};
+#[cfg(target_os = "linux")]
 use metrics_process::Collector;
 use tokio::task::JoinHandle;
 
@@ -73,6 +74,7 @@ impl Registry {
         let registry = Registry { recorder, old_names: &[], upkeep };
         let version = [("version", env!("CARGO_PKG_VERSION"))];
         registry.gauge_of("ursula_build_info", "Always 1; the label has the version", &version).set(1.0);
+        #[cfg(target_os = "linux")]
         metrics::with_local_recorder(&registry.recorder, || Collector::default().describe());
         Ok(registry)
     }
@@ -127,8 +129,9 @@ impl Registry {
         })
     }
 
-    /// All metrics in the text format of Prometheus, including those of the process.
+    /// All metrics in the text format of Prometheus, on Linux including those of the process.
     pub fn render(&self) -> String {
+        #[cfg(target_os = "linux")]
         metrics::with_local_recorder(&self.recorder, || Collector::default().collect());
         let handle = self.recorder.handle();
         handle.run_upkeep();

@@ -15,6 +15,8 @@ const TIER_MEMORY_BYTES_MAX: usize = 4 << 30;
 const RESERVED_DESCRIPTORS_MAX: usize = 4096;
 /// The most sockets of each kind beside those of clients.
 const SIDE_SOCKETS_MAX: usize = 4096;
+/// `OPEN_MAX`, the soft limit that every version of macOS grants. Its shells start with 256.
+const MACOS_DESCRIPTORS_MAX: u64 = 10_240;
 
 /// The number of tiers in this process.
 static TIERS: AtomicUsize = AtomicUsize::new(1);
@@ -131,9 +133,17 @@ fn soft_limit(resource: Resource) -> Option<usize> {
 /// Raises the soft limit of descriptors to the hard limit, and returns it. Service managers start programs with a soft
 /// limit of 1,024, for old programs that use `select`.
 pub fn raise_descriptor_limit() -> usize {
-    let maximum = getrlimit(Resource::Nofile).maximum;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+
+    let mut wanted = maximum;
+    if cfg!(target_os = "macos") {
+        // macOS reports no hard limit, but refuses to take none as the soft limit.
+        let allowed = maximum.unwrap_or(u64::MAX).min(MACOS_DESCRIPTORS_MAX);
+        wanted = current.map(|current| current.max(allowed));
+    }
+
     // If the system refuses, the budgets follow the lower limit.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: wanted, maximum });
     soft_limit(Resource::Nofile).unwrap_or(usize::MAX)
 }
 

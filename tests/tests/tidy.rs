@@ -80,6 +80,7 @@ const PLACES: [Place; 7] = [
             ("storage-node/src/runtime.rs", "starts all threads of a storage node"),
             ("common/src/workers.rs", "starts the threads of a gateway"),
             ("common/src/workers/background.rs", "starts those for long computations"),
+            ("ursula/src/main.rs", "watches its parent on systems other than Linux"),
         ],
     },
     Place {

@@ -8,10 +8,10 @@ mod stream;
 mod unfinished_dir;
 
 use std::io::Write;
+use std::os::unix::process::parent_id;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
-use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 use ursula_cli::failure::Failure;
 use ursula_cli::output::Output;
 use ursula_cli::{certificate, cluster, debug, demo, fold, log, subscription, token};
@@ -109,8 +109,23 @@ fn print_completions(shell: clap_complete::Shell) -> ExitCode {
 }
 
 /// Makes the system kill this process when its parent exits. False if the parent has exited already.
+#[cfg(target_os = "linux")]
 fn exit_with_parent(parent: u32) -> bool {
-    let tied = set_parent_process_death_signal(Some(Signal::KILL)).is_ok();
-    let known = getppid().and_then(|pid| u32::try_from(pid.as_raw_nonzero().get()).ok());
-    tied && known == Some(parent)
+    use rustix::process::{Signal, set_parent_process_death_signal};
+
+    set_parent_process_death_signal(Some(Signal::KILL)).is_ok() && parent_id() == parent
+}
+
+/// Other systems have no such signal, so a thread watches for the new parent that an orphan gets.
+#[cfg(not(target_os = "linux"))]
+#[expect(clippy::disallowed_methods, reason = "the simulation does not run this program")]
+fn exit_with_parent(parent: u32) -> bool {
+    std::thread::spawn(move || {
+        while parent_id() == parent {
+            std::thread::sleep(std::time::Duration::from_millis(200));
+        }
+        std::process::exit(1);
+    });
+
+    parent_id() == parent
 }

@@ -80,8 +80,12 @@ impl BackgroundThreads {
 
 impl Inner {
     fn work(&self) {
-        // Only the priority of this thread, on Linux. Without it the work is done all the same.
-        let _ = rustix::process::nice(NICE);
+        // Only on Linux does the priority belong to the thread. Elsewhere it would slow the whole process.
+        if cfg!(target_os = "linux") {
+            // Without it the work is done all the same.
+            let _ = rustix::process::nice(NICE);
+        }
+
         let mut queue = self.queue();
         loop {
             if let Some(job) = queue.jobs.pop_front() {

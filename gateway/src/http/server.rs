@@ -56,6 +56,7 @@ use when_woken::when_woken;
 /// The largest request head. The limit of 100 headers is hyper's default: an explicit one slows its parser.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// The bytes that the system accepts for a client beyond those that are on their way.
+#[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 64 << 10;
 /// Concurrent requests on one HTTP/2 connection.
 const HTTP2_STREAMS_MAX: u32 = 1000;
@@ -198,11 +199,14 @@ async fn accept_loop(gateway: Arc<App>, listener: TcpListener, workers: Workers,
 }
 
 /// The system would otherwise buffer megabytes for each slow client, which count for the memory of a container.
+#[cfg(target_os = "linux")]
 fn limit_unsent_bytes(socket: &TcpStream) {
     // The connection works without the option, too.
-    #[cfg(target_os = "linux")]
     let _ = socket2::SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
 }
+
+#[cfg(not(target_os = "linux"))]
+fn limit_unsent_bytes(_: &TcpStream) {}
 
 fn server() -> auto::Builder<TokioExecutor> {
     let mut server = auto::Builder::new(TokioExecutor::new());

@@ -1,6 +1,7 @@
 //! Requests short time slices from the Linux scheduler for latency-critical threads.
 
 /// The scheduler runs threads with short slices before threads that compute for long.
+#[cfg(target_os = "linux")]
 const SLICE_NS: u64 = 100_000;
 
 /// Asks the scheduler to run this thread soon after each wake-up, because other threads wait for it. Without support
