@@ -1,6 +1,6 @@
 // The versions of a document: number 0 is empty, and each update adds one. Pure.
 //
-// Updates can arrive twice and in any order. As in Yjs, what builds on a missing update waits, and so belongs to the version of that update.
+// Updates can arrive twice and in any order. As in Yjs, what builds on a missing update waits, and belongs to the version of that one.
 
 import { LimitError, Store, countUpTo } from "./store.js"
 

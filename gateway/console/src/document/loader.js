@@ -19,7 +19,12 @@ export class DocumentLoader {
   #redraw
   #loads
 
-  /** @param {import("../stream/player.js").Player} player @param {URLSearchParams} query @param {() => void} redraw @param {AbortSignal} signal */
+  /**
+   * @param {import("../stream/player.js").Player} player
+   * @param {URLSearchParams} query
+   * @param {() => void} redraw
+   * @param {AbortSignal} signal
+   */
   constructor(player, query, redraw, signal) {
     this.showsCursors = query.has("cursors")
     /** What the user looks for in the history. */

@@ -61,7 +61,8 @@ function paginate(lines) {
 
 /** @param {Line} line */
 function lineElement({ style, depth, marker, spans }) {
-  const attributes = { class: style || undefined, style: depth > 0 && `--depth: ${depth};`, "data-marker": marker || undefined, dir: "auto" }
+  const indent = depth > 0 && `--depth: ${depth};`
+  const attributes = { class: style || undefined, style: indent, "data-marker": marker || undefined, dir: "auto" }
   const children = spans.map(({ text, style, change }) => h(TAGS[change], { class: style.trim() || undefined }, visible(text)))
   return h("div", attributes, children)
 }

@@ -14,10 +14,12 @@ import { readUpdate } from "./update.js"
  */
 
 /** Later events are not read. */
-export const DOCUMENT_BYTES_MAX = 64 << 20
-/** The page can draw between two of these. */
+const DOCUMENT_BYTES_MAX = 64 << 20
+/** The browser can draw between two pages of so many events. */
 const PAGE_EVENTS = 20_000
 const RETRY_MS = 1000
+/** How often a document without its beginning looks for a snapshot. */
+const SNAPSHOT_EVERY_MS = 5000
 /** A message as `YjsProvider` writes it, and the comma or bracket after it. */
 const MESSAGE = /\{"(update|presence)":"([A-Za-z\d+/=]+)"\}[,\]]/y
 
@@ -115,7 +117,7 @@ export class DocumentReader {
     if (snapshot) this.#add(snapshot.bytes, bytesAt(snapshot.offset))
     if (this.lacksBeginning) {
       this.#changed()
-      await sleep(5 * RETRY_MS, this.#signal)
+      await sleep(SNAPSHOT_EVERY_MS, this.#signal)
     }
   }
 

@@ -154,7 +154,7 @@ export class DocumentView {
   #absence(at) {
     const { start, end, error, isFull, lacksBeginning } = this.reader
     if (error || isFull || lacksBeginning) return undefined
-    if (at !== undefined && at < start) return div("callout", "The beginning was trimmed. The first version is a snapshot after this event.")
+    if (at !== undefined && at < start) return div("callout", "The history was trimmed. It begins with a snapshot after this event.")
 
     const tail = this.#player.log.info?.tail ?? end
     const share = (bytesAt(end) - bytesAt(start)) / Math.max(1, bytesAt(tail) - bytesAt(start))
@@ -176,10 +176,11 @@ export class DocumentView {
     const warn = (text) => h("div", { class: "callout warn", role: "status" }, text)
 
     const [firstDamaged] = damaged
+    const damage = `This document is damaged. The text lacks ${count(damaged.size, "update")} that cannot be read.`
     return [
       !!error && report(error),
       lacksBeginning && report("The beginning of this document was trimmed, and no snapshot has it."),
-      !!firstDamaged && report(`This document is damaged. The text lacks ${count(damaged.size, "update")} that cannot be read.`, firstDamaged),
+      !!firstDamaged && report(damage, firstDamaged),
       isFull && report(`This document is too large for the console, which shows only its first ${count(latest, "edit")}.`),
       isLoaded && !isFull && waiting > 0 && warn("Some edits are not shown, because they build on one that the stream lacks."),
       this.#drawn?.lines.length === LINES_MAX && warn(`Only the first ${number(LINES_MAX)} lines are shown.`),

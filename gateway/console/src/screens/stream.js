@@ -143,15 +143,19 @@ export function streamScreen(context) {
   }
 
   function drawTools() {
-    const onsubmit = onSubmit((value) => go(linkWith(withTyped(filter, value("filter").trim(), stream.isJson))))
-    const usualTools = () => [
-      viewSwitcher(VIEWS),
-      h("form", { class: "grow", onsubmit }, searchBox(stream.isJson ? "Filter: text, or /type=value" : "Filter: text", { name: "filter" })),
-      button([icon("alert"), "Next error"], () => player.nextError(), { class: "button quiet" }),
-    ]
     const opener = !inspector.isOpen && iconButton("panel", "Open the inspector", () => inspector.toggle())
     render(tools, player.document ? documentTools() : usualTools(), opener)
     render(chips, filterChips(filter, linkWith))
+  }
+
+  function usualTools() {
+    const onsubmit = onSubmit((value) => go(linkWith(withTyped(filter, value("filter").trim(), stream.isJson))))
+    const box = searchBox(stream.isJson ? "Filter: text, or /type=value" : "Filter: text", { name: "filter" })
+    return [
+      viewSwitcher(VIEWS),
+      h("form", { class: "grow", onsubmit }, box),
+      button([icon("alert"), "Next error"], () => player.nextError(), { class: "button quiet" }),
+    ]
   }
 
   /** A filter would only see base64, so the box searches the history of the document. */
