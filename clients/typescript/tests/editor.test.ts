@@ -102,10 +102,12 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
     test(`another name in the address opens another document: ${editor}.html`, async (t) => {
       const { browser, pages } = await start(t)
       const [first, second] = [freshName(), freshName()]
+      // The first edit creates the stream, so the first reads can fail.
+      const textOf = (name: string) => stored(`${folder}/${name}`).then(read, String)
       const page = await browser.open(`${pages}/${editor}.html#${first}`)
       await shows(page, "saved")
       await write(page, "old")
-      await eventually(async () => read(await stored(`${folder}/${first}`)) === "old", "the first text")
+      await eventually(async () => (await textOf(first)) === "old", "the first text")
       await shows(page, "saved")
 
       await page.evaluate(`setTimeout(() => location.assign("#${second}"))`)
@@ -113,8 +115,8 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
       await shows(page, "saved")
       await write(page, "new")
 
-      await eventually(async () => read(await stored(`${folder}/${second}`)) === "new", "the second text")
-      assert.equal(read(await stored(`${folder}/${first}`)), "old")
+      await eventually(async () => (await textOf(second)) === "new", "the second text")
+      assert.equal(await textOf(first), "old")
     })
   }
 
