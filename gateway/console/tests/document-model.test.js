@@ -14,7 +14,7 @@ import { LIMITS } from "../src/document/store.js"
 import { NEVER, readUpdate } from "../src/document/update.js"
 import { rootsAt } from "../src/document/version.js"
 import { forSeeds } from "./lib/chance.js"
-import { type, writer } from "./lib/documents.js"
+import { eventOf, type, writer } from "./lib/documents.js"
 
 const WORDS = ["a", "b", "ab", "ba", "A", " ", "\n", "é", "😀", "a😀b", "\ufeff"]
 const VALUES = [0, -70, 2 ** 30, 1.5, 0.1, "text", true, false, null, [1, [2]], { a: { b: "c" } }]
@@ -22,7 +22,7 @@ const ROOTS = { text: Y.Text, map: Y.Map, array: Y.Array, xml: Y.XmlFragment }
 
 function historyOf(updates, limits) {
   const history = new History(limits)
-  for (const update of updates) history.add(readUpdate(update))
+  for (const update of updates) history.add(readUpdate(eventOf(update).update))
   return history
 }
 
@@ -155,6 +155,7 @@ test("no damaged update throws, and the decoder refuses none that is intact", ()
   forSeeds(10, (chance) => {
     const updates = randomUpdates(chance, (doc) => edit(chance, doc.get(...chance.pick(Object.entries(ROOTS)))))
     assert.equal(historyOf(updates).damaged.size, 0)
+    assert.equal(readUpdate(`${eventOf(updates[0]).update}!`), undefined)
 
     const damage = (update) => update.with(chance.below(update.length), chance.below(chance.pick([12, 256])))
     const history = historyOf(updates.map((update) => (chance.below(5) ? update : damage(update))))

@@ -195,6 +195,9 @@ export const sharedIn = (content) => (typeof content === "object" && "lists" in 
 
 /** How many of these items, which are sorted, begin at or before a clock. @param {Id[]} items @param {number} clock */
 export function countUpTo(items, clock) {
+  // A keystroke usually follows the last one of its client.
+  if ((items.at(-1)?.clock ?? 0) <= clock) return items.length
+
   let low = 0
   let high = items.length
   while (low < high) {

@@ -1,6 +1,5 @@
 // Decodes what editors store: an update of Yjs in version 1, or their presence. It does not order anything.
 
-import { fromBase64 } from "../lib/format.js"
 import { isJson } from "../lib/json.js"
 import { Wire, invalid } from "./wire.js"
 
@@ -59,7 +58,7 @@ export class Item {
 /** Nothing if the update is damaged. @param {string | Uint8Array} encoded A text is base64. @returns {Update | undefined} */
 export function readUpdate(encoded) {
   try {
-    const wire = new Wire(typeof encoded === "string" ? fromBase64(encoded, Infinity) : encoded)
+    const wire = new Wire(encoded)
     return { items: readItems(wire), deletions: readDeletions(wire) }
   } catch {
     return undefined
@@ -69,7 +68,7 @@ export function readUpdate(encoded) {
 /** The editor whose presence this is, or nothing if it is damaged. @param {string} base64 */
 export function readPresence(base64) {
   try {
-    const wire = new Wire(fromBase64(base64, Infinity))
+    const wire = new Wire(base64)
     const [editor] = wire.list(() => ({ id: readId(wire), state: JSON.parse(wire.text()) }))
     if (!editor) return undefined
 

@@ -6,6 +6,10 @@ const DEPTH_MAX = 1000
 const LITERALS = { 127: "undefined", 126: "null", 121: "false", 120: "true" }
 const TAG = { integer: 125, float32: 124, float64: 123, bigint: 122, text: 119, object: 118, array: 117, bytes: 116 }
 
+const BASE64_DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
+/** By the code of a character: its value in base64, or -1. */
+const BASE64_VALUES = Int8Array.from({ length: 128 }, (_, code) => BASE64_DIGITS.indexOf(String.fromCharCode(code)))
+
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 
 export const invalid = () => new Error("not an update of Yjs")
@@ -14,9 +18,9 @@ export class Wire {
   #bytes
   #at = 0
 
-  /** @param {Uint8Array} bytes */
-  constructor(bytes) {
-    this.#bytes = bytes
+  /** @param {string | Uint8Array} encoded A text is base64. */
+  constructor(encoded) {
+    this.#bytes = typeof encoded === "string" ? bytesOf(encoded) : encoded
   }
 
   byte() {
@@ -105,4 +109,23 @@ export class Wire {
     if (this.#at > this.#bytes.length) throw invalid()
     return this.#bytes.subarray(start, this.#at)
   }
+}
+
+/** With `atob`, this step would take a third of the time that 100,000 keystrokes need. @param {string} base64 */
+function bytesOf(base64) {
+  let length = base64.length
+  while (base64[length - 1] === "=") length -= 1
+
+  const bytes = new Uint8Array((length * 3) >> 2)
+  let bits = 0
+  for (let at = 0; at < length; at++) {
+    const value = BASE64_VALUES[base64.charCodeAt(at)] ?? -1
+    if (value < 0) throw invalid()
+    bits = (bits << 6) | value
+
+    // Of four digits, each but the first completes a byte.
+    const place = at % 4
+    if (place > 0) bytes[(at * 3) >> 2] = bits >> (6 - 2 * place)
+  }
+  return bytes
 }
