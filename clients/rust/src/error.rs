@@ -25,6 +25,7 @@ pub(crate) mod code {
     pub(crate) const SNAPSHOT_NOT_FOUND: &str = "snapshot_not_found";
     pub(crate) const STREAM_EXISTS: &str = "stream_exists";
     pub(crate) const OFFSET_MISMATCH: &str = "offset_mismatch";
+    pub(crate) const CONTENT_TYPE_MISMATCH: &str = "content_type_mismatch";
     pub(crate) const INVALID_NAME: &str = "invalid_name";
     pub(crate) const FOLD_FAILED: &str = "fold_failed";
     pub(crate) const DELETED_STREAM_NOT_FOUND: &str = "deleted_stream_not_found";
@@ -51,6 +52,10 @@ pub(crate) mod code {
     pub(crate) const LEASE_LOST: &str = "lease_lost";
     pub(crate) const RETRY_REQUESTED: &str = "retry_requested";
 }
+
+/// What the server advises after a mismatch of content types, and what a user of this library does instead.
+const CONTENT_TYPE_HEADER_ADVICE: &str = ": send this Content-Type";
+const CONTENT_TYPE_HINT: &str = "give this type as `content_type` in the `Settings` of `Stream::with_settings`, or with `WriterOptions::content_type`";
 
 /// Why an operation failed. Cheap to clone.
 #[derive(Clone)]
@@ -159,7 +164,11 @@ impl Error {
         let kind = if code.is_some() { ErrorKind::Refused } else { ErrorKind::Foreign };
         let code = code.or_else(|| Some(code::FOREIGN_RESPONSE.to_owned()));
         let is_temporary = matches!(retry, Retry::Later | Retry::IfIdempotent);
-        let (status, cause, hint, may_be_applied) = (Some(status), String::new(), "", false);
+        let (message, hint) = match code.as_deref() {
+            Some(code::CONTENT_TYPE_MISMATCH) => (message.replace(CONTENT_TYPE_HEADER_ADVICE, ""), CONTENT_TYPE_HINT),
+            _ => (message, ""),
+        };
+        let (status, cause, may_be_applied) = (Some(status), String::new(), false);
         Error(Arc::new(Details {
             kind,
             message,

@@ -2,6 +2,7 @@
 //! at the newest snapshot.
 
 mod filtered;
+mod other_bucket;
 mod unrecorded;
 
 use std::fmt::{self, Debug, Formatter};
@@ -13,6 +14,7 @@ use futures_util::stream::{StreamExt, try_unfold};
 use http::Method;
 use tokio::time::sleep;
 
+use self::other_bucket::BucketCheck;
 use self::unrecorded::ends_within;
 use super::batches::Batches;
 use super::contents::{ContentKind, Contents};
@@ -139,6 +141,7 @@ struct Reader {
     is_live: bool,
     /// Whether a missing stream is waited for: a reader may come before the writer that creates the stream.
     waits_for_stream: bool,
+    bucket_check: BucketCheck,
     /// Connections, and snapshots, since something was received.
     attempts: u32,
     snapshots: u32,
@@ -176,6 +179,7 @@ impl Reader {
             last,
             is_live,
             waits_for_stream,
+            bucket_check: BucketCheck::Unscheduled,
             attempts,
             snapshots,
             connection,
@@ -396,7 +400,12 @@ impl Reader {
     /// The next events of a live connection.
     async fn live(&mut self) -> Result<Vec<Event>, Error> {
         let Connection::Live(live) = &mut self.connection else { return Ok(Vec::new()) };
-        let received = live.events(&mut self.watchdog).await?;
+        let receiving = live.events(&mut self.watchdog);
+        let received = if self.waits_for_stream {
+            self.bucket_check.during(receiving, &self.transport, &self.plan).await?
+        } else {
+            receiving.await?
+        };
         if received.is_empty() {
             self.connection = Connection::None;
         }

@@ -6,6 +6,7 @@ use super::liveness::Refusals;
 use super::*;
 use crate::error::Refusal;
 use crate::message::{LEVELS_MAX, levels};
+use crate::scripted::{Scripted, response};
 use crate::{APPEND_BYTES_MAX, Client};
 
 fn writer(options: WriterOptions) -> Writer {
@@ -73,4 +74,15 @@ fn a_fenced_writer_is_not_advised_to_raise_its_epoch() {
     let fenced = tail_if_stored(refusal, 1, 0).expect_err("it is fenced");
     assert_eq!(fenced.message(), "another writer has taken over, so this one must stop (producer_epoch_stale)");
     assert!(fenced.may_be_applied());
+}
+
+#[tokio::test]
+async fn a_mismatch_of_types_names_the_option() {
+    let message = "the stream has the type text/plain: send this Content-Type";
+    let body = format!(r#"{{"error":{{"code":"content_type_mismatch","message":"{message}","retry":"no"}}}}"#);
+    let server = Scripted::start([response(409, &[], &body)]).await;
+
+    let error = server.client.stream("a").append(&1).await.expect_err("another type");
+    assert_eq!(error.message(), "the stream has the type text/plain (content_type_mismatch)");
+    assert!(error.to_string().contains("`WriterOptions::content_type`"), "{error}");
 }

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::*;
-use crate::scripted::{Scripted, error, events, record, records, response};
+use crate::scripted::{Scripted, error, events, record, records, response, soon, then_silent};
 use crate::{Client, time};
 
 const FROM_START: &str =
@@ -193,4 +193,41 @@ async fn a_snapshot_that_ends_before_the_beginning_replaces_nothing() {
     let server = Scripted::start([gone, response(200, &["stream-snapshot-offset: 7"], "{}")]).await;
     let first = server.client.stream("a").read(Offset::from("4")).next().await.expect("an end");
     assert_eq!(first.expect_err("a gap").code(), Some("offset_gone"));
+}
+
+#[tokio::test]
+async fn the_warning_names_the_bucket_that_has_the_stream() {
+    let server = Scripted::start([response(200, &["stream-next-offset: 1"], ""), response(404, &[], "")]).await;
+    let warning =
+        async |stream: crate::Stream| other_bucket::warning(stream.transport(), &stream.path(), stream.name()).await;
+
+    let found = warning(server.client.stream("demo/hello")).await.expect("a warning");
+    assert!(found.contains(r#"`client.bucket("demo").stream("hello")`"#), "{found}");
+
+    assert_eq!(warning(server.client.stream("demo/absent")).await, None);
+    for name in ["hello", "v1/stream/a", "No bucket/a"] {
+        assert_eq!(warning(server.client.stream(name)).await, None);
+    }
+    assert_eq!(warning(server.client.bucket("shop").stream("demo/hello")).await, None);
+    assert_eq!(server.requests(), ["HEAD /demo/hello", "HEAD /demo/absent"]);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_reader_that_waits_checks_the_other_bucket() {
+    let silent = then_silent("HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n");
+    let server = Scripted::start([error(404, "stream_not_found"), silent, response(404, &[], "")]).await;
+    let mut events = server.client.stream("demo/hello").follow(Position::Start);
+
+    let checked = async {
+        while server.requests().len() < 3 {
+            sleep(std::time::Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        event = events.next() => panic!("the reader has stopped waiting: {event:?}"),
+        () = soon(checked) => {}
+    }
+
+    assert_eq!(server.requests()[2], "HEAD /demo/hello");
 }
