@@ -15,6 +15,7 @@ mod client_rust;
 mod client_typescript;
 mod cluster;
 mod cluster_tls;
+mod command_line;
 mod compose_secrets;
 mod compressed_links;
 mod console_routes;

@@ -1,5 +1,7 @@
 //! `ursula dev`: a gateway and a storage node in one process, in memory or with a data directory.
 
+mod operations;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,6 +9,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
+use ursula_cli::address_flag::socket_address;
+use ursula_cli::advice::{shell_path, shell_word};
 use ursula_cli::certificate::LocalCertificate;
 use ursula_common::cli::{self, ConfigFlags, Failure};
 use ursula_common::clock::SystemClock;
@@ -16,6 +20,7 @@ use ursula_common::resources::Resources;
 use ursula_gateway::{Gateway, GatewayConfig, Seed};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoreOwner};
 
+use self::operations::IfInUse;
 use crate::unfinished_dir;
 
 /// Settings of both tiers.
@@ -24,6 +29,9 @@ use crate::unfinished_dir;
 struct DevConfig {
     gateway: GatewayConfig,
     node: NodeConfig,
+    /// For the operations address of the gateway, and that of the node.
+    #[serde(skip)]
+    if_operations_in_use: [IfInUse; 2],
 }
 
 /// Default of `disk_reserve_bytes`, smaller than that of a storage node: `ursula dev` may run on a small disk.
@@ -37,8 +45,24 @@ pub(crate) const LOG_FILTER: &str = "warn,openraft=error,openraft::raft=off";
 
 impl Default for DevConfig {
     fn default() -> DevConfig {
-        let node = NodeConfig { disk_reserve_bytes: DISK_RESERVE_BYTES, ..NodeConfig::default() };
-        DevConfig { gateway: GatewayConfig::default(), node }
+        let operations_listen = operations::NOT_NAMED;
+        let gateway = GatewayConfig { operations_listen, ..GatewayConfig::default() };
+        let node = NodeConfig { disk_reserve_bytes: DISK_RESERVE_BYTES, operations_listen, ..NodeConfig::default() };
+
+        DevConfig { gateway, node, if_operations_in_use: Default::default() }
+    }
+}
+
+impl DevConfig {
+    /// Gives the operations addresses that the user has not named their defaults.
+    fn settle_operations(&mut self) {
+        let (gateway, node) = (GatewayConfig::default(), NodeConfig::default());
+        let has_default_listen = self.gateway.listen == gateway.listen;
+
+        self.if_operations_in_use = [
+            operations::settle(&mut self.gateway.operations_listen, gateway.operations_listen, has_default_listen),
+            operations::settle(&mut self.node.operations_listen, node.operations_listen, has_default_listen),
+        ];
     }
 }
 
@@ -76,7 +100,7 @@ pub(crate) struct DevFlags {
     #[serde(skip)]
     config: ConfigFlags,
     /// Address for clients.
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", value_parser = socket_address)]
     #[serde(rename = "gateway.listen")]
     listen: Option<SocketAddr>,
     /// Serve HTTPS with a certificate for this machine, which is created if the data directory has none.
@@ -92,11 +116,11 @@ pub(crate) struct DevFlags {
     #[serde(rename = "gateway.tls_key")]
     tls_key: Option<PathBuf>,
     /// Address for /metrics of the gateway.
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", value_parser = socket_address)]
     #[serde(rename = "gateway.operations_listen")]
     operations_listen: Option<SocketAddr>,
     /// Address for /metrics of the storage node.
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", value_parser = socket_address)]
     #[serde(rename = "node.operations_listen")]
     node_operations_listen: Option<SocketAddr>,
     /// Base URL in Location headers.
@@ -149,6 +173,7 @@ pub(crate) fn run(flags: &DevFlags) -> Result<(), Failure> {
 
 fn settings(flags: &DevFlags, file: Option<&Path>) -> Result<DevConfig, ConfigError> {
     let mut read = config::read::<DevConfig>(file, flags)?;
+    read.settings.settle_operations();
     let node = &mut read.settings.node;
     node.choose_cores(Formation::Alone);
     if node.data_dir.is_some() {
@@ -161,12 +186,19 @@ async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {
     logs::start(LOG_FILTER, settings.gateway.log_format);
     Resources::of_process().log(&settings.warnings());
 
-    let DevConfig { gateway: mut gateway_settings, node: node_settings } = settings;
+    let DevConfig { gateway: mut gateway_settings, node: mut node_settings, if_operations_in_use } = settings;
     let listener = cli::listen("gateway.listen", gateway_settings.listen).await?;
     // The system chooses the port if it is 0.
     gateway_settings.listen = listener.local_addr()?;
-    let gateway_operations = cli::listen("gateway.operations_listen", gateway_settings.operations_listen).await?;
-    let node_operations = cli::listen("node.operations_listen", node_settings.operations_listen).await?;
+    let gateway_operations = operations::listen(
+        "gateway.operations_listen",
+        &mut gateway_settings.operations_listen,
+        if_operations_in_use[0],
+    )
+    .await?;
+    let node_operations =
+        operations::listen("node.operations_listen", &mut node_settings.operations_listen, if_operations_in_use[1])
+            .await?;
     let stop = cli::stop_signal()?;
     if let Some(dir) = node_settings.data_dir.as_ref().filter(|dir| unfinished_dir::is_unfinished(dir)) {
         let dir = dir.display();
@@ -199,7 +231,7 @@ async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {
     let gateway = workers.enter_first(|| Gateway::start(gateway_settings, vec![seed], clock))?;
     let addresses = [listener.local_addr()?, gateway_operations.local_addr()?, node_operations.local_addr()?];
     let curl = match &certificate {
-        Some(certificate) => format!("curl --cacert '{}'", certificate.ca.display()),
+        Some(certificate) => format!("curl --cacert {}", shell_path(&certificate.ca)),
         None => "curl".to_owned(),
     };
     let base = format!("{}://{}", if gateway.has_tls() { "https" } else { "http" }, addresses[0]);
@@ -277,7 +309,8 @@ fn banner(base: &str, [gateway, node]: [SocketAddr; 2], curl: &str, openness: &s
         }
         None => "All data is in memory and lost at exit (--data-dir DIRECTORY keeps it)".to_owned(),
     };
-    let stream = format!("{base}/v1/stream/hello");
+    let stream = shell_word(&format!("{base}/v1/stream/hello"));
+    let live = shell_word(&format!("{base}/v1/stream/hello?offset=-1&live=sse"));
     format!(
         "\
 Ursula serves streams on {base}
@@ -288,7 +321,7 @@ Try it:
   {curl} -i -X POST {stream} -H 'Content-Type: text/plain' -d 'first event'
   {curl} -i {stream}
 and in a second terminal, to follow it live:
-  {curl} -N '{stream}?offset=-1&live=sse'
+  {curl} -N {live}
 
 Metrics: http://{gateway}/metrics (gateway), http://{node}/metrics (storage node)
 "

@@ -2,6 +2,7 @@
 //! All others are in `ursula-cli`.
 
 mod backup;
+mod command_line;
 mod dev;
 mod restore;
 mod stream;
@@ -11,10 +12,10 @@ use std::io::Write;
 use std::os::unix::process::parent_id;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use ursula_cli::failure::Failure;
 use ursula_cli::output::Output;
-use ursula_cli::{certificate, cluster, debug, demo, fold, log, subscription, token};
+use ursula_cli::{bucket, certificate, cluster, debug, demo, fold, log, subscription, token};
 use ursula_common::cli;
 
 /// Each append passes several threads, which would wait for each other in the system's allocator.
@@ -42,6 +43,8 @@ enum Command {
     Cluster(cluster::ClusterArguments),
     /// Create, write, read and follow streams.
     Stream(stream::StreamArguments),
+    /// Create, list, change and delete buckets: sets of streams with common settings and quotas.
+    Bucket(bucket::BucketArguments),
     /// Create, inspect and delete subscriptions, which wake workers when streams receive data.
     Subscription(subscription::SubscriptionArguments),
     /// Create, test and push folds, which compute the state of a stream.
@@ -72,7 +75,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Arguments { end_with, command } = Arguments::parse();
+    let Arguments { end_with, command } = parse_arguments();
     if end_with.is_some_and(|parent| !exit_with_parent(parent)) {
         return ExitCode::FAILURE;
     }
@@ -80,6 +83,7 @@ fn main() -> ExitCode {
         Command::Demo(flags) => demo::run(&flags),
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Stream(arguments) => stream::run(&arguments),
+        Command::Bucket(arguments) => bucket::run(&arguments),
         Command::Subscription(arguments) => subscription::run(&arguments),
         Command::Fold(arguments) => fold::run(&arguments),
         Command::Token(arguments) => token::run(&arguments),
@@ -96,13 +100,21 @@ fn main() -> ExitCode {
     }
 }
 
+/// Exits if the command line is not valid, or asks for help.
+fn parse_arguments() -> Arguments {
+    let mut program = command_line::complete(Arguments::command());
+    let matches = program.get_matches_mut();
+
+    Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut program).exit())
+}
+
 fn run_bench(bench: ursula_bench::Bench<ursula_bench::Load>) -> ExitCode {
     ursula_bench::run(bench).unwrap_or_else(|error| Output::new(false).failed(&Failure::refused(error.to_string())))
 }
 
 fn print_completions(shell: clap_complete::Shell) -> ExitCode {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Arguments::command(), "ursula", &mut script);
+    clap_complete::generate(shell, &mut command_line::complete(Arguments::command()), "ursula", &mut script);
     // The reader may have closed the pipe.
     let _ = std::io::stdout().write_all(&script);
     ExitCode::SUCCESS

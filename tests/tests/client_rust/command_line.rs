@@ -60,7 +60,7 @@ fn a_trim_is_noted_beside_the_output() {
                 "{command}: {err}"
             );
             assert_eq!(
-                err.contains(&format!("`ursula stream snapshot sums` prints the state up to {at}")),
+                err.contains(&format!("`ursula stream snapshot sums --url {url}` prints the state up to {at}")),
                 has_snapshot
             );
         }

@@ -199,7 +199,7 @@ fn commands_list_and_undelete_streams() {
 
     done(url, &["create", ODD]);
     fails(url, &["undelete", ODD], 1, "choose another one with --as");
-    fails(url, &["undelete", "never"], 1, "`ursula stream ls --deleted` shows");
+    fails(url, &["undelete", "never"], 1, &format!("`ursula stream ls --deleted --url {url} --bucket kept` shows"));
     fails(url, &["undelete", ODD, "--id", ""], 1, "--id must be");
     assert!(done(url, &["undelete", ODD, "--as", "copy"]).starts_with("undeleted, next offset "));
     assert_eq!(done(url, &["read", "copy"]), "1\n");
@@ -248,7 +248,7 @@ fn a_command_that_stops_waiting_says_how_to_continue() {
     let server = Server::dev();
     let proxy = FaultyProxy::start(&server);
     proxy.set(&always_pending());
-    let advice = "the erasure continues: `ursula stream erasure a-1 --wait`";
+    let advice = &format!("the erasure continues: `ursula stream erasure --wait a-1 --url {}", proxy.url);
     assert_eq!(done(&proxy.url, &["erasure", "a-1"]), "erasure a-1 is pending, deadline 2030-01-31T12:00:00Z\n");
     fails(&proxy.url, &["erasure", "a-1", "--wait", "--timeout", "1"], 3, advice);
     let waiting = Process::start("ursula", &["stream", "erasure", "a-1", "--wait", "--url", &proxy.url], &[]);

@@ -11,6 +11,7 @@ mod nodes;
 pub mod nodes_tls;
 pub mod paint;
 mod repair;
+mod seed;
 pub(crate) mod status;
 pub mod view;
 mod writes;
@@ -168,9 +169,9 @@ enum Operation {
 /// The flag that names a node of the cluster.
 #[derive(Debug, Clone, Args)]
 struct At {
-    /// gRPC address of any storage node of the cluster.
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:4438")]
-    address: String,
+    /// gRPC address of any storage node of the cluster. The default is 127.0.0.1:4438, or else a node of `ursula cluster local`.
+    #[arg(long, value_name = "HOST:PORT")]
+    address: Option<String>,
 }
 
 /// Flags of all commands.
@@ -245,22 +246,32 @@ async fn dispatch(command: &Operation, output: &Output) -> Result<ExitCode, Fail
     let worker = |change: &ChangeFlags| {
         change::Worker::new(output, dialer.clone(), change.dry_run, Duration::from_secs(change.timeout))
     };
+    let only_reads = matches!(command, Operation::Status { .. } | Operation::Find { .. });
+    let seed = async |at: &At| match &at.address {
+        Some(address) => address.clone(),
+        None => seed::default_address(&dialer, only_reads).await,
+    };
+
     match command {
         Operation::Init { nodes, groups, change } => init::init(&worker(change), nodes, *groups).await,
-        Operation::Status { at, flags, .. } => return status::status(output, &dialer, &at.address, flags).await,
-        Operation::Find { stream, at, .. } => find::find(output, &dialer, &at.address, stream).await,
-        Operation::AddNode { node, at, change } => nodes::add(&worker(change), &at.address, node).await,
-        Operation::RemoveNode { node, at, change } => nodes::remove(&worker(change), &at.address, NodeId(*node)).await,
-        Operation::ReplaceNode { old, node, at, change } => {
-            nodes::replace(&worker(change), &at.address, NodeId(*old), node).await
+        Operation::Status { at, flags, .. } => return status::status(output, &dialer, &seed(at).await, flags).await,
+        Operation::Find { stream, at, .. } => find::find(output, &dialer, &seed(at).await, stream).await,
+        Operation::AddNode { node, at, change } => nodes::add(&worker(change), &seed(at).await, node).await,
+        Operation::RemoveNode { node, at, change } => {
+            nodes::remove(&worker(change), &seed(at).await, NodeId(*node)).await
         }
-        Operation::SetAddress { node, at, change } => address::set(&worker(change), &at.address, node).await,
-        Operation::Rebalance { at, change } => nodes::rebalance(&worker(change), &at.address).await,
-        Operation::Repair { node, at, change } => repair::repair(&worker(change), &at.address, NodeId(*node)).await,
-        Operation::Drain { node, at, change } => nodes::drain(&worker(change), &at.address, NodeId(*node)).await,
-        Operation::Undrain { node, at, change } => nodes::undrain(&worker(change), &at.address, NodeId(*node)).await,
-        Operation::StopWrites { at, change } => writes::stop(&worker(change), &at.address).await,
-        Operation::ResumeWrites { at, change } => writes::resume(&worker(change), &at.address).await,
+        Operation::ReplaceNode { old, node, at, change } => {
+            nodes::replace(&worker(change), &seed(at).await, NodeId(*old), node).await
+        }
+        Operation::SetAddress { node, at, change } => address::set(&worker(change), &seed(at).await, node).await,
+        Operation::Rebalance { at, change } => nodes::rebalance(&worker(change), &seed(at).await).await,
+        Operation::Repair { node, at, change } => repair::repair(&worker(change), &seed(at).await, NodeId(*node)).await,
+        Operation::Drain { node, at, change } => nodes::drain(&worker(change), &seed(at).await, NodeId(*node)).await,
+        Operation::Undrain { node, at, change } => {
+            nodes::undrain(&worker(change), &seed(at).await, NodeId(*node)).await
+        }
+        Operation::StopWrites { at, change } => writes::stop(&worker(change), &seed(at).await).await,
+        Operation::ResumeWrites { at, change } => writes::resume(&worker(change), &seed(at).await).await,
     }
     .map(|()| ExitCode::SUCCESS)
 }

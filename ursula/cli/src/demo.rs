@@ -16,7 +16,7 @@ use ursula_client::{Client, CreateOptions, Error, Settings, Stream};
 use self::samples::{Fold, Sample, Samples};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::stream::{ServerFlags, until_stopped};
+use crate::stream::{ServerFlags, hints, until_stopped};
 
 const WORD_PAUSE: Duration = Duration::from_millis(40);
 
@@ -40,7 +40,7 @@ pub fn run(flags: &DemoFlags) -> ExitCode {
     let stopped = async || "interrupted: the sample streams are incomplete".to_owned();
     match runtime.block_on(until_stopped(Box::pin(write(flags, &output)), stopped)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => output.failed(&failure),
+        Err(failure) => output.failed(&runtime.block_on(hints::for_any_command(failure, &flags.server))),
     }
 }
 

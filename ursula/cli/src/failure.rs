@@ -11,6 +11,8 @@ pub struct Failure {
     pub end: End,
     /// The error code of the server.
     pub code: Option<String>,
+    /// The part of the text that the server has written.
+    pub server_message: Option<String>,
 }
 
 /// The kind of a failure; it decides the exit code (docs/cli.md).
@@ -41,7 +43,7 @@ impl Failure {
 
     /// A failure without a code of the server.
     pub fn of(end: End, text: impl Into<String>) -> Failure {
-        Failure { text: text.into(), end, code: None }
+        Failure { text: text.into(), end, code: None, server_message: None }
     }
 
     /// The exit code.

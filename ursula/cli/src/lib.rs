@@ -3,6 +3,9 @@
 //! They are a crate of their own, so that they compile beside the tiers, with less optimisation, and not again after a tier has
 //! changed.
 
+pub mod address_flag;
+pub mod advice;
+pub mod bucket;
 pub mod certificate;
 pub mod cluster;
 pub mod debug;

@@ -53,6 +53,13 @@ impl Output {
         let _ = writeln!(std::io::stderr(), "warning: {text}");
     }
 
+    /// Prints a remark for people beside the result.
+    pub fn note(&self, text: &str) {
+        if !self.json {
+            let _ = writeln!(std::io::stderr(), "note: {text}");
+        }
+    }
+
     /// Prints problems for people. The result in JSON has them already.
     pub fn problems(&self, problems: &[String]) {
         if !self.json && !problems.is_empty() {

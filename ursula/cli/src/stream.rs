@@ -13,6 +13,7 @@ mod excerpt;
 mod export;
 mod filter;
 mod grep;
+pub(crate) mod hints;
 mod http;
 mod import;
 mod input;
@@ -20,6 +21,7 @@ mod lines;
 mod list;
 mod mark;
 mod messages;
+mod other_buckets;
 mod read;
 mod sink;
 mod snapshot;
@@ -32,16 +34,19 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 use ursula_client::request::Repeat;
-use ursula_client::{Client, Offset, Properties};
+use ursula_client::{Client, Offset, Properties, Stream};
 use ursula_common::cli;
 
+use self::command::Settings;
 pub use self::command::{Report, StreamCommand};
 pub use self::http::ServerFlags;
-pub(crate) use self::http::delete;
+pub(crate) use self::http::{bucket_of, delete};
+pub(crate) use self::other_buckets::bucket_page;
 use self::read::Reader;
 use self::sink::Sink;
 pub use self::terminal::counted;
 pub(crate) use self::terminal::printable;
+use crate::advice::Advice;
 use crate::failure::{End, Failure};
 use crate::format::Format;
 use crate::output::Output;
@@ -49,7 +54,10 @@ use crate::output::Output;
 /// Runs a command. docs/cli.md lists the exit codes.
 pub fn run(command: &StreamCommand, server: &ServerFlags) -> ExitCode {
     let format = command.report().map_or(Format::Text, |report| report.output);
-    with_client(server, format, async |client, output| dispatch(command, server, client, output).await)
+    with_client(server, format, async |client, output| match dispatch(command, server, client, output).await {
+        Ok(()) => Ok(()),
+        Err(failure) => Err(hints::for_stream_command(failure, server, command).await),
+    })
 }
 
 /// Runs work with a client of the server, and reports its failure.
@@ -64,7 +72,12 @@ pub fn with_client(
         Err(error) => return output.failed(&Failure::refused(error.to_string())),
     };
 
-    let outcome = runtime.block_on(async { work(&server.client()?, &output).await });
+    let outcome = runtime.block_on(async {
+        match work(&server.client()?, &output).await {
+            Ok(()) => Ok(()),
+            Err(failure) => Err(hints::for_any_command(failure, server).await),
+        }
+    });
     // A thread that reads standard input may be blocked for good.
     runtime.shutdown_background();
     match outcome {
@@ -81,7 +94,8 @@ async fn dispatch(
 ) -> Result<(), Failure> {
     let (text, value) = match command {
         StreamCommand::Ls { flags, report } => {
-            return until_stopped(list::list(client, flags, report.output), async || "interrupted".to_owned()).await;
+            return until_stopped(list::list(client, server, flags, report.output), async || "interrupted".to_owned())
+                .await;
         }
         StreamCommand::Grep { flags, report } => {
             return grep::grep(client, flags, report.output).await;
@@ -92,7 +106,7 @@ async fn dispatch(
         }
         StreamCommand::Import { flags, .. } => {
             let stopped = async || "interrupted: run the import again to continue".to_owned();
-            until_stopped(Box::pin(import::import(client, flags)), stopped).await?
+            until_stopped(Box::pin(import::import(client, server, flags)), stopped).await?
         }
         StreamCommand::Attributes { name, flags, report } => match flags.patch().await? {
             Some(patch) => attributes::change(&client.stream(name), &patch, flags).await?,
@@ -103,19 +117,29 @@ async fn dispatch(
         StreamCommand::Timers { name, report } => return timers::list(&client.stream(name), report.output).await,
         StreamCommand::Read { name, offset, selection, flags } => {
             let sink = Sink::new();
-            let reader = Reader::new(client, name, &sink, offset, selection);
+            let reader = Reader::new(client, server, name, &sink, offset, selection);
             let read = until_stopped(reader.read(flags), async || interrupted(&reader).await).await;
             let closed = read.map_err(|failure| reader.reached(failure))?;
             say(&at(&reader.next(), closed));
             return Ok(());
         }
         StreamCommand::Tail { name: None, prefix, offset, selection } => {
-            let follow = read::follow_prefix(client, prefix.as_deref().unwrap_or_default(), offset, selection);
+            let prefix = prefix.as_deref().unwrap_or_default();
+            let note = async {
+                other_buckets::note_prefix(server, prefix).await;
+                std::future::pending().await
+            };
+            let follow = async {
+                tokio::select! {
+                    followed = read::follow_prefix(client, prefix, offset, selection) => followed,
+                    never = note => never,
+                }
+            };
             return until_stopped(follow, async || "interrupted".to_owned()).await;
         }
         StreamCommand::Tail { name: Some(name), offset, selection, .. } => {
             let sink = Sink::new();
-            let reader = Reader::new(client, name, &sink, offset, selection);
+            let reader = Reader::new(client, server, name, &sink, offset, selection);
             let followed = until_stopped(reader.follow(), async || interrupted(&reader).await).await;
             followed.map_err(|failure| reader.reached(failure))?;
             say(&at(&reader.next(), true));
@@ -156,13 +180,7 @@ async fn dispatch(
             (format!("appended {what}{next_text}"), json!({ "records": records, "next_offset": next }))
         }
         StreamCommand::Create { name, settings, .. } => {
-            let created = client.stream(name).create_with(&settings.for_client()?).await?;
-            if settings.attributes.is_some() && !created.is_new {
-                say("the stream keeps the attributes that it has: `ursula stream attributes` changes them");
-            }
-            let text = if created.is_new { "created" } else { "exists already with these settings" };
-            let value = json!({ "created": created.is_new, "next_offset": created.next });
-            (format!("{text}, next offset {}", created.next), value)
+            return create(&client.stream(name), server, settings, output).await;
         }
         StreamCommand::Head { name, .. } => about(&client.stream(name).properties().await?),
         StreamCommand::Close { name, .. } => {
@@ -173,16 +191,38 @@ async fn dispatch(
             delete(client, client.stream(name).path(), Repeat::Never).await?;
             ("deleted".to_owned(), json!({ "deleted": true }))
         }
-        StreamCommand::Undelete { flags, .. } => deleted::undelete(client, flags).await?,
+        StreamCommand::Undelete { flags, .. } => deleted::undelete(client, server, flags).await?,
         StreamCommand::Erase { flags, .. } if flags.dry_run => return erase::list(client, flags, output).await,
-        StreamCommand::Erase { flags, .. } => erase::erase(client, flags, output).await?,
-        StreamCommand::Erasure { id, wait, .. } => erase::show(client, id, wait, output).await?,
+        StreamCommand::Erase { flags, .. } => erase::erase(client, server, flags, output).await?,
+        StreamCommand::Erasure { id, wait, .. } => erase::show(client, server, id, wait, output).await?,
         StreamCommand::Trim { name, before, .. } => {
             let earliest = client.stream(name).trim(&Offset::from(&**before)).await?;
             (format!("the stream now begins at {earliest}"), json!({ "earliest_offset": earliest }))
         }
     };
     output.result(&text, &value);
+    Ok(())
+}
+
+/// Creates a stream, and says what a user may not expect of it.
+async fn create(stream: &Stream, server: &ServerFlags, settings: &Settings, output: &Output) -> Result<(), Failure> {
+    let created = stream.create_with(&settings.for_client()?).await?;
+    if settings.attributes.is_some() && !created.is_new {
+        let change = server.in_bucket(Advice::new("stream attributes").operand(stream.name()));
+        say(&format!(
+            "the stream keeps the attributes that it has: `{change}` shows them, and changes them with a patch"
+        ));
+    }
+
+    let text = if created.is_new { "created" } else { "exists already with these settings" };
+    let value = json!({ "created": created.is_new, "next_offset": created.next });
+    output.result(&format!("{text}, next offset {}", created.next), &value);
+
+    if created.is_new && settings.has_default_type() {
+        output.note(
+            "the stream holds bytes; for JSON messages, as libraries write them, use --content-type application/json",
+        );
+    }
     Ok(())
 }
 

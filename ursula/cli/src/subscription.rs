@@ -3,6 +3,7 @@
 mod settings;
 mod show;
 
+use std::io::{IsTerminal, stdout};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -13,14 +14,17 @@ use serde_json::{Value, json};
 use ursula_client::Client;
 use ursula_client::request::{Repeat, Request, Response, encoded};
 
+use crate::advice::Advice;
 use crate::failure::{End, Failure};
 use crate::format::Format;
 use crate::output::Output;
-use crate::stream::ServerFlags;
+use crate::stream::{ServerFlags, with_client};
 use settings::{Changes, Settings};
 
 /// Pause of a replay while the subscription has no room for more dead letters.
 const REPLAY_PAUSE: Duration = Duration::from_millis(200);
+/// How many failing streams, and how many of all streams, `show` prints on a terminal.
+const TERMINAL_STREAMS_MAX: usize = 20;
 
 /// Arguments of `ursula subscription`.
 #[derive(Debug, Args)]
@@ -32,6 +36,9 @@ pub struct SubscriptionArguments {
     /// Output format. With json, one object on standard output, or for `ls` one per line.
     #[arg(long, global = true, value_enum, default_value_t = Format::Text)]
     output: Format,
+    /// The same as --output json.
+    #[arg(long, global = true, conflicts_with = "output")]
+    json: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -90,43 +97,38 @@ struct Replayed {
 
 /// Runs a command. docs/cli.md lists the exit codes.
 pub fn run(arguments: &SubscriptionArguments) -> ExitCode {
-    let output = Output::new(arguments.output == Format::Json);
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return output.failed(&Failure::refused(error.to_string())),
-    };
-    match runtime.block_on(dispatch(arguments, &output)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => output.failed(&failure),
-    }
+    let format = if arguments.json { Format::Json } else { arguments.output };
+    with_client(&arguments.server, format, async |client, output| dispatch(arguments, client, output).await)
 }
 
-async fn dispatch(arguments: &SubscriptionArguments, output: &Output) -> Result<(), Failure> {
-    let client = arguments.server.client()?;
+async fn dispatch(arguments: &SubscriptionArguments, client: &Client, output: &Output) -> Result<(), Failure> {
     let root = format!("{}/subscriptions", arguments.server.control_path());
     let path = |id: &str| format!("{root}/{}", encoded(id));
     match &arguments.command {
-        SubscriptionCommand::Ls => return list(&client, &root, output).await,
+        SubscriptionCommand::Ls => return list(client, &root, output).await,
         SubscriptionCommand::Show { id, pending_only } => {
             let target = format!("{}?pending_only={pending_only}", path(id));
             let found = object(&client.send(&Request::new(Method::GET, target, Repeat::Read)).await?)?;
-            output.result(&show::about(&found, &arguments.server.location()), &found);
+            let replay = arguments.server.in_bucket(Advice::new("subscription replay").operand(id));
+            // A program that reads the lines needs all of them.
+            let streams_max = if stdout().is_terminal() { TERMINAL_STREAMS_MAX } else { usize::MAX };
+            output.result(&show::about(&found, &replay, streams_max), &found);
         }
-        SubscriptionCommand::Create { id, settings } => create(&client, &path(id), settings, output).await?,
+        SubscriptionCommand::Create { id, settings } => create(client, &path(id), settings, output).await?,
         SubscriptionCommand::Update { id, changes } => {
             let changes = changes.to_json();
             if changes == json!({}) {
                 return Err(Failure::refused("name a setting to change: see --help"));
             }
-            check_gateway(&client, &path(id), "change a subscription").await?;
+            check_gateway(client, &path(id), "change a subscription").await?;
             let updated = client.send(&with_body(Method::PATCH, &path(id), &changes)).await?;
             output.result("updated", &object(&updated)?);
         }
-        SubscriptionCommand::Replay { id } => replay(&client, &path(id), output).await?,
+        SubscriptionCommand::Replay { id } => replay(client, &path(id), output).await?,
         SubscriptionCommand::Delete { id } => {
             // A token that may delete a subscription need not be able to see it.
             let found = client.send(&Request::new(Method::GET, path(id) + "?pending_only=true", Repeat::Read)).await;
-            crate::stream::delete(&client, path(id), Repeat::Idempotent).await?;
+            crate::stream::delete(client, path(id), Repeat::Idempotent).await?;
             if let Some(warning) = found.ok().and_then(|found| show::dropped_work(&object(&found).ok()?)) {
                 output.warning(&warning);
             }

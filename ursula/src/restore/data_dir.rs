@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::{Instant, timeout};
+use ursula_cli::advice::shell_flag;
 use ursula_cli::cluster::change::Worker;
 use ursula_cli::failure::Failure;
 use ursula_cli::output::Output;
@@ -42,10 +43,10 @@ pub(super) fn check_around(from: &Source, backup: &Backup) -> Result<Option<Stop
         Err(why) => format!("may lack changes of the data directory around it ({why})"),
     };
     Err(Failure::refused(format!(
-        "{} {why}, and nothing was restored: add `--from-data-dir {}` to move everything from an undamaged directory, \
+        "{} {why}, and nothing was restored: add `{}` to move everything from an undamaged directory, \
          or `--at 0s` to restore only what the store has",
         from.from,
-        dir.display()
+        shell_flag("--from-data-dir", dir.display())
     )))
 }
 
@@ -62,8 +63,9 @@ pub(super) fn store_url(dir: &Path, from: &Source) -> Result<String, Failure> {
 fn unusable(why: impl Display, from: &Source) -> Failure {
     let is_absent = from.from.strip_prefix("file://").is_some_and(|folder| !Path::new(folder).exists());
     let store = if is_absent { "ITS_STORE" } else { &from.from };
+    let from_store = shell_flag("--from", store);
     Failure::refused(format!(
-        "{why}. If the directory is damaged, `--from {store} --at 0s` instead of --from-data-dir gives the cluster \
+        "{why}. If the directory is damaged, `{from_store} --at 0s` instead of --from-data-dir gives the cluster \
          what the store has, with new offsets"
     ))
 }

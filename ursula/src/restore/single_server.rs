@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
+use ursula_cli::advice::{Advice, shell_flag};
 use ursula_cli::failure::Failure;
 use ursula_cli::output::Output;
 use ursula_common::clock::{Clock as _, SystemClock};
@@ -36,8 +37,8 @@ pub(super) async fn restore(
 ) -> Result<ExitCode, Failure> {
     if let Some(old) = &flags.from_data_dir {
         return Err(Failure::refused(format!(
-            "--from-data-dir moves a server to a cluster: with --to-data-dir, name only its store, as in `--from {}`",
-            data_dir::store_url(old, &flags.from)?
+            "--from-data-dir moves a server to a cluster: with --to-data-dir, name only its store, as in `{}`",
+            shell_flag("--from", data_dir::store_url(old, &flags.from)?)
         )));
     }
     UnfinishedDir::check(path)?;
@@ -222,13 +223,13 @@ fn result_text(plan: &Plan, node_id: u64, path: &Path, flags: &RestoreFlags, beg
         return format!("would restore {streams} streams into {name}");
     }
     let seconds = begun.elapsed().as_secs_f64();
-    let store = &flags.store;
+    let start = Advice::new("dev").flag("--data-dir", name).flag("--store", &flags.store);
 
     // The directory has the id of the old node, so that the old settings fit.
     let has_default_id = node_id == NodeConfig::default().node_id;
     let variable = if has_default_id { String::new() } else { format!("URSULA_DEV_NODE='{{node_id={node_id}}}' ") };
     format!(
         "restored {streams} streams with new offsets, {seconds:.1} s in all\n\
-         start the server with `{variable}ursula dev --data-dir {name} --store {store}` and its other settings"
+         start the server with `{variable}{start}` and its other settings"
     )
 }

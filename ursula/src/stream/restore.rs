@@ -64,7 +64,7 @@ pub(super) async fn restore(
     let extraction = Extraction::new(&found.backup, is_wanted).map_err(unreadable)?;
     let names = extraction.streams().iter().map(|it| it.key().name.as_str().replacen(&flags.name, &flags.new_name, 1));
     let mut targets: Vec<_> =
-        names.enumerate().map(|(index, name)| Target::new(client, &extraction, index, &name)).collect();
+        names.enumerate().map(|(index, name)| Target::new(client, server, &extraction, index, &name)).collect();
     if targets.is_empty() {
         let (what, name) = (if flags.prefix { "with the prefix" } else { "named" }, &flags.name);
         return Err(Failure::refused(format!(

@@ -16,6 +16,7 @@ use ursula_proto::admin::v1::{NodeStatus, Peer, StoreOwnerRequest};
 use super::change::{Worker, all_in_place};
 use super::view::{View, client, describe_new};
 use super::{NodeAt, checks, zones};
+use crate::advice::shell_flag;
 use crate::failure::Failure;
 
 /// The longest wait for the object store of the nodes.
@@ -58,7 +59,7 @@ pub(super) async fn init(worker: &Worker<'_>, nodes: &[NodeAt], groups: Option<u
     let view = worker.until(view, all_in_place).await?;
     worker.until(view, |view| zones::are_recorded(view, &ids)).await?;
     let seeds: Vec<&str> = asked.values().map(|(address, _)| address.as_str()).collect();
-    let flags: Vec<String> = seeds.iter().map(|address| format!("--node {address}")).collect();
+    let flags: Vec<String> = seeds.iter().map(|address| shell_flag("--node", address)).collect();
     let value = json!({ "cluster": cluster.to_string(), "nodes": seeds, "groups": groups, "copies": copies });
     let next = format!("cluster {cluster} is ready; start gateways with:\n  ursula-gateway {}", flags.join(" "));
     worker.output.result(&next, &value);

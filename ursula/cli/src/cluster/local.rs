@@ -1,7 +1,7 @@
 //! `ursula cluster local`: runs storage nodes and gateways as processes on this machine, to try out a cluster and its failures.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
@@ -11,6 +11,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 use ursula_common::cli::{self, Failure};
 
+use crate::address_flag::socket_address;
+use crate::advice::{Advice, shell_path, shell_word};
+
+const DEFAULT_LISTEN: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 4437));
+const NODES_MAX: u16 = 9;
+
 /// Flags of `ursula cluster local`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LocalFlags {
@@ -18,13 +24,13 @@ pub(crate) struct LocalFlags {
     #[arg(long, value_name = "DIRECTORY", default_value = "ursula-cluster")]
     dir: PathBuf,
     /// Number of storage nodes.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: u16,
     /// Number of gateways.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=9))]
     gateways: u16,
     /// Address of the first gateway for clients. Other gateways and the nodes use ports above it.
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:4437")]
+    #[arg(long, value_name = "ADDRESS", default_value_t = DEFAULT_LISTEN, value_parser = socket_address)]
     listen: SocketAddr,
 }
 
@@ -131,6 +137,11 @@ fn address(flags: &LocalFlags, offset: u16, id: u16) -> SocketAddr {
     SocketAddr::new(flags.listen.ip(), port)
 }
 
+/// The addresses that the nodes can have without `--listen`.
+pub(super) fn default_node_addresses() -> impl Iterator<Item = SocketAddr> {
+    (0..NODES_MAX).map(|index| SocketAddr::new(DEFAULT_LISTEN.ip(), DEFAULT_LISTEN.port() + NODES + index))
+}
+
 fn node_arguments(flags: &LocalFlags, id: u16) -> Vec<String> {
     let data = flags.dir.join(format!("node-{id}"));
     let operations = address(flags, NODE_OPERATIONS, id).to_string();
@@ -184,12 +195,12 @@ fn banner(flags: &LocalFlags, members: &[Member]) -> String {
     let processes: Vec<String> =
         members.iter().map(|member| format!("  {:<10} process {}", member.name, member.child.id())).collect();
     format!(
-        "\nUrsula serves streams on {}\n{}\nData and logs: {}\nStatus: ursula cluster status --address {}\n\
+        "\nUrsula serves streams on {}\n{}\nData and logs: {}\nStatus: {}\n\
          Kill any process: the cluster continues. Ctrl-C stops all.\n",
         gateways.join(" and "),
         processes.join("\n"),
         flags.dir.display(),
-        address(flags, NODES, 1),
+        Advice::new("cluster status").flag("--address", address(flags, NODES, 1)),
     )
 }
 
@@ -207,12 +218,10 @@ fn report_exits(dir: &Path, members: &mut Vec<Member>) {
 }
 
 fn exit_message(dir: &Path, Member { name, arguments, .. }: &Member, status: ExitStatus) -> String {
-    let log = log_path(dir, name);
-    format!(
-        "{name} has exited ({status}); start it again with:\n  ursula {} 2>>{}\n",
-        arguments.join(" "),
-        log.display()
-    )
+    let words: Vec<String> = arguments.iter().map(|argument| shell_word(argument)).collect();
+    let log = shell_path(&log_path(dir, name));
+
+    format!("{name} has exited ({status}); start it again with:\n  ursula {} 2>>{log}\n", words.join(" "))
 }
 
 fn stop_all(members: Vec<Member>) {

@@ -13,6 +13,7 @@ use ursula_proto::admin::v1::{NodeStatus, Peer, ReachRequest};
 use super::change::{ELECTION_TIMEOUT, Worker, all_in_place, moves};
 use super::view::{View, client, describe_new};
 use super::{NodeAt, checks, zones};
+use crate::advice::Advice;
 use crate::failure::Failure;
 
 pub(super) async fn add(worker: &Worker<'_>, address: &str, new: &NodeAt) -> Result<(), Failure> {
@@ -21,10 +22,11 @@ pub(super) async fn add(worker: &Worker<'_>, address: &str, new: &NodeAt) -> Res
     checks::no_node_is_drained(&view, None)?;
     let status = new_node_status(&view, new).await?;
     if let Some(holder) = holder(&view, new) {
+        let replace =
+            Advice::new("cluster replace-node").operand(holder).flag("--node", format!("{}={}", new.id, new.address));
         return Err(Failure::refused(format!(
-            "{} is the address of node {holder}: if that node is lost, replace it with `ursula cluster replace-node \
-             {holder} --node {}={}`",
-            new.address, new.id, new.address
+            "{} is the address of node {holder}: if that node is lost, replace it with `{replace}`",
+            new.address
         )));
     }
     let nodes: BTreeSet<NodeId> = view.cluster.members().chain([new.id]).collect();
@@ -228,8 +230,9 @@ async fn new_node_status(view: &View, new: &NodeAt) -> Result<NodeStatus, Failur
     }
     if let Some(known) = view.cluster.nodes.get(id).filter(|known| *known.address != **address) {
         return Err(Failure::refused(format!(
-            "node {id} is in the cluster already, at {}: if it has moved, run `ursula cluster set-address --node {id}={address}`",
-            known.address
+            "node {id} is in the cluster already, at {}: if it has moved, run `{}`",
+            known.address,
+            Advice::new("cluster set-address").flag("--node", format!("{id}={address}"))
         )));
     }
     let groups = view.cluster.data_groups();

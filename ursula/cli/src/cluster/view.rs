@@ -15,6 +15,7 @@ use ursula_proto::{AdminClient, Dialer, admin_client, explain, needs_tls};
 use ursula_tls::WITHOUT_TLS;
 
 use super::NodeAt;
+use crate::advice::shell_flag;
 use crate::failure::Failure;
 pub(crate) use ursula_proto::survey::voters;
 
@@ -71,15 +72,16 @@ pub(super) async fn describe_new(dialer: &Dialer, NodeAt { id, address }: &NodeA
         Failure::refused(match reason.contains("TLS") || reason.contains("certificate") {
             true => format!("cannot use node {id} at {address}: {reason}"),
             false => format!(
-                "cannot reach node {id} at {address} ({reason}): start it with `ursula-storage-node --node-id {id} --listen \
-                 {address} --data-dir DIRECTORY`"
+                "cannot reach node {id} at {address} ({reason}): start it with `ursula-storage-node --node-id {id} {} \
+                 --data-dir DIRECTORY`",
+                shell_flag("--listen", address)
             ),
         })
     })
 }
 
 /// Whether an address speaks HTTP, like a gateway or an operations listener, instead of gRPC.
-async fn speaks_http(address: &str) -> bool {
+pub(super) async fn speaks_http(address: &str) -> bool {
     let asked = async {
         let mut socket = TcpStream::connect(address).await?;
         socket.write_all(b"GET /health HTTP/1.0\r\n\r\n").await?;
@@ -88,6 +90,11 @@ async fn speaks_http(address: &str) -> bool {
         Ok::<_, std::io::Error>(&answer == b"HTTP/")
     };
     matches!(timeout(ANSWER_TIMEOUT, asked).await, Ok(Ok(true)))
+}
+
+/// Whether nothing listens on an address.
+pub(super) async fn is_closed(address: &str) -> bool {
+    matches!(timeout(ANSWER_TIMEOUT, TcpStream::connect(address)).await, Ok(Err(_)))
 }
 
 /// Why a node does not know the state of a cluster, and what to do.
@@ -120,7 +127,7 @@ impl View {
             Err(_) if speaks_http(address).await => {
                 return Err(Failure::refused(format!(
                     "{address} serves HTTP, not gRPC: give the address in `listen` of a storage node with --address (port 4438 \
-                     by default)"
+                     by default; `ursula cluster local` prints its own)"
                 )));
             }
             Err(reason) if reason == WITHOUT_TLS => {

@@ -7,6 +7,7 @@ use clap::{Args, ValueEnum};
 use serde_json::Value;
 use ursula_folds::examples::{ASSEMBLYSCRIPT, EVENTS, File, JAVASCRIPT, RUST};
 
+use crate::advice::shell_path;
 use crate::failure::Failure;
 
 /// What the first script needs.
@@ -75,9 +76,10 @@ pub(super) fn run(NewFlags { name, language }: &NewFlags) -> Result<(String, Val
     let (state, build, fold) = language.hints();
     let build = build.map(|command| format!("  {command}\n")).unwrap_or_default();
     let engine = if *language == Language::JavaScript { ENGINE_HINT } else { "" };
+    let quoted_folder = shell_path(name);
     let text = format!(
         "{folder}/{state} has the state, and what an event does to it. Test it:\n\n  \
-         cd {folder}\n{build}  ursula fold test {fold} events.json{engine}"
+         cd {quoted_folder}\n{build}  ursula fold test {fold} events.json{engine}"
     );
     Ok((text, Value::Null))
 }

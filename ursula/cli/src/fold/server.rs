@@ -14,7 +14,7 @@ use super::{EngineFlags, module};
 use crate::failure::Failure;
 use crate::format::Format;
 use crate::output::Output;
-use crate::stream::ServerFlags;
+use crate::stream::{ServerFlags, hints};
 
 /// Flags of all these commands.
 #[derive(Debug, Args)]
@@ -81,7 +81,7 @@ pub(super) fn run(flags: &CommonFlags, work: impl Future<Output = Result<Printed
             }
             ExitCode::SUCCESS
         }
-        Err(failure) => output.failed(&failure),
+        Err(failure) => output.failed(&runtime.block_on(hints::for_any_command(failure, &flags.server))),
     }
 }
 

@@ -22,7 +22,7 @@ pub enum StreamCommand {
         #[command(flatten)]
         report: Report,
     },
-    /// Create a stream, unless it exists with the same settings.
+    /// Create a stream, unless it exists with the same settings. It holds bytes, unless --content-type says otherwise.
     Create {
         /// Name of the stream.
         name: String,
@@ -126,7 +126,8 @@ pub enum StreamCommand {
         #[command(flatten)]
         wanted: snapshot::WantedFlags,
     },
-    /// Print the state that a fold of the bucket computes from a stream, now or at an earlier position.
+    /// Print the state that a fold of the bucket computes from a stream, now or at an earlier position. --fold previews a
+    /// built-in fold instead.
     State {
         /// The name of the stream.
         name: String,
@@ -216,7 +217,8 @@ pub struct Report {
 /// Settings of a new stream; each is a header.
 #[derive(Debug, Args)]
 pub(super) struct Settings {
-    /// Content type. A stream of application/json has messages, any other stream has bytes.
+    /// Content type. A stream of application/json has messages, any other stream has bytes. The default is
+    /// application/octet-stream, or the type of the source of a fork; the client libraries create and expect application/json.
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
     /// Delete the stream when it was not used for this time. With `none` it stays, whatever the default of its bucket.
@@ -249,6 +251,11 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    /// Whether the server chooses the type, which is then that of bytes.
+    pub(super) fn has_default_type(&self) -> bool {
+        self.content_type.is_none() && self.fork_of.is_none()
+    }
+
     pub(super) fn for_client(&self) -> Result<CreateOptions, Error> {
         let options = CreateOptions::new(ursula_client::Settings {
             content_type: self.content_type.clone(),
@@ -274,6 +281,48 @@ fn ttl_of(text: &str) -> Result<Duration, ParseIntError> {
 }
 
 impl StreamCommand {
+    /// The stream that the command creates or needs.
+    pub(super) fn stream_name(&self) -> Option<&str> {
+        match self {
+            StreamCommand::Create { name, .. }
+            | StreamCommand::Append { name, .. }
+            | StreamCommand::Read { name, .. }
+            | StreamCommand::Attributes { name, .. }
+            | StreamCommand::SetTimer { name, .. }
+            | StreamCommand::Timers { name, .. }
+            | StreamCommand::CancelTimer { name, .. }
+            | StreamCommand::Snapshot { name, .. }
+            | StreamCommand::State { name, .. }
+            | StreamCommand::Snapshots { name, .. }
+            | StreamCommand::Publish { name, .. }
+            | StreamCommand::Head { name, .. }
+            | StreamCommand::Close { name, .. }
+            | StreamCommand::Delete { name, .. }
+            | StreamCommand::Trim { name, .. } => Some(name),
+            StreamCommand::Tail { name, .. } => name.as_deref(),
+            StreamCommand::Grep { flags, .. } => flags.stream.as_deref(),
+            StreamCommand::Ls { .. }
+            | StreamCommand::Export { .. }
+            | StreamCommand::Import { .. }
+            | StreamCommand::Undelete { .. }
+            | StreamCommand::Erase { .. }
+            | StreamCommand::Erasure { .. } => None,
+        }
+    }
+
+    /// The values of flags for times that the server checks.
+    pub(super) fn times(&self) -> Vec<&str> {
+        let times = match self {
+            StreamCommand::Read { selection, flags, .. } => vec![&selection.at, &flags.until],
+            StreamCommand::Tail { selection, .. } => vec![&selection.at],
+            StreamCommand::Snapshot { wanted, .. } => vec![&wanted.at],
+            StreamCommand::State { wanted, .. } => vec![&wanted.at],
+            _ => Vec::new(),
+        };
+
+        times.into_iter().filter_map(Option::as_deref).collect()
+    }
+
     /// The output format. Commands that print content have none.
     pub(super) fn report(&self) -> Option<&Report> {
         match self {

@@ -9,10 +9,11 @@ use ursula_client::request::{Repeat, Request, Response};
 use ursula_client::{Client, CreateOptions, Error, Settings, SnapshotInfo, Stream};
 use ursula_common::{ContentType, Offset};
 
-use super::http::reworded;
+use super::http::{ServerFlags, reworded};
 use super::mark;
 use super::messages::MESSAGE_BYTES_MAX;
 use super::terminal::counted;
+use crate::advice::Advice;
 use crate::failure::Failure;
 
 /// The length of a placeholder is the trimmed length modulo this number.
@@ -274,7 +275,8 @@ pub fn fork_without_snapshot(name: &str) -> String {
 }
 
 /// The warning for pending timers. A copy gets none, because its source may still exist and fire them, too.
-pub fn timers_not_set(source: &str, timers: u64) -> String {
+pub fn timers_not_set(source: &str, timers: u64, server: &ServerFlags) -> String {
+    let set_timer = server.in_bucket(Advice::new("stream set-timer"));
     let timers = counted(timers, "pending timer");
-    format!("{source} has {timers}, but copies get none: set those that you need with `ursula stream set-timer`")
+    format!("{source} has {timers}, but copies get none: set those that you need with `{set_timer}`")
 }

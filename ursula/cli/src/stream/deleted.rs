@@ -6,8 +6,9 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use ursula_client::{Client, DeletedStream, Error, UndeleteOptions};
 
-use super::http::reworded;
+use super::http::{ServerFlags, reworded};
 use super::sink::Sink;
+use crate::advice::Advice;
 use crate::failure::Failure;
 use crate::format::Format;
 
@@ -54,7 +55,11 @@ fn line(stream: &DeletedStream, format: Format) -> String {
 }
 
 /// Brings a stream back. Returns the result as text and as JSON.
-pub(super) async fn undelete(client: &Client, flags: &UndeleteFlags) -> Result<(String, Value), Failure> {
+pub(super) async fn undelete(
+    client: &Client,
+    server: &ServerFlags,
+    flags: &UndeleteFlags,
+) -> Result<(String, Value), Failure> {
     let mut options = UndeleteOptions::default();
     if let Some(id) = &flags.id {
         options = options.id(id);
@@ -64,14 +69,14 @@ pub(super) async fn undelete(client: &Client, flags: &UndeleteFlags) -> Result<(
     }
     let back = client.undelete_with(&flags.name, &options).await.map_err(|error| {
         let text = match error.code() {
-            Some("stream_exists") => "the name is in use (stream_exists); choose another one with --as",
+            Some("stream_exists") => "the name is in use (stream_exists); choose another one with --as".to_owned(),
             Some("deleted_stream_not_found") => {
-                "the bucket keeps no such deleted stream (deleted_stream_not_found); `ursula stream ls --deleted` shows those \
-                 that it keeps"
+                let list = server.in_bucket(Advice::new("stream ls --deleted"));
+                format!("the bucket keeps no such deleted stream (deleted_stream_not_found); `{list}` shows those that it keeps")
             }
             _ => return failure(error),
         };
-        reworded(&error, text.to_owned())
+        reworded(&error, text)
     })?;
     let text = if back.is_new { "undeleted" } else { "already undeleted" };
     Ok((format!("{text}, next offset {}", back.next), json!({ "undeleted": back.is_new, "next_offset": back.next })))

@@ -10,9 +10,11 @@ use ursula_common::Millis;
 
 use super::deleted::{date, failure};
 use super::filter::filter_of;
+use super::http::ServerFlags;
 use super::http::reworded;
 use super::terminal::{counted, printable};
 use super::{say, until_stopped};
+use crate::advice::Advice;
 use crate::failure::{End, Failure};
 use crate::output::Output;
 use crate::time_flag;
@@ -104,7 +106,12 @@ impl EraseFlags {
 }
 
 /// Erases streams. Returns the result as text and as JSON.
-pub(super) async fn erase(client: &Client, flags: &EraseFlags, output: &Output) -> Result<(String, Value), Failure> {
+pub(super) async fn erase(
+    client: &Client,
+    server: &ServerFlags,
+    flags: &EraseFlags,
+    output: &Output,
+) -> Result<(String, Value), Failure> {
     let streams = flags.streams()?;
     let sample = until_stopped(sample(client, &streams), async || "interrupted: nothing was erased".to_owned()).await?;
     say(&format!("selected {}", flags.text()));
@@ -119,7 +126,7 @@ pub(super) async fn erase(client: &Client, flags: &EraseFlags, output: &Output) 
         }
         failure
     })?;
-    finish(client, erasure, &flags.wait, output).await
+    finish(client, server, erasure, &flags.wait, output).await
 }
 
 /// Prints all selected streams.
@@ -170,11 +177,12 @@ fn line(stream: &SelectedStream) -> String {
 /// Describes an erasure. Returns the result as text and as JSON.
 pub(super) async fn show(
     client: &Client,
+    server: &ServerFlags,
     id: &str,
     flags: &WaitFlags,
     output: &Output,
 ) -> Result<(String, Value), Failure> {
-    finish(client, client.erasure(id).await?, flags, output).await
+    finish(client, server, client.erasure(id).await?, flags, output).await
 }
 
 fn refusal(error: Error) -> Failure {
@@ -192,6 +200,7 @@ fn refusal(error: Error) -> Failure {
 /// Waits for the erasure if the flags say so, and describes it.
 async fn finish(
     client: &Client,
+    server: &ServerFlags,
     mut erasure: Erasure,
     flags: &WaitFlags,
     output: &Output,
@@ -203,8 +212,8 @@ async fn finish(
         };
         let done = until_stopped(waiting, async || "interrupted".to_owned()).await.map_err(|mut stopped| {
             if matches!(stopped.end, End::Late | End::Interrupted) {
-                stopped.text += &format!("; the erasure continues: `ursula stream erasure {} --wait`", erasure.id);
-                stopped.text += ", with the same --url and --bucket";
+                let wait = server.in_bucket(Advice::new("stream erasure --wait").operand(&erasure.id));
+                stopped.text += &format!("; the erasure continues: `{wait}`");
             }
             stopped
         })?;

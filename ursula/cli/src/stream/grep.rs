@@ -17,6 +17,7 @@ use super::filter::filter_of;
 use super::sink::json_line;
 use super::terminal::{counted, printable};
 use super::{say, until_stopped};
+use crate::advice::shell_flag;
 use crate::failure::{End, Failure};
 use crate::format::Format;
 use crate::time_flag::{self, date_of, rfc3339};
@@ -32,7 +33,7 @@ pub(super) struct GrepFlags {
     prefix: String,
     /// Search only this stream.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["prefix", "having"])]
-    stream: Option<String>,
+    pub(super) stream: Option<String>,
     /// Search only streams whose attributes match this condition, such as /user=ada. Repeatable.
     #[arg(long, value_name = "CONDITION")]
     having: Vec<String>,
@@ -229,7 +230,8 @@ impl GrepFlags {
         if printed.next.is_empty() || self.shown.count || self.shown.context.is_some() {
             return None;
         }
-        let mut text = format!(" after a search{}; continue with --after {}", extent(printed), printed.next);
+        let mut text =
+            format!(" after a search{}; continue with {}", extent(printed), shell_flag("--after", &printed.next));
         // The position is valid only with the same times, and `10m` would mean another one.
         for (flag, time) in [("at", self.at), ("until", self.until)] {
             if let Some(time) = time {

@@ -10,27 +10,28 @@ use ursula_client::request::{Repeat, Request, Response};
 use ursula_client::{Client, Error, ErrorKind, TlsProblem, base_url};
 use ursula_common::BucketName;
 
+use crate::advice::Advice;
 use crate::failure::{End, Failure};
 use tls::TlsFlags;
 
 const DEFAULT_URL: &str = "http://127.0.0.1:4437";
 
 /// The flags of commands that use a gateway.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub struct ServerFlags {
     /// URL of a gateway or load balancer, or of a bucket there.
-    #[arg(long, global = true, env = "URSULA_URL", default_value = DEFAULT_URL, value_parser = base_of)]
+    #[arg(long, global = true, help_heading = "Server", env = "URSULA_URL", default_value = DEFAULT_URL, value_parser = base_of)]
     url: String,
     #[command(flatten)]
     tls: TlsFlags,
     /// Bucket of the stream. The default is the bucket of the URL, or else of /v1/stream/.
-    #[arg(long, global = true, env = "URSULA_BUCKET", value_parser = bucket_of)]
+    #[arg(long, global = true, help_heading = "Server", env = "URSULA_BUCKET", value_parser = bucket_of)]
     bucket: Option<String>,
     /// Access token, for a server that needs one.
-    #[arg(long, global = true, env = "URSULA_TOKEN", hide_env_values = true)]
+    #[arg(long, global = true, help_heading = "Server", env = "URSULA_TOKEN", hide_env_values = true)]
     token: Option<String>,
     /// How long to retry while the server is down or overloaded. A server that never answered is not retried.
-    #[arg(long, global = true, value_name = "SECONDS", default_value_t = 60)]
+    #[arg(long, global = true, help_heading = "Server", value_name = "SECONDS", default_value_t = 60)]
     patience: u64,
 }
 
@@ -65,11 +66,36 @@ impl ServerFlags {
         self.bucket.as_deref()
     }
 
-    /// The flags with which another command reaches the same bucket. They have no token.
-    pub(crate) fn location(&self) -> Vec<&str> {
-        let url = (self.url != DEFAULT_URL).then_some(["--url", &self.url]);
-        let bucket = self.bucket().map(|bucket| ["--bucket", bucket]);
-        url.into_iter().chain(bucket).flatten().collect()
+    /// The same flags for another bucket.
+    pub(crate) fn for_bucket(&self, bucket: Option<String>) -> ServerFlags {
+        ServerFlags { bucket, ..self.clone() }
+    }
+
+    pub(super) fn has_token(&self) -> bool {
+        self.token.is_some()
+    }
+
+    /// Adds the flags with which an advised command reaches the same bucket.
+    pub fn in_bucket(&self, advice: Advice) -> Advice {
+        let advice = self.at_server(advice);
+        match &self.bucket {
+            Some(bucket) => advice.flag("--bucket", bucket),
+            None => advice,
+        }
+    }
+
+    /// Adds the flags with which an advised command reaches the same server.
+    pub(crate) fn at_server(&self, advice: Advice) -> Advice {
+        self.at_url(advice, &self.url)
+    }
+
+    /// The same with another URL of this server. The token is never added, because messages end up in logs.
+    pub(super) fn at_url(&self, mut advice: Advice, url: &str) -> Advice {
+        // Without the flag, the variable would replace the default.
+        if url != DEFAULT_URL || std::env::var_os("URSULA_URL").is_some() {
+            advice = advice.flag("--url", url);
+        }
+        self.tls.add_to(advice)
     }
 
     /// The path below which the bucket has its subscriptions and folds.
@@ -97,7 +123,8 @@ fn base_of(url: &str) -> Result<String, String> {
     base_url(url).map_err(|error| error.to_string())
 }
 
-fn bucket_of(text: &str) -> Result<String, String> {
+/// Checks the name of a bucket.
+pub(crate) fn bucket_of(text: &str) -> Result<String, String> {
     BucketName::parse(text).map(|_| text.to_owned()).map_err(|error| error.to_string())
 }
 
@@ -128,17 +155,13 @@ pub(super) fn reworded(error: &Error, mut text: String) -> Failure {
     }
     // The output has only codes of the server.
     let code = error.code().filter(|code| error.kind() == ErrorKind::Refused || *code == "invalid_json");
-    Failure { text, end, code: code.map(str::to_owned) }
+    let server_message = error.status().map(|_| error.message().to_owned());
+    Failure { text, end, code: code.map(str::to_owned), server_message }
 }
 
-/// What to do about an error response.
+/// What to do about an error response, as far as that does not depend on the command line. `hints` has the rest.
 fn hint(error: &Error) -> String {
     match error.code().unwrap_or_default() {
-        // The server has named the cause, and the token could not create it either.
-        "stream_not_found" | "bucket_not_found" if error.message().contains("the token permits") => String::new(),
-        "stream_not_found" => "; create it with `ursula stream create`".to_owned(),
-        "bucket_not_found" => "; create it with `curl -X PUT URL/BUCKET`".to_owned(),
-        "content_type_mismatch" => "; `ursula stream head` shows the content type".to_owned(),
         "producer_epoch_stale" => "; a later run with the same --producer has taken over".to_owned(),
         "offset_gone" => error
             .earliest_offset()
@@ -146,11 +169,6 @@ fn hint(error: &Error) -> String {
         "history_damaged" => {
             error.next_offset().map(|at| format!("; continue after the damage with --offset {at}")).unwrap_or_default()
         }
-        "invalid_query" if error.message().contains("RFC 3339") => {
-            "; flags also take 14:32 (UTC) and 10m (ago)".to_owned()
-        }
-        "attributes_mismatch" => "; `ursula stream attributes` shows them with their etag".to_owned(),
-        "SUBSCRIPTION_NOT_FOUND" => "; `ursula subscription ls` shows those that exist".to_owned(),
         "stream_closed" => error.next_offset().map(|at| format!("; the stream ends at {at}")).unwrap_or_default(),
         _ => String::new(),
     }

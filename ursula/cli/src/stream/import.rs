@@ -19,6 +19,7 @@ use self::source::{Place, Source};
 use self::target::{Pass, Target};
 use super::archive::Totals;
 use super::copy::{timers_not_set, unlimited_ttl};
+use super::http::ServerFlags;
 use super::terminal::{Meter, counted, printable};
 use crate::failure::{End, Failure};
 
@@ -63,7 +64,11 @@ struct Counts {
 }
 
 /// Imports an export. Returns the result as text and as JSON.
-pub(super) async fn import(client: &Client, flags: &ImportFlags) -> Result<(String, Value), Failure> {
+pub(super) async fn import(
+    client: &Client,
+    server: &ServerFlags,
+    flags: &ImportFlags,
+) -> Result<(String, Value), Failure> {
     let meter = &mut Meter::new(true);
     let unchanged = |failure| ending(failure, "nothing was imported");
     let source = Source::open(flags.file.as_deref(), meter).await.map_err(unchanged)?;
@@ -101,7 +106,7 @@ pub(super) async fn import(client: &Client, flags: &ImportFlags) -> Result<(Stri
         "streams": read.streams, "records": read.records, "new_streams": new.streams, "new_records": new.records,
     });
     if timers > 0 {
-        run.meter.say(&timers_not_set("the export", timers));
+        run.meter.say(&timers_not_set("the export", timers, server));
         value["timers_not_set"] = timers.into();
     }
     Ok((text, value))

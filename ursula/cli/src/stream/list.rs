@@ -9,10 +9,11 @@ use serde_json::value::RawValue;
 use ursula_client::{Client, List, Offset, StreamDetails};
 use ursula_common::Millis;
 
-use super::deleted;
 use super::filter::filter_of;
+use super::http::ServerFlags;
 use super::sink::{Sink, json_line};
 use super::terminal::printable;
+use super::{deleted, other_buckets};
 use crate::cluster::paint::size;
 use crate::failure::Failure;
 use crate::format::Format;
@@ -80,11 +81,26 @@ struct Details<'a> {
     timers: Option<NonZeroU32>,
 }
 
-/// Prints a line for each stream and folder.
-pub(super) async fn list(client: &Client, flags: &ListFlags, format: Format) -> Result<(), Failure> {
+/// Prints the list. If it is empty, tells people of another bucket that has streams.
+pub(super) async fn list(
+    client: &Client,
+    server: &ServerFlags,
+    flags: &ListFlags,
+    format: Format,
+) -> Result<(), Failure> {
     if flags.deleted {
         return deleted::list(client, flags.prefix(), format).await;
     }
+
+    let has_printed = print_streams(client, flags, format).await?;
+    if !has_printed && format == Format::Text {
+        other_buckets::note_prefix(server, flags.prefix()).await;
+    }
+    Ok(())
+}
+
+/// Prints a line for each stream and folder. False if there is none.
+async fn print_streams(client: &Client, flags: &ListFlags, format: Format) -> Result<bool, Failure> {
     let filter = filter_of(&flags.conditions, &flags.contains).ignore_case(true);
     if !(flags.recent || flags.long || flags.folders) && filter.is_empty() && flags.at.or(flags.until).is_none() {
         return names(client, flags, format).await;
@@ -100,27 +116,33 @@ pub(super) async fn list(client: &Client, flags: &ListFlags, format: Format) -> 
         let streams = found.streams.iter().map(|stream| (&stream.name, line(stream, flags.long, format)));
         let mut lines: Vec<(&String, String)> = folders.chain(streams).collect();
         lines.sort();
-        return sink.write(lines.into_iter().map(|(_, line)| line).collect::<String>().as_bytes()).await;
+        let text: String = lines.into_iter().map(|(_, line)| line).collect();
+        sink.write(text.as_bytes()).await?;
+        return Ok(!text.is_empty());
     }
     let mut streams = client.streams(list);
+    let mut has_printed = false;
     while let Some(stream) = streams.next().await {
         sink.write(line(&stream?, flags.long, format).as_bytes()).await?;
+        has_printed = true;
     }
-    Ok(())
+    Ok(has_printed)
 }
 
-/// Prints names alone, which every server can list.
-async fn names(client: &Client, flags: &ListFlags, format: Format) -> Result<(), Failure> {
+/// Prints names alone, which every server can list. False if there is none.
+async fn names(client: &Client, flags: &ListFlags, format: Format) -> Result<bool, Failure> {
     let (sink, mut after) = (Sink::new(), String::new());
     let mut left = flags.limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
+    let mut has_printed = false;
     loop {
         let page = client.names(flags.prefix(), &after).await?;
         let lines: String = page.names.iter().take(left).map(|name| name_line(name, format)).collect();
         sink.write(lines.as_bytes()).await?;
+        has_printed |= !lines.is_empty();
         left = left.saturating_sub(page.names.len());
         match page.next {
             Some(next) if left > 0 => after = next,
-            _ => return Ok(()),
+            _ => return Ok(has_printed),
         }
     }
 }

@@ -14,8 +14,10 @@ use ursula_client::{Client, ContentKind as Kind, Filter, Follow, LastOptions, Of
 
 use super::events::{self, Lines};
 use super::filter::{FilterFlags, unconfirmed};
+use super::http::ServerFlags;
 use super::say;
 use super::sink::{Sink, lines_of};
+use crate::advice::Advice;
 use crate::failure::{End, Failure};
 use crate::format::Format;
 use crate::time_flag;
@@ -33,14 +35,14 @@ pub(super) struct SelectionFlags {
     /// Begin with the first record of this time or later, such as 2030-01-31T12:00:00Z, 14:32 (UTC), 10m (ago), or milliseconds
     /// since 1970.
     #[arg(long, value_name = "TIME", conflicts_with = "offset", value_parser = time_flag::for_server)]
-    at: Option<String>,
+    pub(super) at: Option<String>,
     /// Begin with the last N messages of a JSON stream, or records of any other.
     #[arg(long, short = 'n', value_name = "N", conflicts_with_all = ["offset", "at"])]
     last: Option<u64>,
     #[command(flatten)]
     filter: FilterFlags,
     /// Print each message or record as a JSON object on one line, with its offset and time.
-    #[arg(long)]
+    #[arg(long, visible_alias = "json")]
     records: bool,
 }
 
@@ -53,12 +55,13 @@ pub(super) struct ReadFlags {
     limit: Option<u64>,
     /// Stop before this offset or time. With --last, print the last messages before it.
     #[arg(long, value_name = "POSITION", value_parser = time_flag::for_server)]
-    until: Option<String>,
+    pub(super) until: Option<String>,
 }
 
 /// A reader of one stream.
 pub(super) struct Reader<'a> {
     client: &'a Client,
+    server: &'a ServerFlags,
     stream: Stream,
     sink: &'a Sink,
     began: String,
@@ -85,6 +88,7 @@ impl Reader<'_> {
     /// A reader that begins at `offset`, unless the selection has another beginning.
     pub(super) fn new<'a>(
         client: &'a Client,
+        server: &'a ServerFlags,
         name: &str,
         sink: &'a Sink,
         offset: &str,
@@ -94,6 +98,7 @@ impl Reader<'_> {
         let (next, printing) = (RefCell::new(began.clone()), Mutex::default());
         Reader {
             client,
+            server,
             stream: client.stream(name),
             sink,
             began,
@@ -265,10 +270,10 @@ impl Reader<'_> {
 
     /// Says that the output lacks the beginning of the stream. A snapshot has another form than the content, so it is only named.
     async fn note_trim(&self, earliest: &str) {
-        let name = self.stream.name();
+        let print_snapshot = self.server.in_bucket(Advice::new("stream snapshot").operand(self.stream.name()));
         let snapshot = self.stream.info().await.ok().and_then(|info| info.snapshot_offset);
         let hint = match snapshot.filter(|at| *at >= Offset::from(earliest)) {
-            Some(at) => format!("; `ursula stream snapshot {name}` prints the state up to {at}"),
+            Some(at) => format!("; `{print_snapshot}` prints the state up to {at}"),
             None => String::new(),
         };
         say(&format!("earlier messages are gone: the stream was trimmed, and begins at {earliest}{hint}"));

@@ -44,7 +44,7 @@ pub(super) struct WantedFlags {
     before: Option<String>,
     /// The newest snapshot until this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC), 10m (ago), or milliseconds since 1970.
     #[arg(long, value_name = "TIME", value_parser = time_flag::for_server)]
-    at: Option<String>,
+    pub(super) at: Option<String>,
 }
 
 impl WantedFlags {

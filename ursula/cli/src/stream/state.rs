@@ -18,7 +18,13 @@ pub(super) struct WantedFlags {
     offset: Option<String>,
     /// The state at this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC), 10m (ago), or milliseconds since 1970.
     #[arg(long, value_name = "TIME", value_parser = time_flag::for_server)]
-    at: Option<String>,
+    pub(super) at: Option<String>,
+    /// Preview the state of this built-in fold, such as "count by /type", which need not be pushed. Stores nothing.
+    #[arg(long, alias = "preview", value_name = "FOLD")]
+    fold: Option<String>,
+    /// Let the previewed fold skip the events that it refuses, instead of stopping at the first one.
+    #[arg(long, requires = "fold")]
+    skip_refused: bool,
 }
 
 /// Prints a state; returns its offset. If it lacks the beginning of the stream, or ends before the requested position, an error follows the output.
@@ -28,12 +34,7 @@ pub(super) async fn read(
     wanted: &WantedFlags,
     sink: &Sink,
 ) -> Result<String, Failure> {
-    let query = match (&wanted.offset, &wanted.at) {
-        (Some(offset), _) => format!("?offset={}", encoded(offset)),
-        (None, Some(time)) => format!("?at={}", encoded(time)),
-        (None, None) => String::new(),
-    };
-    let request = Request::new(Method::GET, format!("{}{query}", state_path(&stream.path())), Repeat::Read);
+    let request = Request::new(Method::GET, target(&stream.path(), wanted), Repeat::Read);
     let response = client.send(&request).await?;
     sink.write(&response.body).await?;
     let offset = response.header("stream-next-offset").unwrap_or_default();
@@ -55,14 +56,33 @@ fn shortfall(offset: &str, start: Option<&str>, problem: Option<&str>) -> Option
     [begins, ends].into_iter().flatten().reduce(|begins, ends| format!("{begins}; {ends}"))
 }
 
-/// The path of the state of the stream with this path. The short form, `<stream>/state`, could name another stream.
-fn state_path(stream: &str) -> String {
+/// The path and the query of the request for the stream with this path.
+fn target(stream: &str, wanted: &WantedFlags) -> String {
+    let skip_refused = wanted.skip_refused.then(|| "true".to_owned());
+    let parameters =
+        [("offset", &wanted.offset), ("at", &wanted.at), ("fold", &wanted.fold), ("skip-refused", &skip_refused)];
+
+    let resource = if wanted.fold.is_some() { "preview" } else { "state" };
+    let mut target = resource_path(stream, resource);
+    let mut separator = '?';
+    for (name, value) in parameters {
+        if let Some(value) = value {
+            target += &format!("{separator}{name}={}", encoded(value));
+            separator = '&';
+        }
+    }
+    target
+}
+
+/// The path of the `state` or the `preview` of the stream with this path. The short form, `<stream>/state`, could name another
+/// stream.
+fn resource_path(stream: &str, resource: &str) -> String {
     const MOUNT: &str = "/v1/stream";
     let (bucket, name) = match stream.strip_prefix(MOUNT) {
         Some(name) => (MOUNT, name),
         None => stream.split_at(stream.get(1..).and_then(|rest| rest.find('/')).map_or(stream.len(), |at| at + 1)),
     };
-    format!("{bucket}/__ds/state{name}")
+    format!("{bucket}/__ds/{resource}{name}")
 }
 
 #[cfg(test)]

@@ -1,10 +1,13 @@
 //! Subscriptions as text.
 
+use std::cmp::Reverse;
+
 use serde_json::Value;
 use ursula_common::clock::SystemClock;
 use ursula_common::{Clock, Millis};
 
-use crate::stream::printable;
+use crate::advice::Advice;
+use crate::stream::{counted, printable};
 
 /// The fields that `ursula subscription show` prints: their names there, and where they are in a response.
 const SHOWN: [(&str, &str); 24] = [
@@ -41,24 +44,31 @@ pub(super) fn line(found: &Value) -> String {
 }
 
 /// All fields, the failures, and one line for each stream with the offset up to which it was processed, and its holder.
-/// `location` has the flags for the command that replays dead letters.
-pub(super) fn about(found: &Value, location: &[&str]) -> String {
-    let streams = || found["streams"].as_array().into_iter().flatten();
+/// `replay` is the command that replays dead letters. Each list of streams ends after `streams_max` of them.
+pub(super) fn about(found: &Value, replay: &Advice, streams_max: usize) -> String {
     let mut rows: Vec<Row> = SHOWN.iter().filter_map(|(name, at)| Some((*name, text(found.pointer(at)?)?))).collect();
 
     if found["dead_letter"].is_object() {
-        rows.extend(dead_letters(found, location));
+        rows.extend(dead_letters(found, replay));
     }
 
-    for stream in streams() {
+    let mut streams: Vec<&Value> = found["streams"].as_array().into_iter().flatten().collect();
+    streams.sort_by_key(|stream| stream["path"].as_str());
+    let mut failing_streams: Vec<&Value> =
+        streams.iter().copied().filter(|stream| stream["attempts"].is_u64()).collect();
+    failing_streams.sort_by_key(|stream| Reverse(stream["attempts"].as_u64()));
+
+    for stream in failing_streams.iter().take(streams_max) {
         rows.extend(failing(stream));
         rows.extend(reason(stream));
     }
+    rows.extend(omitted(failing_streams.len(), streams_max, "failing stream"));
 
-    for stream in streams() {
+    for stream in streams.iter().take(streams_max) {
         let fields = ["path", "acked_offset", "holder"].iter().filter_map(|name| text(&stream[name]));
         rows.push(("stream", fields.collect::<Vec<_>>().join("  ")));
     }
+    rows.extend(omitted(streams.len(), streams_max, "stream"));
 
     let lines: Vec<String> = rows.iter().map(|(name, value)| format!("{name:<14}{value}")).collect();
     lines.join("\n")
@@ -77,13 +87,23 @@ fn failing(stream: &Value) -> Option<Row> {
     Some(("failing", value))
 }
 
+/// The row at the end of a list that has more than `shown` entries.
+fn omitted(all: usize, shown: usize, noun: &str) -> Option<Row> {
+    if all <= shown {
+        return None;
+    }
+
+    let rest = counted((all - shown) as u64, noun);
+    Some(("omitted", format!("{rest}; --json or a pipe gets all")))
+}
+
 /// The row that follows that of a failure.
 fn reason(failure: &Value) -> Option<Row> {
     Some(("reason", text(&failure["reason"])?))
 }
 
 /// The rows about the dead letters that were not replayed.
-fn dead_letters(found: &Value, location: &[&str]) -> Vec<Row> {
+fn dead_letters(found: &Value, replay: &Advice) -> Vec<Row> {
     let dead = &found["dead_letters"];
     let count = dead["count"].as_u64();
     let value = match (count, dead["is_partial"] == true) {
@@ -98,21 +118,9 @@ fn dead_letters(found: &Value, location: &[&str]) -> Vec<Row> {
     rows.extend(reason(&dead["last"]));
 
     if count.is_some_and(|count| count > 0) {
-        rows.push(("replay_with", replay_command(&text(&found["id"]).unwrap_or_default(), location)));
+        rows.push(("replay_with", replay.to_string()));
     }
     rows
-}
-
-fn replay_command(id: &str, location: &[&str]) -> String {
-    let words = if id.starts_with('-') { [location, &["--", id]].concat() } else { [&[id], location].concat() };
-    let words: Vec<String> = words.into_iter().map(shell_word).collect();
-    format!("ursula subscription replay {}", words.join(" "))
-}
-
-/// One word for a POSIX shell.
-fn shell_word(word: &str) -> String {
-    let is_plain = word.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:/".contains(letter));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 /// The warning for the deletion of a subscription, from its description with the pending streams.

@@ -4,6 +4,7 @@ use clap::Parser;
 use serde_json::{Value, json};
 
 use super::{Changes, Settings, show};
+use crate::advice::Advice;
 
 #[derive(Debug, Parser)]
 struct Command {
@@ -14,6 +15,10 @@ struct Command {
 fn parsed(flags: &[&str]) -> Option<Value> {
     let flags = ["create"].iter().chain(flags);
     Command::try_parse_from(flags).ok().map(|command| command.settings.to_json())
+}
+
+fn about(found: &Value) -> String {
+    show::about(found, &Advice::new("subscription replay"), usize::MAX)
 }
 
 #[test]
@@ -61,7 +66,7 @@ fn texts_stay_on_their_line() {
         json!({ "id": "mail", "type": "pull-wake", "status": "active", "description": "a\nb", "streams": streams });
     assert_eq!(show::line(&found), "mail  pull-wake  active  a b");
     let lines = ["id            mail", "type          pull-wake", "status        active", "description   a b"];
-    assert_eq!(show::about(&found, &[]), [&lines[..], &["stream        a  0_1"]].concat().join("\n"));
+    assert_eq!(about(&found), [&lines[..], &["stream        a  0_1"]].concat().join("\n"));
 }
 
 #[test]
@@ -88,7 +93,21 @@ fn a_deletion_warns_only_of_pending_work() {
 #[test]
 fn failing_streams_come_before_the_list() {
     let found = json!({ "streams": [{ "path": "a" }, { "path": "b", "attempts": 2, "retry_at": 1 }] });
-    assert_eq!(show::about(&found, &[]).lines().next(), Some("failing       b  attempts 2, next in 0 s"));
+    assert_eq!(about(&found).lines().next(), Some("failing       b  attempts 2, next in 0 s"));
+}
+
+#[test]
+fn long_lists_are_sorted_and_cut() {
+    let streams = json!([{ "path": "c", "attempts": 1 }, { "path": "b", "attempts": 7 }, { "path": "a" }]);
+    let shown = show::about(&json!({ "streams": streams }), &Advice::new("subscription replay"), 1);
+
+    let lines = [
+        "failing       b  attempts 7",
+        "omitted       1 failing stream; --json or a pipe gets all",
+        "stream        a",
+        "omitted       2 streams; --json or a pipe gets all",
+    ];
+    assert_eq!(shown, lines.join("\n"));
 }
 
 #[test]
@@ -102,14 +121,15 @@ fn reasons_are_shown_and_cannot_control_the_terminal() {
         r"reason        no  [2J \u202erelay",
         "stream        a",
     ];
-    assert_eq!(show::about(&found, &[]), lines.join("\n"));
+    assert_eq!(about(&found), lines.join("\n"));
 }
 
 #[test]
 fn dead_letters_are_counted_or_called_unknown() {
     let shown = |id: &str, dead_letters: Value| {
         let found = json!({ "id": id, "dead_letter": { "stream": "dead" }, "dead_letters": dead_letters });
-        show::about(&found, &["--bucket", "acme"]).lines().skip(2).collect::<Vec<_>>().join("\n")
+        let replay = Advice::new("subscription replay").operand(id).flag("--bucket", "acme");
+        show::about(&found, &replay, usize::MAX).lines().skip(2).collect::<Vec<_>>().join("\n")
     };
 
     let many = json!({ "count": 17, "is_partial": true, "last": { "stream": "mail/q", "reason": "refused" } });

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use ursula_cli::failure::Failure;
+use ursula_cli::stream::ServerFlags;
 use ursula_cli::stream::copy::{self, Copier, Snapshot};
 use ursula_cli::stream::counted;
 use ursula_cli::stream::say;
@@ -28,6 +29,7 @@ pub(super) struct Target<'a> {
     pub(super) appended: Stamp,
     pub(super) is_created: bool,
     copier: Copier<'a>,
+    server: &'a ServerFlags,
     pub(super) settings: Settings,
     attributes: Option<Attributes>,
     is_closed: bool,
@@ -46,7 +48,13 @@ pub(super) struct Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    pub(super) fn new(client: &'a Client, extraction: &Extraction<'_>, index: usize, name: &str) -> Target<'a> {
+    pub(super) fn new(
+        client: &'a Client,
+        server: &'a ServerFlags,
+        extraction: &Extraction<'_>,
+        index: usize,
+        name: &str,
+    ) -> Target<'a> {
         let stream = &extraction.streams()[index];
         let stored = stream.content_type().as_str();
         let (plain, fold) = stored.rsplit_once(CHOICE).map_or((stored, None), |(plain, fold)| (plain, Some(fold)));
@@ -55,6 +63,7 @@ impl<'a> Target<'a> {
             appended: stream.appended(),
             is_created: false,
             copier: Copier::new(client, name, ContentType::parse(plain), stream.earliest().bytes()),
+            server,
             settings: Settings {
                 content_type: Some(plain.to_owned()),
                 fold: fold.map(str::to_owned),
@@ -105,7 +114,7 @@ impl<'a> Target<'a> {
             say(&copy::fork_without_snapshot(&self.from));
         }
         if self.timers > 0 {
-            say(&copy::timers_not_set(&self.from, self.timers));
+            say(&copy::timers_not_set(&self.from, self.timers, self.server));
         }
         copy::next_millisecond().await;
         Ok(())

@@ -12,6 +12,7 @@ use ursula_client::Client;
 
 use super::flags::ExportFlags;
 use super::printer::Progress;
+use crate::advice::shell_path;
 use crate::cluster::paint::size;
 use crate::failure::Failure;
 use crate::stream::archive::{Beginning, Description, Selection, Totals, VERSION, beginning, position};
@@ -75,8 +76,10 @@ impl ExportFile {
         while self.read_line(&mut input, &mut line)? {
             if scan.take(&line).is_none() {
                 let why = format!(
-                    "the line at byte {} is damaged or out of place; `truncate -s {} FILE` keeps what is intact",
-                    scan.bytes, scan.checkpoint.bytes
+                    "the line at byte {} is damaged or out of place; `truncate -s {} {}` keeps what is intact",
+                    scan.bytes,
+                    scan.checkpoint.bytes,
+                    shell_path(&self.path)
                 );
                 return Err(failure("resume", &self.path, why));
             }

@@ -6,23 +6,39 @@ use clap::Args;
 use rustls::ClientConfig;
 use ursula_tls::{CertificateFiles, TrustStore};
 
+use crate::advice::Advice;
 use crate::failure::Failure;
 
 /// The flags for `https://`.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct TlsFlags {
     /// Trust the authorities in this PEM file, in addition to those of this machine.
-    #[arg(long, global = true, env = "URSULA_CA", value_name = "FILE")]
+    #[arg(long, global = true, help_heading = "Server", env = "URSULA_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
     /// Certificate of this client in PEM format, for gateways that require one.
-    #[arg(long, global = true, env = "URSULA_CLIENT_CERTIFICATE", value_name = "FILE")]
+    #[arg(long, global = true, help_heading = "Server", env = "URSULA_CLIENT_CERTIFICATE", value_name = "FILE")]
     client_certificate: Option<PathBuf>,
     /// Private key of the certificate of this client.
-    #[arg(long, global = true, env = "URSULA_CLIENT_KEY", value_name = "FILE")]
+    #[arg(long, global = true, help_heading = "Server", env = "URSULA_CLIENT_KEY", value_name = "FILE")]
     client_key: Option<PathBuf>,
 }
 
 impl TlsFlags {
+    /// Adds the flags that are given to an advised command.
+    pub(super) fn add_to(&self, mut advice: Advice) -> Advice {
+        let files = [
+            ("--ca", &self.ca),
+            ("--client-certificate", &self.client_certificate),
+            ("--client-key", &self.client_key),
+        ];
+        for (flag, file) in files {
+            if let Some(file) = file {
+                advice = advice.flag(flag, file.display());
+            }
+        }
+        advice
+    }
+
     /// The settings of a client for URLs that begin with `https:`, or with `http:`.
     ///
     /// # Errors

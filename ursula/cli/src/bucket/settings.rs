@@ -1,0 +1,92 @@
+//! The flags with the settings of a bucket that can change. Each is a header of the request.
+
+use clap::Args;
+use serde_json::Value;
+
+use crate::failure::Failure;
+use crate::time_flag;
+
+/// The value that removes a setting.
+const NONE: &str = "none";
+
+#[derive(Debug, Args)]
+pub(super) struct Settings {
+    /// Let everybody read the streams, also without a token. --public=false ends that.
+    #[arg(long, value_name = "BOOLEAN", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    public: Option<bool>,
+    /// For how long deleted streams can be undeleted: seconds, a time such as 7d, or none.
+    #[arg(long, value_name = "DURATION", value_parser = seconds_or_none)]
+    keep_deleted: Option<String>,
+    /// Delete new streams that name no lifetime when they were not used for this time: seconds, a time such as 30d, or none.
+    #[arg(long, value_name = "DURATION", value_parser = seconds_or_none)]
+    default_ttl: Option<String>,
+    /// How many streams the bucket can have, or none.
+    #[arg(long, value_name = "NUMBER", value_parser = number_or_none)]
+    max_streams: Option<String>,
+    /// How many stored bytes the bucket can have, or none.
+    #[arg(long, value_name = "BYTES", value_parser = number_or_none)]
+    max_bytes: Option<String>,
+    /// How many requests each gateway accepts in a second, or none.
+    #[arg(long, value_name = "NUMBER", value_parser = number_or_none)]
+    max_requests_per_second: Option<String>,
+    /// How many bytes in requests each gateway accepts in a second, or none.
+    #[arg(long, value_name = "BYTES", value_parser = number_or_none)]
+    max_bytes_per_second: Option<String>,
+    /// How many live reads each gateway serves at the same time, or none.
+    #[arg(long, value_name = "NUMBER", value_parser = number_or_none)]
+    max_readers: Option<String>,
+}
+
+impl Settings {
+    /// The headers of the flags that are given.
+    pub(super) fn headers(&self) -> Vec<(&'static str, String)> {
+        let public = self.public.map(|public| public.to_string());
+        let all = [
+            ("bucket-public", &public),
+            ("bucket-keep-deleted", &self.keep_deleted),
+            ("bucket-default-ttl", &self.default_ttl),
+            ("bucket-max-streams", &self.max_streams),
+            ("bucket-max-bytes", &self.max_bytes),
+            ("bucket-max-requests-per-second", &self.max_requests_per_second),
+            ("bucket-max-bytes-per-second", &self.max_bytes_per_second),
+            ("bucket-max-readers", &self.max_readers),
+        ];
+
+        all.into_iter().filter_map(|(header, value)| Some((header, value.clone()?))).collect()
+    }
+
+    /// Fails if the description of the bucket lacks the default lifetime, whose header an older gateway ignores.
+    pub(super) fn check_applied(&self, bucket: &Value) -> Result<(), Failure> {
+        let Some(default_ttl) = &self.default_ttl else { return Ok(()) };
+        if default_ttl == NONE || !bucket["default_ttl"].is_null() {
+            return Ok(());
+        }
+
+        Err(Failure::refused(
+            "this gateway ignores --default-ttl, and has applied the other settings: upgrade all gateways",
+        ))
+    }
+}
+
+fn number_or_none(text: &str) -> Result<String, &'static str> {
+    if text == NONE {
+        return Ok(NONE.to_owned());
+    }
+
+    let number: u64 = text.parse().map_err(|_| "use a whole number without a unit, or none")?;
+    Ok(number.to_string())
+}
+
+fn seconds_or_none(text: &str) -> Result<String, &'static str> {
+    if let Ok(plain) = number_or_none(text) {
+        return Ok(plain);
+    }
+
+    match time_flag::duration(text) {
+        Ok(duration) if duration.subsec_nanos() == 0 => Ok(duration.as_secs().to_string()),
+        Ok(_) | Err(_) => Err("use whole seconds, a time with the units s, m, h or d such as 1h30m, or none"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

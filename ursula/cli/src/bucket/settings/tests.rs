@@ -1,0 +1,30 @@
+//! The values of the flags for settings.
+
+use clap::Parser;
+use serde_json::json;
+
+use super::*;
+
+#[derive(Debug, Parser)]
+struct Line {
+    #[command(flatten)]
+    settings: Settings,
+}
+
+#[test]
+fn durations_become_seconds() {
+    for (text, sent) in [("90", "90"), ("7d", "604800"), ("1h30m", "5400"), ("none", "none")] {
+        assert_eq!(seconds_or_none(text).as_deref(), Ok(sent));
+    }
+    for text in ["", "-1", "1.5", "500ms", "1w", "never"] {
+        assert!(seconds_or_none(text).expect_err(text).contains("s, m, h or d"));
+    }
+}
+
+#[test]
+fn an_ignored_default_lifetime_is_a_failure() {
+    let settings = Line::parse_from(["update", "--default-ttl", "1m"]).settings;
+
+    assert!(settings.check_applied(&json!({ "bucket": "shop", "default_ttl": 60 })).is_ok());
+    assert!(settings.check_applied(&json!({ "bucket": "shop" })).is_err());
+}
