@@ -118,10 +118,11 @@ cluster_settings! {
     }
 
     "Object store" {
-        /// Object store for the history of streams: s3://BUCKET, s3://BUCKET/PREFIX or none; for `ursula dev` also
-        /// file:///DIRECTORY or local.
+        /// Object store for the history of streams: s3://BUCKET, s3://BUCKET/PREFIX or none; on one machine also
+        /// file:///DIRECTORY, and for `ursula dev` local.
         ///
-        /// The same for all nodes of a cluster, and for no other cluster. `local` is the folder `store` of `data_dir`. Needs
+        /// The same for all nodes of a cluster, and for no other cluster. Nodes can share a directory only if they `listen` on
+        /// a loopback address. `local` is the folder `store` of `data_dir`. Needs
         /// `data_dir`. Without a store, everything stays in the log. Credentials and permissions: [object store](object-store.md).
         store: String, flag "URL";
         /// URL of an S3-compatible server that is not AWS.

@@ -1,8 +1,8 @@
-//! `ursula cluster local` ends its processes, even when it is killed.
+//! `ursula cluster local` offloads to a directory, and ends its processes even when it is killed.
 
 use std::fs;
 
-use ursula_tests::{Http, Process, eventually};
+use ursula_tests::{Http, Process, eventually, run};
 
 /// Whether a process runs, and is not a zombie.
 fn lives(process: &str) -> bool {
@@ -33,4 +33,22 @@ fn all_processes_end_when_the_parent_is_killed() {
     assert!(processes.iter().all(|process| lives(process)), "{processes:?}");
     cluster.kill();
     eventually("the end of all", || processes.iter().all(|process| !lives(process)).then_some(()));
+}
+
+#[test]
+#[ignore = "slow"]
+fn history_moves_to_a_directory() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [_, a, b, c] = std::process::id().to_be_bytes();
+    let address = format!("127.{}.{b}.{}", a.saturating_add(100), c.max(1));
+    let (listen, node) = (format!("{address}:7437"), format!("{address}:7457"));
+    let dir = folder.path().to_str().expect("a path of text");
+
+    let cluster = Process::start("ursula", &["cluster", "local", "--dir", dir, "--listen", &listen], &[]);
+    cluster.line_with(&format!("History is offloaded to {dir}/store"));
+    assert_eq!(Http::connect(&format!("http://{listen}")).request("PUT", "/v1/stream/a", &[], "kept").status, 201);
+
+    // This waits until the store has everything.
+    assert!(run("ursula", &["cluster", "stop-writes", "--address", &node], &[]).status.success());
+    assert!(run("ursula", &["backup", "verify", "--from", &format!("file://{dir}/store")], &[]).status.success());
 }

@@ -62,8 +62,11 @@ impl StoreLocation {
     /// # Errors
     /// A sentence about what is wrong, and what to do.
     pub(crate) fn for_node(config: &NodeConfig, formation: Formation) -> Result<Option<StoreLocation>, String> {
+        // Only nodes of this machine reach a loopback address, so all of them can have the directory.
+        let is_shared = config.listen.ip().is_loopback() && config.store.as_deref() != Some(NodeConfig::STORE_LOCAL);
+
         match StoreLocation::of(config)? {
-            Some(StoreLocation::Directory(path)) if formation == Formation::Member => Err(format!(
+            Some(StoreLocation::Directory(path)) if formation == Formation::Member && !is_shared => Err(format!(
                 "store is the directory {}, which the other nodes of a cluster do not have: set store to \
                  s3://BUCKET/PREFIX, or to nothing",
                 path.display()
@@ -84,7 +87,11 @@ impl StoreLocation {
             Some(StoreLocation::S3(options)) => Some(options.open().await?),
             Some(StoreLocation::Directory(path)) => {
                 let failed = |error| format!("cannot keep objects in {}: {error}", path.display());
-                Some(Arc::new(DirectoryStore::open(&path).map_err(failed)?))
+                let store = match formation {
+                    Formation::Alone => DirectoryStore::open(&path),
+                    Formation::Member => DirectoryStore::open_shared(&path, config.node_id),
+                };
+                Some(Arc::new(store.map_err(failed)?))
             }
         })
     }

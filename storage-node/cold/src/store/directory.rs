@@ -1,4 +1,4 @@
-//! Objects as files in a directory, for a single node without S3. They are as durable as the disk of the directory.
+//! Objects as files in a directory, for the nodes of one machine without S3. They are as durable as the disk of the directory.
 //!
 //! A file is written under a temporary name, synced, and then linked to the name of the object, which fails if the
 //! name exists. So an object is complete or absent.
@@ -34,6 +34,8 @@ pub struct DirectoryStore(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     root: PathBuf,
+    /// Where this process has its unfinished files, and the number of the next one.
+    unfinished_folder: PathBuf,
     unfinished: AtomicU64,
     /// Folders that are known to be synced. There are a few for each group.
     folders: Mutex<BTreeSet<PathBuf>>,
@@ -45,15 +47,27 @@ impl DirectoryStore {
     /// # Errors
     /// If the directory cannot be used.
     pub fn open(root: impl Into<PathBuf>) -> io::Result<DirectoryStore> {
-        let root = root.into();
+        DirectoryStore::open_with(root.into(), UNFINISHED)
+    }
+
+    /// Opens a directory that the nodes of a cluster on this machine share; creates it if needed. Each node has its own folder
+    /// of unfinished files, so that it neither reuses nor removes those of another.
+    ///
+    /// # Errors
+    /// If the directory cannot be used.
+    pub fn open_shared(root: impl Into<PathBuf>, node_id: u64) -> io::Result<DirectoryStore> {
+        DirectoryStore::open_with(root.into(), &format!("{UNFINISHED}/node-{node_id}"))
+    }
+
+    fn open_with(root: PathBuf, unfinished: &str) -> io::Result<DirectoryStore> {
         make_synced(&root)?;
-        let unfinished = root.join(UNFINISHED);
+        let unfinished = root.join(unfinished);
         match fs::remove_dir_all(&unfinished) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        fs::create_dir(&unfinished)?;
-        Ok(DirectoryStore::at(root))
+        fs::create_dir_all(&unfinished)?;
+        Ok(DirectoryStore::at(root, unfinished))
     }
 
     /// Opens a directory that another process may use. Changes nothing in it.
@@ -63,11 +77,17 @@ impl DirectoryStore {
     pub fn beside(root: impl Into<PathBuf>) -> io::Result<DirectoryStore> {
         let root = root.into();
         fs::read_dir(&root)?;
-        Ok(DirectoryStore::at(root))
+        let unfinished = root.join(UNFINISHED);
+        Ok(DirectoryStore::at(root, unfinished))
     }
 
-    fn at(root: PathBuf) -> DirectoryStore {
-        DirectoryStore(Arc::new(Inner { root, unfinished: AtomicU64::new(0), folders: Mutex::default() }))
+    fn at(root: PathBuf, unfinished_folder: PathBuf) -> DirectoryStore {
+        DirectoryStore(Arc::new(Inner {
+            root,
+            unfinished_folder,
+            unfinished: AtomicU64::new(0),
+            folders: Mutex::default(),
+        }))
     }
 
     fn path(&self, name: &Name) -> PathBuf {
@@ -91,7 +111,7 @@ impl DirectoryStore {
     fn write(&self, name: &Name, body: &[u8]) -> io::Result<Put> {
         let path = self.path(name);
         let number = self.0.unfinished.fetch_add(1, Ordering::Relaxed);
-        let unfinished = self.0.root.join(UNFINISHED).join(number.to_string());
+        let unfinished = self.0.unfinished_folder.join(number.to_string());
         let outcome = write_synced(&unfinished, body).and_then(|()| self.link(&unfinished, &path));
         // A file that is left after an error is deleted at the next start.
         drop(fs::remove_file(&unfinished));

@@ -75,11 +75,17 @@ fn a_local_store_retains_little_log() {
     assert_eq!((said.log_retain_bytes(), said.gc_grace_ms()), (1 << 30, 5));
 }
 
+#[test]
+fn nodes_on_loopback_can_share_a_directory() {
+    assert!(StoreLocation::for_node(&config("file:///objects"), Formation::Member).is_ok());
+    assert!(StoreLocation::for_node(&config("local"), Formation::Member).is_err());
+}
+
 #[tokio::test]
 async fn refuses_a_directory_in_a_cluster() {
     for store in ["file:///objects", "local"] {
-        let refused =
-            StoreLocation::open(&config(store), Formation::Member).await.expect_err("a directory of one node");
+        let reachable = NodeConfig { listen: ([0, 0, 0, 0], 4438).into(), ..config(store) };
+        let refused = StoreLocation::open(&reachable, Formation::Member).await.expect_err("a directory of one node");
         assert!(refused.contains("which the other nodes of a cluster do not have"), "{refused}");
     }
 }

@@ -20,7 +20,7 @@ const NODES_MAX: u16 = 9;
 /// Flags of `ursula cluster local`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct LocalFlags {
-    /// Directory for the data of the nodes and the logs of all processes. A cluster that it has is continued.
+    /// Directory for the data of the nodes, their object store and the logs of all processes. A cluster that it has is continued.
     #[arg(long, value_name = "DIRECTORY", default_value = "ursula-cluster")]
     dir: PathBuf,
     /// Number of storage nodes.
@@ -57,13 +57,14 @@ pub(crate) async fn run(flags: &LocalFlags) -> Result<(), Failure> {
     let mut ended = signal(SignalKind::child())?;
     std::fs::create_dir_all(&flags.dir)?;
     check_ports(flags).await?;
+    let store = prepare_store(flags)?;
     let mut members = Vec::new();
     let outcome = tokio::select! {
-        started = start(flags, &mut members) => started,
+        started = start(flags, store.as_deref(), &mut members) => started,
         () = &mut stop => Ok(()),
     };
     if outcome.is_ok() {
-        say(&banner(flags, &members));
+        say(&banner(flags, store.as_deref(), &members));
         loop {
             tokio::select! {
                 () = &mut stop => break,
@@ -75,9 +76,24 @@ pub(crate) async fn run(flags: &LocalFlags) -> Result<(), Failure> {
     outcome
 }
 
-async fn start(flags: &LocalFlags, members: &mut Vec<Member>) -> Result<(), Failure> {
+/// The directory that is the object store of the nodes, if they get one. A cluster that was created without it stays so.
+fn prepare_store(flags: &LocalFlags) -> io::Result<Option<PathBuf>> {
+    // A store in the environment of the nodes takes precedence, and only nodes on a loopback address share a directory.
+    if std::env::var_os("URSULA_NODE_STORE").is_some() || !flags.listen.ip().is_loopback() {
+        return Ok(None);
+    }
+
+    let store = std::path::absolute(flags.dir.join("store"))?;
+    let is_new_cluster = !(1..=NODES_MAX).any(|id| flags.dir.join(format!("node-{id}")).exists());
+    if is_new_cluster {
+        std::fs::create_dir_all(&store)?;
+    }
+    Ok(store.is_dir().then_some(store))
+}
+
+async fn start(flags: &LocalFlags, store: Option<&Path>, members: &mut Vec<Member>) -> Result<(), Failure> {
     for id in 1..=flags.nodes {
-        members.push(spawn(&flags.dir, format!("node-{id}"), node_arguments(flags, id))?);
+        members.push(spawn(&flags.dir, format!("node-{id}"), node_arguments(flags, store, id))?);
     }
     for id in 1..=flags.nodes {
         until_it_listens(flags, members, address(flags, NODES, id)).await?;
@@ -142,7 +158,7 @@ pub(super) fn default_node_addresses() -> impl Iterator<Item = SocketAddr> {
     (0..NODES_MAX).map(|index| SocketAddr::new(DEFAULT_LISTEN.ip(), DEFAULT_LISTEN.port() + NODES + index))
 }
 
-fn node_arguments(flags: &LocalFlags, id: u16) -> Vec<String> {
+fn node_arguments(flags: &LocalFlags, store: Option<&Path>, id: u16) -> Vec<String> {
     let data = flags.dir.join(format!("node-{id}"));
     let operations = address(flags, NODE_OPERATIONS, id).to_string();
     let number = id.to_string();
@@ -154,6 +170,9 @@ fn node_arguments(flags: &LocalFlags, id: u16) -> Vec<String> {
         vec![("--node-id", number), ("--data-dir", data), ("--listen", listen), ("--operations-listen", operations)];
     if groups_are_ours {
         pairs.push(("--groups", groups(flags.nodes).to_string()));
+    }
+    if let Some(store) = store {
+        pairs.push(("--store", format!("file://{}", store.display())));
     }
     arguments("storage-node", &pairs)
 }
@@ -189,13 +208,17 @@ fn spawn(dir: &Path, name: String, arguments: Vec<String>) -> io::Result<Member>
     Ok(Member { name, arguments, child })
 }
 
-fn banner(flags: &LocalFlags, members: &[Member]) -> String {
+fn banner(flags: &LocalFlags, store: Option<&Path>, members: &[Member]) -> String {
+    let history = match store {
+        Some(store) => format!("History is offloaded to {}\n", store.display()),
+        None => String::new(),
+    };
     let gateways: Vec<String> =
         (1..=flags.gateways).map(|id| format!("http://{}", address(flags, GATEWAYS, id))).collect();
     let processes: Vec<String> =
         members.iter().map(|member| format!("  {:<10} process {}", member.name, member.child.id())).collect();
     format!(
-        "\nUrsula serves streams on {}\n{}\nData and logs: {}\nStatus: {}\n\
+        "\nUrsula serves streams on {}\n{}\nData and logs: {}\n{history}Status: {}\n\
          Kill any process: the cluster continues. Ctrl-C stops all.\n",
         gateways.join(" and "),
         processes.join("\n"),
