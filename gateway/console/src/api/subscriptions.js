@@ -135,7 +135,11 @@ export class FailureReader {
   async #lettersOf(subscription, signal) {
     const { server, bucket, name } = this.stream
     const { id, dead_letters: dead } = subscription
-    if (!dead?.count) return []
+    if (!dead?.count) {
+      // After a replay, the same event can fail again with the same count and reason.
+      this.#known.delete(id)
+      return []
+    }
 
     const version = JSON.stringify(dead)
     const known = this.#known.get(id)

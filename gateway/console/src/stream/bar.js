@@ -127,7 +127,7 @@ function followLabel(isFollowing, isWaiting) {
 /** Types with the same first word have one colour. @param {string} type */
 function familyOf(type) {
   const [word] = /^[A-Z]?[a-z\d]+|^[A-Z\d]+/.exec(type) ?? [type]
-  if (!word) return "no type"
+  if (!word) return "events"
   return word === type ? oneLine(type, 20) : `${oneLine(word, 20)}…`
 }
 

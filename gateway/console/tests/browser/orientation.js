@@ -8,7 +8,7 @@ import { promisify } from "node:util"
 
 import { program } from "../../../../clients/testing/kit.mjs"
 import { violations } from "../lib/browser.js"
-import { createKey, encode, eventually, run } from "../lib/server.js"
+import { createKey, encode, eventually } from "../lib/server.js"
 
 export function orientationTests(stage) {
   test("orientation: the first screen and an absent stream point to a new bucket", async (t) => {
@@ -66,7 +66,7 @@ export function orientationTests(stage) {
     const folder = owner.folder()
     await promisify(execFile)("sh", ["-c", command.replace(/^ursula/, '"$0"'), program()], { cwd: folder })
     assert.deepEqual(readdirSync(folder), [])
-    assert.equal(await run("stream", "read", "NEW_NAME", "--url", dev.url, "--bucket", "shop"), "old")
+    assert.equal((await dev.send("GET", "../shop/NEW_NAME")).text, "old")
   })
 
   test("orientation: the cluster shows its disk space and traffic, and works without them", async (t) => {
