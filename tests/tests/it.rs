@@ -10,7 +10,6 @@ mod bad_members;
 mod browser;
 mod cancellations;
 mod cli;
-mod client_python;
 mod client_rust;
 mod client_typescript;
 mod cluster;
