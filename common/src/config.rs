@@ -26,7 +26,7 @@ pub use declare::{Setting, help};
 use notation::WrongValue;
 #[cfg(feature = "cli")]
 pub use notation::flag_with_notations;
-pub use notation::with_loopback;
+pub use notation::socket_address;
 
 /// Why settings cannot be used; the text names the key and the source that set it.
 #[derive(Debug, thiserror::Error)]

@@ -45,6 +45,7 @@ pub mod record;
 pub mod resources;
 pub mod selection;
 mod shared_map;
+pub mod shell;
 mod stamp;
 #[cfg(feature = "cli")]
 pub mod task;

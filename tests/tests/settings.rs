@@ -4,13 +4,13 @@ use std::fs;
 use std::process::{Command, Output};
 
 use tempfile::TempDir;
-use ursula_tests::program;
+use ursula_tests::{Server, program};
 
-/// Runs `ursula` in a folder, whose subfolder `home` is the home directory.
+/// Runs `ursula` in a folder, whose subfolder `ada` is the home directory.
 fn ursula(folder: &TempDir, arguments: &str, variables: &[(&str, &str)]) -> Output {
     let mut command = Command::new(program("ursula"));
     command.args(arguments.split(' ')).current_dir(folder.path());
-    command.env("HOME", folder.path().join("home")).envs(variables.iter().copied());
+    command.env("HOME", folder.path().join("ada")).envs(variables.iter().copied());
     command.output().expect("the program runs")
 }
 
@@ -68,7 +68,7 @@ fn a_wrong_unit_or_key_gets_advice() {
 fn a_tilde_is_the_home_directory_unless_an_earlier_version_has_stored_data_under_it() {
     let folder = folder_with_settings("[node]\ndata_dir = \"~/data\"");
     let print = || ursula(&folder, "dev --config ursula.toml --print-config", &[]);
-    assert_prints(&print(), &[&format!("data_dir = \"{}/home/data\"", folder.path().display())]);
+    assert_prints(&print(), &[&format!("data_dir = \"{}/ada/data\"", folder.path().display())]);
 
     fs::create_dir_all(folder.path().join("~/data")).expect("a directory");
     assert_prints(&print(), &["data_dir = \"./~/data\""]);
@@ -98,4 +98,21 @@ fn check_refuses_the_files_that_a_start_refuses() {
         assert_says(&ursula(&folder, &format!("{arguments} --check"), &[]), 1, file);
         assert_says(&ursula(&folder, &format!("{arguments} --print-config"), &[]), 0, "warning: ");
     }
+}
+
+#[test]
+fn flags_of_streams_and_buckets_take_units() {
+    let server = Server::dev();
+    let (folder, url) = (TempDir::new().expect("a directory"), &server.base_url);
+
+    let created =
+        ursula(&folder, &format!("stream create log --ttl 2h --max-age 7d --max-bytes 1MiB --url {url}"), &[]);
+    assert!(created.status.success(), "{created:?}");
+    let head = server.request("HEAD", "/v1/stream/log", &[], "");
+    let headers =
+        ["stream-ttl", "stream-retention-max-age", "stream-retention-max-bytes"].map(|name| head.header(name));
+    assert_eq!(headers, [Some("7200"), Some("604800"), Some("1048576")]);
+
+    let refused = ursula(&folder, &format!("bucket create acme --max-bytes 1GB --url {url}"), &[]);
+    assert_says(&refused, 2, "B, KiB, MiB, GiB or TiB");
 }

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
-use ursula_cli::address_flag::socket_address;
 use ursula_cli::advice::{shell_path, shell_word};
 use ursula_cli::certificate::LocalCertificate;
 use ursula_common::cli::{self, ConfigFlags, Failure};
@@ -100,7 +99,7 @@ pub(crate) struct DevFlags {
     #[serde(skip)]
     config: ConfigFlags,
     /// Address for clients.
-    #[arg(long, value_name = "ADDRESS", value_parser = socket_address)]
+    #[arg(long, value_name = "ADDRESS")]
     #[serde(rename = "gateway.listen")]
     listen: Option<SocketAddr>,
     /// Serve HTTPS with a certificate for this machine, which is created if the data directory has none.
@@ -116,11 +115,11 @@ pub(crate) struct DevFlags {
     #[serde(rename = "gateway.tls_key")]
     tls_key: Option<PathBuf>,
     /// Address for /metrics of the gateway.
-    #[arg(long, value_name = "ADDRESS", value_parser = socket_address)]
+    #[arg(long, value_name = "ADDRESS")]
     #[serde(rename = "gateway.operations_listen")]
     operations_listen: Option<SocketAddr>,
     /// Address for /metrics of the storage node.
-    #[arg(long, value_name = "ADDRESS", value_parser = socket_address)]
+    #[arg(long, value_name = "ADDRESS")]
     #[serde(rename = "node.operations_listen")]
     node_operations_listen: Option<SocketAddr>,
     /// Base URL in Location headers.

@@ -79,7 +79,7 @@ pub(crate) struct RestoreFlags {
     #[arg(long, conflicts_with_all = ["at", "without_damaged", "to_data_dir"])]
     ahead: bool,
     /// Give up if nodes or an object store fail for this time.
-    #[arg(long, value_name = "SECONDS", default_value_t = PATIENCE.as_secs())]
+    #[arg(long, value_name = "SECONDS", default_value_t = PATIENCE.as_secs(), value_parser = ursula_common::units::seconds)]
     timeout: u64,
     /// Output format. With json, one object on standard output; progress goes to standard error.
     #[arg(long, value_enum, default_value_t = Format::Text)]

@@ -1,5 +1,6 @@
 //! Turns what people write into the plain values of settings: units, `localhost`, and `~` for the home directory.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use figment::value::{Dict, Value};
@@ -24,12 +25,22 @@ pub(super) fn normalise(table: &mut Dict, prefix: &str) -> Result<(), WrongValue
 fn normalise_value(value: &mut Value, key: &str) -> Result<(), WrongValue> {
     match value {
         Value::Dict(_, table) => normalise(table, &format!("{key}.")),
-        Value::Array(_, items) => items.iter_mut().try_for_each(|item| normalise_value(item, key)),
+        Value::Array(_, items) => items.iter_mut().try_for_each(|item| normalise_item(item, key)),
         Value::String(_, text) => {
             *value = plain_value(key, text).map_err(|why| WrongValue { key: key.to_owned(), why })?;
             Ok(())
         }
         Value::Char(..) | Value::Bool(..) | Value::Num(..) | Value::Empty(..) => Ok(()),
+    }
+}
+
+/// A table in a list is a provider of tokens. It has names and values of claims, which must stay as they are, and one path.
+fn normalise_item(item: &mut Value, key: &str) -> Result<(), WrongValue> {
+    let Value::Dict(_, provider) = item else { return normalise_value(item, key) };
+
+    match provider.get_mut("keys") {
+        Some(path) => normalise_value(path, key),
+        None => Ok(()),
     }
 }
 
@@ -45,7 +56,8 @@ fn plain_value(key: &str, text: &str) -> Result<Value, String> {
         return units::millis(text).map(Value::from).map_err(explain);
     }
     if has_word("listen") {
-        return Ok(with_loopback(text).into());
+        let address = socket_address(text).map_err(|advice| format!("{text:?} cannot be read: {advice}"))?;
+        return Ok(address.to_string().into());
     }
 
     let path = with_home(text, std::env::home_dir().as_deref())?;
@@ -55,12 +67,21 @@ fn plain_value(key: &str, text: &str) -> Result<Value, String> {
     Ok(path.into())
 }
 
-/// An address with `127.0.0.1` in place of `localhost`.
-pub fn with_loopback(address: &str) -> String {
-    match address.strip_prefix("localhost:") {
-        Some(port) => format!("127.0.0.1:{port}"),
-        None => address.to_owned(),
+/// An address to listen on: an IP address or `localhost`, and a port. Looks up no names.
+///
+/// # Errors
+/// The forms that are accepted.
+pub fn socket_address(text: &str) -> Result<SocketAddr, &'static str> {
+    let accepted =
+        "use an IP address or localhost, and a port: 127.0.0.1:5000, localhost:5000, 0.0.0.0:5000 or [::1]:5000";
+
+    if let Some((host, port)) = text.split_once(':')
+        && host.eq_ignore_ascii_case("localhost")
+    {
+        return format!("127.0.0.1:{port}").parse().map_err(|_| accepted);
     }
+
+    text.parse().map_err(|_| accepted)
 }
 
 /// A path with the home directory in place of a leading `~`.
@@ -94,11 +115,10 @@ fn refuse_shell_syntax(path: &str) -> Result<(), String> {
 #[cfg(feature = "cli")]
 pub fn flag_with_notations(flag: clap::Arg) -> clap::Arg {
     use std::any::TypeId;
-    use std::net::SocketAddr;
 
     let value_type = flag.get_value_parser().type_id();
     if value_type == TypeId::of::<SocketAddr>() {
-        return flag.value_parser(|text: &str| with_loopback(text).parse::<SocketAddr>());
+        return flag.value_parser(socket_address);
     }
 
     let value_name = flag.get_value_names().and_then(<[_]>::first).map(|name| name.as_str());

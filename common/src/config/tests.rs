@@ -5,13 +5,13 @@ use super::*;
 #[derive(Debug, PartialEq, Serialize, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Example {
-    listen: String,
+    server: String,
     cores: usize,
 }
 
 impl Default for Example {
     fn default() -> Self {
-        Example { listen: "127.0.0.1:1".into(), cores: 1 }
+        Example { server: "127.0.0.1:1".into(), cores: 1 }
     }
 }
 
@@ -36,8 +36,8 @@ fn with_file(text: impl AsRef<[u8]>, flags: &Flags) -> Result<Example, ConfigErr
 
 #[test]
 fn flags_win_over_the_file_and_the_file_over_defaults() {
-    let loaded = with_file("cores = 3\nlisten = \"127.0.0.1:2\"", &Flags { cores: Some(4) }).expect("valid");
-    assert_eq!(loaded, Example { listen: "127.0.0.1:2".into(), cores: 4 });
+    let loaded = with_file("cores = 3\nserver = \"127.0.0.1:2\"", &Flags { cores: Some(4) }).expect("valid");
+    assert_eq!(loaded, Example { server: "127.0.0.1:2".into(), cores: 4 });
     assert_eq!(load::<Example>(None, &Flags::default()).expect("valid"), Example::default());
 }
 
@@ -45,12 +45,12 @@ fn flags_win_over_the_file_and_the_file_over_defaults() {
 fn names_file_and_line_of_a_wrong_value() {
     let wrong = |text: &str| with_file(text, &Flags::default()).expect_err(text).to_string();
     for (text, words) in [
-        ("\n[table]\ncorse = 3", "example.toml, line 2: table: there is no such key; there are listen, cores"),
+        ("\n[table]\ncorse = 3", "example.toml, line 2: table: there is no such key; there are server, cores"),
         ("# none\n\"corse\" = 3", "example.toml, line 2: corse: there is no such key; did you mean cores?"),
-        ("listen = \"x\"\r\ncores = \"three\"", "example.toml, line 2: cores: invalid type"),
-        ("listen = \"x\"\ncores = = 1", "example.toml, line 2: "),
-        ("listen = \u{201c}x\u{201d}", "the line has a curly quote (U+201C): write \" instead"),
-        ("listen = \"x\"\ncores\u{a0}= 2", "the line has a no-break space (U+00A0)"),
+        ("server = \"x\"\r\ncores = \"three\"", "example.toml, line 2: cores: invalid type"),
+        ("server = \"x\"\ncores = = 1", "example.toml, line 2: "),
+        ("server = \u{201c}x\u{201d}", "the line has a curly quote (U+201C): write \" instead"),
+        ("server = \"x\"\ncores\u{a0}= 2", "the line has a no-break space (U+00A0)"),
         ("cores = 0", "cores must be at least 1"),
     ] {
         let wrong = wrong(text);
@@ -61,22 +61,38 @@ fn names_file_and_line_of_a_wrong_value() {
 }
 
 #[test]
+fn localhost_is_the_loopback_address() {
+    assert_eq!(socket_address("localhost:5000"), socket_address("127.0.0.1:5000"));
+
+    for text in ["127.0.0.1:5000", "0.0.0.0:0", "[::1]:5000"] {
+        assert_eq!(socket_address(text).expect("an address").to_string(), text);
+    }
+}
+
+#[test]
+fn other_forms_of_an_address_get_the_accepted_ones() {
+    for text in ["", "5000", "localhost", "localhost:", "localhost:70000", "http://localhost:5000", "node-1:5000"] {
+        assert!(socket_address(text).expect_err(text).contains("localhost:5000"));
+    }
+}
+
+#[test]
 fn reads_utf_16_byte_order_marks_and_all_line_ends() {
-    let text = "listen = \"h\u{f6}st\"\r\ncores = 3\r\n";
-    let expected = Example { listen: "h\u{f6}st".into(), cores: 3 };
+    let text = "server = \"h\u{f6}st\"\r\ncores = 3\r\n";
+    let expected = Example { server: "h\u{f6}st".into(), cores: 3 };
     let utf16 = |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
     let marked = [b"\xef\xbb\xbf", text.as_bytes()].concat();
     for bytes in [marked, [b"\xff\xfe".to_vec(), utf16(u16::to_le_bytes)].concat(), utf16(u16::to_be_bytes)] {
         assert_eq!(with_file(bytes, &Flags::default()).expect("valid"), expected);
     }
     assert_eq!(with_file(text.replace("\r\n", "\r"), &Flags::default()).expect("valid"), expected);
-    let latin = with_file(b"cores = 3\nlisten = \"h\xf6st\"", &Flags::default()).expect_err("its encoding is unknown");
+    let latin = with_file(b"cores = 3\nserver = \"h\xf6st\"", &Flags::default()).expect_err("its encoding is unknown");
     assert!(latin.to_string().contains("example.toml: line 2 is not UTF-8"), "{latin}");
 }
 
 #[test]
 fn loads_what_it_printed() {
-    let settings = Example { listen: "[::1]:7".into(), cores: 9 };
+    let settings = Example { server: "[::1]:7".into(), cores: 9 };
     assert_eq!(with_file(to_toml(&settings), &Flags::default()).expect("valid"), settings);
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ursula_cold::store::{DirectoryStore, Encryption, Name, S3Options, Store};
+use ursula_common::shell::shell_word;
 
 use super::{Formation, NodeConfig};
 
@@ -138,12 +139,6 @@ impl NodeConfig {
         }
         text
     }
-}
-
-/// Quotes a text if a shell would split or expand it.
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/:._-".contains(letter));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 fn encryption(text: Option<&str>) -> Result<Encryption, String> {

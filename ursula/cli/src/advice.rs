@@ -3,6 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
+pub use ursula_common::shell::shell_word;
+
 /// A command line of `ursula`, which is displayed for a POSIX shell.
 #[derive(Debug, Clone)]
 #[must_use]
@@ -52,17 +54,6 @@ impl Display for Advice {
         }
         Ok(())
     }
-}
-
-/// One word for a POSIX shell.
-pub fn shell_word(word: &str) -> String {
-    let has_only_plain_letters = word.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:/=".contains(letter));
-    // zsh replaces `=name` by the path of a program.
-    if has_only_plain_letters && !word.is_empty() && !word.starts_with('=') {
-        return word.to_owned();
-    }
-
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 /// A flag of `ursula` with its value, which may begin with a dash.

@@ -191,7 +191,7 @@ struct ChangeFlags {
     #[arg(long)]
     dry_run: bool,
     /// How long to wait for completion. A change that has begun continues after that.
-    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = ursula_common::units::seconds)]
     timeout: u64,
     #[command(flatten)]
     common: CommonFlags,

@@ -17,6 +17,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use ursula_common::encoding;
+use ursula_common::units::{self, UnitError};
 use ursula_folds::javascript::{is_current, pack};
 use ursula_folds::{Checked, Fold, FoldError, Input, Instance, Limits, check, log};
 
@@ -59,7 +60,7 @@ struct TestFlags {
     #[arg(long)]
     skip_refused: bool,
     /// How long one call of a module may take, like fold_time_ms_max of a gateway.
-    #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = call_millis)]
     time_ms_max: u32,
     #[command(flatten)]
     engine: EngineFlags,
@@ -222,6 +223,15 @@ fn speed(start: impl Fn() -> Result<Instance, FoldError>, events: &[&RawValue]) 
             return Ok((f64::from(folded) * events.len() as f64 / elapsed.as_secs_f64()) as u64);
         }
     }
+}
+
+fn call_millis(text: &str) -> Result<u32, String> {
+    let millis = units::millis(text).map_err(|error| error.to_string())?;
+    if millis == 0 {
+        return Err("a call needs at least a millisecond".to_owned());
+    }
+
+    u32::try_from(millis).map_err(|_| UnitError::TooLarge.to_string())
 }
 
 #[cfg(test)]

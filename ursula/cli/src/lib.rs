@@ -3,7 +3,6 @@
 //! They are a crate of their own, so that they compile beside the tiers, with less optimisation, and not again after a tier has
 //! changed.
 
-pub mod address_flag;
 pub mod advice;
 pub mod bucket;
 pub mod certificate;

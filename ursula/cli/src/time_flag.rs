@@ -6,10 +6,9 @@ use std::time::{Duration, UNIX_EPOCH};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use ursula_common::clock::SystemClock;
-use ursula_common::{Clock, Millis};
+use ursula_common::{Clock, Millis, units};
 
 const DAY_MS: u64 = 86_400_000;
-const UNITS: [(char, u64); 4] = [('s', 1000), ('m', 60_000), ('h', 3_600_000), ('d', DAY_MS)];
 /// Numbers with this many digits are seconds of our time. In milliseconds they would be days of 1970.
 const DIGITS_OF_SECONDS: usize = 10;
 /// The end of the year 9999, after which RFC 3339 has no dates.
@@ -42,8 +41,9 @@ pub(crate) fn future(text: &str) -> Result<String, Infallible> {
 
 /// A duration, which must have a unit.
 pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
-    let millis = text.strip_suffix("ms").and_then(number).or_else(|| distance(text));
-    millis.map(Duration::from_millis).ok_or("use a whole number with a unit, such as 500ms, 30s, 10m, 1h30m or 7d")
+    distance(text)
+        .map(Duration::from_millis)
+        .ok_or("use a whole number with a unit, such as 500ms, 30s, 10m, 1h30m or 7d")
 }
 
 /// A date and time, which must have a zone.
@@ -78,11 +78,8 @@ fn upcoming(text: &str, now: Millis) -> Option<Millis> {
 
 /// The milliseconds of `90s`, `10m`, `2h`, `7d`, or of a sum such as `1h30m`.
 fn distance(text: &str) -> Option<u64> {
-    let part =
-        |part: &str| UNITS.iter().find_map(|(unit, ms)| Some(number(part.strip_suffix(*unit)?)?.saturating_mul(*ms)));
-    let mut parts = text.split_inclusive(|letter: char| !letter.is_ascii_digit()).map(part);
-    let first = parts.next()??;
-    parts.try_fold(first, |sum, part| Some(sum.saturating_add(part?)))
+    let millis = units::millis_with_unit(text)?;
+    Some(u64::try_from(millis).unwrap_or(u64::MAX))
 }
 
 /// The milliseconds from midnight to `14:32`, `9:05` or `14:32:05`.

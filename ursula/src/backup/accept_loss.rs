@@ -28,7 +28,7 @@ pub(super) struct AcceptLossFlags {
     #[command(flatten)]
     options: StoreFlags,
     /// How long to wait until the objects are replaced. The loss stays accepted after that.
-    #[arg(long, value_name = "SECONDS", default_value_t = PATIENCE.as_secs())]
+    #[arg(long, value_name = "SECONDS", default_value_t = PATIENCE.as_secs(), value_parser = ursula_common::units::seconds)]
     timeout: u64,
     /// Output format. With json, one object on standard output; progress goes to standard error.
     #[arg(long, value_enum, default_value_t = Format::Text)]

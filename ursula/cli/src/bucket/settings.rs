@@ -2,9 +2,9 @@
 
 use clap::Args;
 use serde_json::Value;
+use ursula_common::units::{self, UnitError};
 
 use crate::failure::Failure;
-use crate::time_flag;
 
 /// The value that removes a setting.
 const NONE: &str = "none";
@@ -24,13 +24,13 @@ pub(super) struct Settings {
     #[arg(long, value_name = "NUMBER", value_parser = number_or_none)]
     max_streams: Option<String>,
     /// How many stored bytes the bucket can have, or none.
-    #[arg(long, value_name = "BYTES", value_parser = number_or_none)]
+    #[arg(long, value_name = "BYTES", value_parser = bytes_or_none)]
     max_bytes: Option<String>,
     /// How many requests each gateway accepts in a second, or none.
     #[arg(long, value_name = "NUMBER", value_parser = number_or_none)]
     max_requests_per_second: Option<String>,
     /// How many bytes in requests each gateway accepts in a second, or none.
-    #[arg(long, value_name = "BYTES", value_parser = number_or_none)]
+    #[arg(long, value_name = "BYTES", value_parser = bytes_or_none)]
     max_bytes_per_second: Option<String>,
     /// How many live reads each gateway serves at the same time, or none.
     #[arg(long, value_name = "NUMBER", value_parser = number_or_none)]
@@ -77,15 +77,21 @@ fn number_or_none(text: &str) -> Result<String, &'static str> {
     Ok(number.to_string())
 }
 
-fn seconds_or_none(text: &str) -> Result<String, &'static str> {
-    if let Ok(plain) = number_or_none(text) {
-        return Ok(plain);
+fn bytes_or_none(text: &str) -> Result<String, String> {
+    quantity_or_none(text, units::bytes)
+}
+
+fn seconds_or_none(text: &str) -> Result<String, String> {
+    quantity_or_none(text, units::seconds)
+}
+
+fn quantity_or_none(text: &str, parse: fn(&str) -> Result<u64, UnitError>) -> Result<String, String> {
+    if text == NONE {
+        return Ok(NONE.to_owned());
     }
 
-    match time_flag::duration(text) {
-        Ok(duration) if duration.subsec_nanos() == 0 => Ok(duration.as_secs().to_string()),
-        Ok(_) | Err(_) => Err("use whole seconds, a time with the units s, m, h or d such as 1h30m, or none"),
-    }
+    let quantity = parse(text).map_err(|error| format!("{error}, or none"))?;
+    Ok(quantity.to_string())
 }
 
 #[cfg(test)]

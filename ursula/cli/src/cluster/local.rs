@@ -11,7 +11,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 use ursula_common::cli::{self, Failure};
 
-use crate::address_flag::socket_address;
 use crate::advice::{Advice, shell_path, shell_word};
 
 const DEFAULT_LISTEN: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 4437));
@@ -30,7 +29,7 @@ pub(crate) struct LocalFlags {
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=9))]
     gateways: u16,
     /// Address of the first gateway for clients. Other gateways and the nodes use ports above it.
-    #[arg(long, value_name = "ADDRESS", default_value_t = DEFAULT_LISTEN, value_parser = socket_address)]
+    #[arg(long, value_name = "ADDRESS", default_value_t = DEFAULT_LISTEN, value_parser = ursula_common::config::socket_address)]
     listen: SocketAddr,
 }
 

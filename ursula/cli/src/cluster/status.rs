@@ -10,6 +10,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 use ursula_common::cluster::{GroupRecord, NodeRecord, NodeState};
+use ursula_common::units::{self, UnitError};
 use ursula_common::{FeatureLevel, GroupId, NodeId, Zone};
 use ursula_proto::Dialer;
 use ursula_proto::admin::v1::{NodeStatus, Progress};
@@ -20,11 +21,18 @@ use super::zones::{self, Findings};
 use crate::failure::Failure;
 use crate::output::Output;
 
+fn pause_seconds(text: &str) -> Result<NonZeroU32, String> {
+    let seconds = units::seconds(text).map_err(|error| error.to_string())?;
+    let seconds = u32::try_from(seconds).map_err(|_| UnitError::TooLarge.to_string())?;
+
+    NonZeroU32::new(seconds).ok_or_else(|| "the pause must be at least a second".to_owned())
+}
+
 /// Flags of `ursula cluster status`.
 #[derive(Debug, Args)]
 pub(super) struct StatusFlags {
     /// Refresh the status after each pause, until Ctrl-C.
-    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2")]
+    #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2", value_parser = pause_seconds)]
     watch: Option<NonZeroU32>,
     /// Exit with 1 unless all is well: each node answers, each group has a leader and its desired replicas, and the
     /// placement has no weakness that can be mended.

@@ -1,11 +1,11 @@
 //! The subcommands of `ursula stream` and their flags. Runs nothing.
 
-use std::num::ParseIntError;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::value::RawValue;
 use ursula_client::{CreateOptions, Error, Offset};
+use ursula_common::units::{self, UnitError};
 
 use super::{append, attributes, deleted, erase, export, grep, import, list, read, snapshot, state, timers};
 use crate::format::Format;
@@ -228,10 +228,10 @@ pub(super) struct Settings {
     #[arg(long, value_name = "TIME", conflicts_with = "ttl", value_parser = time_flag::future)]
     expires_at: Option<String>,
     /// Delete records that are older.
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = units::seconds)]
     max_age: Option<u64>,
     /// Delete the oldest records when the stream is larger.
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES", value_parser = units::bytes)]
     max_bytes: Option<u64>,
     /// Keep this many snapshots instead of one.
     #[arg(long, value_name = "NUMBER")]
@@ -273,10 +273,10 @@ impl Settings {
     }
 }
 
-fn ttl_of(text: &str) -> Result<Duration, ParseIntError> {
+fn ttl_of(text: &str) -> Result<Duration, UnitError> {
     match text {
         "none" => Ok(ursula_client::Settings::NO_TTL),
-        seconds => seconds.parse().map(Duration::from_secs),
+        seconds => units::seconds(seconds).map(Duration::from_secs),
     }
 }
 

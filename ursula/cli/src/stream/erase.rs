@@ -61,7 +61,7 @@ pub(super) struct WaitFlags {
     #[arg(long)]
     wait: bool,
     /// How long to wait; by default without a limit. The erasure continues after that.
-    #[arg(long, value_name = "SECONDS", requires = "wait")]
+    #[arg(long, value_name = "SECONDS", requires = "wait", value_parser = ursula_common::units::seconds)]
     timeout: Option<u64>,
 }
 

@@ -31,7 +31,7 @@ pub struct ServerFlags {
     #[arg(long, global = true, help_heading = "Server", env = "URSULA_TOKEN", hide_env_values = true)]
     token: Option<String>,
     /// How long to retry while the server is down or overloaded. A server that never answered is not retried.
-    #[arg(long, global = true, help_heading = "Server", value_name = "SECONDS", default_value_t = 60)]
+    #[arg(long, global = true, help_heading = "Server", value_name = "SECONDS", default_value_t = 60, value_parser = ursula_common::units::seconds)]
     patience: u64,
 }
 

@@ -65,7 +65,7 @@ struct Changeable {
     #[arg(long, value_name = "COUNT")]
     max_attempts: Option<u32>,
     /// How long a worker keeps its lease without a sign of life, 1000 to 600000. The default of the server is 30000.
-    #[arg(long, value_name = "MS")]
+    #[arg(long, value_name = "MS", value_parser = ursula_common::units::millis)]
     lease: Option<u64>,
     /// What a lease is for. With stream, several workers or webhooks work at a time. The default of the server is subscription.
     #[arg(long, value_name = "KIND", value_parser = ["subscription", "stream"], conflicts_with = "all_streams")]
