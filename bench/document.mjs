@@ -28,8 +28,9 @@ function keystrokes(count) {
 }
 
 /** Runs in the page. Acts, and returns the milliseconds until a frame with a text is drawn: since the navigation if there is no action. */
-async function timeUntil({ selector, pattern, input, value }) {
-  const startedAt = input ? performance.now() : 0
+async function timeUntil({ selector, pattern, input, value, hash }) {
+  const startedAt = input || hash ? performance.now() : 0
+  if (hash) location.hash = hash
   if (input) Object.assign(document.querySelector(input), { value }).dispatchEvent(new Event("input"))
 
   const isShown = () => new RegExp(pattern).test(document.querySelector(selector)?.textContent ?? "")
@@ -56,7 +57,7 @@ const browser = await launch(owner)
 for (const count of [100, KEYSTROKES]) {
   await dev.create(`of-${count}`, keystrokes(count))
   const records = await dev.records(`of-${count}`)
-  const results = { "open with an empty cache": [], "move the playhead": [], "search the history": [] }
+  const results = {}
 
   for (let round = 1; round <= ROUNDS; round++) {
     const visit = new Owner()
@@ -72,6 +73,7 @@ for (const count of [100, KEYSTROKES]) {
       const elapsed = await page.evaluate(timeUntil, step)
       const before = usedMs
       usedMs = await threadMs(session)
+      results[name] ??= []
       results[name].push({ elapsed, thread: usedMs - before })
     }
 
@@ -79,6 +81,10 @@ for (const count of [100, KEYSTROKES]) {
     await measure("open with an empty cache", { selector, pattern: head })
     await measure("move the playhead", { selector, pattern: `^(?!${head})`, input: ".track input", value: 990 - 130 * round })
     await measure("search the history", { selector: ".matches", pattern: "place|No version", input: "[name=find]", value: "the" })
+
+    await page.getByRole("link", { name: "Streams", exact: true }).click()
+    await page.locator(selector).waitFor({ state: "detached" })
+    await measure("open from the table", { selector, pattern: "^Edit", hash: `#/default/stream/of-${count}` })
     await visit.end()
   }
 
