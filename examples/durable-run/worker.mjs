@@ -32,7 +32,9 @@ async function handle(event) {
  */
 function step(event, name, action) {
   if (event.attempt > ATTEMPTS) {
-    return event.setTimer("end", { afterMs: 0, ...change("RUN_FINISHED", "failed", `step ${name} failed`), close: true })
+    const failed = change("RUN_FINISHED", "failed", `step ${name} failed`)
+    const data = { ...failed.data, previousError: event.previousError }
+    return event.setTimer("end", { afterMs: 0, ...failed, data, close: true })
   }
   return event.step(name, () => action(event))
 }

@@ -28,7 +28,9 @@ def handle(event: WorkEvent) -> None:
 
 def step(event: WorkEvent, name: str, action: Callable[[WorkEvent], str]) -> None:
     if event.attempt > ATTEMPTS:
-        event.set_timer("end", after=0, **change("RUN_FINISHED", "failed", f"step {name} failed"), close=True)
+        failed = change("RUN_FINISHED", "failed", f"step {name} failed")
+        failed["data"]["previousError"] = event.previous_error
+        event.set_timer("end", after=0, **failed, close=True)
     else:
         event.step(name, lambda: action(event))
 

@@ -33,6 +33,13 @@ function retryOf(link) {
   return { retries: [{ subscription: { id: "runs" }, link: { acked_offset: offsetOf(0), attempts: 1, ...link } }], letters: [] }
 }
 
+test("the end of a run that has given up brings the error of its last attempt", () => {
+  const gaveUp = { type: "RUN_FINISHED", status: "failed", previousError: "away" }
+  const run = runOf(entriesOf([[0, started("send")], [10, gaveUp]]))
+
+  assert.deepEqual(linesOf(run), ["send 1 failed away", "finished status: failed"])
+})
+
 test("a durable run has a row for each attempt, event and wait", () => {
   const events = [
     [0, { role: "user", content: "Write" }],

@@ -71,6 +71,11 @@ class LeasedEvent(Event[T]):
             raise unsupported_by_gateway("event.attempt")
         return self._delivery.attempt
 
+    @property
+    def previous_error(self) -> str | None:
+        """Why the attempt before this one has failed, if the server knows."""
+        return self._delivery.steps.previous_error
+
     def _writer(self, name: str, content_type: str, settings: StreamOptions) -> AsyncWriter:
         stream = self._delivery.open_stream(name, content_type, **settings)
         return self._delivery.writers.get(stream)

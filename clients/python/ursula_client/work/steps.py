@@ -28,14 +28,13 @@ class Steps:
         self, stream: AsyncStream, event: Event, key: str, writers: Writers, watch: Watch | None, previous_error: str | None
     ) -> None:
         self.key = key
+        self.previous_error = previous_error
         self.timer_keys: TimerKeys | None = None
         """Those of the step that runs."""
         self.has_read = False
         self._stream = stream
         self._writers = writers
         self._watch = watch
-        self._previous_error = previous_error
-        """Why the last attempt has failed, until a record has it."""
         self._scan = Scan(stream, event.next, {"event": key})
         self._results: dict[str, Any] = {}
         self._unfinished: str | None = None
@@ -78,9 +77,9 @@ class Steps:
             return self._results[name]
 
         self.check()
-        fields = {"previousError": self._previous_error} if self._previous_error else {}
+        records_error = self.previous_error is not None and not self._has_fenced
+        fields = {"previousError": self.previous_error} if records_error else {}
         await self._append(STARTED, name, **fields)
-        self._previous_error = None
 
         # That append has fenced earlier holders of the lease. One of them may have finished the step just before.
         if not self._has_fenced:

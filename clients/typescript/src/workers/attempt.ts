@@ -80,7 +80,7 @@ export class Attempt<T, S> {
   }
 
   #leased(task: Task<T, S>, timers: TaskTimers, ending: AbortSignal | undefined): LeasedTask<T, S> {
-    const { number, outputs } = this.delivery
+    const { number, outputs, previousError } = this.delivery
     const getAttempt = () => {
       if (number === undefined) throw needsUpgrade("`attempt`")
       return number
@@ -92,6 +92,7 @@ export class Attempt<T, S> {
 
     const members = {
       attempt: { get: getAttempt },
+      previousError: { value: previousError },
       writer: { value: getWriter },
       step: { value: this.#steps.run.bind(this.#steps) },
       setTimer: { value: timers.set.bind(timers) },

@@ -40,8 +40,7 @@ export class Steps {
     private readonly context: StepContext,
     task: Task<unknown, unknown>,
     private readonly key: string,
-    /** Why the last attempt has failed, until a record has it. */
-    private previousError: string | undefined,
+    private readonly previousError: string | undefined,
   ) {
     this.#stream = task.stream
     this.#scan = new Scan(context.http, task, { event: key })
@@ -105,8 +104,8 @@ export class Steps {
     if (this.#results.has(name)) return
 
     this.#check()
-    await this.#append(STARTED, name, { previousError: this.previousError })
-    this.previousError = undefined
+    const previousError = this.#hasFenced ? undefined : this.previousError
+    await this.#append(STARTED, name, { previousError })
 
     // That append has fenced earlier holders of the lease. One of them may have finished the step just before.
     if (!this.#hasFenced) await this.#read()

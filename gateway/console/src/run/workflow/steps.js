@@ -46,7 +46,7 @@ export function isStepRecord({ text }) {
 export function workflow(run, event) {
   if (!run.isWorkflow) return false
 
-  if (event.type === "RUN_FINISHED" && typeof event.status === "string") addEnd(run, event.status)
+  if (event.type === "RUN_FINISHED" && typeof event.status === "string") addEnd(run, event)
   // AG-UI has the other members of an end.
   if (!isRecord(event)) return false
 
@@ -155,13 +155,15 @@ function finishAttempt(run, record) {
   if (!isText) attempt.gist = gistOf(text)
 }
 
-/** The end of a run, or of one turn of a chat. @param {Run} run @param {string} status */
-function addEnd(run, status) {
+/** The end of a run, or of one turn of a chat. @param {Run} run @param {Json} event */
+function addEnd(run, { status, previousError }) {
   const { unfinished } = run.memory(workflowMemory)
+  const error = typeof previousError === "string" ? previousError : undefined
+  if (error && unfinished.size === 0) run.add("error", "earlier attempt", error)
 
   for (const attempt of unfinished.values()) {
     if (status === "stopped" && !attempt.isFailed) Object.assign(attempt, { outcome: "cancelled", isCancelled: true, isOpen: false })
-    else fail(attempt)
+    else fail(attempt, error)
     attempt.endedAt = run.place.time
   }
   unfinished.clear()
