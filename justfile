@@ -134,6 +134,10 @@ helm *flags: build
 test-aws *tests:
     tests/terraform/run {{ tests }}
 
+# Compile and lint the program for Apple silicon, on Linux
+test-macos:
+    tests/macos/compile
+
 _install-garage:
     cargo install garage --version 2.5.0 --locked --no-default-features --features bundled-libs,sqlite \
         --root target/garage --target-dir target/garage-build
