@@ -52,7 +52,7 @@ const KEYS = [
   ["Home, End", "Go to the first event; follow the tail"],
   ["Space", "Play or pause"],
   ["1 2 3", "Show the event, the state or the change"],
-  ["C", "Switch between events and conversation"],
+  ["C", "Switch between events and the conversation or document"],
   ["T", "Show the timeline"],
   ["I", "Open or close the inspector"],
   ["E", "Go to the next error"],

@@ -216,7 +216,8 @@ export function streamScreen(context) {
     if (body.hidden) return
     const shown = view()
     inspector.isBesideSpans = player.isTrace && shown !== "events"
-    inspector.isBesideDocument = shown === "document"
+    const showsWorkflow = shown === "timeline" && reader.run?.isWorkflow === true
+    inspector.isBesideExplanation = shown === "document" || showsWorkflow
     drawTools()
     bar.element.classList.toggle("wide", shown === "events")
     bar.element.classList.toggle("of-document", player.document !== undefined)

@@ -9,9 +9,10 @@ import { count, dateTime, oneLine, patternOf, size } from "../lib/format.js"
 import { isContainer, isJson, pick, pointer } from "../lib/json.js"
 import { bytesAt } from "../lib/offsets.js"
 import { Latest, detach } from "../lib/tasks.js"
+import { changeList } from "../ui/changes.js"
 import { div, h, onSubmit, render, span } from "../ui/dom.js"
 import { button, emptyState, failure, iconButton, input, loading, note, shortValue, submitButton, switcher } from "../ui/parts.js"
-import { ValueView, changeList, download } from "../ui/values.js"
+import { ValueView, download } from "../ui/values.js"
 import { findChange } from "./bisect.js"
 import { meaningOf } from "./meaning.js"
 import { States } from "./states.js"
@@ -28,6 +29,7 @@ const TABS = { event: "Event", state: "State", change: "Change" }
 const TRACE_TABS = { span: "Span", ...TABS }
 /** In a narrower window the inspector is below the events, and begins closed. Also in `stream.css`. */
 const BESIDE_PX = 860
+const SHORT_VALUE_MAX = 60
 const FORMS = { tree: "Tree", raw: "Raw", hex: "Hex" }
 
 /** A state as JSON, for comparisons. @param {State} state */
@@ -49,8 +51,8 @@ export class Inspector {
   #isWide = innerWidth >= BESIDE_PX
   /** Whether the screen shows a trace as a conversation or a timeline. */
   isBesideSpans = false
-  /** Whether it shows a document, which says itself what an event has changed. */
-  isBesideDocument = false
+  /** Whether the view says itself what each event means, as a document and a workflow do. */
+  isBesideExplanation = false
   /** Whether the link leads to the hit of a search, which may be in an attribute. */
   #hasMarks
   #spans
@@ -99,7 +101,7 @@ export class Inspector {
 
   /** Beside spans, it waits until the user chooses one. @returns {Tab | "none"} */
   get #usual() {
-    if (!this.#isWide || this.isBesideDocument) return "none"
+    if (!this.#isWide || this.isBesideExplanation) return "none"
     if (!this.isBesideSpans) return "event"
     return this.#hasMarks ? "span" : "none"
   }
@@ -336,12 +338,19 @@ export class Inspector {
         ? " was set before the first event that a trim has left."
         : " had this value when the stream began."
     const by = entry && h("strong", {}, oneLine(meaningOf(entry).type, 40) || "This event")
-    const text = !by
-      ? [name, origin]
-      : before === undefined
-        ? [by, " set ", name, " to ", shortValue(after, 60)]
-        : [by, " changed ", name, " from ", shortValue(before, 60), " to ", shortValue(after, 60)]
+    const text = by ? describeChange(by, name, before, after) : [name, origin]
     const caveat = !isLatest && span("muted", " Found by bisecting: a change that was undone later can be missed.")
     return h("div", { class: "callout found", role: "status" }, span("grow", text, caveat), dismiss)
   }
+}
+
+/** @param {Element} by @param {Element} name @param {string | undefined} before @param {string} after */
+function describeChange(by, name, before, after) {
+  if (before === undefined) return [by, " set ", name, " to ", shortValue(after, SHORT_VALUE_MAX)]
+
+  // The beginnings of two long values are often the same.
+  const isLong = Math.max(before.length, after.length) > SHORT_VALUE_MAX
+  if (isLong) return [by, " changed ", name, changeList(before, after, "")]
+
+  return [by, " changed ", name, " from ", shortValue(before, SHORT_VALUE_MAX), " to ", shortValue(after, SHORT_VALUE_MAX)]
 }

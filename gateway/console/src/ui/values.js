@@ -8,8 +8,6 @@ import { meaningOf } from "../stream/meaning.js"
 import { div, h, onSingleClick, span } from "./dom.js"
 import { button, icon, shortValue } from "./parts.js"
 
-export { changeList } from "./changes.js"
-
 /**
  * @typedef {import("../api/stream.js").Entry} Entry
  * @typedef {import("../api/stream.js").Filter} Filter
