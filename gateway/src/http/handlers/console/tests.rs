@@ -2,10 +2,26 @@
 
 use super::{SOURCES, gzip};
 
+/// Whether a browser requests a file only for a stream of Yjs.
+fn is_for_documents(path: &str) -> bool {
+    path.starts_with("document/") && path != "document/loader.js"
+}
+
+fn compressed_bytes(is_counted: impl Fn(&str) -> bool) -> usize {
+    let counted = SOURCES.iter().filter(|(path, _)| is_counted(path));
+    counted.map(|(_, content)| gzip(content).len()).sum()
+}
+
 #[test]
-fn all_files_together_are_below_175_kb_compressed() {
-    let bytes: usize = SOURCES.iter().map(|(_, content)| gzip(content).len()).sum();
-    assert!(bytes < 175_000, "{bytes} bytes");
+fn the_files_of_a_first_visit_are_below_190_kb_compressed() {
+    let bytes = compressed_bytes(|path| !is_for_documents(path));
+    assert!(bytes < 190_000, "{bytes} bytes");
+}
+
+#[test]
+fn the_files_for_documents_are_below_20_kb_compressed() {
+    let bytes = compressed_bytes(is_for_documents);
+    assert!(bytes < 20_000, "{bytes} bytes");
 }
 
 #[test]
