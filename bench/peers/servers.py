@@ -54,10 +54,11 @@ def ours(title, promise, command, **environment):
 
 
 def our_cluster(groups):
-    """A deployed cluster has 8 groups by default, and `cluster local` would choose fewer."""
+    """A deployed cluster has 8 groups by default, and `cluster local` would choose fewer. The peers have no object store."""
     promise = "synced to disk on two of three nodes"
     command = "{program} cluster local --gateways 1 --dir {dir}/data --listen 127.0.0.1:{port0}"
-    return ours(f"3 nodes, {groups} group{'s' * (groups > 1)}", promise, command, URSULA_NODE_GROUPS=str(groups))
+    title = f"3 nodes, {groups} group{'s' * (groups > 1)}"
+    return ours(title, promise, command, URSULA_NODE_GROUPS=str(groups), URSULA_NODE_STORE="none")
 
 
 def redis(promise, settings):
