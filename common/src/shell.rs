@@ -8,5 +8,10 @@ pub fn shell_word(word: &str) -> String {
         return word.to_owned();
     }
 
+    quoted(word)
+}
+
+/// One word for a POSIX shell, always in single quotes.
+pub fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
-use ursula_cli::advice::{shell_path, shell_word};
 use ursula_cli::certificate::LocalCertificate;
 use ursula_common::cli::{self, ConfigFlags, Failure};
 use ursula_common::clock::SystemClock;
 use ursula_common::config::{self, ConfigError, Setting, Settings};
 use ursula_common::logs::{self, LogFormat};
 use ursula_common::resources::Resources;
+use ursula_common::shell::{quoted, shell_word};
 use ursula_gateway::{Gateway, GatewayConfig, Seed};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoreOwner};
 
@@ -230,7 +230,8 @@ async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {
     let gateway = workers.enter_first(|| Gateway::start(gateway_settings, vec![seed], clock))?;
     let addresses = [listener.local_addr()?, gateway_operations.local_addr()?, node_operations.local_addr()?];
     let curl = match &certificate {
-        Some(certificate) => format!("curl --cacert {}", shell_path(&certificate.ca)),
+        // Scripts find the file between the quotes.
+        Some(certificate) => format!("curl --cacert {}", quoted(&certificate.ca.display().to_string())),
         None => "curl".to_owned(),
     };
     let base = format!("{}://{}", if gateway.has_tls() { "https" } else { "http" }, addresses[0]);
