@@ -376,6 +376,10 @@ impl Settings for NodeConfig {
     }
 
     fn check_files(&self) -> Result<(), String> {
+        if let Some(path) = self.data_dir.as_ref().filter(|path| path.is_file()) {
+            return Err(format!("data_dir {} is a file, and must be a directory", path.display()));
+        }
+
         ClusterTls::load(&self.cluster_tls())?;
         OperationsToken::load(self.operations_token_file.as_deref())?;
         Ok(())

@@ -89,6 +89,7 @@ fn check_refuses_the_files_that_a_start_refuses() {
     for (arguments, file) in [
         ("gateway --token-keys broken", "broken"),
         ("dev --token-keys absent", "absent"),
+        ("dev --data-dir broken", "broken is a file"),
         ("gateway --tls-certificate broken --tls-key broken", "broken"),
         ("gateway --operations-token-file absent", "absent"),
         ("storage-node --operations-token-file absent", "absent"),

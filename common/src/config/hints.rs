@@ -28,9 +28,21 @@ pub(super) fn for_unknown_key(key: &str, known: &[&str], tables: &[(&str, &[Sett
     "--print-config shows the settings".to_owned()
 }
 
-/// Names a character that word processors and web pages put in place of plain ones. It looks right, so the message of the parser
-/// would not help.
+/// Advice for a line that looks right, but is not TOML.
 pub(super) fn for_syntax_error(line: &str) -> Option<String> {
+    for_lookalike(line).or_else(|| for_unquoted_unit(line))
+}
+
+fn for_unquoted_unit(line: &str) -> Option<String> {
+    let (_, value) = line.split('#').next()?.split_once('=')?;
+    let value = value.trim();
+
+    let has_unit = value.starts_with(|first: char| first.is_ascii_digit()) && value.ends_with(char::is_alphabetic);
+    has_unit.then(|| format!("a value with a unit needs quotes: {value:?}"))
+}
+
+/// Names a character that word processors and web pages put in place of a plain one.
+fn for_lookalike(line: &str) -> Option<String> {
     line.chars().find_map(|character| {
         let (name, advice) = match character {
             '\u{2018}'..='\u{201f}' | '«' | '»' => ("a curly quote", "write \" instead"),

@@ -7,6 +7,8 @@ use figment::value::{Dict, Value};
 
 use crate::units::{self, UnitError};
 
+type QuantityParser = fn(&str) -> Result<u64, UnitError>;
+
 /// A value that cannot be used.
 pub(super) struct WrongValue {
     /// A path such as `node.hot_bytes`.
@@ -45,23 +47,32 @@ fn normalise_item(item: &mut Value, key: &str) -> Result<(), WrongValue> {
 }
 
 /// The name of a setting says what it holds.
-fn plain_value(key: &str, text: &str) -> Result<Value, String> {
-    let has_word = |word: &str| key.split(['.', '_']).any(|part| part == word);
-    let explain = |error: UnitError| format!("{text:?} cannot be read: {error}");
+fn has_word(key: &str, word: &str) -> bool {
+    key.split(['.', '_']).any(|part| part == word)
+}
 
-    if has_word("bytes") {
-        return units::bytes(text).map(Value::from).map_err(explain);
+/// The parser of a setting that is a size or a duration.
+fn quantity_parser(key: &str) -> Option<QuantityParser> {
+    if has_word(key, "bytes") {
+        return Some(units::bytes);
     }
-    if has_word("ms") {
-        return units::millis(text).map(Value::from).map_err(explain);
+    if has_word(key, "ms") {
+        return Some(units::millis);
     }
-    if has_word("listen") {
+    None
+}
+
+fn plain_value(key: &str, text: &str) -> Result<Value, String> {
+    if let Some(parse) = quantity_parser(key) {
+        return parse(text).map(Value::from).map_err(|error| format!("{text:?} cannot be read: {error}"));
+    }
+    if has_word(key, "listen") {
         let address = socket_address(text).map_err(|advice| format!("{text:?} cannot be read: {advice}"))?;
         return Ok(address.to_string().into());
     }
 
     let path = with_home(text, std::env::home_dir().as_deref())?;
-    if has_word("dir") {
+    if has_word(key, "dir") {
         refuse_shell_syntax(&path)?;
     }
     Ok(path.into())
@@ -121,13 +132,7 @@ pub fn flag_with_notations(flag: clap::Arg) -> clap::Arg {
         return flag.value_parser(socket_address);
     }
 
-    let value_name = flag.get_value_names().and_then(<[_]>::first).map(|name| name.as_str());
-    let parse: fn(&str) -> Result<u64, UnitError> = match value_name {
-        Some("BYTES") => units::bytes,
-        Some("MS" | "MILLISECONDS") => units::millis,
-        Some(_) | None => return flag,
-    };
-
+    let Some(parse) = quantity_parser(flag.get_id().as_str()) else { return flag };
     if value_type == TypeId::of::<usize>() {
         return flag.value_parser(move |text: &str| usize::try_from(parse(text)?).map_err(|_| UnitError::TooLarge));
     }

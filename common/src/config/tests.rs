@@ -51,6 +51,7 @@ fn names_file_and_line_of_a_wrong_value() {
         ("server = \"x\"\ncores = = 1", "example.toml, line 2: "),
         ("server = \u{201c}x\u{201d}", "the line has a curly quote (U+201C): write \" instead"),
         ("server = \"x\"\ncores\u{a0}= 2", "the line has a no-break space (U+00A0)"),
+        ("wait_ms = 10s # long", "a value with a unit needs quotes: \"10s\""),
         ("cores = 0", "cores must be at least 1"),
     ] {
         let wrong = wrong(text);
@@ -143,6 +144,7 @@ mod renamed {
     }
 
     #[derive(Debug, Default, PartialEq, Serialize, serde::Deserialize)]
+    #[serde(deny_unknown_fields)]
     struct Both {
         node: Cache,
     }
