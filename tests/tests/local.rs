@@ -52,3 +52,29 @@ fn history_moves_to_a_directory() {
     assert!(run("ursula", &["cluster", "stop-writes", "--address", &node], &[]).status.success());
     assert!(run("ursula", &["backup", "verify", "--from", &format!("file://{dir}/store")], &[]).status.success());
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_signal_stops_the_cluster_at_any_time_and_another_address_is_refused() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [_, a, b, c] = std::process::id().to_be_bytes();
+    let address = format!("127.{}.{b}.{}", a.saturating_add(100), c.max(1));
+    let (listen, other) = (format!("{address}:8437"), format!("{address}:9437"));
+    let dir = folder.path().to_str().expect("a path of text");
+    let start = || Process::start("ursula", &["cluster", "local", "--dir", dir, "--listen", &listen], &[]);
+
+    let starting = start();
+    eventually("the first node", || folder.path().join("node-1.log").exists().then_some(()));
+    starting.terminate();
+    assert!(starting.wait().success(), "{}", starting.output());
+
+    let serving = start();
+    serving.line_with("Status: ");
+    serving.terminate();
+    assert!(serving.wait().success(), "{}", serving.output());
+    serving.line_with("Their store may lack those of the last seconds");
+
+    let refused = run("ursula", &["cluster", "local", "--dir", dir, "--listen", &other], &[]);
+    let error = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && error.contains(&format!("continue it with --listen {listen}")), "{error}");
+}

@@ -11,10 +11,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 use ursula_common::cli::{self, Failure};
 
-use crate::advice::{Advice, shell_path, shell_word};
+use crate::advice::{Advice, shell_flag, shell_path, shell_word};
 
 const DEFAULT_LISTEN: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 4437));
 const NODES_MAX: u16 = 9;
+/// Has the value of `--listen`, once the cluster has started.
+const ADDRESS_FILE: &str = "address";
+const STORE_MAY_LAG: &str = "\nThe nodes have kept all acknowledged events. Their store may lack those of the last seconds: for a complete \
+                             backup, run `ursula cluster stop-writes` before you stop the cluster.\n";
 
 /// Flags of `ursula cluster local`.
 #[derive(Debug, clap::Args)]
@@ -52,27 +56,54 @@ const NODE_OPERATIONS: u16 = 30;
 
 /// Runs until a signal comes, then stops all processes.
 pub(crate) async fn run(flags: &LocalFlags) -> Result<(), Failure> {
-    let mut stop = Box::pin(cli::stop_signal()?);
+    let stop = cli::stop_signal()?;
     let mut ended = signal(SignalKind::child())?;
     std::fs::create_dir_all(&flags.dir)?;
+    check_same_address(flags)?;
     check_ports(flags).await?;
     let store = prepare_store(flags)?;
+
     let mut members = Vec::new();
-    let outcome = tokio::select! {
-        started = start(flags, store.as_deref(), &mut members) => started,
-        () = &mut stop => Ok(()),
-    };
-    if outcome.is_ok() {
+    let mut has_started = false;
+    let serving = async {
+        start(flags, store.as_deref(), &mut members).await?;
+        std::fs::write(flags.dir.join(ADDRESS_FILE), flags.listen.to_string())?;
+        has_started = true;
         say(&banner(flags, store.as_deref(), &members));
+
         loop {
-            tokio::select! {
-                () = &mut stop => break,
-                _ = ended.recv() => report_exits(&flags.dir, &mut members),
-            }
+            ended.recv().await;
+            report_exits(&flags.dir, &mut members);
         }
-    }
+    };
+
+    // Ctrl-C also reaches the processes. Their end is then no failure.
+    let outcome = tokio::select! {
+        biased;
+        () = stop => Ok(()),
+        failed = serving => failed,
+    };
+
     stop_all(members);
+    if has_started && store.is_some() {
+        say(STORE_MAY_LAG);
+    }
     outcome
+}
+
+/// Fails if the directory has a cluster with other addresses. Its nodes would keep calling each other there.
+fn check_same_address(flags: &LocalFlags) -> Result<(), Failure> {
+    let Ok(recorded) = std::fs::read_to_string(flags.dir.join(ADDRESS_FILE)) else { return Ok(()) };
+    let Ok(earlier) = recorded.trim().parse::<SocketAddr>() else { return Ok(()) };
+
+    let has_peers = flags.dir.join("node-2").exists();
+    if earlier == flags.listen || !has_peers {
+        return Ok(());
+    }
+
+    let (dir, flag) = (flags.dir.display(), shell_flag("--listen", earlier));
+    Err(format!("the cluster in {dir} has the address {earlier}: continue it with {flag}, or choose another --dir")
+        .into())
 }
 
 /// The directory that is the object store of the nodes, if they get one. A cluster that was created without it stays so.
@@ -122,7 +153,7 @@ async fn check_ports(flags: &LocalFlags) -> Result<(), Failure> {
     };
     for (offset, id) in of(flags.gateways, [GATEWAYS, OPERATIONS]).chain(of(flags.nodes, [NODES, NODE_OPERATIONS])) {
         let address = address(flags, offset, id);
-        let hint = "choose other ports with --listen, or stop the process that uses this one";
+        let hint = "stop the process that uses this port, or choose other ports with --listen for a new cluster";
         TcpListener::bind(address).await.map_err(|error| format!("cannot listen on {address}: {error}; {hint}"))?;
     }
     Ok(())
