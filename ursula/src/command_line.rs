@@ -2,6 +2,7 @@
 
 mod examples;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, Command};
 
 /// Other names of commands, which users of other programs try. The help shows the first one.
@@ -33,6 +34,24 @@ const ALIASES: [(&str, &[&str]); 26] = [
     ("ursula fold rm", &["delete", "remove"]),
     ("ursula completions", &["completion"]),
 ];
+
+/// First words that belong elsewhere, and where. The nearest name of a command would mislead.
+const MISPLACED: [(&[&str], &str); 5] = [
+    (&["ls", "list"], "`ursula stream ls` lists streams, and `ursula bucket ls` buckets"),
+    (&["read", "tail", "append", "create", "cat", "rm", "delete"], "commands for streams begin with `ursula stream`"),
+    (&["status"], "`ursula cluster status` describes a cluster, and the console shows the status of `ursula dev`"),
+    (&["version"], "`ursula --version` prints the version"),
+    (&["--url", "--bucket"], "this flag follows the command, as in `ursula stream ls --bucket shop`"),
+];
+
+/// Replaces the suggestion of an error if the first word of the command line belongs elsewhere.
+pub(crate) fn with_tip(mut error: clap::Error, first_word: &str) -> clap::Error {
+    let Some((_, tip)) = MISPLACED.iter().find(|(words, _)| words.contains(&first_word)) else { return error };
+
+    error.remove(ContextKind::SuggestedSubcommand);
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![(*tip).into()]));
+    error
+}
 
 /// The whole command line, from that which is derived for the program.
 pub(crate) fn complete(program: Command) -> Command {

@@ -103,7 +103,10 @@ fn main() -> ExitCode {
 /// Exits if the command line is not valid, or asks for help.
 fn parse_arguments() -> Arguments {
     let mut program = command_line::complete(Arguments::command());
-    let matches = program.get_matches_mut();
+    let matches = program.try_get_matches_from_mut(std::env::args_os()).unwrap_or_else(|error| {
+        let first_word = std::env::args_os().nth(1).unwrap_or_default();
+        command_line::with_tip(error, &first_word.to_string_lossy()).exit()
+    });
 
     Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut program).exit())
 }

@@ -114,7 +114,10 @@ async fn dispatch(arguments: &SubscriptionArguments, client: &Client, output: &O
             let streams_max = if stdout().is_terminal() { TERMINAL_STREAMS_MAX } else { usize::MAX };
             output.result(&show::about(&found, &replay, streams_max), &found);
         }
-        SubscriptionCommand::Create { id, settings } => create(client, &path(id), settings, output).await?,
+        SubscriptionCommand::Create { id, settings } => {
+            let created = create(client, &path(id), settings, output).await?;
+            warn_of_missing_streams(client, &created, &arguments.server, output).await;
+        }
         SubscriptionCommand::Update { id, changes } => {
             let changes = changes.to_json();
             if changes == json!({}) {
@@ -122,7 +125,9 @@ async fn dispatch(arguments: &SubscriptionArguments, client: &Client, output: &O
             }
             check_gateway(client, &path(id), "change a subscription").await?;
             let updated = client.send(&with_body(Method::PATCH, &path(id), &changes)).await?;
-            output.result("updated", &object(&updated)?);
+            let updated = object(&updated)?;
+            output.result("updated", &updated);
+            warn_of_missing_streams(client, &updated, &arguments.server, output).await;
         }
         SubscriptionCommand::Replay { id } => replay(client, &path(id), output).await?,
         SubscriptionCommand::Delete { id } => {
@@ -138,7 +143,7 @@ async fn dispatch(arguments: &SubscriptionArguments, client: &Client, output: &O
     Ok(())
 }
 
-async fn create(client: &Client, path: &str, settings: &Settings, output: &Output) -> Result<(), Failure> {
+async fn create(client: &Client, path: &str, settings: &Settings, output: &Output) -> Result<Value, Failure> {
     let wanted = settings.to_json();
     if wanted["from"] == "start" {
         check_gateway(client, path, "begin a subscription at the start").await?;
@@ -154,7 +159,26 @@ async fn create(client: &Client, path: &str, settings: &Settings, output: &Outpu
     // A repeated request finds what the first one has created.
     let text = if response.status == 201 { "created" } else { "exists already with these settings" };
     output.result(text, &created);
-    Ok(())
+    Ok(created)
+}
+
+/// The server appends wake-ups and dead letters to streams that it does not create.
+async fn warn_of_missing_streams(client: &Client, subscription: &Value, server: &ServerFlags, output: &Output) {
+    // A stream outside of a token has the same error as a missing one.
+    if server.has_token() {
+        return;
+    }
+
+    for (pointer, content) in [("/wake_stream", "wake-ups"), ("/dead_letter/stream", "dead letters")] {
+        let Some(name) = subscription.pointer(pointer).and_then(Value::as_str) else { continue };
+        let Err(error) = client.stream(name).info().await else { continue };
+
+        if error.code() == Some("stream_not_found") {
+            let create = Advice::new("stream create").operand(name).flag("--content-type", "application/json");
+            let create = server.in_bucket(create);
+            output.warning(&format!("the stream for {content} does not exist yet: create it with `{create}`"));
+        }
+    }
 }
 
 /// Replays up to where the dead-letter stream ends now, so that messages that fail again do not keep it going.

@@ -99,3 +99,13 @@ fn mistakes_get_the_nearest_name() {
         assert!(tip.contains(suggested), "{error}");
     }
 }
+
+#[test]
+fn a_misplaced_first_word_gets_its_place_instead_of_a_similar_command() {
+    for (line, tip) in
+        [("ursula list", "`ursula stream ls`"), ("ursula --bucket demo stream ls", "follows the command")]
+    {
+        let error = with_tip(parse(line).expect_err(line), &words_of(line)[1]).to_string();
+        assert!(error.contains(tip) && !error.contains("similar") && !error.contains("exists"), "{error}");
+    }
+}

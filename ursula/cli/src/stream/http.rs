@@ -71,7 +71,7 @@ impl ServerFlags {
         ServerFlags { bucket, ..self.clone() }
     }
 
-    pub(super) fn has_token(&self) -> bool {
+    pub(crate) fn has_token(&self) -> bool {
         self.token.is_some()
     }
 
