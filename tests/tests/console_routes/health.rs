@@ -75,13 +75,13 @@ fn only_an_administrator_of_every_bucket_sees_the_health() {
 #[test]
 fn health_counts_the_traffic_of_the_gateway() {
     let (server, _folder) = guarded("");
-    let text = [("Content-Type", "text/plain")];
-    must(&server, "PUT", "/v1/stream/traffic", &text, "");
-    must(&server, "POST", "/v1/stream/traffic", &text, "seven b");
+    must(&server, "PUT", "/v1/stream/traffic", &[], "");
+    must(&server, "POST", "/v1/stream/traffic", &[], "[123456]");
     must(&server, "GET", "/v1/stream/traffic", &[], "");
     must(&server, "GET", "/v1/stream/traffic", &[], "");
 
     let health = body(&must(&server, "GET", "/v1/cluster", &[], ""));
     let counters = ["appends", "appended_bytes", "delivered_bytes"].map(|name| health["traffic"][name].as_u64());
+    // A message is stored with a comma.
     assert_eq!(counters, [Some(1), Some(7), Some(14)], "{health}");
 }
