@@ -14,7 +14,7 @@ button.addEventListener("click", () => run.append({ stop: true }))
 for await (const { data, time } of run.follow()) {
   const line = document.createElement("li")
   line.dataset.time = time?.toLocaleTimeString() ?? ""
-  line.textContent = data.text ?? data.end ?? "stop!"
+  line.textContent = data.stop ? "stop!" : (data.text ?? data.end ?? JSON.stringify(data))
   document.querySelector("ol").append(line)
 
   if (!data.stop) button.disabled = "end" in data

@@ -10,7 +10,7 @@ const name = `notes/${location.hash.slice(1) || "untitled"}`
 document.querySelector("h1").textContent = name
 
 const doc = new Y.Doc()
-const provider = new YjsProvider(client, name, doc, { onStatus: showStatus })
+const provider = new YjsProvider(client, name, doc, { onStatus: showStatus, onSkipped: showDamage })
 const user = { name: `Guest ${doc.clientID % 100}`, color: `hsl(${doc.clientID % 360} 80% 35%)` }
 provider.awareness.setLocalStateField("user", user)
 
@@ -39,6 +39,11 @@ details.addEventListener("toggle", () => {
 /** @type {import("ursula-client/yjs").YjsOptions["onStatus"]} */
 function showStatus(status, error) {
   document.querySelector("output").value = error instanceof Error ? `${status}: ${error.message}` : status
+}
+
+/** Edits that build on a damaged one cannot be applied either. */
+function showDamage() {
+  document.querySelector("aside").textContent = "An event of this document is damaged, so some edits may be missing."
 }
 
 /** The slider gets one version for each keystroke. */
