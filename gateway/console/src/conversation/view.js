@@ -130,7 +130,7 @@ export function runView(player, marks, redraw, inspect) {
 
     const exact = rows.findIndex(({ node }) => node === current)
     // The timeline of a finished run opens at its start.
-    const isOverview = isTimeline && player.hasEnded
+    const isOverview = isTimeline && player.hasEnded && !player.hasAskedForTail
     const center =
       player.at === undefined
         ? isOverview

@@ -145,7 +145,8 @@ export class DocumentView {
       iconButton("forward", "Next page", () => turn(1), { disabled: pages.index === pages.count - 1 }),
     ]
 
-    const place = version === 0 ? "Before the first edit" : `Edit ${number(version)} of ${number(this.reader.history.latest)}`
+    const total = `${this.reader.isLoaded ? "" : "at least "}${number(this.reader.history.latest)}`
+    const place = version === 0 ? "Before the first edit" : `Edit ${number(version)} of ${total}`
     const phrases = version === 0 ? [] : this.#describe(version)
     render(this.#head, span("meta figure", place), span("summary", phrases.map(phraseElement)), pager)
   }

@@ -236,7 +236,7 @@ export function streamScreen(context) {
     PageUp: () => player.step(-20),
     PageDown: () => player.step(20),
     Home: () => player.toStart(),
-    End: () => player.follow(),
+    End: () => player.goToTail(),
     " ": () => (player.isPlaying || (player.at === undefined && !player.hasEnded) ? player.pause() : player.play()),
     1: () => inspector.show("event"),
     2: () => inspector.show("state"),

@@ -111,7 +111,7 @@ export function timelineBar(player, snapshots, ownTime) {
           placeholder: clock(time) || "Time",
         }),
       ),
-      button(label, () => player.follow(), { class: "button follow", "aria-pressed": isFollowing }),
+      button(label, () => player.goToTail(), { class: "button follow", "aria-pressed": isFollowing }),
     )
   }
 

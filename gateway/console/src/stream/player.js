@@ -42,6 +42,8 @@ export class Player extends EventTarget {
   durationMs
   /** Whether the last move leads to an item that may be folded away. */
   mustOpen = true
+  /** Whether the user has asked for the tail. Until then, the timeline of a finished run shows its start. */
+  hasAskedForTail = false
   /** The key of the item that the user has chosen: one event can have many. @type {string | undefined} */
   #chosen
   /** @type {{ run: unknown, version: number, ends: Set<string> } | undefined} */
@@ -191,6 +193,12 @@ export class Player extends EventTarget {
       this.notice = notice
       if (!this.log.isLive) await this.log.show(undefined)
     })
+  }
+
+  /** Follows the tail because the user has asked for it. */
+  goToTail() {
+    this.hasAskedForTail = true
+    this.follow()
   }
 
   /** Stops following and playing at the current event. */

@@ -31,7 +31,6 @@ export function stepTests(stage) {
     await tab.link("orders/7").click()
 
     await tab.sees(/charge\s+attempt 1\s+ConnectionError: the bank refused call 1\b/, timeline)
-    // The latest attempt has no successor in the stream, so its error comes from the subscription.
     await tab.sees(/charge\s+attempt (\d+)\s+ConnectionError: the bank refused call \1\b[^]{0,20}next attempt\s+at \d{4}-/, timeline)
 
     await timeline.getByRole("button", { name: /attempt 2\b/ }).click()
@@ -70,6 +69,23 @@ export function stepTests(stage) {
       await eventually(async () => assert.deepEqual(await violations(page), []))
     }
     assert.ok((await overflow(page)) <= 0)
+  })
+
+  test("steps: a long run that has ended opens at its start, and End leads to its last step", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    const records = Array.from({ length: 400 }, (_, index) => [
+      { type: "STEP_STARTED", stepName: `step-${index}`, event: "runs@0" },
+      { type: "STEP_FINISHED", stepName: `step-${index}`, event: "runs@0" },
+    ])
+    await dev.create("runs/long", records.flat())
+    await dev.close("runs/long")
+    const timeline = page.getByRole("region", { name: "Timeline" })
+
+    await tab.open("runs/long")
+    await tab.sees(/step-0\b/, timeline)
+
+    await page.getByRole("button", { name: "End" }).click()
+    await tab.sees(/step-399\b/, timeline)
   })
 
   test("steps: a chat shows its dead letter until that is replayed", async (t) => {
