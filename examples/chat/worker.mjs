@@ -8,7 +8,7 @@ import { APPROVAL_MS, ATTEMPTS, LEASE_MS, client, model, sendMail } from "./app.
  * @param {AbortSignal} signal
  */
 async function handle(event, signal) {
-  if (event.attempt > ATTEMPTS) return end(event, "failed", { previousError: event.previousError })
+  if (event.attempt > ATTEMPTS) return end(event, "failed")
 
   if (event.data.type === "approved") {
     await event.step("send", () => send(event))
@@ -56,8 +56,8 @@ async function awaitApproval(event) {
  * @param {Task} event
  * @param {string} status
  */
-function end(event, status, details = {}) {
-  return event.setTimer("end", { afterMs: 0, data: { type: "RUN_FINISHED", turn: event.data.turn, status, ...details } })
+function end(event, status) {
+  return event.setTimer("end", { afterMs: 0, data: { type: "RUN_FINISHED", turn: event.data.turn, status } })
 }
 
 /**

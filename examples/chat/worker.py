@@ -8,7 +8,7 @@ from ursula_client import Event, WorkEvent
 
 def handle(event: WorkEvent) -> None:
     if event.attempt > ATTEMPTS:
-        end(event, "failed", previousError=event.previous_error)
+        end(event, "failed")
     elif event.data["type"] == "approved":
         event.step("send", lambda: send(event))
         end(event, "done")
@@ -46,8 +46,8 @@ def await_approval(event: WorkEvent) -> None:
     end(event, "waiting")
 
 
-def end(event: WorkEvent, status: str, **details: object) -> None:
-    event.set_timer("end", after=0, data={"type": "RUN_FINISHED", "turn": event.data["turn"], "status": status, **details})
+def end(event: WorkEvent, status: str) -> None:
+    event.set_timer("end", after=0, data={"type": "RUN_FINISHED", "turn": event.data["turn"], "status": status})
 
 
 def is_turn(event: Event) -> bool:

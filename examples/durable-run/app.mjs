@@ -7,6 +7,8 @@ export const LEASE_MS = 30_000
 export const ATTEMPTS = 20
 const tried = new Set()
 
+class ConnectionError extends Error {}
+
 /** @param {string} prompt */
 export async function* model(prompt) {
   yield* ["Dear", " Ada"]
@@ -19,7 +21,7 @@ export async function* model(prompt) {
 export async function sendMail(text, idempotencyKey) {
   if (!tried.has(idempotencyKey)) {
     tried.add(idempotencyKey)
-    throw new Error("the mail server is away")
+    throw new ConnectionError("the mail server is away")
   }
   return "sent"
 }

@@ -14,7 +14,7 @@ def main() -> None:
 
     name = f"runs/{uuid4()}"
     print("Console:", preflight.console_url(name))
-    print("The mail server fails once, so the worker logs one error.")
+    print("The mail server fails once on purpose, so the worker logs one error with its traceback.")
     print(flush=True)
 
     with background.worker():

@@ -32,9 +32,7 @@ async function handle(event) {
  */
 function step(event, name, action) {
   if (event.attempt > ATTEMPTS) {
-    const failed = change("RUN_FINISHED", "failed", `step ${name} failed`)
-    const data = { ...failed.data, previousError: event.previousError }
-    return event.setTimer("end", { afterMs: 0, ...failed, data, close: true })
+    return event.setTimer("end", { afterMs: 0, ...change("RUN_FINISHED", "failed", `step ${name} failed`), close: true })
   }
   return event.step(name, () => action(event))
 }
@@ -61,7 +59,7 @@ async function draft(event) {
 
 /** @param {import("ursula-client").Task<any>} event */
 function isWork(event) {
-  return event.data !== null && !["STEP_STARTED", "TEXT_MESSAGE_CHUNK"].includes(event.data.type)
+  return event.data !== null && !["STEP_STARTED", "STEP_FAILED", "TEXT_MESSAGE_CHUNK"].includes(event.data.type)
 }
 
 const deploy = new AbortController()

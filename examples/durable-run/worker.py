@@ -28,9 +28,7 @@ def handle(event: WorkEvent) -> None:
 
 def step(event: WorkEvent, name: str, action: Callable[[WorkEvent], str]) -> None:
     if event.attempt > ATTEMPTS:
-        failed = change("RUN_FINISHED", "failed", f"step {name} failed")
-        failed["data"]["previousError"] = event.previous_error
-        event.set_timer("end", after=0, **failed, close=True)
+        event.set_timer("end", after=0, **change("RUN_FINISHED", "failed", f"step {name} failed"), close=True)
     else:
         event.step(name, lambda: action(event))
 
@@ -50,7 +48,7 @@ def draft(event: WorkEvent) -> str:
 
 
 def is_work(event: Event) -> bool:
-    return isinstance(event.data, dict) and event.data.get("type") not in ("STEP_STARTED", "TEXT_MESSAGE_CHUNK")
+    return isinstance(event.data, dict) and event.data.get("type") not in ("STEP_STARTED", "STEP_FAILED", "TEXT_MESSAGE_CHUNK")
 
 
 deploy = threading.Event()

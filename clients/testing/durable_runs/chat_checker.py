@@ -13,7 +13,7 @@ from .checker import Effect
 Data = dict[str, Any]
 
 INPUTS = ("question", "approved")
-OUTPUTS = ("STEP_STARTED", "TEXT_MESSAGE_CHUNK", "STEP_FINISHED", "RUN_FINISHED")
+OUTPUTS = ("STEP_STARTED", "TEXT_MESSAGE_CHUNK", "STEP_FAILED", "STEP_FINISHED", "RUN_FINISHED")
 
 
 @dataclass

@@ -62,7 +62,7 @@ class Run:
 
 
 def milestone_of(event: Event) -> str | None:
-    if event.data["type"] in ("STEP_STARTED", "TEXT_MESSAGE_CHUNK"):
+    if event.data["type"] in ("STEP_STARTED", "STEP_FAILED", "TEXT_MESSAGE_CHUNK"):
         return None
     return event.data.get("stepName", event.data["type"])
 
@@ -155,7 +155,6 @@ def check_mails(run: Run, effects: list[Effect], settings: Settings) -> None:
         assert len(mails) > 1, "the mail was not retried"
     if run.status == "failed":
         # A crash can use up an attempt without a mail, and a lease that is returned late can add a mail.
-        assert run.events[-1].data["previousError"], "its end does not say why"
         assert 1 < len(mails) < 2 * settings.attempts, f"it has failed after {len(mails)} mails"
 
 

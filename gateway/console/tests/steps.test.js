@@ -20,6 +20,7 @@ function entriesOf(timed, first = 0) {
 
 const started = (stepName, more) => ({ type: "STEP_STARTED", stepName, event: "runs@0", ...more })
 const finished = (stepName, more) => ({ type: "STEP_FINISHED", stepName, event: "runs@0", ...more })
+const failed = (stepName, error, more) => ({ type: "STEP_FAILED", stepName, event: "runs@0", error, ...more })
 const PLACED = [0, { type: "placed" }]
 
 function linesOf(run) {
@@ -33,13 +34,6 @@ function retryOf(link) {
   return { retries: [{ subscription: { id: "runs" }, link: { acked_offset: offsetOf(0), attempts: 1, ...link } }], letters: [] }
 }
 
-test("the end of a run that has given up brings the error of its last attempt", () => {
-  const gaveUp = { type: "RUN_FINISHED", status: "failed", previousError: "away" }
-  const run = runOf(entriesOf([[0, started("send")], [10, gaveUp]]))
-
-  assert.deepEqual(linesOf(run), ["send 1 failed away", "finished status: failed"])
-})
-
 test("a durable run has a row for each attempt, event and wait", () => {
   const events = [
     [0, { role: "user", content: "Write" }],
@@ -49,7 +43,8 @@ test("a durable run has a row for each attempt, event and wait", () => {
     [920, { type: "asked", status: "waiting" }],
     [5000, { type: "approved" }],
     [5010, started("send", { event: "runs@5" })],
-    [7000, started("send", { event: "runs@5", previousError: "away" })],
+    [5020, failed("send", "away", { event: "runs@5" })],
+    [7000, started("send", { event: "runs@5" })],
     [7010, finished("send", { event: "runs@5" })],
     [7020, { type: "RUN_FINISHED", status: "done" }],
     [90_000, { role: "user", content: "Thanks" }],
@@ -64,6 +59,7 @@ test("a durable run has a row for each attempt, event and wait", () => {
     "wait until approved",
     "approved",
     "send 1 failed away",
+    "wait until send",
     "send 2 done",
     "finished status: done",
     "user Thanks",
@@ -84,7 +80,7 @@ test("an attempt fails only if its worker goes on without its result", () => {
   assert.deepEqual(lines(started("a"), started("b")), ["a 1 failed", "b 1"])
   assert.deepEqual(lines(started("a"), finished("a", { interrupted: true })), ["a 1 cancelled"])
   assert.deepEqual(lines(started("a"), { type: "RUN_FINISHED", status: "stopped" }), ["a 1 cancelled", "finished status: stopped"])
-  assert.deepEqual(lines(started("a", { previousError: "no settings" })), ["earlier attempt no settings", "a 1"])
+  assert.deepEqual(lines(started("a"), failed("a", "caught"), started("b")), ["a 1 failed caught", "b 1"])
   assert.deepEqual(lines(finished("a", { result: { sum: 3 } })), ["a 1 done sum: 3"])
 })
 
@@ -111,4 +107,19 @@ test("an attempt that holds the lease has not failed", () => {
 
   observe(run, "failures", retryOf({ holder: "a", reason: "away" }))
   assert.deepEqual(linesOf(run), ["placed", "send 1 failed away", "send 2"])
+})
+
+test("a recorded error stays with its step, whatever the subscription reports later", () => {
+  const run = runOf(entriesOf([PLACED, [10, started("send")], [20, failed("send", "no\nconnection")]]))
+
+  observe(run, "failures", retryOf({ reason: "no connection" }))
+  assert.deepEqual(linesOf(run), ["placed", "send 1 failed no\nconnection", "next attempt when a worker is free"])
+
+  observe(run, "failures", retryOf({ attempts: 2, reason: "before the step" }))
+  assert.deepEqual(linesOf(run).slice(1, 3), ["send 1 failed no\nconnection", "attempt 2 before the step"])
+
+  const letter = { offset: offsetOf(0), time: EPOCH + 60_000, reason: "before the step" }
+  observe(run, "failures", { retries: [], letters: [{ subscription: { id: "runs" }, letter }] })
+  assert.deepEqual(linesOf(run).slice(1), ["send 1 failed no\nconnection", "dead letter before the step"])
+  assert.equal(run.items[1].endedAt - run.items[1].startedAt, 10)
 })

@@ -250,9 +250,6 @@ pub struct Link {
     /// In a claim with the short list: the number of this attempt on the first message, from 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
-    /// In a claim with the short list: why the attempt before has failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reason: Option<Arc<str>>,
     /// In a claim with the short list: the producer id for output. Its epoch is the generation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub producer_id: Option<String>,

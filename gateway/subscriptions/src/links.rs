@@ -92,7 +92,6 @@ impl State {
             tail_offset: end.max(acked).to_string(),
             has_pending: tail.is_some_and(|tail| acked < end && tail.has_after(acked)),
             attempt: None,
-            reason: None,
             producer_id: None,
         }
     }

@@ -71,11 +71,6 @@ class LeasedEvent(Event[T]):
             raise unsupported_by_gateway("event.attempt")
         return self._delivery.attempt
 
-    @property
-    def previous_error(self) -> str | None:
-        """Why the attempt before this one has failed, if the server knows."""
-        return self._delivery.steps.previous_error
-
     def _writer(self, name: str, content_type: str, settings: StreamOptions) -> AsyncWriter:
         stream = self._delivery.open_stream(name, content_type, **settings)
         return self._delivery.writers.get(stream)
@@ -125,12 +120,16 @@ class WorkEvent(LeasedEvent[T]):
             if result is not MISSING:
                 return result
 
-            result = action()
-            if inspect.isawaitable(result):
-                discard(result)
-                raise TypeError("the action of a step cannot be async in the client for threads: use AsyncUrsula")
+            try:
+                result = action()
+                if inspect.isawaitable(result):
+                    discard(result)
+                    raise TypeError("the action of a step cannot be async in the client for threads: use AsyncUrsula")
+                result = steps.encode(result)
+            except Exception as error:
+                portal.call(steps.fail(name, error))
+                raise
 
-            result = steps.encode(result)
             portal.call(steps.finish(name, result))
             return result
 
@@ -169,11 +168,15 @@ class AsyncWorkEvent(LeasedEvent[T]):
             if result is not MISSING:
                 return result
 
-            result = action()
-            if inspect.isawaitable(result):
-                result = await result
+            try:
+                result = action()
+                if inspect.isawaitable(result):
+                    result = await result
+                result = steps.encode(result)
+            except Exception as error:
+                await steps.fail(name, error)
+                raise
 
-            result = steps.encode(result)
             await steps.finish(name, result)
             return result
 

@@ -205,8 +205,7 @@ class Job:
 
     async def _handle(self, stream: AsyncStream, event: Event) -> bool:
         key = event_key(self._worker.source.name, event)
-        previous_error = self._link.previous_error if self._attempt != 1 else None
-        steps = Steps(stream, event, key, self._writers, self._watch, previous_error)
+        steps = Steps(stream, event, key, self._writers, self._watch)
 
         self._is_handling = True
         try:

@@ -36,8 +36,6 @@ class Link:
         self.attempt: int | None = claimed.get("attempt")
         """That of the first event. An older gateway sends neither this nor the producer id."""
         self.producer_id: str | None = claimed.get("producer_id")
-        self.previous_error: str | None = claimed.get("reason")
-        """Why the last attempt on the first event has failed."""
         self.done = self.acked
         """The offset after the last event that was handled or skipped."""
         self.is_finished = False

@@ -5,30 +5,29 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Iterator
-from contextlib import aclosing, contextmanager
+from contextlib import aclosing, contextmanager, suppress
 from typing import Any
 
 from ..aio_stream import AsyncStream
 from ..events import Event
 from ..state import MISSING
 from .interrupts import Watch
+from .reasons import reason_of
 from .scans import Scan
 from .timer_keys import TimerKeys
 from .writers import Writers
 
 STARTED = "STEP_STARTED"
 FINISHED = "STEP_FINISHED"
+FAILED = "STEP_FAILED"
 NAME_LENGTH_MAX = 256
 
 
 class Steps:
     """Those of one attempt on one event. Threads may call `running` and `encode`."""
 
-    def __init__(
-        self, stream: AsyncStream, event: Event, key: str, writers: Writers, watch: Watch | None, previous_error: str | None
-    ) -> None:
+    def __init__(self, stream: AsyncStream, event: Event, key: str, writers: Writers, watch: Watch | None) -> None:
         self.key = key
-        self.previous_error = previous_error
         self.timer_keys: TimerKeys | None = None
         """Those of the step that runs."""
         self.has_read = False
@@ -77,9 +76,7 @@ class Steps:
             return self._results[name]
 
         self.check()
-        records_error = self.previous_error is not None and not self._has_fenced
-        fields = {"previousError": self.previous_error} if records_error else {}
-        await self._append(STARTED, name, **fields)
+        await self._append(STARTED, name)
 
         # That append has fenced earlier holders of the lease. One of them may have finished the step just before.
         if not self._has_fenced:
@@ -98,6 +95,12 @@ class Steps:
         # A later attempt skips the action, so its output must be stored first.
         await self._writers.flush_all()
         await self._append(FINISHED, name, result=result)
+
+    async def fail(self, name: str, error: Exception) -> None:
+        """Records the error of an action, unless the handler was told to stop. The handler must get that error and no other."""
+        with suppress(Exception):
+            self.check()
+            await self._append(FAILED, name, error=reason_of(error) or type(error).__name__)
 
     async def finish_interrupted(self) -> None:
         """Ends a step that this or an earlier attempt has left open. That also fences a worker which still runs it."""
@@ -128,6 +131,8 @@ class Steps:
 
         if record.get("type") == STARTED:
             self._unfinished = None if name in self._results else name
+        elif record.get("type") == FAILED:
+            self._unfinished = None
         elif record.get("type") == FINISHED:
             self._unfinished = None
             if not record.get("interrupted"):

@@ -12,8 +12,8 @@ STREAM = "jobs/a"
 JOB = {"type": "job"}
 
 
-def started(name: str, event: str = "jobs@0", **fields: Any) -> dict[str, Any]:
-    return {"type": "STEP_STARTED", "stepName": name, "event": event, **fields}
+def started(name: str, event: str = "jobs@0") -> dict[str, Any]:
+    return {"type": "STEP_STARTED", "stepName": name, "event": event}
 
 
 def finished(name: str, event: str = "jobs@0", **fields: Any) -> dict[str, Any]:
@@ -44,12 +44,12 @@ async def a_retry_in_another_language_skips_a_recorded_step_and_repeats_a_failed
 
     same("results", second.results, [{"text": "Dear Ada"}, "sent"])
     events = await world.read(STREAM)
-    error = events[4].get("previousError")
+    error = events[4].get("error")
     mentions(error, "scenario failure")
 
-    first_attempt = [started("draft"), finished("draft", result={"text": "Dear Ada"}), started("send")]
-    second_attempt = [started("send", previousError=error), finished("send", result="sent")]
-    same("events", events, [JOB, *first_attempt, *second_attempt])
+    failed = {"type": "STEP_FAILED", "stepName": "send", "event": "jobs@0", "error": error}
+    first_attempt = [started("draft"), finished("draft", result={"text": "Dear Ada"}), started("send"), failed]
+    same("events", events, [JOB, *first_attempt, started("send"), finished("send", result="sent")])
 
 
 @scenario(libraries=LIBRARIES)

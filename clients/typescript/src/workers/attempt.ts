@@ -18,8 +18,6 @@ export interface Delivery {
   outputs: Outputs
   lost: AbortSignal
   watch: Watch | undefined
-  /** Why the last attempt on the message has failed. */
-  previousError: string | undefined
 }
 
 export class Attempt<T, S> {
@@ -31,10 +29,10 @@ export class Attempt<T, S> {
     private readonly task: Task<T, S>,
     private readonly delivery: Delivery,
   ) {
-    const { endpoint, outputs, lost, watch, previousError } = delivery
+    const { endpoint, outputs, lost, watch } = delivery
     this.#key = keyOf(endpoint.id, task)
     this.#timers = new TaskTimers(outputs, this.#key, watch?.signal)
-    this.#steps = new Steps({ http: endpoint.http, outputs, timers: this.#timers, lost, watch }, task, this.#key, previousError)
+    this.#steps = new Steps({ http: endpoint.http, outputs, timers: this.#timers, lost, watch }, task, this.#key)
   }
 
   get hasSteps(): boolean {
@@ -80,7 +78,7 @@ export class Attempt<T, S> {
   }
 
   #leased(task: Task<T, S>, timers: TaskTimers, ending: AbortSignal | undefined): LeasedTask<T, S> {
-    const { number, outputs, previousError } = this.delivery
+    const { number, outputs } = this.delivery
     const getAttempt = () => {
       if (number === undefined) throw needsUpgrade("`attempt`")
       return number
@@ -92,7 +90,6 @@ export class Attempt<T, S> {
 
     const members = {
       attempt: { get: getAttempt },
-      previousError: { value: previousError },
       writer: { value: getWriter },
       step: { value: this.#steps.run.bind(this.#steps) },
       setTimer: { value: timers.set.bind(timers) },

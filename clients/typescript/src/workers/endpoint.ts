@@ -37,8 +37,6 @@ export interface Link {
   /** Of the first message. An older gateway sends neither this nor the producer id. */
   attempt?: number
   producer_id?: string
-  /** Why the last attempt on the first message has failed. */
-  reason?: string
 }
 
 export interface Failure {

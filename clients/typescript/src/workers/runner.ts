@@ -5,7 +5,7 @@ import { Retry, UrsulaError, isOneOf } from "../errors.js"
 import { pause } from "../http.js"
 import { sourceOf } from "../names.js"
 import { read } from "../reader.js"
-import { Attempt, type Delivery, isCausedBy } from "./attempt.js"
+import { Attempt, isCausedBy } from "./attempt.js"
 import { CLAIM_POLL_MS, needsUpgrade } from "./endpoint.js"
 import type { Endpoint, Link } from "./endpoint.js"
 import type { Interrupts } from "./interrupts.js"
@@ -106,8 +106,7 @@ export class Runner<T, S> {
 
       if (isSelected) {
         await this.#acknowledgeEarlier(isRetried)
-        const previousError = attempt === 1 ? undefined : link.reason
-        const isDone = await this.#handle(task, { number: attempt, outputs, previousError }, signal)
+        const isDone = await this.#handle(task, attempt, outputs, signal)
         if (!isDone) return
       }
 
@@ -130,14 +129,14 @@ export class Runner<T, S> {
   }
 
   /** Resolves with whether the message is done. Throws if the stream cannot be read. */
-  async #handle(task: Task<T, S>, known: Pick<Delivery, "number" | "outputs" | "previousError">, signal: AbortSignal): Promise<boolean> {
+  async #handle(task: Task<T, S>, number: number | undefined, outputs: Outputs, signal: AbortSignal): Promise<boolean> {
     const { endpoint, interrupts } = this.assignment
     const lost = this.lease.lost(task.stream)
     const watch = interrupts?.watch(task, lost)
     try {
       if (watch) await watch.scan(signal)
       if (lost.aborted || signal.aborted) return false
-      return await this.#try(new Attempt(task, { ...known, endpoint, lost, watch }), task.stream, known.number)
+      return await this.#try(new Attempt(task, { endpoint, number, outputs, lost, watch }), task.stream, number)
     } finally {
       if (watch) interrupts?.unwatch(watch)
     }

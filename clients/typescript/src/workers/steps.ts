@@ -7,12 +7,14 @@ import { sourceOf } from "../names.js"
 import { describe } from "../reader.js"
 import type { Watch } from "./interrupts.js"
 import type { Outputs } from "./outputs.js"
+import { reasonOf } from "./reasons.js"
 import { Scan } from "./scans.js"
 import type { Task } from "./task.js"
 import type { TaskTimers } from "./timers.js"
 
 const STARTED = "STEP_STARTED"
 const FINISHED = "STEP_FINISHED"
+const FAILED = "STEP_FAILED"
 const NAME_LENGTH_MAX = 256
 
 /** What the steps of a message use of its lease. */
@@ -40,7 +42,6 @@ export class Steps {
     private readonly context: StepContext,
     task: Task<unknown, unknown>,
     private readonly key: string,
-    private readonly previousError: string | undefined,
   ) {
     this.#stream = task.stream
     this.#scan = new Scan(context.http, task, { event: key })
@@ -81,15 +82,12 @@ export class Steps {
   }
 
   async #runOnce(name: string, action: () => unknown): Promise<unknown> {
-    const { http, outputs, timers } = this.context
+    const { outputs, timers } = this.context
     await this.#begin(name)
     this.#check()
     if (this.#results.has(name)) return this.#results.get(name)
 
-    const returned = await timers.inStep(name, action)
-    // The handler gets the result as a later attempt will read it.
-    const { bigInts } = http.options
-    const result = returned === undefined ? undefined : parseJson(toJson(returned, bigInts), bigInts)
+    const result = await this.#act(name, action)
 
     // A later attempt skips the action, so its output must be stored first.
     await outputs.flush()
@@ -98,14 +96,33 @@ export class Steps {
     return result
   }
 
+  /** Returns the result of the action as a later attempt will read it. */
+  async #act(name: string, action: () => unknown): Promise<unknown> {
+    const { http, timers } = this.context
+    const { bigInts } = http.options
+    try {
+      const returned = await timers.inStep(name, action)
+      return returned === undefined ? undefined : parseJson(toJson(returned, bigInts), bigInts)
+    } catch (error) {
+      // The handler must get this error and no other.
+      await this.#fail(name, error).catch(() => {})
+      throw error
+    }
+  }
+
+  /** Records the error of an action, unless the handler was told to stop. */
+  async #fail(name: string, error: unknown): Promise<void> {
+    this.#check()
+    await this.#append(FAILED, name, { error: reasonOf(error) ?? "Retry" })
+  }
+
   async #begin(name: string): Promise<void> {
     this.#check()
     if (!this.hasRead) await this.#read()
     if (this.#results.has(name)) return
 
     this.#check()
-    const previousError = this.#hasFenced ? undefined : this.previousError
-    await this.#append(STARTED, name, { previousError })
+    await this.#append(STARTED, name)
 
     // That append has fenced earlier holders of the lease. One of them may have finished the step just before.
     if (!this.#hasFenced) await this.#read()
@@ -136,6 +153,8 @@ export class Steps {
 
     if (type === STARTED) {
       this.#unfinished = this.#results.has(stepName) ? undefined : stepName
+    } else if (type === FAILED) {
+      this.#unfinished = undefined
     } else if (type === FINISHED) {
       this.#unfinished = undefined
       if (!interrupted) this.#results.set(stepName, result)

@@ -12,8 +12,6 @@ export type Task<T = unknown, S = never> = Event<T, S> & { stream: string }
 export type LeasedTask<T = unknown, S = never> = Task<T, S> & {
   /** Counts the attempts on this message, from 1. */
   readonly attempt: number
-  /** Why the attempt before this one has failed, if the server knows. */
-  readonly previousError: string | undefined
   /**
    * The writer of this lease for the stream `name`, which is created with `options` if it is missing. The worker
    * flushes it after the handler. It stops with the lease, and the writer of the next holder fences it.

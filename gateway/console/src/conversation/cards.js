@@ -25,7 +25,7 @@ const PREVIEW_CHARACTERS = { typed: 1200, cause: 300 }
 const MATCHES_MAX = 3
 const MAIN_ARGUMENT = /^(description|command|cmd|query|pattern|file_path|path|url)$/
 /** For an attempt without a result or an error. */
-const ATTEMPT_GISTS = { open: "not finished yet", failed: "failed, no error recorded", cancelled: "", done: "" }
+const ATTEMPT_GISTS = { open: "not finished yet", failed: "its worker stopped before it could record an end", cancelled: "", done: "" }
 
 /** What says most about an item, on one line. @param {Item} item */
 export function gistOf(item) {

@@ -29,8 +29,8 @@ export function laneRow({ item, children, start, end, failures }, { total, at },
   const gist = item.lacksContent && !item.isFailed ? "content not recorded" : gistOf(answer?.item ?? item)
   const isCause = item.outcome === "failed" && item.parts.length > 0
   const labels = [attemptLabel(item), item.outcome === "cancelled" && badge("warn", "cancelled")]
-  // The end of a failed attempt is not recorded, so its bar includes the pause after it.
-  const isIdle = item.role === "wait" || item.outcome === "failed"
+  // If the end of a failed attempt is not recorded, its bar includes the pause after it.
+  const isIdle = item.role === "wait" || (item.outcome === "failed" && !item.hasRecordedFailure)
   const pattern = isIdle ? " hatched" : ""
   const name = [
     children.some(isLane)

@@ -32,6 +32,7 @@
  * @property {string} [input] The arguments of a tool. A result without a call has none.
  * @property {boolean} [hasResult]
  * @property {boolean} [isFailed]
+ * @property {boolean} [hasRecordedFailure] Whether the stream has the error and the end of this attempt.
  * @property {boolean} [isCancelled] It was stopped from outside: by a timeout, or by the failure of another call.
  * @property {boolean} [isDeferred] A call that has left its result to a later run.
  * @property {boolean} [isHistory] A question or a call from before its trace, which has resumed a run.

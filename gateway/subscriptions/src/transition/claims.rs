@@ -103,7 +103,6 @@ impl Transition<'_> {
         if claim.pending_only {
             for link in &mut streams {
                 link.attempt = Some(state.stalls.attempts(&link.path).unwrap_or_default().saturating_add(1));
-                link.reason = state.stalls.streams.get(&link.path).and_then(|stalled| stalled.reason.clone());
                 link.producer_id = self.tails.get(&link.path).map(|tail| state.producer_of(&link.path, tail));
             }
         }

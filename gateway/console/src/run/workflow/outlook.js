@@ -3,6 +3,7 @@
 
 import { toSecond } from "../../lib/format.js"
 import { bytesAt } from "../../lib/offsets.js"
+import { textOf } from "../model.js"
 import { fail, workflowMemory } from "./steps.js"
 
 /**
@@ -11,6 +12,8 @@ import { fail, workflowMemory } from "./steps.js"
  * @typedef {import("../../api/subscriptions.js").Failures} Failures
  * @typedef {{ timers?: import("../../api/stream.js").Timers | undefined, failures?: Failures | undefined }} Reports
  */
+
+const COMPARED_LENGTH = 60
 
 /** `reportedAt` is where the run ended when the failures were read. @returns {Reports & { reportedAt: string }} */
 const latestReports = () => ({ reportedAt: "" })
@@ -66,16 +69,16 @@ function addRetry(run, { subscription, link }, now) {
   })
 
   const failed = reported.at(-1)
-  const isInStep = failed !== undefined && failed.outcome !== "done"
-  // The record of a later attempt may have named the error already.
+  const hasNoEnd = failed !== undefined && lacksEnd(failed)
+  // An earlier report may have named the error already.
   const isExplained = failed !== attempts.at(-1) && failed?.parts.length === 1
-  if (isInStep && !isExplained) fail(failed, reason)
+  if (hasNoEnd && !isExplained) fail(failed, reason)
 
   const isRetrying = holder !== undefined || reported.length < attempts.length
   if (isRetrying) return
 
-  if (isInStep) failed.endedAt = now
-  else addAhead(run, "error", `attempt ${failedCount}`, reason ?? "")
+  if (hasNoEnd) failed.endedAt = now
+  else if (!hasError(failed, reason)) addAhead(run, "error", `attempt ${failedCount}`, reason ?? "")
 
   const dueAt = Math.max(now, retryAt ?? 0)
   addWaitAhead(run, "next attempt", dueAt > now ? `at ${toSecond(dueAt)}` : "when a worker is free", now, dueAt)
@@ -87,13 +90,25 @@ function addLetter(run, { subscription, letter }) {
 
   // Later attempts belong to a replay.
   const failed = attemptsOn(run, subscription.id, offset).findLast(({ startedAt = 0 }) => startedAt <= (time ?? Infinity))
-  if (failed && failed.outcome !== "done") {
+  if (failed && lacksEnd(failed)) {
     fail(failed, reason)
     failed.endedAt = time ?? failed.startedAt
   }
 
   addAhead(run, "error", "dead letter", reason ?? "")
 }
+
+/** @param {Item} attempt */
+const lacksEnd = (attempt) => attempt.outcome !== "done" && !attempt.hasRecordedFailure
+
+/** Whether an attempt shows this reason already. The server keeps only its beginning. @param {Item} [attempt] @param {string} [reason] */
+function hasError(attempt, reason = "") {
+  if (!attempt?.hasRecordedFailure) return false
+  return reason === "" || beginningOf(textOf(attempt)) === beginningOf(reason)
+}
+
+/** @param {string} text */
+const beginningOf = (text) => text.replace(/\s+/g, " ").trim().slice(0, COMPARED_LENGTH)
 
 /** The attempts of the steps for the event at an offset. @param {Run} run @param {string} subscription @param {string} offset */
 function attemptsOn(run, subscription, offset) {

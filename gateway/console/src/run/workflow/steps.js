@@ -1,9 +1,11 @@
 // Adds the events of a workflow to its run: an item for each attempt of `event.step`, for each other event, and for each wait. Pure.
 //
-// A step that fails writes no end. Its failure shows only when its worker goes on, and the next attempt brings the error:
+// An attempt ends with its error or its result. One whose worker dies has no end, which shows only when another worker goes on:
 //
 //   {"type":"STEP_STARTED","stepName":"send","event":"runs@467"}
-//   {"type":"STEP_STARTED","stepName":"send","event":"runs@467","previousError":"no connection"}
+//   {"type":"STEP_FAILED","stepName":"send","event":"runs@467","error":"no connection"}
+//   {"type":"STEP_STARTED","stepName":"send","event":"runs@467"}
+//   {"type":"STEP_STARTED","stepName":"send","event":"runs@467"}
 //   {"type":"STEP_FINISHED","stepName":"send","event":"runs@467","result":"sent"}
 
 import { hasRandomId } from "../../lib/format.js"
@@ -21,6 +23,7 @@ const WAIT_MS_MIN = 500
 /** So many events of one type in a row are one note. */
 const REPEATS_MAX = 50
 const GIST_FIELDS_MAX = 8
+const RECORD_TYPES = ["STEP_STARTED", "STEP_FAILED", "STEP_FINISHED"]
 
 export const workflowMemory = () => ({
   /** The attempts of all steps, by the key of the event that their handler works on. @type {Map<string, Item[]>} */
@@ -33,8 +36,7 @@ export const workflowMemory = () => ({
 
 /** @param {Json} event */
 function isRecord(event) {
-  const isStep = event?.type === "STEP_STARTED" || event?.type === "STEP_FINISHED"
-  return isStep && typeof event.stepName === "string" && typeof event.event === "string"
+  return RECORD_TYPES.includes(event?.type) && typeof event.stepName === "string" && typeof event.event === "string"
 }
 
 /** Whether `event.step` has written an event. The steps of AG-UI lack the member `event`. @param {{ text: string }} entry */
@@ -46,12 +48,13 @@ export function isStepRecord({ text }) {
 export function workflow(run, event) {
   if (!run.isWorkflow) return false
 
-  if (event.type === "RUN_FINISHED" && typeof event.status === "string") addEnd(run, event)
+  if (event.type === "RUN_FINISHED" && typeof event.status === "string") addEnd(run, event.status)
   // AG-UI has the other members of an end.
   if (!isRecord(event)) return false
 
   endChunks(run)
   if (event.type === "STEP_STARTED") startAttempt(run, event)
+  else if (event.type === "STEP_FAILED") failAttempt(run, event)
   else finishAttempt(run, event)
   return true
 }
@@ -98,7 +101,7 @@ function gistOf(json, type) {
 }
 
 /** @param {Run} run @param {Json} record */
-function startAttempt(run, { stepName, event: key, previousError }) {
+function startAttempt(run, { stepName, event: key }) {
   const { attempts, unfinished } = run.memory(workflowMemory)
   const ofEvent = attempts.get(key) ?? []
   const ofStep = ofEvent.filter(({ title }) => title === stepName)
@@ -112,11 +115,6 @@ function startAttempt(run, { stepName, event: key, previousError }) {
   if (previous) fail(previous)
   if (isRetry) previous.endedAt = run.place.time
 
-  if (typeof previousError === "string") {
-    if (isRetry) fail(previous, previousError)
-    else run.add("error", "earlier attempt", previousError)
-  }
-
   const attempt = run.add("span", stepName)
   attempt.role = "step"
   attempt.attempt = ofStep.length + 1
@@ -128,8 +126,8 @@ function startAttempt(run, { stepName, event: key, previousError }) {
   run.attempt = attempt
 }
 
-/** @param {Run} run @param {Json} record */
-function finishAttempt(run, record) {
+/** Ends the attempt that a record belongs to, and returns it. @param {Run} run @param {Json} record */
+function endAttempt(run, record) {
   const { attempts, unfinished } = run.memory(workflowMemory)
   let attempt = attempts.get(record.event)?.findLast(({ title }) => title === record.stepName)
 
@@ -141,6 +139,20 @@ function finishAttempt(run, record) {
   run.end(attempt)
   unfinished.delete(subscriptionOf(record.event))
   run.attempt = undefined
+  return attempt
+}
+
+/** @param {Run} run @param {Json} record */
+function failAttempt(run, record) {
+  const attempt = endAttempt(run, record)
+
+  fail(attempt, typeof record.error === "string" ? record.error : undefined)
+  attempt.hasRecordedFailure = true
+}
+
+/** @param {Run} run @param {Json} record */
+function finishAttempt(run, record) {
+  const attempt = endAttempt(run, record)
 
   attempt.isFailed = false
   attempt.isCancelled = record.interrupted === true
@@ -155,15 +167,13 @@ function finishAttempt(run, record) {
   if (!isText) attempt.gist = gistOf(text)
 }
 
-/** The end of a run, or of one turn of a chat. @param {Run} run @param {Json} event */
-function addEnd(run, { status, previousError }) {
+/** The end of a run, or of one turn of a chat. @param {Run} run @param {string} status */
+function addEnd(run, status) {
   const { unfinished } = run.memory(workflowMemory)
-  const error = typeof previousError === "string" ? previousError : undefined
-  if (error && unfinished.size === 0) run.add("error", "earlier attempt", error)
 
   for (const attempt of unfinished.values()) {
     if (status === "stopped" && !attempt.isFailed) Object.assign(attempt, { outcome: "cancelled", isCancelled: true, isOpen: false })
-    else fail(attempt, error)
+    else fail(attempt)
     attempt.endedAt = run.place.time
   }
   unfinished.clear()
