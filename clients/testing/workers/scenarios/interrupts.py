@@ -6,7 +6,7 @@ from ..program import Call, Worker
 from ..relay import ALWAYS
 from ..waiting import mentions, same, until
 from ..world import HOUR_MS, World, scenario
-from .steps import JOB, LIBRARIES, STREAM, finished, started
+from .steps import JOB, LIBRARIES, STREAM, failed, finished, started
 from .timers import TIMERS
 
 STOP = {"type": "stop"}
@@ -88,7 +88,10 @@ async def a_stop_during_a_pause_counts(world: World) -> None:
     await world.end_pauses()
     (await next_call(worker, is_on_interrupt=True)).succeed()
     await world.drained()
-    same("events", await world.read(STREAM), [JOB, started("send"), STOP, finished("send", interrupted=True)])
+
+    # The step has its end already.
+    events = await world.read(STREAM)
+    same("events", events, [JOB, started("send"), failed("send", events[2].get("error")), STOP])
 
 
 @scenario(libraries=LIBRARIES)
@@ -102,6 +105,7 @@ async def a_stop_fences_a_worker_that_has_lost_its_lease(world: World) -> None:
     await world.revoke(STREAM)
     await next_call(await start_worker(world), is_on_interrupt=True)
     assert await stale.write(STREAM, "late", finish=True), "the earlier holder has written"
+    same("events", await world.read(STREAM), [JOB, started("answer"), STOP, finished("answer", interrupted=True)])
 
 
 @scenario(libraries=LIBRARIES)

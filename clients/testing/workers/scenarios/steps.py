@@ -16,6 +16,10 @@ def started(name: str, event: str = "jobs@0") -> dict[str, Any]:
     return {"type": "STEP_STARTED", "stepName": name, "event": event}
 
 
+def failed(name: str, error: str) -> dict[str, Any]:
+    return {"type": "STEP_FAILED", "stepName": name, "event": "jobs@0", "error": error}
+
+
 def finished(name: str, event: str = "jobs@0", **fields: Any) -> dict[str, Any]:
     return {"type": "STEP_FINISHED", "stepName": name, "event": event, **fields}
 
@@ -47,8 +51,7 @@ async def a_retry_in_another_language_skips_a_recorded_step_and_repeats_a_failed
     error = events[4].get("error")
     mentions(error, "scenario failure")
 
-    failed = {"type": "STEP_FAILED", "stepName": "send", "event": "jobs@0", "error": error}
-    first_attempt = [started("draft"), finished("draft", result={"text": "Dear Ada"}), started("send"), failed]
+    first_attempt = [started("draft"), finished("draft", result={"text": "Dear Ada"}), started("send"), failed("send", error)]
     same("events", events, [JOB, *first_attempt, started("send"), finished("send", result="sent")])
 
 
