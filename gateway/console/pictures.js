@@ -51,7 +51,7 @@ const env = { ...process.env, PYTHONPATH: near("../../clients/python") }
 const worker = spawn("python3", [near("tests/lib/worker.py"), server], { env, stdio: "ignore" })
 const order = { ...headers, "Stream-Attributes": '{"status":"running"}' }
 await fetch(`${server}/default/orders/7`, { method: "PUT", headers: order, body: '{"type":"placed","sleep":8,"failures":9}' })
-await page.setViewportSize({ width: 1360, height: 680 })
+await page.setViewportSize({ width: 1360, height: 770 })
 await open("/stream/orders/7?tab=none")
 await page.locator(".timeline", { hasText: /refused call 5.*next attempt/ }).waitFor({ timeout: 120_000 })
 await take("workflow")
