@@ -1,4 +1,4 @@
-# A cluster on this machine: `docker compose up -d`. Settings are in .env; docs/compose.md explains them.
+# A cluster on this machine: `docker compose up -d`. Settings are in .env; docs/operate/compose.md explains them.
 
 x-service: &service
   restart: unless-stopped

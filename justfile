@@ -63,11 +63,11 @@ conformance:
 deploy:
     deploy/build
 
-# The archive, the packages of the clients and the chart in target/dist: see docs/install.md
+# The archive, the packages of the clients and the chart in target/dist: see docs/start/install.md
 release *flags:
     deploy/release {{ flags }}
 
-# Install a release of the debug programs as docs/install.md says: `just test-release`, or with `--build` or `--cargo-install`
+# Install a release of the debug programs as docs/start/install.md says: `just test-release`, or with `--build` or `--cargo-install`
 test-release *flags: build
     tests/release/run {{ flags }}
 
@@ -75,7 +75,7 @@ test-release *flags: build
 bench *flags:
     cargo run --release -p ursula-bench -- {{ flags }}
 
-# All figures of docs/benchmarks.md, with the deployment build: `just bench-release --parts freezes`
+# All figures of docs/reference/benchmarks.md, with the deployment build: `just bench-release --parts freezes`
 bench-release *flags: deploy
     python3 -B bench/release.py {{ flags }}
 
@@ -130,7 +130,7 @@ compose *flags: build
 helm *flags: build
     tests/helm/run {{ flags }}
 
-# Apply the module for AWS to moto with OpenTofu, and follow docs/aws.md
+# Apply the module for AWS to moto with OpenTofu, and follow docs/operate/aws.md
 test-aws *tests:
     tests/terraform/run {{ tests }}
 

@@ -4,8 +4,8 @@ info:
   version: "1.0"
   summary: Append-only event streams over HTTP.
   description: |
-    Ursula speaks the Durable Streams Protocol and adds buckets, conditions, retention and snapshots. `docs/api.md` explains every request with examples,
-    `docs/errors.md` every error code.
+    Ursula speaks the Durable Streams Protocol and adds buckets, conditions, retention and snapshots. `docs/reference/api.md` explains every request with examples,
+    `docs/reference/errors.md` every error code.
 
     - `/v1/stream/{stream}`, the address of the protocol, is the same as `/default/{stream}`. So is `/v1/streams/{stream}`.
     - The name of a stream may contain `/`, which clients can also send as `%2F`.
@@ -1798,7 +1798,7 @@ components:
       type: http
       scheme: bearer
       bearerFormat: JWT
-      description: The header `Authorization`. `docs/security.md` explains tokens. `WWW-Authenticate` says why one was not accepted.
+      description: The header `Authorization`. `docs/operate/security.md` explains tokens. `WWW-Authenticate` says why one was not accepted.
     TokenInQuery:
       type: apiKey
       in: query

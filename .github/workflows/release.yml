@@ -25,7 +25,7 @@ jobs:
           - { architecture: amd64, runner: ubuntu-24.04 }
           - { architecture: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    # Programs that are built on Debian 12 need only the glibc that docs/install.md names, and run in the images.
+    # Programs that are built on Debian 12 need only the glibc that docs/start/install.md names, and run in the images.
     container: rust:1.95-bookworm
     timeout-minutes: 150
     permissions:
@@ -144,4 +144,4 @@ jobs:
           sha256sum --check --strict SHA256SUMS
           documents=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "Ursula ${GITHUB_REF_NAME#v}" \
-            --notes "[Installation]($documents/docs/install.md), [changes]($documents/CHANGELOG.md)" ./*
+            --notes "[Installation]($documents/docs/start/install.md), [changes]($documents/CHANGELOG.md)" ./*

@@ -10,7 +10,7 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// Releases without levels. They support some of the rules that have a handshake of their own.
     pub const NONE: FeatureLevel = FeatureLevel(0);
-    /// The first level: `docs/upgrades.md` lists what it has.
+    /// The first level: `docs/operate/upgrades.md` lists what it has.
     pub const FIRST: FeatureLevel = FeatureLevel(1);
     /// Checkpoints and Raft snapshots refer to tables of streams.
     pub const TABLES: FeatureLevel = FeatureLevel(2);

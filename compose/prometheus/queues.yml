@@ -1,5 +1,5 @@
 # Used share of the limit of each queue, 0 to 1. Limits that are settings are metrics, too; the others are constants of the
-# program, as in docs/metrics.md.
+# program, as in docs/reference/metrics.md.
 groups:
   - name: queues
     rules:

@@ -142,7 +142,7 @@ resource "aws_lb_listener" "clients" {
   lifecycle {
     precondition {
       condition     = !var.tokens || var.certificate_arn != null
-      error_message = "Clients would send their tokens without encryption: set certificate_arn. That needs no domain: see docs/aws.md#without-a-domain."
+      error_message = "Clients would send their tokens without encryption: set certificate_arn. That needs no domain: see docs/operate/aws.md#without-a-domain."
     }
     precondition {
       condition     = !var.tokens || var.tls != "off"

@@ -124,7 +124,7 @@ variable "token_audience" {
 }
 
 variable "token_providers" {
-  description = "Identity providers, each with the https URL of its keys: see docs/identity-providers.md."
+  description = "Identity providers, each with the https URL of its keys: see docs/operate/identity-providers.md."
   type = list(object({
     keys            = string
     issuers         = list(string)
@@ -137,7 +137,7 @@ variable "token_providers" {
 }
 
 variable "certificate_arn" {
-  description = "Certificate of the load balancer (ACM). Without it, clients use plain HTTP, and tokens must be off. docs/aws.md shows how to make one without a domain."
+  description = "Certificate of the load balancer (ACM). Without it, clients use plain HTTP, and tokens must be off. docs/operate/aws.md shows how to make one without a domain."
   type        = string
   default     = null
 }

@@ -1,4 +1,4 @@
-// Takes the pictures of `docs/console.md` from the sample streams: `node pictures.js SERVER FOLDER`, after `ursula demo`.
+// Takes the pictures of `docs/start/console.md` from the sample streams: `node pictures.js SERVER FOLDER`, after `ursula demo`.
 import { spawn } from "node:child_process"
 import { fileURLToPath } from "node:url"
 

@@ -14,7 +14,7 @@ pub fn below_floor(server: &str, release: &str) -> String {
     format!(
         "{server} runs {release}, and this program works only with servers of {OLDEST_PEER} or later. Either upgrade all \
          servers to {OLDEST_PEER} first, one release at a time, or stop all of them and start them with this program: see \
-         docs/upgrades.md"
+         docs/operate/upgrades.md"
     )
 }
 

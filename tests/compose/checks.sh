@@ -64,10 +64,10 @@ check() {
   fi
 }
 
-# Runs the commands of docs/compose.md for a new cluster unchanged, and gives later commands the certificate and the token.
+# Runs the commands of docs/operate/compose.md for a new cluster unchanged, and gives later commands the certificate and the token.
 credentials() {
   local section said
-  section=$(sed -n '/^docker compose up/,/^## /p' docs/compose.md | sed 's/docker compose/docker-compose/')
+  section=$(sed -n '/^docker compose up/,/^## /p' docs/operate/compose.md | sed 's/docker compose/docker-compose/')
   # Sets TOKEN.
   eval "$(grep -E '^(docker-compose run|TOKEN=)' <<<"$section")"
   said=$(grep '^curl .* -X PUT' <<<"$section") && said=$(bash -c "TOKEN=$TOKEN; ${said/curl/curl -q -s -i}") || return 1

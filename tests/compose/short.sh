@@ -85,11 +85,11 @@ consists_of() {
   ids=$(node_ids) && echo "nodes: $ids" && [ "$ids" = "$*" ] && cluster_status --check
 }
 
-# documented HEADING: runs the commands in that section of docs/compose.md. docker-compose 1.29 has no --wait, and its exec needs -T
+# documented HEADING: runs the commands in that section of docs/operate/compose.md. docker-compose 1.29 has no --wait, and its exec needs -T
 # without a terminal.
 documented() {
   local commands
-  commands=$(sed -n "/^## $1/,/^## /p" docs/compose.md | awk '/^```/ { inside = !inside; next } inside' |
+  commands=$(sed -n "/^## $1/,/^## /p" docs/operate/compose.md | awk '/^```/ { inside = !inside; next } inside' |
     sed -E 's/docker compose/docker-compose/; s/ exec / exec -T /; s/ --wait ([^ ]+)/ \1 \&\& eventually 120 healthy \1/')
   [ -n "$commands" ] && bash -ex -c "$(declare -f eventually healthy container containers); $commands"
 }

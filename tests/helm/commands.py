@@ -50,8 +50,8 @@ def eventually(what: str, condition: Callable[[], T | None], seconds: float = 90
 
 
 def page_scripts() -> dict[str, str]:
-    """The commands of docs/kubernetes.md by their heading. Each begins with the functions that any section defines."""
-    sections = re.split(r"^## ", (ROOT / "docs/kubernetes.md").read_text(), flags=re.MULTILINE)
+    """The commands of docs/operate/kubernetes.md by their heading. Each begins with the functions that any section defines."""
+    sections = re.split(r"^## ", (ROOT / "docs/operate/kubernetes.md").read_text(), flags=re.MULTILINE)
     scripts = {section.split("\n")[0]: "".join(re.findall(r"^```text\n(.*?)^```", section, re.M | re.S)) for section in sections}
     functions = "".join(re.findall(r"^\w+\(\) \{.*\n", "".join(scripts.values()), re.M))
     return {heading: functions + script for heading, script in scripts.items() if script}

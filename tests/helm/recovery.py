@@ -1,4 +1,4 @@
-"""Gets a release out of trouble, with the commands of docs/kubernetes.md. Pods run no process, and only report their readiness."""
+"""Gets a release out of trouble, with the commands of docs/operate/kubernetes.md. Pods run no process, and only report their readiness."""
 
 import os
 import subprocess

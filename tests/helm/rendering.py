@@ -106,7 +106,7 @@ def settings_follow_the_resources() -> None:
 
 def schema_has_every_setting() -> None:
     schema = json.loads((SOURCE / "values.schema.json").read_text())
-    page = (ROOT / "docs/configuration.md").read_text()
+    page = (ROOT / "docs/reference/configuration.md").read_text()
     for tier in PROGRAMS:
         tables = page.split(f"<!-- {tier}: generated -->")[1].split("<!-- end -->")[0]
         documented = {key for key in re.findall(r"^\| `(\w+)` \|", tables, re.MULTILINE) if not OF_THE_CHART.fullmatch(key)}

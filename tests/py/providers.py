@@ -1,4 +1,4 @@
-"""Creates key sets and tokens in the shapes that identity providers document, with the values of docs/identity-providers.md.
+"""Creates key sets and tokens in the shapes that identity providers document, with the values of docs/operate/identity-providers.md.
 
 Prints a JSON object. For each provider it has `keys`, a token that is `accepted`, and tokens that are `refused`, by error code.
 """

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# What the tests of a release share: the commands of docs/install.md, and reporting. They source it in the root of the repository.
+# What the tests of a release share: the commands of docs/start/install.md, and reporting. They source it in the root of the repository.
 set -euo pipefail
-page=$PWD/docs/install.md
+page=$PWD/docs/start/install.md
 
 fail() { printf '%s\n' "$*" >&2; exit 1; }
 

@@ -75,7 +75,7 @@ impl Response {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// Whether the body is an error with this code; see `docs/errors.md`.
+    /// Whether the body is an error with this code; see `docs/reference/errors.md`.
     pub fn has_code(&self, code: &str) -> bool {
         self.text().starts_with(&format!("{{\"error\":{{\"code\":\"{code}\","))
     }

@@ -1,4 +1,4 @@
-"""Follows docs/aws.md against moto, with the guide's own code blocks. Started by `run`, which isolates it.
+"""Follows docs/operate/aws.md against moto, with the guide's own code blocks. Started by `run`, which isolates it.
 Instances of moto run nothing: `machines.py` starts their programs, and tests/tests/deploy.rs runs the boot scripts."""
 
 import base64
@@ -61,7 +61,7 @@ def setUpModule() -> None:
 
 def documented(beginning: str) -> str:
     """The code block of the guide that begins with this text."""
-    blocks = re.findall(r"```text\n(.*?) *```", (ROOT / "docs/aws.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```text\n(.*?) *```", (ROOT / "docs/operate/aws.md").read_text(), re.DOTALL)
     (block,) = (block for block in blocks if block.lstrip().startswith(beginning))
     return textwrap.dedent(block)
 

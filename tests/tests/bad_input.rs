@@ -148,7 +148,7 @@ fn the_table_covers_all_documented_codes() {
     let twice: Vec<&str> = rows.iter().map(|row| row.what.as_str()).filter(|what| !names.insert(*what)).collect();
     assert!(twice.is_empty(), "more than one row is called {twice:?}");
 
-    let document = include_str!("../../docs/errors.md");
+    let document = include_str!("../../docs/reference/errors.md");
     let code = |line: &'static str| line.strip_prefix("| `")?.split('`').next();
     let documented: BTreeSet<&str> = document.lines().filter_map(code).collect();
     let reached: BTreeSet<&str> = rows.iter().map(|row| row.code).filter(|code| *code != row::NO_CODE).collect();
@@ -158,5 +158,5 @@ fn the_table_covers_all_documented_codes() {
         .collect();
     assert!(missing.is_empty(), "no row for {missing:?}");
     let unknown: Vec<_> = reached.difference(&documented).collect();
-    assert!(unknown.is_empty(), "not in docs/errors.md: {unknown:?}");
+    assert!(unknown.is_empty(), "not in docs/reference/errors.md: {unknown:?}");
 }

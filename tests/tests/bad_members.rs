@@ -401,7 +401,7 @@ fn malformed_messages_change_nothing() {
     assert_eq!(world.cluster.leaders().len(), 9, "every group is led");
 }
 
-/// Nodes use the latest version that both support: see `docs/upgrades.md`.
+/// Nodes use the latest version that both support: see `docs/operate/upgrades.md`.
 #[test]
 #[ignore = "slow"]
 fn nodes_without_a_common_version_of_the_protocol_refuse_each_other() {

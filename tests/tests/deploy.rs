@@ -180,7 +180,7 @@ impl Client {
 
 /// The commands of a code block of the document; `first` is its first line.
 fn documented(first: &str) -> Vec<String> {
-    let text = fs::read_to_string(module::folder().join("../../docs/aws.md")).expect("the document");
+    let text = fs::read_to_string(module::folder().join("../../docs/operate/aws.md")).expect("the document");
     let lines = text.lines().map(str::trim).skip_while(|line| *line != first).take_while(|line| *line != "```");
     let lines: Vec<String> = lines.map(str::to_owned).collect();
     assert!(!lines.is_empty(), "{first} is not documented");

@@ -31,14 +31,26 @@ use ursula_tests::{Process, eventually, program};
 
 /// Documents whose commands create files.
 const IN_AN_EMPTY_FOLDER: [&str; 6] = [
-    "docs/cluster.md",
-    "docs/export.md",
-    "docs/object-store.md",
-    "docs/security.md",
+    "docs/operate/cluster.md",
+    "docs/guides/export.md",
+    "docs/operate/object-store.md",
+    "docs/operate/security.md",
     "docs/reference/cluster.md",
     "docs/reference/security.md",
 ];
-const FOLDERS: [&str; 7] = ["", "docs", "docs/adr", "docs/formats", "docs/reference", "bench", "tests/js"];
+const FOLDERS: [&str; 11] = [
+    "",
+    "docs",
+    "docs/start",
+    "docs/guides",
+    "docs/operate",
+    "docs/reference",
+    "docs/internals",
+    "docs/formats",
+    "docs/adr",
+    "bench",
+    "tests/js",
+];
 /// Headers that `http` blocks leave out.
 const HEADERS_OF_EVERY_RESPONSE: [&str; 7] = [
     "access-control-allow-origin",

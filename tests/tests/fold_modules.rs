@@ -223,7 +223,7 @@ fn nightly_online_a_fold_in_javascript_works() {
 fn the_commands_of_the_guide_push_a_script(folder: &Path, cache: &Path) {
     let server = Server::dev();
     let mut output = String::new();
-    for line in blocks("docs/writing-folds.md", "text").concat().lines() {
+    for line in blocks("docs/guides/writing-folds.md", "text").concat().lines() {
         let mut ursula = Command::new(program("ursula"));
         ursula.args(line.split(' ').skip(1)).current_dir(folder).env("URSULA_URL", &server.base_url);
         output += &succeed(ursula.env_remove("URSULA_JAVASCRIPT").env("XDG_CACHE_HOME", cache));
@@ -332,8 +332,8 @@ fn documents_equal_those_of_yjs() {
 
 #[test]
 fn the_examples_are_those_of_the_document() {
-    let document = fs::read_to_string(root().join("docs/writing-folds.md")).expect("a document");
+    let document = fs::read_to_string(root().join("docs/guides/writing-folds.md")).expect("a document");
     let script = fs::read_to_string(root().join("gateway/folds/examples/javascript/fold.js")).expect("a script");
     let function = &script[script.find("function").expect("a function")..];
-    assert!(document.contains(function), "docs/writing-folds.md shows another function than the example");
+    assert!(document.contains(function), "docs/guides/writing-folds.md shows another function than the example");
 }

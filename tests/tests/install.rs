@@ -35,7 +35,7 @@ fn nightly_online_the_server_and_the_rust_client_install_from_the_repository() {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path();
     // Without optimisation, which takes most of the time.
-    shell(folder, &format!("{} --debug --root .", documented("docs/install.md")));
+    shell(folder, &format!("{} --debug --root .", documented("docs/start/install.md")));
     let mut server = Command::new(folder.join("bin/ursula"));
     let listen = ["--listen", "--operations-listen", "--node-operations-listen"];
     server.arg("dev").args(listen.into_iter().flat_map(|flag| [flag, "127.0.0.1:0"]));

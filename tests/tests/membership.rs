@@ -221,7 +221,7 @@ fn a_lagging_node_catches_up_by_snapshot_while_a_leader_is_killed() {
     world.assert_all_there();
 }
 
-/// As documented in `docs/cluster.md`.
+/// As documented in `docs/operate/cluster.md`.
 #[test]
 #[ignore = "slow"]
 fn clients_do_not_notice_a_rolling_restart() {

@@ -1,4 +1,4 @@
-//! `docs/metrics.md` lists every metric. With `URSULA_UPDATE_DOCS` in the environment, the test writes its tables from what the
+//! `docs/reference/metrics.md` lists every metric. With `URSULA_UPDATE_DOCS` in the environment, the test writes its tables from what the
 //! servers expose.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -92,7 +92,7 @@ fn every_metric_is_documented() {
         ("both", table(shared)),
     ];
 
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/metrics.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
     let page = fs::read_to_string(&path).expect("the page");
     let mut expected = page.clone();
     for (name, table) in parts {
@@ -108,7 +108,7 @@ fn every_metric_is_documented() {
         assert!(expected.contains(&format!("| `{name}` |")), "{name} is in no table");
     }
     let is_updated = fs::read_to_string(&path).expect("the page") == expected;
-    assert!(is_updated, "docs/metrics.md is out of date: run this test with URSULA_UPDATE_DOCS=1");
+    assert!(is_updated, "docs/reference/metrics.md is out of date: run this test with URSULA_UPDATE_DOCS=1");
     rules_have_the_documented_limits(&gateway.into_iter().chain(node).collect());
 }
 

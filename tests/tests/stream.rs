@@ -1,5 +1,5 @@
 //! `ursula stream`: content is unchanged, nothing is stored or printed twice despite broken connections, and exit
-//! codes are those of docs/cli.md.
+//! codes are those of docs/reference/cli.md.
 
 mod copies;
 mod export;

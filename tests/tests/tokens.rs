@@ -87,7 +87,7 @@ fn tokens_of_other_libraries_are_accepted() {
 fn the_token_of_the_guide_permits_only_the_streams_of_its_user() {
     let folder = TempDir::new().expect("a folder");
     let keys = format!("{}.json", key(folder.path(), "backend").display());
-    let script = format!("{}print(token_for('ada'), end='')", blocks("docs/security.md", "python")[0]);
+    let script = format!("{}print(token_for('ada'), end='')", blocks("docs/operate/security.md", "python")[0]);
     let output = Command::new(python().join("bin/python3")).args(["-c", &script]).current_dir(&folder).output();
     let output = output.expect("python");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -29,7 +29,7 @@ enum Command {
     },
 }
 
-/// Runs a command. docs/cli.md lists the exit codes.
+/// Runs a command. docs/reference/cli.md lists the exit codes.
 pub(crate) fn run(arguments: &StreamArguments) -> ExitCode {
     let StreamArguments { command, server } = arguments;
     match command {

@@ -373,7 +373,7 @@ class Workers(ServerTest):
         self.assertEqual(raised.exception.code, "SUBSCRIPTION_NOT_FOUND")
 
     def test_the_worker_of_the_documentation_handles_new_messages(self) -> None:
-        page = (ROOT / "docs/subscriptions.md").read_text(encoding="utf-8")
+        page = (ROOT / "docs/guides/subscriptions.md").read_text(encoding="utf-8")
         block = re.search(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
         assert block
         server = self.own_server()

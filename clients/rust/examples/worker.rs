@@ -1,4 +1,4 @@
-//! The worker of the README and of `docs/subscriptions.md`.
+//! The worker of the README and of `docs/guides/subscriptions.md`.
 #![expect(clippy::print_stdout, reason = "an example")]
 
 use serde_json::Value;

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::Offset;
 use crate::tls::TlsProblem;
 
-/// Codes that this library handles or reports; docs/errors.md lists all those of the server.
+/// Codes that this library handles or reports; docs/reference/errors.md lists all those of the server.
 pub(crate) mod code {
     /// Another instance of a producer has taken over, or the server has forgotten the producer.
     pub(crate) const STALE_EPOCH: &str = "producer_epoch_stale";
@@ -319,7 +319,7 @@ pub(crate) fn warn(text: &str) {
     let _ = writeln!(std::io::stderr(), "ursula-client: {text}");
 }
 
-/// The advice of an error response about retries; see docs/errors.md.
+/// The advice of an error response about retries; see docs/reference/errors.md.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Retry {

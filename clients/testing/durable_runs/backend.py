@@ -1,4 +1,4 @@
-"""The backend of an application: signs short-lived tokens as docs/security.md shows, and serves them over HTTP."""
+"""The backend of an application: signs short-lived tokens as docs/operate/security.md shows, and serves them over HTTP."""
 
 import contextlib
 import threading

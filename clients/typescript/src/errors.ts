@@ -12,7 +12,7 @@ const RETRY_AFTER_MAX_MS = 86_400_000
 /** Where the server names the type of a stream, in the errors for a request with another one. Only messages depend on this wording. */
 const TYPE_IN_MESSAGE = /(?:has the type(?: of its source,)?|Content-Type is) (.+?)(?:: send this|: omit| there and) /
 
-/** The advice of an error response: see docs/errors.md of the server. */
+/** The advice of an error response: see docs/reference/errors.md of the server. */
 export type Retry = "no" | "later" | "if_idempotent"
 
 /** What a client does after a failed attempt. */

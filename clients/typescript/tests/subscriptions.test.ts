@@ -364,7 +364,7 @@ suite("subscriptions", () => {
   })
 
   test("the worker of the documentation handles new messages", async (t) => {
-    const document = readFileSync(new URL("../../../docs/subscriptions.md", import.meta.url), "utf8")
+    const document = readFileSync(new URL("../../../docs/guides/subscriptions.md", import.meta.url), "utf8")
     const [, block = ""] = /^```js\n([^]*?)^```$/m.exec(document) ?? []
     const program = fileURLToPath(new URL("worker.mjs", import.meta.url))
     writeFileSync(program, block.replace("http://127.0.0.1:4437", server.url))

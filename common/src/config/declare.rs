@@ -3,7 +3,7 @@
 /// What is known about a setting beside its type and value.
 #[derive(Debug)]
 pub struct Setting {
-    /// The heading in `docs/configuration.md`.
+    /// The heading in `docs/reference/configuration.md`.
     pub group: &'static str,
     /// The name in files; in upper case and after a prefix, also the name of the environment variable.
     pub key: &'static str,
@@ -11,7 +11,7 @@ pub struct Setting {
     pub old_key: Option<&'static str>,
     /// The default in words, where it depends on the machine or on other settings.
     pub default: Option<&'static str>,
-    /// The comment: its first paragraph is also the text of `--help`, the rest is for `docs/configuration.md` only.
+    /// The comment: its first paragraph is also the text of `--help`, the rest is for `docs/reference/configuration.md` only.
     pub comment: &'static str,
 }
 

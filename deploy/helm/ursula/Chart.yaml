@@ -1,4 +1,4 @@
-# The Helm chart of Ursula. docs/kubernetes.md explains it, and tests/helm tests it.
+# The Helm chart of Ursula. docs/operate/kubernetes.md explains it, and tests/helm tests it.
 apiVersion: v2
 name: ursula
 description: A replicated server for append-only event streams

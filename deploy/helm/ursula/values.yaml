@@ -68,7 +68,7 @@ networkPolicy:
 
 node:
   replicas: 3
-  # Fixed after the installation. For the largest cluster that you expect: see docs/servers.md#processors.
+  # Fixed after the installation. For the largest cluster that you expect: see docs/operate/production.md#processors.
   groups: 8
   # To lower `replicas`: the last pods, after `ursula cluster remove-node` has removed their nodes.
   removedPods: []
@@ -81,7 +81,7 @@ node:
   resources:
     requests: { cpu: 2, memory: 2Gi }
     limits: { memory: 2Gi }
-  # Further settings of docs/configuration.md, such as `log_format: json`. They override those that follow from `resources`.
+  # Further settings of docs/reference/configuration.md, such as `log_format: json`. They override those that follow from `resources`.
   settings: {}
   # `required` or `preferred`. Required zones need the label topology.kubernetes.io/zone on the machines.
   spread: { zones: required, machines: required }
@@ -116,7 +116,7 @@ gateway:
   resources:
     requests: { cpu: 1, memory: 1Gi }
     limits: { memory: 1Gi }
-  # Further settings of docs/configuration.md, such as `public_url`. They override those that follow from `resources`.
+  # Further settings of docs/reference/configuration.md, such as `public_url`. They override those that follow from `resources`.
   settings:
     # Longer than the Service, and a load balancer in front of it, need to notice that a gateway stops.
     # Behind an ALB, set 15000.
@@ -135,7 +135,7 @@ gateway:
     className: ""
     host: ""
     tlsSecret: ""
-    # See docs/servers.md#behind-a-proxy. For ingress-nginx, with the prefix nginx.ingress.kubernetes.io/:
+    # See docs/operate/production.md#behind-a-proxy. For ingress-nginx, with the prefix nginx.ingress.kubernetes.io/:
     #   proxy-connect-timeout: "1"
     #   proxy-buffering: "off"
     #   proxy-request-buffering: "off"

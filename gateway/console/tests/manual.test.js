@@ -42,7 +42,7 @@ describe("scripts of the manual", { skip: !CHROMIUM && "there is no Chromium on 
     const owner = Owner.of(t)
     const dev = await Dev.start(owner, ["--data-dir", owner.folder()])
     await dev.create("run", [1])
-    const { calls, restart } = await runScript(owner, dev, "reading.md")
+    const { calls, restart } = await runScript(owner, dev, "guides/reading.md")
     await calls(["show", [1]])
     await restart(() => dev.append("run", [2]))
     await calls(["show", [2]])

@@ -1,4 +1,4 @@
-// Follows `docs/tutorial.md` with its own commands and files. With `PICTURES=FOLDER`, it also takes the pictures of that page.
+// Follows `docs/start/tutorial.md` with its own commands and files. With `PICTURES=FOLDER`, it also takes the pictures of that page.
 
 import assert from "node:assert/strict"
 import { execFileSync, spawn } from "node:child_process"
@@ -18,7 +18,7 @@ test("the tutorial leads from an empty server to a repaired run", { skip: !CHROM
   const owner = Owner.of(t)
   const [dev, browser, folder] = [await Dev.start(owner), await launch(owner), mkdtempSync(join(tmpdir(), "ursula-tutorial-"))]
   owner.after(() => rmSync(folder, { recursive: true }))
-  const text = readFileSync(join(ROOT, "docs/tutorial.md"), "utf8").replaceAll("http://127.0.0.1:4437", dev.url)
+  const text = readFileSync(join(ROOT, "docs/start/tutorial.md"), "utf8").replaceAll("http://127.0.0.1:4437", dev.url)
   const blocks = (language) => Array.from(text.matchAll(new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, "gm")), ([, block]) => block)
   const { PICTURES } = process.env
   const take = (part, name) => PICTURES && part.screenshot({ path: join(PICTURES, `${name}.png`), caret: "hide" })

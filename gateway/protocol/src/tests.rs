@@ -94,9 +94,10 @@ fn lower(names: &[&str]) -> BTreeSet<String> {
 
 #[test]
 fn the_reference_lists_every_route_header_parameter_and_event() {
-    let index = include_str!("../../../docs/api.md");
-    let pages: BTreeSet<&str> =
-        index.split("](reference/").skip(1).filter_map(|link| link.split([')', '#']).next()).collect();
+    let index = include_str!("../../../docs/reference/api.md");
+    let targets = index.split("](").skip(1).filter_map(|link| link.split([')', '#']).next());
+    let is_about_requests = |page: &&str| !page.contains('/') && !["", "errors.md"].contains(page);
+    let pages: BTreeSet<&str> = targets.filter(is_about_requests).collect();
     let read = |page| std::fs::read_to_string(format!("{}/../../docs/reference/{page}", env!("CARGO_MANIFEST_DIR")));
     let reference = &pages.into_iter().fold(index.to_owned(), |all, page| all + "\n" + &read(page).expect("a page"));
     assert_eq!(names_in_tables(reference, "request header"), lower(headers::REQUEST));

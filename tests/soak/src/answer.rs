@@ -1,4 +1,4 @@
-//! Interprets responses by the contract of the protocol and of `docs/errors.md`.
+//! Interprets responses by the contract of the protocol and of `docs/reference/errors.md`.
 
 use ursula_tests::Response;
 

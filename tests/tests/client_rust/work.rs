@@ -172,7 +172,7 @@ fn a_slow_worker_keeps_its_lease() {
 fn the_worker_of_the_documents_handles_messages() {
     let source = std::fs::read_to_string(format!("{CLIENTS}/rust/examples/worker.rs")).expect("a file");
     let (_, source) = source.split_once("\n\n").expect("a summary");
-    let page = std::fs::read_to_string(format!("{CLIENTS}/../docs/subscriptions.md")).expect("a document");
+    let page = std::fs::read_to_string(format!("{CLIENTS}/../docs/guides/subscriptions.md")).expect("a document");
     assert_eq!(blocks("clients/rust/README.md", "rust")[4], source);
     assert!(page.contains(&format!("```rust\n{source}```\n")), "the page has another worker");
     handles_a_message("worker");

@@ -8,9 +8,9 @@ use ursula_tests::{Process, attempt, eventually, example, program, succeed};
 
 use super::hosts::{address, shell};
 
-const CLUSTER: &str = "docs/cluster.md";
+const CLUSTER: &str = "docs/operate/cluster.md";
 const REFERENCE: &str = "docs/reference/cluster.md";
-const STORE: &str = "docs/object-store.md";
+const STORE: &str = "docs/operate/object-store.md";
 /// The hosts of the examples with their machines. A name stands before those that it contains.
 const HOSTS: [(&str, usize); 7] = [
     ("node-1.example", 1),
@@ -113,7 +113,7 @@ fn nodes_with_peers_form_a_cluster() {
     site.run(1, WRITE);
     assert_eq!(site.run(1, "ursula stream read orders 2> /dev/null"), "kept");
 
-    site.run(1, &example("docs/cli.md", "debug bundle"));
+    site.run(1, &example("docs/reference/cli.md", "debug bundle"));
     assert!(site.run(1, "tar -tzf report.tar.gz").contains("summary.txt"));
 }
 

@@ -1,4 +1,4 @@
-//! Sets up the cluster of `docs/servers.md` with the commands of that page, and restarts a node as `docs/upgrades.md` says.
+//! Sets up the cluster of `docs/operate/production.md` with the commands of that page, and restarts a node as `docs/operate/upgrades.md` says.
 //!
 //! A machine is a folder and a loopback address. In place of systemd, the test runs the command of the unit as a process. It
 //! creates no user, so neither `useradd` nor the restrictions of the unit are tested.
@@ -15,7 +15,7 @@ use ursula_tests::{Process, blocks, eventually, program, succeed};
 use super::hosts::{address, shell};
 use super::root;
 
-const PAGE: &str = "docs/servers.md";
+const PAGE: &str = "docs/operate/production.md";
 const UNIT: &str = "ursula@.service";
 
 /// Replaces the names of the hosts. Clients use the gateway of the last machine.
@@ -126,7 +126,7 @@ fn the_secure_cluster_serves_and_survives_the_restart_of_a_node() {
 
     let variables = first_stream.lines().next().expect("the certificates of the operator");
     let before = machines[1].services["ursula@storage-node"].id();
-    for line in blocks("docs/upgrades.md", "text")[0].lines() {
+    for line in blocks("docs/operate/upgrades.md", "text")[0].lines() {
         if line.starts_with("ursula") {
             run(operator, &format!("{variables}\n{line}"));
         } else {

@@ -20,7 +20,7 @@ fn run(server: &Server, script: &str) -> String {
 #[test]
 #[ignore = "needs curl and Python"]
 fn a_webhook_is_created_and_its_key_is_replaced() {
-    const GUIDE: &str = "docs/subscriptions.md";
+    const GUIDE: &str = "docs/guides/subscriptions.md";
     // The server looks up the host of a new webhook.
     let localize = |text: &str| text.replace("hooks.example.com", "localhost");
     let server = Server::dev_with_settings(&format!(
@@ -55,7 +55,7 @@ fn the_listed_origins_are_allowed() {
 
 #[test]
 fn the_file_of_settings_is_accepted() {
-    let server = Server::dev_with_settings(&blocks("docs/configuration.md", "toml")[0]);
+    let server = Server::dev_with_settings(&blocks("docs/reference/configuration.md", "toml")[0]);
     assert_eq!(server.request("PUT", "/v1/stream/orders", &[], "").status, 201);
 }
 
@@ -73,7 +73,8 @@ fn only_failed_runs_are_listed() {
 fn completions_are_installed_in_an_empty_home() {
     let home = TempDir::new().expect("a folder");
     // zsh defines `fpath`.
-    let script = format!("fpath[1]=~\n{}\nfind ~ -type f -size +1", example("docs/cli.md", "ursula completions"));
+    let script =
+        format!("fpath[1]=~\n{}\nfind ~ -type f -size +1", example("docs/reference/cli.md", "ursula completions"));
     assert_eq!(succeed(shell(home.path(), &script).env("HOME", home.path())).lines().count(), 3);
 }
 
@@ -82,7 +83,7 @@ fn completions_are_installed_in_an_empty_home() {
 fn nightly_the_benchmarks_report_latencies() {
     raise_open_files();
     let server = Server::dev();
-    for line in example("docs/cli.md", "ursula bench").lines().filter(|line| !line.contains("redis://")) {
+    for line in example("docs/reference/cli.md", "ursula bench").lines().filter(|line| !line.contains("redis://")) {
         let report = run(&server, line);
         assert!(report.contains("p99"), "{line}: {report}");
     }
@@ -103,7 +104,7 @@ with servers.scratch() as folder, servers.Running(servers.SERVERS["redis-memory"
         eprintln!("skipped: micromamba is needed to install Redis");
         return;
     }
-    let examples = example("docs/cli.md", "ursula bench");
+    let examples = example("docs/reference/cli.md", "ursula bench");
     let line = examples.lines().find(|line| line.contains("redis://")).expect("an example for Redis");
     let mut python = Command::new("python3");
     python.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../bench/peers"));

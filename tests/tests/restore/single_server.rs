@@ -16,7 +16,7 @@ use ursula_tests::{Matches, Response, WallClock, example, program};
 
 use super::*;
 
-const PAGE: &str = "docs/moving.md";
+const PAGE: &str = "docs/operate/moving.md";
 /// The streams that random requests change.
 const RANDOM: usize = 12;
 const RUN: &str = "/v1/stream/run/1";

@@ -1,10 +1,10 @@
-//! Each recipe of `docs/identity-providers.md` accepts the tokens of its provider, and no others.
+//! Each recipe of `docs/operate/identity-providers.md` accepts the tokens of its provider, and no others.
 
 use serde_json::Value;
 
 use super::*;
 
-const PAGE: &str = include_str!("../../../docs/identity-providers.md");
+const PAGE: &str = include_str!("../../../docs/operate/identity-providers.md");
 
 /// The settings in the section about a provider, with another address of its keys.
 fn recipe(name: &str, keys: SocketAddr) -> String {

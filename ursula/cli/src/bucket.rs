@@ -90,7 +90,7 @@ const SHOWN: [(&str, &str); 10] = [
     ("max_readers", "max_readers"),
 ];
 
-/// Runs a command. docs/cli.md lists the exit codes.
+/// Runs a command. docs/reference/cli.md lists the exit codes.
 pub fn run(BucketArguments { command, server }: &BucketArguments) -> ExitCode {
     let (name, report) = match command {
         BucketCommand::Ls { report, .. } => (None, report),

@@ -30,7 +30,7 @@ pub struct DemoFlags {
     server: ServerFlags,
 }
 
-/// Runs the command. docs/cli.md lists the exit codes.
+/// Runs the command. docs/reference/cli.md lists the exit codes.
 pub fn run(flags: &DemoFlags) -> ExitCode {
     let output = Output::new(false);
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {

@@ -15,7 +15,7 @@ pub struct Failure {
     pub server_message: Option<String>,
 }
 
-/// The kind of a failure; it decides the exit code (docs/cli.md).
+/// The kind of a failure; it decides the exit code (docs/reference/cli.md).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
     /// Refused or failed.

@@ -51,7 +51,7 @@ use crate::failure::{End, Failure};
 use crate::format::Format;
 use crate::output::Output;
 
-/// Runs a command. docs/cli.md lists the exit codes.
+/// Runs a command. docs/reference/cli.md lists the exit codes.
 pub fn run(command: &StreamCommand, server: &ServerFlags) -> ExitCode {
     let format = command.report().map_or(Format::Text, |report| report.output);
     with_client(server, format, async |client, output| match dispatch(command, server, client, output).await {

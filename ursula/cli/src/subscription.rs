@@ -95,7 +95,7 @@ struct Replayed {
     until: String,
 }
 
-/// Runs a command. docs/cli.md lists the exit codes.
+/// Runs a command. docs/reference/cli.md lists the exit codes.
 pub fn run(arguments: &SubscriptionArguments) -> ExitCode {
     let format = if arguments.json { Format::Json } else { arguments.output };
     with_client(&arguments.server, format, async |client, output| dispatch(arguments, client, output).await)

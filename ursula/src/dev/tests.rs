@@ -1,4 +1,4 @@
-//! `docs/configuration.md` has the settings as they are declared. With `URSULA_UPDATE_DOCS` in the environment, the test writes
+//! `docs/reference/configuration.md` has the settings as they are declared. With `URSULA_UPDATE_DOCS` in the environment, the test writes
 //! its tables.
 
 use std::fs;
@@ -10,7 +10,7 @@ use ursula_storage_node::NodeFlags;
 
 use super::*;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/configuration.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/configuration.md");
 
 /// A table for each group of settings.
 fn tables<S: Settings>(settings: &[Setting], flags: &Command) -> String {
@@ -81,6 +81,9 @@ fn configuration_page_lists_all_settings() {
     if std::env::var_os("URSULA_UPDATE_DOCS").is_some() {
         fs::write(PAGE, &expected).expect("the page can be written");
     } else {
-        assert!(page == expected, "docs/configuration.md is out of date: run this test with URSULA_UPDATE_DOCS=1");
+        assert!(
+            page == expected,
+            "docs/reference/configuration.md is out of date: run this test with URSULA_UPDATE_DOCS=1"
+        );
     }
 }

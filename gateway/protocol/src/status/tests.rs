@@ -1,4 +1,4 @@
-//! The statuses of all errors, compared with `docs/errors.md`.
+//! The statuses of all errors, compared with `docs/reference/errors.md`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -227,7 +227,7 @@ fn actual() -> BTreeSet<[String; 3]> {
 
 #[test]
 fn the_document_lists_all_errors() {
-    let document = include_str!("../../../../docs/errors.md");
+    let document = include_str!("../../../../docs/reference/errors.md");
     let rows = document.lines().filter_map(|line| line.strip_prefix("| `"));
     let documented: BTreeSet<[String; 3]> = rows
         .map(|row| {

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const GUIDE: &str = "docs/single-server.md";
+const GUIDE: &str = "docs/operate/single-server.md";
 /// Enough for tables in files.
 const RUNS: usize = 600;
 /// The run whose record is damaged, and a text that only this record has.

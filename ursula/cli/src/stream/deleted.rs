@@ -1,4 +1,4 @@
-//! Lists the deleted streams that a bucket keeps, and brings them back. See docs/deletion.md.
+//! Lists the deleted streams that a bucket keeps, and brings them back. See docs/guides/deletion.md.
 
 use clap::Args;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Erases streams for good, and shows or awaits an erasure. See docs/deletion.md.
+//! Erases streams for good, and shows or awaits an erasure. See docs/guides/deletion.md.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Reads, lists and publishes snapshots of a stream. See docs/snapshots.md.
+//! Reads, lists and publishes snapshots of a stream. See docs/guides/snapshots.md.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Reads the state that a fold computes from a stream. See docs/folds.md.
+//! Reads the state that a fold computes from a stream. See docs/guides/folds.md.
 
 use clap::Args;
 use http::Method;
