@@ -39,12 +39,12 @@ ursula_common::metrics! {
         pub(crate) unannounced: Counter = "ursula_gateway_proxy_header_missing_total",
             "Connections of trusted proxies closed because they lacked a PROXY protocol header";
         pub(crate) audited_changes: Gauge = "ursula_gateway_audited_changes",
-            "Changes under way that get a line in the audit log; limit 4096";
+            "Changes in flight that will be written to the audit log; limit 4096";
         pub(crate) token_keys: Gauge = "ursula_gateway_token_keys", "Keys that verify access tokens";
         pub(crate) tokens_cached: Gauge = "ursula_gateway_tokens_cached",
-            "Verified tokens in memory; together at most 32 MiB";
+            "Verified access tokens in the cache; together at most 32 MiB";
         pub(crate) key_requests_failed: Counter = "ursula_gateway_token_key_requests_failed_total",
-            "Requests to identity providers for keys that failed, or whose answer is no key set";
+            "Requests for the keys of an identity provider that failed or returned no key set";
         pub(crate) certificate_expires: Gauge = "ursula_gateway_certificate_expires_timestamp_seconds",
             "When the certificate for clients expires, in seconds since 1970; 0 without TLS";
         pub(crate) groups: Gauge = "ursula_gateway_groups", "Groups of the cluster, as known to this gateway";
@@ -54,13 +54,14 @@ ursula_common::metrics! {
         pub(crate) appends: Counter = "ursula_gateway_appends_total", "Accepted appends";
         pub(crate) late_lines: Counter = "ursula_gateway_late_lines_total",
             "Lines of appends to many streams that had no result within the wait of their request";
-        pub(crate) otlp_stored: Counter = "ursula_gateway_otlp_stored_total", "Spans and log records that were stored";
+        pub(crate) otlp_stored: Counter = "ursula_gateway_otlp_stored_total",
+            "OTLP spans and log records that were stored";
         pub(crate) otlp_rejected: Counter = "ursula_gateway_otlp_rejected_total",
-            "Spans and log records of valid requests that were rejected for good";
+            "Spans and log records in valid OTLP requests that were rejected permanently";
         pub(crate) otlp_oversized: Counter = "ursula_gateway_otlp_oversized_requests_total",
-            "Requests of OTLP above a limit, whose spans the exporter drops; lower its OTEL_BSP_MAX_EXPORT_BATCH_SIZE";
+            "Oversized OTLP requests, whose spans the exporter drops; lower its OTEL_BSP_MAX_EXPORT_BATCH_SIZE";
         pub(crate) otlp_large: Gauge = "ursula_gateway_otlp_large_requests",
-            "Requests of OTLP above 2 MiB that are being stored or wait for memory";
+            "OTLP requests above 2 MiB that are being stored or wait for memory";
         pub(crate) otlp_outline_bytes: Gauge = "ursula_gateway_otlp_outline_bytes",
             "Memory of the outlines from which the attributes of traces are computed; limit 128 MiB";
         pub(crate) appended_bytes: Counter = "ursula_gateway_appended_bytes_total", "Bytes appended to streams";
@@ -86,9 +87,9 @@ ursula_common::metrics! {
             "Stored bytes that were scanned for filters and for the last messages";
         pub(crate) frame_ops: Histogram = "ursula_gateway_frame_ops", "Ops in a frame to a storage node";
         pub(crate) lane_frame_bytes: Counter = "ursula_gateway_lane_frame_bytes_total",
-            "Frames with ops to storage nodes, before compression";
+            "Bytes of ops sent to storage nodes, before compression";
         pub(crate) lane_sent_bytes: Counter = "ursula_gateway_lane_sent_bytes_total",
-            "Frames with ops to storage nodes, as they were sent";
+            "Bytes of ops sent to storage nodes, after compression";
         pub(crate) window_ops: Gauge = "ursula_gateway_window_ops", "Ops in flight; limit 21845 per session, 16384 of one bucket";
         pub(crate) window_bytes: Gauge = "ursula_gateway_window_bytes",
             "Memory used by ops in flight; limit ursula_gateway_window_budget_bytes";
@@ -110,7 +111,7 @@ ursula_common::metrics! {
         pub(crate) tail_upstreams_opened: Counter = "ursula_gateway_tail_upstreams_opened_total",
             "Tails opened at storage nodes";
         pub(crate) tail_pages: Counter = "ursula_gateway_tail_pages_total",
-            "Pages read for tails whose next bytes were too many for the shared call, or not in the memory of the node";
+            "Pages read for tails because the new bytes were too large to push, or not in the node's memory";
         pub(crate) tail_queue_bytes: Gauge = "ursula_gateway_tail_queue_bytes",
             "Memory used by new bytes that wait to be encoded; at most 64 MiB";
         pub(crate) tail_readers: Gauge = "ursula_gateway_tail_readers", "Clients that follow a stream";
@@ -121,7 +122,7 @@ ursula_common::metrics! {
         pub(crate) tail_deliveries: Counter = "ursula_gateway_tail_deliveries_total",
             "Events delivered, counted per reader";
         pub(crate) tail_relayed: Counter = "ursula_gateway_tail_relayed_total",
-            "Deliveries that a relay wrote, which cost the least CPU";
+            "Events delivered by a relay, the path that costs the least CPU";
         pub(crate) tail_lagged: Counter = "ursula_gateway_tail_lagged_total",
             "Times a live reader fell behind the buffered events";
         pub(crate) change_feeds: Gauge = "ursula_gateway_change_feeds",
@@ -135,13 +136,13 @@ ursula_common::metrics! {
         pub(crate) fold_state_bytes: Gauge = "ursula_gateway_fold_state_bytes",
             "Memory used by cached states of streams; limit ursula_gateway_fold_cache_budget_bytes";
         pub(crate) preview_computations: Gauge = "ursula_gateway_fold_preview_computations",
-            "Pairs of a stream and a fold whose previews are being computed or wait; limit 1024";
+            "Previews that are being computed or wait, counted once per stream and fold; limit 1024";
         pub(crate) preview_state_bytes: Gauge = "ursula_gateway_fold_preview_bytes",
             "Memory used by cached previews of folds, at most half of the setting fold_cache_bytes";
         pub(crate) fold_instance_bytes: Gauge = "ursula_gateway_fold_instance_bytes",
             "Memory used by programs that keep a large state loaded; limit ursula_gateway_fold_instance_budget_bytes";
         pub(crate) fold_program_bytes: Gauge = "ursula_gateway_fold_program_bytes",
-            "Estimated memory of compiled modules; limit 256 MiB";
+            "Estimated memory of compiled WASM modules; limit 256 MiB";
         pub(crate) fold_fork_copies: Gauge = "ursula_gateway_fold_fork_copies",
             "States being copied to new forks; limit 16";
         pub(crate) fold_deferred_snapshots: Gauge = "ursula_gateway_fold_deferred_snapshots",
@@ -154,7 +155,7 @@ ursula_common::metrics! {
             "States published as snapshots of streams";
         pub(crate) folds_reported: Gauge = "ursula_gateway_folds_reported", "Folds with series of their own; limit 512";
         pub(crate) quotas_used: Gauge = "ursula_gateway_quotas_used",
-            "Buckets and tokens whose quotas are in use; limit 65536";
+            "Buckets and access tokens whose quotas are in use; limit 65536";
     }
     with {
         requests: Requests = Requests::new();
@@ -208,7 +209,7 @@ impl Metrics {
         for (name, help, max) in limits {
             metrics.registry.gauge(name, help).set(max as f64);
         }
-        let help = "1 if everybody in a network can read, write and delete all streams: no token_keys beyond loopback";
+        let help = "1 if the gateway listens beyond loopback and requires no access tokens";
         metrics.registry.gauge("ursula_gateway_open", help).set(f64::from(u8::from(config.is_open_to_network())));
         fold_failures(&metrics.registry, "invalid_event").increment(0);
         for failure in HandshakeFailure::ALL {
@@ -254,7 +255,7 @@ impl Metrics {
 }
 
 fn quota_refusals(registry: &Registry, quota: &'static str) -> Counter {
-    let help = "Requests beyond a quota of their token or bucket";
+    let help = "Requests beyond a quota of their access token or bucket";
     registry.counter_of("ursula_gateway_quota_exceeded_total", help, &[("quota", quota)])
 }
 

@@ -50,7 +50,7 @@ ursula_common::metrics! {
         pub(crate) refused_store: Counter = "ursula_node_refused_store_total",
             "Ops refused because they need the object store, which failed";
         pub(crate) refused_quota: Counter = "ursula_node_refused_quota_total",
-            "Ops refused because their bucket has all streams or bytes that it may have";
+            "Ops refused because their bucket has reached its quota of streams or bytes";
         pub(crate) timer_lateness_seconds: Histogram = "ursula_node_timer_lateness_seconds",
             "How long after their deadlines timers fired";
         pub(crate) timers_incomplete: Counter = "ursula_node_timers_incomplete_total",
@@ -73,7 +73,7 @@ ursula_common::metrics! {
         pub(crate) erasures_overdue_seconds: Gauge = "ursula_node_erasures_overdue_seconds",
             "Time since the deadline of the oldest pending erasure; 0 before it";
         pub(crate) purged_at: Gauge = "ursula_node_purged_timestamp_seconds",
-            "When the last finished purge began, in seconds since 1970; at first when the cluster got its feature level";
+            "When the last finished purge began, or else the first feature level was set, in seconds since 1970";
         pub(crate) certificate_expires: Gauge = "ursula_node_cluster_certificate_expires_timestamp_seconds",
             "When the certificate for other processes expires, in seconds since 1970; 0 without TLS";
         pub(crate) lanes: Gauge = "ursula_node_lanes", "Open lanes from gateways";
@@ -88,9 +88,9 @@ ursula_common::metrics! {
         pub(crate) peer_frame_messages: Histogram = "ursula_node_peer_frame_messages",
             "Messages in a frame to another node";
         pub(crate) peer_frame_bytes: Counter = "ursula_node_peer_frame_bytes_total",
-            "Raft requests to other nodes, before compression";
+            "Bytes of Raft requests to other nodes, before compression";
         pub(crate) peer_sent_bytes: Counter = "ursula_node_peer_sent_bytes_total",
-            "Raft requests to other nodes, as they were sent";
+            "Bytes of Raft requests to other nodes, after compression";
     }
     with {
         pub(crate) object_store: ObjectStoreMetrics = ObjectStoreMetrics::register(&registry);
@@ -104,13 +104,13 @@ ursula_common::metrics! {
 ursula_common::metrics! {
     /// The gauges of one core; the label `core` has its number.
     pub(crate) struct CoreGauges(registry: &Registry, core: &str) [("core", core)] {
-        pub(crate) table_bytes: Gauge = "ursula_node_table_bytes", "Size of the tables of streams";
+        pub(crate) table_bytes: Gauge = "ursula_node_table_bytes", "Size of the tables with the metadata of streams";
         pub(crate) tables_max: Gauge = "ursula_node_group_tables",
-            "Tables of the group that has the most; merges keep them below 50";
+            "Highest number of tables in one group; merges keep it below 50";
         pub(crate) changed_streams_bytes: Gauge = "ursula_node_changed_streams_bytes",
-            "Estimated memory of streams that changed since their last flush; flushed beyond a quarter of table_cache_bytes";
+            "Estimated memory of changed streams; they are flushed above a quarter of table_cache_bytes";
         pub(crate) cached_streams_bytes: Gauge = "ursula_node_cached_streams_bytes",
-            "Estimated memory of other streams; about half of table_cache_bytes at most";
+            "Estimated memory of cached, unchanged streams; about half of table_cache_bytes at most";
         pub(crate) ring_used_bytes: Gauge = "ursula_node_hot_used_bytes",
             "Memory used by the hot buffer; limit ursula_node_hot_budget_bytes";
         pub(crate) ring_budget_bytes: Gauge = "ursula_node_hot_budget_bytes",
@@ -122,13 +122,13 @@ ursula_common::metrics! {
         pub(crate) held_answers: Gauge = "ursula_node_acks_waiting_for_offload",
             "Acknowledgements that wait for an offload (Bucket-Ack: offloaded)";
         pub(crate) lacking_ops: Gauge = "ursula_node_ops_waiting_for_quota",
-            "Ops that wait until it is known what is left of a quota of their bucket";
+            "Ops that wait for an allotment of their bucket's quota";
         pub(crate) waiting_tails: Gauge = "ursula_node_waiting_tails", "Tails waiting for new bytes";
         pub(crate) recent_changes: Gauge = "ursula_node_recent_changes",
             "Changes remembered for clients that follow many streams; limit 16384 per group";
         pub(crate) streams: Gauge = "ursula_node_streams", "Streams in the groups of this node";
         pub(crate) upkeep_jobs: Gauge = "ursula_node_upkeep_jobs",
-            "Unfinished jobs that the groups of this node do in pieces, such as counting for a quota";
+            "Unfinished maintenance jobs in the groups of this node, such as counting for a quota";
         pub(crate) pending_timers: Gauge = "ursula_node_pending_timers",
             "Pending timers in the groups of this node; limit 16 per stream";
         pub(crate) timers_overdue_seconds: Gauge = "ursula_node_timers_overdue_seconds",
@@ -147,17 +147,17 @@ ursula_common::metrics! {
             "Objects in use in the store, of groups led here";
         pub(crate) store_bytes: Gauge = "ursula_node_store_bytes", "Size of the objects in use, of groups led here";
         pub(crate) kept_streams: Gauge = "ursula_node_kept_streams",
-            "Deleted streams that buckets keep, in the groups here";
+            "Soft-deleted streams in the groups of this node";
         pub(crate) writes_stopped: Gauge = "ursula_node_writes_stopped",
-            "Groups here whose writes an operator has stopped";
+            "Groups of this node whose writes an operator has stopped";
         pub(crate) store_damaged: Gauge = "ursula_node_store_damaged_objects",
             "Missing or damaged objects that are not repaired, of groups led here";
         pub(crate) garbage_objects: Gauge = "ursula_node_store_garbage_objects",
             "Objects with deleted or trimmed data that are still in the store, of groups led here";
         pub(crate) garbage_bytes: Gauge = "ursula_node_store_garbage_bytes",
-            "Deleted and trimmed bytes in these objects";
+            "Deleted and trimmed bytes that are still in the store, of groups led here";
         pub(crate) garbage_age_seconds: Gauge = "ursula_node_store_garbage_age_seconds",
-            "Time since this leader found the oldest of these objects; limit gc_deadline_ms";
+            "Time since this leader found the oldest object that still has garbage; limit gc_deadline_ms";
         pub(crate) garbage_entries: Gauge = "ursula_node_store_garbage_index_entries",
             "Entries in the indexes of garbage of all replicas; from 65536 in a group, deleted streams share entries";
         pub(crate) store_replaced: Gauge = "ursula_node_store_replaced",

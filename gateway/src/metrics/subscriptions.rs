@@ -4,7 +4,7 @@ use metrics::{Counter, Gauge};
 use ursula_common::metrics::Registry;
 use ursula_subscriptions::{Event, Note};
 
-const DELIVERIES: &str = "Wakes sent to receivers and wake streams, by result";
+const DELIVERIES: &str = "Wakes sent to webhooks and wake streams, by result";
 
 ursula_common::metrics! {
     /// See the documentation of the module.
@@ -18,15 +18,15 @@ ursula_common::metrics! {
         pub(crate) oldest_wake: Gauge = "ursula_gateway_subscription_oldest_wake_seconds",
             "Age of the oldest wake that no worker has taken";
         pub(crate) cached_bytes: Gauge = "ursula_gateway_subscription_cache_bytes",
-            "Memory used by states of subscriptions; limit 64 MiB, of which a large state counts as 8";
+            "Memory used by states of subscriptions; limit 64 MiB; one state counts as at most 8 MiB";
         pub(crate) tails_bytes: Gauge = "ursula_gateway_subscription_tails_bytes",
-            "Memory used by the tails of linked streams; limit 128 MiB, of which one subscription counts as at most 16";
+            "Memory used by the tails of linked streams; limit 128 MiB; one subscription counts as at most 16 MiB";
         pub(crate) letter_counts: Gauge = "ursula_gateway_subscription_dead_letter_counts",
-            "Subscriptions whose number of dead letters is remembered; limit 1024";
+            "Subscriptions whose number of dead letters is cached; limit 1024";
         pub(crate) checks: Gauge = "ursula_gateway_subscription_checks",
             "Subscriptions that are checked for work at this moment; limit 256";
         pub(crate) webhooks: Gauge = "ursula_gateway_subscription_webhooks_in_flight",
-            "Webhooks whose answers are awaited; limit 2048";
+            "Webhooks in flight; limit 2048";
         pub(crate) waiting: Gauge = "ursula_gateway_subscription_waiting_workers",
             "Workers with a free slot that wait for work";
         pub(crate) searches: Gauge = "ursula_gateway_subscription_searches",

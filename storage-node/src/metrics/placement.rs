@@ -15,8 +15,8 @@ pub(crate) struct PlacementGauges {
 
 impl PlacementGauges {
     pub(super) fn new(registry: &Registry) -> PlacementGauges {
-        let help = "Above 0 while the placement has a weakness that an operator can mend: the groups with \
-                    `replicas_share_zone`, the nodes with `node_without_zone` or `too_few_groups`, 1 for `two_zones`";
+        let help = "Weaknesses of the placement: the number of groups for `replicas_share_zone`, the number of \
+                    nodes for `node_without_zone` and `too_few_groups`, and 1 for `two_zones`";
         let gauge = |cause| registry.gauge_of("ursula_node_placement_problems", help, &[("cause", cause)]);
         PlacementGauges {
             crowded: gauge("replicas_share_zone"),

@@ -34,8 +34,9 @@ ursula_common::metrics! {
             "Memory limit of the cache of packs (cache_bytes)";
         ahead_bytes: Gauge = "ursula_node_readahead_bytes",
             "Part of the cache that was read ahead and not used yet; limit a third of cache_bytes";
-        gets_under_way: Gauge = "ursula_node_pack_gets", "Reads of packs in progress; limit store_reads_max";
-        gets_waiting: Gauge = "ursula_node_pack_gets_waiting", "Reads of packs that wait for others to end";
+        gets_under_way: Gauge = "ursula_node_pack_gets", "Reads of packs in flight; limit store_reads_max";
+        gets_waiting: Gauge = "ursula_node_pack_gets_waiting",
+            "Reads of packs that are queued because of store_reads_max";
         failing: Gauge = "ursula_node_store_failing", "1 while requests to the object store fail";
         errors: Counter = "ursula_node_store_errors_total", "Failed requests to the object store";
         sent_bytes: Counter = "ursula_node_store_sent_bytes_total", "Bytes written to the object store";

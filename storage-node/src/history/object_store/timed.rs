@@ -23,8 +23,7 @@ pub(crate) struct Latencies {
 impl Latencies {
     pub(super) fn new(registry: &Registry) -> Latencies {
         let [put, get, head, list, delete] = ["put", "get", "head", "list", "delete"].map(|op| {
-            let help =
-                "Duration of a request to the object store, also of a failed one; of a streamed read until it begins";
+            let help = "Duration of store requests, failed ones included; a streamed read counts until it begins";
             registry.histogram_of("ursula_node_store_request_seconds", help, &[("op", op)])
         });
         Latencies { put, get, head, list, delete }
