@@ -45,15 +45,16 @@ cluster_settings! {
         nodes: Vec<String> = vec!["127.0.0.1:4438".to_owned()], flag "HOST:PORT" as "node";
         /// Base URL in `Location` headers, for a gateway behind a load balancer.
         ///
-        /// Begins with `http://` or `https://`. Without it, the host that the client requested. Receivers of webhooks get it, too.
+        /// Begins with `http://` or `https://`. The default is the host that the client requested. Receivers of
+        /// webhooks get this URL, too.
         public_url: String, flag "URL";
     }
 
     "TLS" {
         /// Certificate for clients, in PEM format, followed by those of intermediate authorities.
         ///
-        /// With it the client address accepts only HTTPS; `ursula certificate server` creates one. The files of this group are
-        /// read again within 10 s after they change, and open connections stay.
+        /// With it the client address accepts only HTTPS; `ursula certificate server` creates one. The three TLS files
+        /// are read again within 10 s after they change, and open connections stay.
         tls_certificate: PathBuf, flag "FILE";
         /// Private key of `tls_certificate`, in PEM format.
         tls_key: PathBuf, flag "FILE";
@@ -80,11 +81,12 @@ cluster_settings! {
         write_timeout_ms: u64 = 30_000;
         /// How long a connection may wait for its next request; enforced within 2 s.
         ///
-        /// Longer than the idle timeout of a load balancer in front of the gateway.
+        /// Keep it above the idle timeout of your load balancer.
         idle_timeout_ms: u64 = 75_000;
-        /// Time without a span after which a running [trace of an agent](reference/opentelemetry.md#killed-runs) is marked as failed.
+        /// Time without a span after which a running [trace of an agent](opentelemetry.md#killed-runs) is marked as
+        /// failed.
         ///
-        /// Longer than the slowest call of a model or a tool. 0 marks none.
+        /// Keep it above the slowest call of a model or a tool. 0 turns it off.
         otlp_abandon_after_ms: u64 = 900_000;
         /// After the signal to stop, time in which requests are still served while `/ready` already fails.
         ///
@@ -97,7 +99,8 @@ cluster_settings! {
     "Proxies and browsers" {
         /// Addresses and networks of trusted proxies, such as `"10.0.0.0/8"`.
         ///
-        /// Their `X-Forwarded-For` (the client in the log) and `X-Forwarded-Proto` (the scheme in `Location`) are believed.
+        /// The gateway uses their `X-Forwarded-For` for the client in the log, and their `X-Forwarded-Proto` for the
+        /// scheme in `Location`.
         trusted_proxies: Vec<String> = Vec::new();
         /// Whether connections from trusted proxies begin with a PROXY protocol header, version 1 or 2.
         ///
@@ -111,28 +114,29 @@ cluster_settings! {
         allowed_origins: Vec<String> = vec!["*".to_owned()];
         /// Whether the gateway serves the web console at `/console/`.
         ///
-        /// The console uses only the public API, with the token of its user.
+        /// The console uses only the public API, with the access token of its user.
         console: bool = true;
     }
 
     "Access" {
-        /// Keys that verify [access tokens](security.md#tokens): files, or https URLs of identity providers.
+        /// Keys that verify access tokens: files, or https URLs of identity providers.
         ///
-        /// A JSON Web Key Set, or public keys in PEM format. Changes are noticed within 10 s in files and 5 minutes at URLs, at
-        /// once if a token has an unknown key. Without keys the server is open: everybody who reaches it can do everything.
+        /// A JSON Web Key Set, or public keys in PEM format. Changes are noticed within 10 s in files and 5 minutes at
+        /// URLs, at once if a token has an unknown key. Without keys the server is
+        /// [open](../operate/security.md#tokens): everybody who reaches it can do everything.
         token_keys: Vec<String> = Vec::new(), flag "FILE_OR_URL";
         /// More sources of keys, each with its issuers, its audiences and the claim that has the grants.
         ///
-        /// A list of tables: see [identity providers](identity-providers.md).
+        /// A list of tables: see [identity providers](../operate/identity-providers.md).
         token_providers: Vec<TokenProvider> = Vec::new();
-        /// Audience that tokens must name in their claim `aud`, unless their provider has `audiences`.
+        /// Audience that access tokens must name in their claim `aud`, unless their provider has `audiences`.
         token_audience: String = ursula_tokens::AUDIENCE.to_owned(), flag "TEXT";
-        /// File with a token that the operations address requires, at least 16 characters.
+        /// File with the operations token, at least 16 characters.
         ///
-        /// Requests then need the header `Authorization: Bearer <token>`, except for `/health` and `/ready`. A changed file is
-        /// used within 10 s.
+        /// Requests to the operations address then need the header `Authorization: Bearer <token>`, except for
+        /// `/health` and `/ready`. A changed file is used within 10 s.
         operations_token_file: PathBuf, flag "FILE";
-        /// Whether each change of a stream or bucket, except appends, is a line in the log with the subject of the token.
+        /// Whether each change of a stream or bucket, except appends, is logged with the subject of the access token.
         audit_log: bool, default "true with keys for tokens", flag "BOOLEAN";
         /// Whether a browser that opens a stream as a page runs it in a sandbox, without the origin of the gateway.
         sandbox_content: bool, default "true with keys for tokens";
@@ -146,10 +150,10 @@ cluster_settings! {
     }
 
     "Webhooks" {
-        /// Hosts that [webhooks](subscriptions.md#webhooks) may call: `hooks.example.com`, `*.example.com`, or `*` for all.
+        /// Hosts that webhooks may call: `hooks.example.com`, `*.example.com`, or `*` for all.
         ///
-        /// Needs `public_url`. Without hosts, the server sends no webhooks. Outside of `webhook_networks` it calls only public
-        /// addresses over HTTPS. All gateways need the same hosts.
+        /// Needs `public_url`. Without hosts, the server sends no [webhooks](../guides/subscriptions.md#webhooks).
+        /// Outside of `webhook_networks` it calls only public addresses over HTTPS. All gateways need the same hosts.
         webhook_hosts: Vec<String> = Vec::new(), flag "HOST";
         /// Private networks that webhooks may call, also without TLS, such as `"10.0.4.0/24"`.
         ///
@@ -164,14 +168,15 @@ cluster_settings! {
         ///
         /// With three or more, a quarter of them only carry ops to the nodes. On a machine without other programs, one thread per processor serves more requests, each at a slightly higher cost.
         threads: usize = Resources::of_process().threads(), default "three quarters of the processors, at least 1";
-        /// Open connections of clients. More wait in the backlog of the system.
+        /// Limit of open client connections. Further connections wait in the listen backlog.
         ///
-        /// The gateway accepts fewer if the [limit of descriptors](reference/deployments.md#limits-of-the-process) is too low. A
-        /// bucket beyond its [share](reference/security.md#tenants) is refused with `overloaded`.
+        /// The gateway accepts fewer if the [limit of descriptors](deployments.md#limits-of-the-process) is too low. A
+        /// bucket beyond its [share](security.md#tenants) is refused with `overloaded`.
         connections_max: usize = limits::connections(), default "65536, or what descriptors and memory allow";
-        /// Memory for request bodies, at least 16 MiB. Requests beyond it, or beyond the [share of their bucket](reference/security.md#tenants), are refused with `overloaded`.
+        /// Memory for request bodies, at least 16 MiB. Requests beyond it, or beyond the [share of their
+        /// bucket](security.md#tenants), are refused with `overloaded`.
         upload_bytes_max: usize = limits::upload_bytes(), default "an eighth of the memory, 48 to 512 MiB";
-        /// Largest [snapshot](snapshots.md) that is accepted.
+        /// Largest [snapshot](../guides/snapshots.md) that is accepted.
         snapshot_bytes_max: u64 = 64 << 20;
         /// Memory for pages that are being read and sent, at least 20 MiB. Reads beyond it, or beyond the share of their bucket, wait.
         page_bytes_max: usize = limits::page_bytes(), default "an eighth of the memory, 20 to 512 MiB";
@@ -180,14 +185,15 @@ cluster_settings! {
     }
 
     "Scans" {
-        /// Stored bytes that one request with a [filter](reference/reads.md#filters) scans before it says where to continue.
+        /// Stored bytes that one request with a [filter](reads.md#filters) scans before it says where to continue.
         scan_bytes_max: usize = 64 << 20;
-        /// The same in time, also for a list with details.
+        /// Time limit of that scan, and of a list with details.
         scan_timeout_ms: u64 = 5000;
     }
 
     "Folds" {
-        /// Threads that compute [states of streams](folds.md) and apply filters, 1 to 256. They have a lower priority than those that serve connections.
+        /// Threads that compute [states of streams](../guides/folds.md) and apply filters, 1 to 256. They have a lower
+        /// priority than the threads that serve connections.
         fold_threads: usize = (Resources::of_process().threads() / 3).max(1), default "a quarter of the processors, at least 1";
         /// Memory for states that were computed recently. Previews of folds get half as much in addition.
         fold_cache_bytes: usize = limits::fold_cache_bytes(), default "a 32nd of the memory, up to 64 MiB";
@@ -195,13 +201,15 @@ cluster_settings! {
         fold_instance_bytes: usize = limits::fold_instance_bytes(), default "a sixteenth of the memory, up to 128 MiB";
         /// New bytes of a stream after which its state is published as a snapshot.
         fold_snapshot_after_bytes: u64 = 1 << 20;
-        /// Memory of a module while it computes a state, with its tables. At most three times as many run at the same time as there are `fold_threads`.
+        /// Memory of a WASM module while it computes a state, with its tables. At most three times `fold_threads` WASM
+        /// modules run at the same time.
         fold_memory_bytes_max: usize = Limits::default().memory_bytes;
         /// Largest state.
         fold_state_bytes_max: usize = Limits::default().state_bytes;
-        /// Fuel of one call of a module, which gets about 64 KiB of events. One unit pays for about five instructions.
+        /// Fuel of one call of a WASM module, which gets about 64 KiB of events. One unit pays for about five
+        /// instructions.
         fold_fuel_max: u64 = Limits::default().fuel;
-        /// Time limit of such a call.
+        /// Time limit of one call of a WASM module.
         fold_time_ms_max: u64 = 1000;
     }
 }

@@ -28,8 +28,8 @@ cluster_settings! {
         node_id: u64 = 1, flag "NODE_ID";
         /// gRPC address of a node of the cluster; repeat the flag for all nodes, also for this one.
         ///
-        /// The nodes then [form the cluster](cluster.md#creating-a-cluster), join it and replace lost disks by themselves. At most
-        /// 99. Needs `data_dir`.
+        /// The nodes then [form the cluster](../operate/cluster.md#creating-a-cluster), join it and replace lost disks
+        /// by themselves. At most 99. Needs `data_dir`.
         peers: Vec<String> = Vec::new(), flag "HOST:PORT" as "peer";
         /// Zone of this node, such as its rack or availability zone. The replicas of a group are placed in different zones.
         ///
@@ -41,19 +41,21 @@ cluster_settings! {
         listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 4438)), flag "ADDRESS";
         /// Whether gateways, and nodes of other zones, compress the appends that they send to this node.
         ///
-        /// Turn it off on all nodes if tenants can see [metrics or traffic](reference/security.md#compression-between-processes).
+        /// Turn it off on all nodes if tenants can see [metrics or traffic](security.md#compression-between-processes).
         link_compression: bool = true, flag "BOOLEAN";
         /// Address for `/metrics`, `/health` and `/ready`.
         ///
         /// Also serves `/settings` (without secrets), `/process` and `/log`. `PUT /log?filter=debug` changes the log filter
         /// until the next restart. Keep this address private.
         operations_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 4439)), flag "ADDRESS";
-        /// File with a token that the operations address requires, at least 16 characters.
+        /// File with the operations token, at least 16 characters.
         ///
-        /// Requests then need the header `Authorization: Bearer <token>`, except for `/health` and `/ready`. A changed file is
-        /// used within 10 s.
+        /// Requests to the operations address then need the header `Authorization: Bearer <token>`, except for
+        /// `/health` and `/ready`. A changed file is used within 10 s.
         operations_token_file: PathBuf, flag "FILE";
-        /// Keeps the [feature level](upgrades.md#feature-level) of the cluster from rising above this one, so that an upgrade can be undone.
+        /// Highest feature level to which the cluster may rise.
+        ///
+        /// It allows a [rollback](../operate/upgrades.md#feature-level) after an upgrade.
         feature_level_max: u32, default "no limit", flag "LEVEL";
         /// Format of log lines.
         ///
@@ -64,10 +66,11 @@ cluster_settings! {
     }
 
     "Log on disk" {
-        /// Directory for all data of the node. Without it, the node is a cluster of its own and keeps everything in memory.
+        /// Directory for all data of the node. Without it, the node is a cluster of its own and keeps everything in
+        /// memory.
         ///
-        /// A node with a new directory and no `peers` waits for `ursula cluster init` or `add-node`; see [clusters](cluster.md). With a
-        /// directory, an acknowledged write is on the disks of a majority.
+        /// A node with a new directory and no `peers` waits for `ursula cluster init` or `add-node`; see
+        /// [clusters](../operate/cluster.md). With a directory, an acknowledged write is on the disks of a majority.
         data_dir: PathBuf, flag "DIRECTORY";
         /// Size of a log file, 24 MiB to 1 GiB.
         ///
@@ -75,12 +78,14 @@ cluster_settings! {
         segment_bytes: u64 = 64 << 20, flag "BYTES";
         /// Free disk space below which appends are refused with `disk_full`.
         ///
-        /// Room for merges of [tables](servers.md#many-streams) comes on top: the size of those of the largest group,
-        /// and an eighth of all. Spare log files do not count as free space. Reads, deletes and elections continue.
+        /// Room for merges of [tables](../operate/production.md#many-streams) comes on top: the size of the largest
+        /// group's tables, and an eighth of all tables. Spare log files do not count as free space. Reads, deletes and
+        /// elections continue.
         disk_reserve_bytes: u64 = 1 << 30, flag "BYTES";
         /// Log bytes after which a group writes a checkpoint, at least 65536.
         ///
-        /// Four times the size of the last checkpoint if that is more. A smaller value makes restarts shorter and writes more.
+        /// The group waits for four times the size of its last checkpoint if that is more. A smaller value makes
+        /// restarts shorter and writes more.
         checkpoint_bytes: u64 = Sizes::default().checkpoint_log_bytes, flag "BYTES";
         /// Log entries that each group keeps for lagging replicas, at least 1.
         ///
@@ -98,11 +103,12 @@ cluster_settings! {
     "Cores and memory" {
         /// Threads that own groups and serve connections, 1 to 256.
         ///
-        /// May differ between nodes, and from one start to the next. [How many](servers.md#processors)
+        /// May differ between nodes, and from one start to the next. See
+        /// [processors](../operate/production.md#processors).
         cores: usize, default "three quarters of the processors, at most one for each 128 MiB of memory; in a cluster rounded down to a power of two, and at most half of `groups`", flag "CORES";
         /// Number of groups that hold streams, 1 to 256, on all cores together. Fixed for the life of a cluster.
         ///
-        /// A data directory with another number is refused. [How many](cluster.md#number-of-groups)
+        /// A data directory with another number is refused. See [number of groups](cluster.md#number-of-groups).
         groups: u32, default "as in the data directory; in a new one 8, or `cores` for a single process", flag "GROUPS";
         /// Memory for the newest bytes of streams (the hot buffer), on all cores together.
         ///
@@ -110,10 +116,11 @@ cluster_settings! {
         /// buffer is full, and the minimum is 32 MiB per core, so that the largest append fits.
         hot_bytes | ring_bytes: usize, default "with `data_dir` 16777216 per core, else half of the memory, up to 2 GiB", flag "BYTES";
 
-        /// Memory for the metadata of streams in use, and for the filters and indexes of the [tables](servers.md#many-streams) with all others.
+        /// Memory for the metadata of streams in use, and for the filters and indexes of the tables.
         ///
-        /// Without `data_dir`, and below feature level 2, the tables are in memory, too, and come on top. Without `data_dir`,
-        /// new streams are refused with `memory_full` once the tables take an eighth of the memory.
+        /// Without `data_dir`, and below feature level 2, the [tables](../operate/production.md#many-streams)
+        /// themselves are in memory, too, and come on top. Without `data_dir`, new streams are refused with
+        /// `memory_full` once the tables take an eighth of the memory.
         table_cache_bytes: usize = limits::table_cache_bytes(), default "an eighth of the memory, up to 256 MiB", flag "BYTES";
     }
 
@@ -121,9 +128,9 @@ cluster_settings! {
         /// Object store for the history of streams: s3://BUCKET, s3://BUCKET/PREFIX or none; on one machine also
         /// file:///DIRECTORY, and for `ursula dev` local.
         ///
-        /// The same for all nodes of a cluster, and for no other cluster. Nodes can share a directory only if they `listen` on
-        /// a loopback address. `local` is the folder `store` of `data_dir`. Needs
-        /// `data_dir`. Without a store, everything stays in the log. Credentials and permissions: [object store](object-store.md).
+        /// The same for all nodes of a cluster, and for no other cluster. Nodes can share a directory only if they
+        /// `listen` on a loopback address. `local` is the folder `store` of `data_dir`. Needs `data_dir`. Without a
+        /// store, everything stays in the log. Credentials and permissions: [object store](../operate/object-store.md).
         store: String, flag "URL";
         /// URL of an S3-compatible server that is not AWS.
         store_endpoint: String, flag "URL";
@@ -147,7 +154,7 @@ cluster_settings! {
         offload_memory_bytes | pack_memory_bytes: usize = 64 << 20, flag "BYTES";
         /// Memory for data read from the store, at least 16 MiB.
         cache_bytes: usize = limits::cache_bytes(), default "an eighth of the memory, at least 16 MiB; without a limit of memory up to 256 MiB", flag "BYTES";
-        /// Concurrent reads from the store for clients, 2 to 1024; half of them for one bucket.
+        /// Concurrent reads from the store for clients, 2 to 1024; one bucket gets at most half of them.
         ///
         /// The bucket with the fewest reads in progress comes next.
         store_reads_max | store_gets_max: usize = 64, flag "STORE_READS_MAX";

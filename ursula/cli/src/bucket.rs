@@ -29,7 +29,7 @@ pub struct BucketArguments {
 
 #[derive(Debug, Subcommand)]
 enum BucketCommand {
-    /// List the buckets, one per line. With a token, those in which it permits something.
+    /// List the buckets, one per line. With an access token, those in which it permits something.
     Ls {
         /// Only names with this prefix.
         prefix: Option<String>,

@@ -64,7 +64,7 @@ struct BundleFlags {
     /// and 4436.
     #[arg(long, value_name = "HOST:PORT")]
     metrics_address: Vec<String>,
-    /// File with the token of the operations addresses, as in their setting operations_token_file.
+    /// File with the operations token, as in the setting operations_token_file.
     #[arg(long, value_name = "FILE", env = "URSULA_OPERATIONS_TOKEN_FILE")]
     operations_token_file: Option<PathBuf>,
     /// The file to write, such as report.tar.gz.

@@ -59,7 +59,7 @@ struct TestFlags {
     /// Skip the events that the fold refuses, and count them.
     #[arg(long)]
     skip_refused: bool,
-    /// How long one call of a module may take, like fold_time_ms_max of a gateway.
+    /// How long one call of a WASM module may take, like fold_time_ms_max of a gateway.
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = call_millis)]
     time_ms_max: u32,
     #[command(flatten)]

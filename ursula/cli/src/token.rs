@@ -30,14 +30,14 @@ pub struct TokenArguments {
 
 #[derive(Debug, Subcommand)]
 enum TokenCommand {
-    /// Create a key: NAME.pem, which creates tokens, and NAME.json, with which gateways verify them.
+    /// Create a key: NAME.pem, which creates access tokens, and NAME.json, with which gateways verify them.
     Key {
         /// Path of the two files without their endings.
         name: PathBuf,
     },
-    /// Create a token and print it.
+    /// Create an access token and print it.
     Create(CreateFlags),
-    /// Explain a token: whom it belongs to, what it permits, and when it expires.
+    /// Explain an access token: whom it belongs to, what it permits, and when it expires.
     Inspect(InspectFlags),
 }
 
@@ -83,7 +83,7 @@ struct CreateFlags {
 
 #[derive(Debug, Args)]
 struct InspectFlags {
-    /// The token. Without it, standard input.
+    /// The access token. Without it, standard input.
     token: Option<String>,
     /// Keys to verify the signature with, as in the setting token_keys.
     #[arg(long, value_name = "FILE")]

@@ -11,7 +11,7 @@ const NONE: &str = "none";
 
 #[derive(Debug, Args)]
 pub(super) struct Settings {
-    /// Let everybody read the streams, also without a token. --public=false ends that.
+    /// Let everybody read the streams, also without an access token. --public=false ends that.
     #[arg(long, value_name = "BOOLEAN", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     public: Option<bool>,
     /// For how long deleted streams can be undeleted: seconds, a time such as 7d, or none.

@@ -31,7 +31,7 @@ fn pause_seconds(text: &str) -> Result<NonZeroU32, String> {
 /// Flags of `ursula cluster status`.
 #[derive(Debug, Args)]
 pub(super) struct StatusFlags {
-    /// Refresh the status after each pause, until Ctrl-C.
+    /// Refresh the status at this interval, until Ctrl-C.
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2", value_parser = pause_seconds)]
     watch: Option<NonZeroU32>,
     /// Exit with 1 unless all is well: each node answers, each group has a leader and its desired replicas, and the

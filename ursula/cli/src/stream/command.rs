@@ -171,7 +171,7 @@ pub enum StreamCommand {
         #[command(flatten)]
         report: Report,
     },
-    /// Bring back a deleted stream that its bucket keeps.
+    /// Bring back a soft-deleted stream.
     Undelete {
         #[command(flatten)]
         flags: deleted::UndeleteFlags,

@@ -28,7 +28,7 @@ pub(super) struct ListFlags {
     /// The same.
     #[arg(long, default_value = "")]
     prefix: String,
-    /// List the deleted streams that the bucket keeps: id, when deleted, until when kept, bytes and name.
+    /// List the soft-deleted streams: id, time of deletion, deadline to undelete, bytes and name.
     #[arg(long, conflicts_with_all = ["recent", "long", "conditions", "contains", "at", "until", "folders", "limit"])]
     deleted: bool,
     /// Begin with the stream that has the latest append.
