@@ -1,4 +1,7 @@
-"""Runs the commands of docs/operate/kubernetes.md, section by section, while writers append. Only the stand-in of kubelet.py starts processes."""
+"""Runs the commands of docs/operate/kubernetes.md, section by section, while writers append.
+
+Only the stand-in of kubelet.py starts processes.
+"""
 
 import base64
 import contextlib

@@ -13,7 +13,8 @@ log = logging.getLogger("ursula_client")
 class UrsulaError(Exception):
     """A request failed, or a message was not stored.
 
-    `code` is an error code of the server, which docs/reference/errors.md explains, or one of REFERENCE.md. None if the server did not answer.
+    `code` is an error code of the server, which docs/reference/errors.md explains, or one of REFERENCE.md.
+    None if the server did not answer.
     """
 
     def __init__(
