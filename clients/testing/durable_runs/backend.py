@@ -14,29 +14,33 @@ RUNS_BUCKET = "agents"
 TRACES_BUCKET = "telemetry"
 TOKEN_SECONDS = 60
 
-RUNS = {"bucket": RUNS_BUCKET, "prefix": "runs/"}
-TRACES = {"bucket": TRACES_BUCKET, "prefix": "traces/"}
-# For each program, the least that the reference asks for.
-GRANTS: dict[str, list[dict[str, object]]] = {
-    "worker": [
-        {**RUNS, "permissions": ["read", "append"]},
-        {"bucket": RUNS_BUCKET, "stream": "__ds/subscriptions/runs", "permissions": ["subscribe", "append"]},
-        {"bucket": RUNS_BUCKET, "stream": "wakes", "permissions": ["create", "append"]},
-    ],
-    "press": [{**RUNS, "permissions": ["create", "append"]}],
-    "follow": [{**RUNS, "permissions": ["read"]}],
-    "exporter": [{**TRACES, "permissions": ["create", "append"]}],
-    "operator": [{"bucket": "*", "permissions": ["read", "manage"]}],
-}
+
+def grants_for(name: str) -> dict[str, list[dict[str, object]]]:
+    """For each program, the least that the reference asks for. `name` is that of the folder and of its subscription."""
+    streams = {"bucket": RUNS_BUCKET, "prefix": f"{name}/"}
+    traces = {"bucket": TRACES_BUCKET, "prefix": "traces/"}
+    return {
+        "worker": [
+            {**streams, "permissions": ["read", "append"]},
+            {"bucket": RUNS_BUCKET, "stream": f"__ds/subscriptions/{name}", "permissions": ["subscribe", "append"]},
+            {"bucket": RUNS_BUCKET, "stream": "wakes", "permissions": ["create", "append"]},
+        ],
+        "press": [{**streams, "permissions": ["create", "append"]}],
+        "follow": [{**streams, "permissions": ["read"]}],
+        "eraser": [{**streams, "permissions": ["erase"]}],
+        "exporter": [{**traces, "permissions": ["create", "append"]}],
+        "operator": [{"bucket": "*", "permissions": ["read", "manage"]}],
+    }
 
 
 class Backend:
-    def __init__(self, key_file: Path) -> None:
+    def __init__(self, key_file: Path, name: str) -> None:
         self.fetches: Counter[str] = Counter()
         self._key = key_file.read_text()
+        self._grants = grants_for(name)
 
     def token(self, program: str) -> str:
-        claims = {"aud": "ursula", "exp": time.time() + TOKEN_SECONDS, "sub": program, "grants": GRANTS[program]}
+        claims = {"aud": "ursula", "exp": time.time() + TOKEN_SECONDS, "sub": program, "grants": self._grants[program]}
         return jwt.encode(claims, self._key, algorithm="EdDSA")
 
     @contextlib.contextmanager

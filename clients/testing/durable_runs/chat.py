@@ -78,11 +78,12 @@ def check_coverage(counts: Counter[str], kinds: tuple[str, ...]) -> None:
 class User:
     """Presses the buttons of one chat."""
 
-    def __init__(self, chat: Chat, client: AsyncUrsula, buttons: Buttons, seed: int) -> None:
+    def __init__(self, chat: Chat, client: AsyncUrsula, buttons: Buttons, seed: int, think_seconds: tuple[int, int] = (0, 0)) -> None:
         self._chat = chat
         self._stream = client.stream(chat.name)
         self._buttons = buttons
         self._chance = random.Random(f"{seed} {chat.name}")
+        self._think_seconds = think_seconds
 
     async def watch(self) -> None:
         async for event in self._stream.follow():
@@ -93,6 +94,7 @@ class User:
         while not is_enough():
             await self._chance.choice(plans)()
             await self._until_ended()
+            await asyncio.sleep(self._chance.uniform(*self._think_seconds))
 
     async def ask_in_vain(self) -> None:
         await self._ask("broken")

@@ -2,44 +2,35 @@
 
 import asyncio
 import contextlib
-import inspect
 import itertools
 import json
 import time
 from asyncio.subprocess import Process
 from collections import defaultdict
-from collections.abc import Coroutine
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from ursula_client import AsyncStream, AsyncUrsula, NotFoundError, UrsulaError
 from workers.servers import CLOCK_ALLOWANCE_SECONDS
 from workers.waiting import same, until
 
-from . import zone
 from .backend import RUNS_BUCKET, TOKEN_SECONDS, TRACES_BUCKET, Backend
 from .checker import Run, check_all
+from .deployment import LEASE_SECONDS, REST_SECONDS, URL, Deployment, judge, together
 from .driver import PLANS, User
 from .faults import check_coverage
 from .fleet import Fleet
-from .monitor import SAMPLE_SECONDS, SERVERS, Memory, query
+from .monitor import SAMPLE_SECONDS, Memory, query
 from .project import LANGUAGES, Buttons, Project, Settings
 from .traces import Recorder
 
-URL = "https://127.0.0.1:4437"
-LEASE_SECONDS = 10
-REST_SECONDS = (5, 15)
 # Less than the loss of the zone in a test of 30 minutes, so no run can wait for its return.
 RUN_SECONDS_MAX = 150
-# An election, the leases of the lost gateway, and a sleep.
-STALL_SECONDS_MAX = 30
 # Reads renew a lifetime only once a second. A worker can read a run after the test has, when it wakes from a freeze.
 EXPIRY_EARLY_SECONDS = 2
 EXPIRY_LATE_SECONDS = 60
-# The rules that a lost zone triggers look back two minutes.
-ALERT_SECONDS = 150
 STREAMS = "sum by (instance) (ursula_node_streams)"
 # The wake stream, and internal ones such as the state of the subscription.
 STREAMS_LEFT_MAX = 10
@@ -71,9 +62,6 @@ class Application:
         self._programs: dict[str, Process] = {}
         self._runs: list[Run] = []
         self._lifetimes: list[float] = []
-        self._lost: list[str] = []
-        self._alerts: dict[str, float] = {}
-        self._began = time.time()
 
     async def run(self) -> None:
         for client in (self._operator, self._traces):
@@ -83,39 +71,28 @@ class Application:
         self._memory = Memory({name: program.pid for name, program in self._programs.items()})
         fetches = self._backend.fetches
         await until("the programs to start", lambda: min(fetches["worker"], fetches["follow"]) >= len(LANGUAGES))
-        self._began = time.time()
+        self._deployment = Deployment(self._load.seconds)
         await together(
             self._play_all(),
             self._fleet.run(),
-            self._lose_zone(),
+            self._deployment.lose_zone(),
             self._memory.watch(self._load.seconds),
             self._report(),
             self._check_token_expires(),
         )
 
     async def judge(self) -> None:
-        """Gives all verdicts, also after one has failed."""
-        verdicts = {
+        verdicts: dict[str, Callable[[], object]] = {
             "every run has ended rightly": self._check_runs,
             "runs have ended all the time": self._check_progress,
             "the readers of all runs have every event once and in order": self._check_followers,
             "the oldest workers still get work": self._check_workers,
             "runs and traces have expired, and no node keeps them": self._check_expiry,
-            "only the lost zone has restarted": self._check_restarts,
+            "only the lost zone has restarted": self._deployment.check_restarts,
             "memory is level": self._memory.check,
-            "no alert remains": self._check_alerts,
+            "no alert remains": self._deployment.check_alerts,
         }
-        failed = []
-        for name, check in verdicts.items():
-            try:
-                result = check()
-                if inspect.isawaitable(result):
-                    await result
-                print(f"ok   {name}")
-            except AssertionError as error:
-                print(f"FAIL {name}: {error}")
-                failed.append(name)
-        same("failed verdicts", failed, [])
+        await judge(verdicts)
 
     async def _play_all(self) -> None:
         buttons = [Buttons(self._project, self._programs[f"press {language}"]) for language in LANGUAGES]
@@ -163,13 +140,6 @@ class Application:
         assert age >= earliest, f"{stream.name} is gone {age:.1f} s after its last read"
         self._lifetimes.append(age)
 
-    async def _lose_zone(self) -> None:
-        """Also notes the alerts at the end of the load, or later if the rules need more time."""
-        await asyncio.sleep(self._load.seconds / 3)
-        self._lost = await zone.lose(self._load.seconds / 10)
-        await asyncio.sleep(max(ALERT_SECONDS, self._began + self._load.seconds - time.time()))
-        self._alerts = await query("ALERTS", "alertname")
-
     async def _report(self) -> None:
         for second in itertools.count():
             if not self._fleet.is_needed:
@@ -181,7 +151,7 @@ class Application:
                 streams = await query(STREAMS)
                 alerts = await query('ALERTS{alertstate="firing"}', "alertname")
                 print(
-                    f"{time.time() - self._began:4.0f} s: {ended} of {len(self._runs)} runs have ended,",
+                    f"{time.time() - self._deployment.began:4.0f} s: {ended} of {len(self._runs)} runs have ended,",
                     f"{max(streams.values()):.0f} streams exist, {len(self._lifetimes)} have expired",
                     *alerts,
                     flush=True,
@@ -209,12 +179,7 @@ class Application:
     def _check_progress(self) -> None:
         # A stop needs no worker.
         endings = [run.events[-1].time for run in self._runs if run.status != "stopped"]
-        times = sorted(ending.timestamp() - self._began for ending in endings if ending)
-        # After the load, only the slowest runs are left.
-        times = [moment for moment in times if moment < self._load.seconds]
-        stall, start = max((end - start, start) for start, end in itertools.pairwise([0, *times, self._load.seconds]))
-        print(f"the longest time in which no worker has ended a run: {stall:.1f} s, from {start:.0f} s")
-        assert stall <= STALL_SECONDS_MAX, f"that is more than {STALL_SECONDS_MAX} s"
+        self._deployment.check_progress([ending.timestamp() for ending in endings if ending])
 
     def _check_followers(self) -> None:
         for language in LANGUAGES:
@@ -227,7 +192,7 @@ class Application:
 
     def _check_workers(self) -> None:
         effects = map(json.loads, (self._project.folder / "effects.jsonl").read_text().splitlines())
-        last_third = self._began + self._load.seconds * 2 / 3
+        last_third = self._deployment.began + self._load.seconds * 2 / 3
         pids = [effect["pid"] for effect in effects if effect["time"] > last_third]
         for language in LANGUAGES:
             count = pids.count(self._programs[f"worker {language}"].pid)
@@ -247,29 +212,9 @@ class Application:
         same("the nodes that answer", len(streams), 3)
         assert max(streams.values()) <= STREAMS_LEFT_MAX, "a node keeps expired streams"
 
-    async def _check_restarts(self) -> None:
-        restarts = await query(f"changes(process_start_time_seconds{SERVERS}[{self._range()}]) > 0")
-        same("the restarts", restarts, dict.fromkeys(self._lost, 1))
-
-    async def _check_alerts(self) -> None:
-        fired = await query(f'count_over_time(ALERTS{{alertstate="firing"}}[{self._range()}])', "alertname")
-        print("alerts that have fired:", *sorted(fired))
-        same("the alerts at the end of the load", list(self._alerts), [])
-        same("the alerts after the last expiry", list(await query("ALERTS", "alertname")), [])
-
-    def _range(self) -> str:
-        return f"{time.time() - self._began:.0f}s"
-
-
-async def together(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
-    """Unlike `gather`, ends the others after a failure, so that their errors do not bury the first one."""
-    async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(coroutine) for coroutine in coroutines]
-    return [task.result() for task in tasks]
-
 
 async def test(folder: Path, ca_file: Path, key_file: Path, load: Load) -> None:
-    backend = Backend(key_file)
+    backend = Backend(key_file, "runs")
     with backend.serve() as token_url:
         settings = Settings(URL, RUNS_BUCKET, token_url=token_url, ca_file=str(ca_file), lease_seconds=LEASE_SECONDS)
         async with Project(folder, URL) as project:

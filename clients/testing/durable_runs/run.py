@@ -51,17 +51,30 @@ async def test_chat(folder: Path, options: argparse.Namespace) -> None:
 
 
 async def test_compose(folder: Path, options: argparse.Namespace) -> None:
-    # Only this test needs the packages of requirements.txt.
+    # Only the tests on Compose need the packages of requirements.txt.
     from durable_runs import compose
 
     load = compose.Load(options.seconds, options.rate, options.lifetime, options.seed)
     await compose.test(folder, options.ca.resolve(), options.key, load)
 
 
+async def test_compose_chat(folder: Path, options: argparse.Namespace) -> None:
+    from durable_runs import compose_chat
+
+    load = compose_chat.Load(options.seconds, options.users, options.seed)
+    await compose_chat.test(folder, options.ca.resolve(), options.key, load)
+
+
 def positive(text: str) -> int:
     if int(text) < 1:
         raise ValueError(text)
     return int(text)
+
+
+def add_flags_of_compose(flags: argparse.ArgumentParser) -> None:
+    flags.add_argument("--seed", type=int, default=1)
+    flags.add_argument("--ca", type=Path, required=True, help="the certificate of the authority")
+    flags.add_argument("--key", type=Path, required=True, help="the key that signs tokens")
 
 
 def parse() -> argparse.Namespace:
@@ -88,9 +101,11 @@ def parse() -> argparse.Namespace:
     flags.add_argument("--seconds", type=positive, default=1800, help="runs begin during this time")
     flags.add_argument("--rate", type=float, default=3, help="new runs in a second")
     flags.add_argument("--lifetime", type=positive, default=180, help="of runs and traces, in seconds")
-    flags.add_argument("--seed", type=int, default=1)
-    flags.add_argument("--ca", type=Path, required=True, help="the certificate of the authority")
-    flags.add_argument("--key", type=Path, required=True, help="the key that signs tokens")
+    add_flags_of_compose(flags)
+    flags = tests.add_parser("compose-chat", help="Started by `tests/compose/run --chat`.")
+    flags.add_argument("--seconds", type=positive, default=1800, help="turns begin during this time")
+    flags.add_argument("--users", type=positive, default=20)
+    add_flags_of_compose(flags)
     options = parser.parse_args()
     if options.test == "compose" and not options.rate > 0:
         parser.error("--rate must be above 0")
@@ -112,6 +127,8 @@ def main() -> None:
         asyncio.run(test_chat(folder, options))
     elif options.test == "compose":
         asyncio.run(test_compose(folder, options))
+    elif options.test == "compose-chat":
+        asyncio.run(test_compose_chat(folder, options))
     else:
         asyncio.run(outage.test(folder, options.seconds))
     shutil.rmtree(folder)
