@@ -34,16 +34,16 @@ up() {
 # Runs the commands of a section of the README with https, and checks the status of each response.
 readme() {
   local section lines line said
-  section=$(sed -n '/^## Try it/,/^## Test it/p' README.md | sed 's|http://|https://|')
-  mapfile -t lines < <(grep '^curl -[iI]' <<<"$section")
+  section=$(sed -n '/^## Try it/,/^## Three uses/p' README.md | sed 's|http://|https://|')
+  mapfile -t lines < <(grep '^curl' <<<"$section" | grep -v '^curl -N')
   ((${#lines[@]} >= 5)) || { echo "the section has fewer commands than expected"; return 1; }
   for line in "${lines[@]}"; do
-    said=$(bash -c "${line/curl/curl -s}") || return 1
+    said=$(bash -c "${line/curl/curl -s -i}") || return 1
     grep -qE '^HTTP/2 20[014]' <<<"$said" || { printf '%s\n%s\n' "$line" "$said"; return 1; }
   done
   line=$(grep '^curl -N' <<<"$section")
   said=$(timeout 2 bash -c "$line" || true)
-  [[ $said == *data:first\ event*second\ event* ]] || { printf '%s\n%s\n' "$line" "$said"; return 1; }
+  [[ $said == *data:*"I see a bear"*"back away"* ]] || { printf '%s\n%s\n' "$line" "$said"; return 1; }
 }
 
 location() {
