@@ -43,7 +43,7 @@ test-suite name: build
     case {{ name }} in workers | endurance) cargo build --workspace --example scenario_worker ;; esac
     .ci/suite {{ name }} "${CARGO_TARGET_DIR:-target}/debug/ursula"
 
-# The modules for agent frameworks, with the real frameworks
+# The integrations for agent frameworks, with the real frameworks
 test-frameworks: build
     .ci/frameworks "${CARGO_TARGET_DIR:-target}/debug/ursula"
 
@@ -62,6 +62,10 @@ conformance:
 # Programs for production in target/deploy, with profile-guided optimisation: takes two builds
 deploy:
     deploy/build
+
+# The manual as a site with search in target/site, with its links checked: `just site --source URL_OF_THE_REPOSITORY`
+site *flags:
+    deploy/site/build {{ flags }}
 
 # The archive, the packages of the clients and the chart in target/dist: see docs/start/install.md
 release *flags:
