@@ -18,13 +18,13 @@ info:
     - A request refuses a parameter of another request with 400 `invalid_query`. Only those for a stream itself, probes and the console ignore it.
       Only timers read `key`.
     - `Content-Range` is refused: a body is always whole.
-    - Every response in a bucket with quotas, or to a token with quotas, has `RateLimit-Policy` and `RateLimit`.
+    - Every response in a bucket with quotas, or to an access token with quotas, has `RateLimit-Policy` and `RateLimit`.
   license:
     name: Apache-2.0
     identifier: Apache-2.0
 servers:
   - url: http://127.0.0.1:4437
-# A server without keys needs no token.
+# A server without keys needs no access token.
 security:
   - {}
   - Token: []
@@ -41,9 +41,9 @@ tags:
   - name: Folds
     description: Programs that compute the states of streams.
   - name: Deletions
-    description: Deleted streams that a bucket keeps, and erasures.
+    description: Soft-deleted streams and erasures.
   - name: Buckets
-    description: Groups of streams. The bucket `default` always exists.
+    description: Sets of streams. The bucket `default` always exists.
   - name: Health
     description: For load balancers and operators.
   - name: Console
@@ -298,7 +298,7 @@ paths:
             Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
             Stream-Earliest-Offset: { $ref: "#/components/headers/Stream-Earliest-Offset" }
             Stream-Snapshot-Offset: { $ref: "#/components/headers/Stream-Snapshot-Offset" }
-            Stream-Created-At: { description: Absent if an earlier release stored the stream, schema: { type: string, format: date-time } }
+            Stream-Created-At: { description: Can be absent if 0.1.0 stored the stream, schema: { type: string, format: date-time } }
             Stream-Appended-At: { description: "The last append with content, or else the creation", schema: { type: string, format: date-time } }
             Stream-Source: { description: "The path of the source, if the client may read it", schema: { type: string } }
             Stream-Source-Offset: { description: Where the own records of a fork begin, schema: { $ref: "#/components/schemas/Offset" } }
@@ -663,7 +663,7 @@ paths:
       operationId: previewFold
       tags: [Folds]
       summary: Read the state that a built-in fold would compute from a stream
-      description: Stores nothing. Needs a token also in a public bucket.
+      description: Stores nothing. Needs an access token even in a public bucket.
       parameters: &preview-parameters
         - $ref: "#/components/parameters/If-None-Match"
         - name: fold
@@ -841,7 +841,7 @@ paths:
     get:
       operationId: listDeleted
       tags: [Deletions]
-      summary: List the deleted streams that a bucket keeps
+      summary: List the soft-deleted streams of a bucket
       parameters:
         - name: prefix
           in: query
@@ -916,7 +916,7 @@ paths:
       operationId: exportTelemetry
       tags: [Streams]
       summary: Store spans or log records of OpenTelemetry
-      description: OTLP/HTTP. Each record is appended to the stream `traces/TRACE_ID`. Metrics are dropped.
+      description: OTLP/HTTP. Each span or log record is appended to the stream `traces/TRACE_ID`. Metrics are dropped.
       parameters:
         - $ref: "#/components/parameters/Stream-TTL"
         - $ref: "#/components/parameters/Stream-Expires-At"
@@ -963,11 +963,11 @@ paths:
     post:
       operationId: undeleteStream
       tags: [Deletions]
-      summary: Bring a deleted stream back
+      summary: Undelete a soft-deleted stream
       parameters:
         - name: id
           in: query
-          description: The `id` in the list of deleted streams; by default the one that was deleted last. With it, the request can be repeated safely.
+          description: The `id` in the list of soft-deleted streams; by default the one that was deleted last. With it, the request can be repeated safely.
           schema: { type: string }
         - name: as
           in: query
@@ -980,7 +980,7 @@ paths:
             Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
             Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
         "200":
-          description: An earlier request has brought this stream back.
+          description: An earlier request has undeleted this stream.
           headers: *undeleted-headers
         "404": { $ref: "#/components/responses/NotFound" }
         "409": { $ref: "#/components/responses/Conflict" }
@@ -1572,7 +1572,7 @@ paths:
                     items:
                       type: object
                       properties:
-                        token: { type: string, description: The token of the lease from now on. }
+                        token: { type: string, description: The lease token from now on. }
                         error: { type: object, properties: { code: { type: string }, message: { type: string } } }
                   next_wake: { type: boolean, description: "Whether a lease has ended, and there is more to claim." }
         "404": { $ref: "#/components/responses/NotFound" }
@@ -1620,7 +1620,7 @@ paths:
       operationId: acknowledge
       tags: [Subscriptions]
       summary: Report progress, renew the lease, or end it
-      description: Needs the token of the claim in `Authorization`.
+      description: Needs the lease token of the claim in `Authorization`.
       requestBody: &acknowledgement
         required: true
         content: { application/json: { schema: { $ref: "#/components/schemas/Acknowledgement" } } }
@@ -1649,7 +1649,7 @@ paths:
       operationId: callBack
       tags: [Subscriptions]
       summary: The same for the receiver of a webhook
-      description: Needs the token of the webhook in `Authorization`.
+      description: Needs the lease token of the webhook in `Authorization`.
       requestBody: *acknowledgement
       responses: *acknowledged
   /{bucket}/__ds/subscriptions/{id}/release:
@@ -1660,7 +1660,7 @@ paths:
       operationId: releaseSubscription
       tags: [Subscriptions]
       summary: End the lease without progress
-      description: Needs the token of the claim in `Authorization`.
+      description: Needs the lease token of the claim in `Authorization`.
       requestBody:
         required: true
         content:
@@ -1742,7 +1742,7 @@ paths:
       operationId: describeCluster
       tags: [Health]
       summary: Describe the health of the cluster
-      description: With tokens it needs `manage` for every bucket.
+      description: An access token needs `manage` for every bucket.
       responses: &cluster
         "200":
           description: The health, also if nodes are down.
@@ -1798,7 +1798,7 @@ components:
       type: http
       scheme: bearer
       bearerFormat: JWT
-      description: The header `Authorization`. `docs/operate/security.md` explains tokens. `WWW-Authenticate` says why one was not accepted.
+      description: The header `Authorization`. `docs/operate/security.md` explains access tokens. `WWW-Authenticate` says why one was not accepted.
     TokenInQuery:
       type: apiKey
       in: query
@@ -1901,7 +1901,7 @@ components:
     Bucket-Public:
       name: Bucket-Public
       in: header
-      description: Whether everyone can read the streams of the bucket, also without a token.
+      description: Whether everyone can read the streams of the bucket without an access token.
       schema: { type: string, enum: ["true", "false"] }
     Bucket-Default-TTL:
       name: Bucket-Default-TTL
@@ -1911,7 +1911,7 @@ components:
     Bucket-Keep-Deleted:
       name: Bucket-Keep-Deleted
       in: header
-      description: For how many seconds deleted streams can be undeleted.
+      description: For how many seconds soft-deleted streams can be undeleted.
       schema: { oneOf: [{ type: integer, minimum: 1, maximum: 316224000 }, { const: none }] }
     Bucket-Max-Streams:
       name: Bucket-Max-Streams
@@ -1972,7 +1972,7 @@ components:
     Allow: { description: The methods that the path supports, schema: { type: string } }
     Bucket-Ack: { description: When changes in the bucket are acknowledged, schema: { type: string, enum: [quorum, offloaded] } }
     Bucket-Default-TTL: { description: The default lifetime of new streams in seconds, schema: { type: integer } }
-    Bucket-Keep-Deleted: { description: For how many seconds deleted streams can be undeleted, schema: { type: integer } }
+    Bucket-Keep-Deleted: { description: For how many seconds soft-deleted streams can be undeleted, schema: { type: integer } }
     Bucket-Max-Bytes: { description: How many stored bytes the bucket can have, schema: { type: integer } }
     Bucket-Max-Bytes-Per-Second: { description: How many bytes in requests each gateway accepts in a second, schema: { type: integer } }
     Bucket-Max-Readers: { description: How many live reads each gateway serves at the same time, schema: { type: integer } }
@@ -1988,8 +1988,8 @@ components:
     Producer-Expected-Seq: { description: The sequence that is missing, schema: { type: integer } }
     Producer-Received-Seq: { description: The sequence of the request, schema: { type: integer } }
     Producer-Seq: { description: The latest sequence that was accepted, schema: { type: integer } }
-    RateLimit: { description: What is left of the quotas of the bucket and of the token, schema: { type: string, examples: ['"bucket-requests";a=99;w=1'] } }
-    RateLimit-Policy: { description: The quotas of the bucket and of the token, schema: { type: string, examples: ['"bucket-requests";q=100;w=1'] } }
+    RateLimit: { description: What is left of the quotas of the bucket and of the access token, schema: { type: string, examples: ['"bucket-requests";a=99;w=1'] } }
+    RateLimit-Policy: { description: The quotas of the bucket and of the access token, schema: { type: string, examples: ['"bucket-requests";q=100;w=1'] } }
     Repr-Digest: { description: The SHA-256 of the snapshot, schema: { type: string } }
     Retry-After: { description: Seconds to wait before the same request is sent again, schema: { type: integer } }
     Stream-Attributes: { description: What became of the attributes in the request, schema: { type: string, enum: [stored, ignored] } }
@@ -2104,7 +2104,7 @@ components:
         bucket: { type: string }
         ack: { enum: [quorum, offloaded] }
         public: { type: boolean, description: Absent if it is false. }
-        keep_deleted: { type: integer, description: Seconds. Absent if deleted streams are not kept. }
+        keep_deleted: { type: integer, description: Seconds. Absent if the bucket has no soft deletion. }
         default_ttl: { type: integer, description: Seconds. Absent if new streams have no default lifetime. }
         max_streams: { type: integer, description: "Absent, like every quota, if there is none." }
         max_bytes: { type: integer }
@@ -2286,7 +2286,7 @@ components:
             required: [name, id, content_type, bytes, deleted_at, kept_until]
             properties:
               name: { type: string }
-              id: { type: string, description: Tells apart the deleted streams of one name. }
+              id: { type: string, description: Tells apart the soft-deleted streams of one name. }
               content_type: { type: string }
               bytes: { type: integer }
               deleted_at: { type: string, format: date-time }
@@ -2367,7 +2367,7 @@ components:
               acked_offset: { $ref: "#/components/schemas/Offset" }
               holder: { type: string, description: The worker that has the lease of this stream. }
               attempts: { type: integer, description: How often its next message has failed. }
-              retry_at: { type: integer, description: "When its pause ends, in milliseconds since 1970." }
+              retry_at: { type: integer, description: "When its backoff ends, in milliseconds since 1970." }
               reason: { type: string, description: Why its last attempt has failed. }
         webhook:
           type: object
@@ -2415,7 +2415,7 @@ components:
       properties:
         wake_id: { type: string }
         generation: { type: integer }
-        token: { type: string, description: For acknowledgements and the release. }
+        token: { type: string, description: The lease token for acknowledgements and the release. }
         ts: { type: integer, description: "When the wake began, in milliseconds since 1970." }
         lease_ttl_ms: { type: integer }
         leases: { enum: [stream], description: The lease is for the one stream in `streams`. }
@@ -2439,7 +2439,7 @@ components:
       type: object
       required: [token]
       properties:
-        token: { type: string, description: The token of the claim. }
+        token: { type: string, description: The lease token of the claim. }
         stopped: { type: boolean, default: false, description: "With `done`: unfinished streams get no attempt." }
         failed:
           description: "With `done`: the streams whose next messages have failed."
@@ -2489,7 +2489,7 @@ components:
       properties:
         name: { type: string }
         prefix: { type: [string, "null"], description: The names of its streams begin with this. Null for an opt-in fold. }
-        version: { type: string, description: "The text of a built-in fold, or the SHA-256 of a module." }
+        version: { type: string, description: "The text of a built-in fold, or the SHA-256 of a WASM module." }
         skipRefused: { type: boolean, description: Present if the fold skips the events that it refuses. }
     FoldList:
       type: object
