@@ -145,14 +145,14 @@ impl Packs {
         self.mark_changed(key, stream, 0);
     }
 
-    /// Notes the removal of a stream. With `ack=offloaded` a client may wait until packs record the removal.
-    /// They do so even if no committed pack has the stream, because a pack that is being made, or that a
-    /// deposed leader stored, may have it.
+    /// Notes the removal of a stream. Packs record it even if no committed pack has the stream: an upload that was
+    /// never committed may have it, and a restore uses that object until another pack takes its number. Below feature
+    /// level 4, which brings the index of garbage, they do so only with `ack=offloaded`.
     pub(crate) fn remove(&mut self, stream: &Stream, ack: Ack) {
         let Some(offload) = &stream.offload else { return };
         self.bytes -= stream.not_offloaded_bytes();
         self.queue.remove(&offload.turn);
-        if stream.is_recorded() || ack == Ack::Offloaded {
+        if self.garbage.is_some() || stream.is_recorded() || ack == Ack::Offloaded {
             self.enqueue(Queued::Removed(stream.id));
         }
     }

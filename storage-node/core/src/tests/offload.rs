@@ -4,9 +4,9 @@ use ursula_common::cluster::{ClusterChange, ClusterOp, Form, NewNode};
 use ursula_common::packs::{OffloadWatermark, PackRef};
 use ursula_common::placement::SlotTable;
 use ursula_common::verb::{
-    Ack, AcquireFork, BucketStep, CommitPack, Create, ForkRef, Lifetime, Op, PackedStream, Reply,
+    Ack, AcquireFork, BucketStep, CommitPack, Create, ForkRef, GarbageStep, Lifetime, Op, PackedStream, Reply,
 };
-use ursula_common::{ClusterId, Error, GroupId, NodeId, Offset, StreamId};
+use ursula_common::{ClusterId, Error, GroupId, NodeId, Offset, PackSet, StreamId};
 
 use super::world::*;
 use crate::{Answer, OffloadLag, PackPlan, State, StreamRange};
@@ -221,6 +221,24 @@ fn packs_record_the_removal_of_their_streams() {
     assert_eq!(packing(&world), OffloadLag { streams: 1, bytes: 0, next: 2, due: true });
     let plan = pack(&mut world);
     assert_eq!((plan.streams.len(), plan.removed.len(), plan.removed[0].stream), (0, 1, StreamId(1)));
+    assert!(!packing(&world).due);
+}
+
+/// Otherwise a restore would take the uploaded pack, which has the stream, although the group reports no offload lag.
+#[test]
+fn a_pack_replaces_an_uncommitted_one_whose_stream_was_removed() {
+    let mut world = with_offload();
+    assert_eq!(world.apply(GROUP, Op::Garbage(GarbageStep::Suspect(PackSet::default())), None), DONE);
+    pack(&mut world);
+
+    world.run(create("a3")).expect("created");
+    let uploaded = plan(&world);
+    world.run(delete("a3")).expect("deleted");
+    assert_eq!(packing(&world), OffloadLag { streams: 1, bytes: 0, next: uploaded.pack, due: true });
+
+    let next = pack(&mut world);
+    assert_eq!((recorded(&uploaded), recorded(&next)), (vec!["a3".into()], vec![]));
+    assert!(next.pack == uploaded.pack && next.as_of > uploaded.as_of);
     assert!(!packing(&world).due);
 }
 
