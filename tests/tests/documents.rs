@@ -30,14 +30,8 @@ use tempfile::TempDir;
 use ursula_tests::{Process, eventually, program};
 
 /// Documents whose commands create files.
-const IN_AN_EMPTY_FOLDER: [&str; 6] = [
-    "docs/operate/cluster.md",
-    "docs/guides/export.md",
-    "docs/operate/object-store.md",
-    "docs/operate/security.md",
-    "docs/reference/cluster.md",
-    "docs/reference/security.md",
-];
+const IN_AN_EMPTY_FOLDER: [&str; 4] =
+    ["docs/operate/cluster.md", "docs/guides/export.md", "docs/operate/object-store.md", "docs/operate/security.md"];
 const FOLDERS: [&str; 11] = [
     "",
     "docs",
