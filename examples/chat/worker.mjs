@@ -76,7 +76,7 @@ function isTurn(event) {
 const deploy = new AbortController()
 process.on("SIGTERM", () => deploy.abort())
 const chats = client.subscription("chats")
-await chats.create({ pattern: "chats/**", leases: "stream", leaseTtlMs: LEASE_MS, from: "start", update: true })
+await chats.create({ pattern: "chats/*/**", leases: "stream", leaseTtlMs: LEASE_MS, from: "start", update: true })
 await chats.work(handle, {
   where: isTurn,
   interrupt: { type: "stop" },

@@ -57,7 +57,7 @@ def is_turn(event: Event) -> bool:
 deploy = threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: deploy.set())
 chats = client.subscription("chats")
-chats.create(pattern="chats/**", leases="stream", lease_ttl=LEASE_SECONDS, start="start", update=True)
+chats.create(pattern="chats/*/**", leases="stream", lease_ttl=LEASE_SECONDS, start="start", update=True)
 chats.work(
     handle,
     where=is_turn,
