@@ -136,7 +136,7 @@ cluster_settings! {
         /// Requests to the operations address then need the header `Authorization: Bearer <token>`, except for
         /// `/health` and `/ready`. A changed file is used within 10 s.
         operations_token_file: PathBuf, flag "FILE";
-        /// Whether each change of a stream or bucket, except appends, is logged with the subject of the access token.
+        /// Whether changes of streams and buckets, except appends and attributes, are logged with the token's subject.
         audit_log: bool, default "true with keys for tokens", flag "BOOLEAN";
         /// Whether a browser that opens a stream as a page runs it in a sandbox, without the origin of the gateway.
         sandbox_content: bool, default "true with keys for tokens";
