@@ -102,7 +102,7 @@ pub struct ListParts {
     pub prefix: String,
     /// Only names after this one.
     pub after: Option<String>,
-    /// The most names to return, 1 to [`LIST_ITEMS_MAX`].
+    /// The most names to return, 1 to [`LIST_ITEMS_MAX`](ursula_common::limits::LIST_ITEMS_MAX).
     pub limit: u32,
 }
 
@@ -113,7 +113,7 @@ pub struct BucketsParts {
     pub prefix: String,
     /// Only names after this one.
     pub after: String,
-    /// The most buckets to return, 1 to [`LIST_ITEMS_MAX`].
+    /// The most buckets to return, 1 to [`LIST_ITEMS_MAX`](ursula_common::limits::LIST_ITEMS_MAX).
     pub limit: u32,
 }
 

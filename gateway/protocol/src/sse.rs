@@ -2,7 +2,7 @@
 //! heartbeats.
 //!
 //! The id of an event is the offset after it, so a browser that reconnects continues there with `Last-Event-ID`. The
-//! last event of a stream has the id [`END_ID`]. It is the `control` event of a closed stream, or an `error` event with
+//! last event of a stream has the id `END_ID`. It is the `control` event of a closed stream, or an `error` event with
 //! another reason.
 
 mod heartbeat;
