@@ -96,9 +96,11 @@ class Recovery:
         taint = ("kubectl", "taint", "nodes", "--selector", f"{ZONE}=b")
         run(*taint, "node.kubernetes.io/unreachable:NoSchedule")
         try:
-            run(*KUBECTL, "delete", "pod", *(pod.name for pod in down))
-            run(*KUBECTL, "delete", "pod", healthy.name)
-            eventually("it runs again", lambda: any(pod.name == healthy.name for pod in self.kubelet.nodes()))
+            # kubectl 1.34 can wait for ever for a pod that has been replaced under the same name.
+            run(*KUBECTL, "delete", "pod", "--wait=false", *(pod.name for pod in down))
+            eventually("the pods of the zone have ended", lambda: all(pod.deleted.is_set() for pod in down))
+            run(*KUBECTL, "delete", "pod", "--wait=false", healthy.name)
+            eventually("it runs again", lambda: any(pod.name == healthy.name and pod is not healthy for pod in self.kubelet.nodes()))
             assert FEW_ZONES in run(*self.upgrade(f"node.replicas={NODES}"), "--dry-run=server")
         finally:
             run(*taint, "node.kubernetes.io/unreachable-")
