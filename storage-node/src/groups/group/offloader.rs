@@ -77,6 +77,7 @@ impl Offloader {
         let last_pack = &self.leader.shared.last_pack;
         let mut goes_on = false;
         let mut was_stopped = false;
+        let mut is_new_term = true;
         loop {
             if !std::mem::take(&mut goes_on) {
                 tokio::select! {
@@ -88,6 +89,9 @@ impl Offloader {
             let has_applied_earlier_terms = self.group.replica.led_term() == Some(self.leader.term);
             // A node without a replica of the meta group may still lead and offload other groups.
             let Some(cluster) = self.object_store.cluster().filter(|_| has_applied_earlier_terms) else { continue };
+            if std::mem::take(&mut is_new_term) {
+                self.suspect_orphan();
+            }
             self.enable_times().await;
             self.begin_garbage_index().await;
 
@@ -104,8 +108,17 @@ impl Offloader {
             last_pack.set(Instant::now());
             goes_on = stored && (self.leader.held_len() > 0 || self.has_many_streams());
             if !stored {
+                self.suspect_orphan();
                 sleep(FAILED_PAUSE).await;
             }
+        }
+    }
+
+    /// Makes a pack due, because the last upload of this leader or an earlier one may have left an orphan.
+    fn suspect_orphan(&self) {
+        let state = self.group.state.borrow();
+        if state.streams().offload_lag().is_some() && state.streams().garbage_index().is_none() {
+            self.leader.pack_health.may_have_orphan.set(true);
         }
     }
 
@@ -137,6 +150,7 @@ impl Offloader {
         match self.group.state.borrow().streams().offload_lag() {
             None => true,
             Some(_) if self.leader.held_len() > 0 || self.leader.pack_health.wants_pack.get() => true,
+            Some(_) if self.leader.may_have_orphan() => true,
             Some(packing) => {
                 packing.bytes >= sizes.bytes
                     || self.has_many_streams()
@@ -182,7 +196,7 @@ impl Offloader {
         let streams = (streams as u64).max(STREAMS_MIN).min(streams_max);
         // Memory for the records and for the object that is built from them.
         let memory = self.object_store.memory(2 * (bytes + streams * RECORD_BYTES) as usize).await;
-        let is_wanted = self.leader.pack_health.wants_pack.take();
+        let is_wanted = self.leader.pack_health.wants_pack.take() || self.leader.may_have_orphan();
         let (listed, segment) = (self.buckets.take(), self.current_segment());
         let plan = if self.group.state.borrow().streams().can_plan_pack() {
             let plan = move |state: &View<'_>| {
@@ -201,6 +215,7 @@ impl Offloader {
             is_wanted.then(|| self.group.state.borrow().streams().plan_empty_pack()).flatten().map(|plan| (plan, None))
         };
         let Some((plan, buckets)) = plan else {
+            self.leader.pack_health.may_have_orphan.set(false);
             self.leader.release_all_held();
             return true;
         };
@@ -224,6 +239,7 @@ impl Offloader {
         let pack = PackRef { first: id.first, last: id.last, nonce: id.nonce, bytes, hash: packed.hash };
         let committed = self.leader.propose(Op::CommitPack(Box::new(plan.commit(pack, &ends)))).await;
         if committed {
+            self.leader.pack_health.may_have_orphan.set(false);
             self.seen.set(Some(id.nonce));
             self.buckets.replace(buckets);
             self.segment.set(segment);
@@ -290,6 +306,13 @@ impl Offloader {
             }
         }
         parts
+    }
+}
+
+impl Leader {
+    /// Whether a pack is due only to replace an upload that was never committed.
+    pub(crate) fn may_have_orphan(&self) -> bool {
+        self.pack_health.may_have_orphan.get()
     }
 }
 

@@ -174,6 +174,28 @@ async fn before_a_pack_is_committed() {
     .await;
 }
 
+/// Below feature level 4, no pack records the removal. So the upload would stay the newest pack of a restore.
+#[tokio::test(start_paused = true)]
+async fn an_upload_without_a_commit_is_replaced_after_its_stream_is_deleted() {
+    with_store(Arc::new(MemoryStore::default()), async |world| {
+        let is_commit = |op: &Op| matches!(op, Op::CommitPack(_));
+        world.work_until(is_commit).await;
+        world.commit(create(Lifetime::Forever)).await;
+
+        world.work_until(is_commit).await;
+        drop(world.group.take_batch());
+        world.commit(Op::Delete(key())).await;
+
+        world.work_until(is_commit).await;
+        assert!(world.leader().may_have_orphan());
+
+        world.commit_queue().await;
+        sleep(TICK).await;
+        assert!(!world.leader().may_have_orphan());
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn while_the_store_is_purged() {
     with_store(Arc::new(MemoryStore::default()), async |world| {
