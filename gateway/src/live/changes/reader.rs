@@ -313,8 +313,13 @@ impl Reader {
     fn meet_index(&mut self, group: usize, index: CommitPosition) {
         // The client began at a time that this group has not reached. The group can stay behind it for long, if a wrong clock has
         // moved another group ahead, and the client must not miss the changes from now on.
-        if self.own(group).is_some_and(|own| own.index == 0 && own.time > index.time) {
-            self.set(group, index);
+        if let Some(own) = self.own(group)
+            && own.index == 0
+            && own.time > index.time
+        {
+            // The time stays. A token has the lowest time of all groups, and the last entry of an idle group can be hours old.
+            // After a reconnect, the groups that are not read yet would begin there.
+            self.set(group, CommitPosition { index: index.index, time: own.time });
         }
 
         self.require(group, index);
