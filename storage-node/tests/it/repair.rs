@@ -17,6 +17,9 @@ use ursula_storage_node::restore::{self, Backup, LocationOptions, Scan, Tracker}
 use crate::gate::{Gate, Mood};
 use crate::world::{BINARY, GROUPS, World, eventually, within};
 
+const ROUNDS_MIN: usize = 4;
+const ROUNDS_MAX: usize = 40;
+
 /// The readable bytes of each stream.
 pub(crate) type Streams = BTreeMap<StreamKey, Vec<u8>>;
 
@@ -116,7 +119,12 @@ async fn random_damage(seed: u64) {
     let (dir, mut random) = (TempDir::new().expect("a directory"), StdRng::seed_from_u64(seed));
     let config = NodeConfig { scrub_interval_ms: 1, ..config(dir.path()) };
     let (mut world, mut streams) = (World::configured(config, Arc::new(SystemClock)).await, Streams::new());
-    for round in 0..4 {
+    for round in 0..ROUNDS_MAX {
+        // Harm can hit only objects that a merge has replaced, which need no repair.
+        if round >= ROUNDS_MIN && world.metric("ursula_node_store_repaired_total") > 0.0 {
+            break;
+        }
+
         for _ in 0..3 {
             for _ in 0..4 {
                 change(&mut world, &mut streams, &mut random).await;
