@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import json
 import random
+import subprocess
 import time
 from asyncio.subprocess import Process
 from dataclasses import dataclass
@@ -29,6 +30,9 @@ THINK_SECONDS = (2, 8)
 CHAT_SECONDS = (120, 480)
 NODES = ("storage-node-1", "storage-node-2", "storage-node-3")
 GATEWAYS = ("gateway-1", "gateway-2")
+# 250,000 appends of another tenant, with twice the bytes of a hot buffer.
+FILL = "append --root /filler --create-bucket --streams 1000 --lines 250 --connections 2 --bytes 128 --stop-after 1000"
+RECENT_CHANGES_MAX = 8 * 16_384
 
 
 @dataclass(frozen=True)
@@ -70,6 +74,7 @@ class Application:
             self._play_all(),
             self._fleet.run(),
             self._deployment.lose_zone(),
+            self._keep_buffers_full(),
             self._memory.watch(self._load.seconds),
             self._report(),
         )
@@ -137,6 +142,14 @@ class Application:
         for event in stored:
             if event.time and event.data["type"] == "RUN_FINISHED":
                 self._endings.append(event.time.timestamp())
+
+    async def _keep_buffers_full(self) -> None:
+        """The chats alone take longer than this test to fill the buffers of a node, which would look like a leak."""
+        await until("a turn to end", lambda: any(chat.count("RUN_FINISHED") for chat in self._chats))
+        await fill_buffers()
+
+        await self._deployment.zone_is_back.wait()
+        await fill_buffers()
 
     async def _report(self) -> None:
         for second in itertools.count():
@@ -208,6 +221,19 @@ async def files_with(node: str, texts: list[str]) -> list[str]:
     search = await asyncio.create_subprocess_exec(*command, stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE)
     found, _ = await search.communicate("\n".join(texts).encode())
     return found.decode().splitlines()
+
+
+async def fill_buffers() -> None:
+    """The command takes its access token and the authority from the variables that `tests/compose` has set."""
+    command = ["prebuilt/ursula", "bench", *FILL.split(), "--url", URL, "--warmup", "0s", "--duration", "120s"]
+    await asyncio.to_thread(subprocess.run, command, check=True, stdout=subprocess.DEVNULL)
+
+    async def are_full() -> bool:
+        changes = await query("sum by (instance) (ursula_node_recent_changes)")
+        hot = await query("sum by (instance) (ursula_node_hot_used_bytes) / sum by (instance) (ursula_node_hot_budget_bytes)")
+        return all(changes.get(node, 0) >= RECENT_CHANGES_MAX and hot.get(node, 0) > 0.9 for node in NODES)
+
+    await until("the buffers to be full", are_full)
 
 
 async def check_limits() -> None:

@@ -25,6 +25,7 @@ class Deployment:
 
     def __init__(self, seconds: int) -> None:
         self.began = time.time()
+        self.zone_is_back = asyncio.Event()
         self._seconds = seconds
         self._lost: list[str] = []
         self._alerts: dict[str, float] = {}
@@ -33,6 +34,7 @@ class Deployment:
         """Also notes the alerts at the end of the load, or later if the rules need more time."""
         await asyncio.sleep(self._seconds / 3)
         self._lost = await zone.lose(self._seconds / 10)
+        self.zone_is_back.set()
 
         await asyncio.sleep(max(ALERT_SECONDS, self.began + self._seconds - time.time()))
         self._alerts = await query("ALERTS", "alertname")
