@@ -49,6 +49,8 @@ LOADS = {
     "append": "append --streams 500 --connections 64 --bytes 256 --warmup 1s --duration {seconds}s",
     "batch": "append --streams 500 --connections 64 --bytes 256 --batch 100 --warmup 1s --duration {seconds}s",
     "rooms": "sse --streams 100 --readers 1000 --rate 500 --bytes 256 --duration {seconds}s",
+    # With fewer events, the p99 would be that of a single one.
+    "fan-out": "sse --streams 1 --readers 1000 --rate 20 --bytes 256 --duration 10s",
     "footprint-short": "append --streams 10000 --connections 64 --bytes 256 --warmup 0s --duration 250s --stop-after 2000000",
 }
 
@@ -57,16 +59,17 @@ TITLES = {
     "node-500": "500 runs in Node",
     "node-50": "50 runs in Node",
     "python-500": "500 runs in Python",
-    "lines": "1,000 streams with a message in flight",
-    "append": "appends",
+    "lines": "appends to 1,000 streams in shared requests",
+    "append": "single appends",
     "batch": "batches of 100",
     "rooms": "1,000 readers of 100 streams",
+    "fan-out": "1,000 readers of one stream",
     "footprint-short": "2 million appends",
 }
 
 
 def readers(load, peer):
-    return tuple(Aim(load, figure, (peer,)) for figure in ("p99_ms", "server_cpu_us_per_event"))
+    return tuple(Aim(load, figure, (peer,)) for figure in ("p50_ms", "p99_ms", "server_cpu_us_per_event"))
 
 
 def tokens(peer: str, cpu_at_most: float | None = None) -> tuple[Aim, ...]:
@@ -95,6 +98,8 @@ CONTESTS = {
     "batch-replicated": Contest("ours-cluster-8", (Aim("batch", "messages_per_s", ("nats-3", "nats-3-streams-3")),)),
     "live": Contest("ours-memory", readers("rooms", "redis-memory")),
     "live-replicated": Contest("ours-cluster-8", readers("rooms", "nats-3")),
+    "fan-out": Contest("ours-fsync", readers("fan-out", "redis-fsync")),
+    "fan-out-replicated": Contest("ours-cluster-8", readers("fan-out", "nats-3")),
     "groups-8": Contest("ours-cluster-8", (Aim("append", "server_cpu_us_per_append", ("ours-cluster-1",), at_most=1.3),)),
     "groups-32": Contest("ours-cluster-32", (Aim("append", "server_cpu_us_per_append", ("ours-cluster-1",), at_most=1.6),)),
     "footprint-short": Contest(

@@ -2,19 +2,22 @@
 // A client creates runs, appends tokens, and passes what a reader gets to a callback. Any refusal throws.
 import { once } from "node:events"
 import net from "node:net"
+import { setTimeout as sleep } from "node:timers/promises"
 
 /** Runs are divided into slots, which get their tokens in turn. */
 export const SLOTS = 5
 /** NATS syncs the messages of one JetStream stream one by one, and several streams in parallel. */
 const JETSTREAMS = 8
+const RETRY_MS = 1000
 const buffer = Buffer.alloc(1 << 16)
 
 /** @typedef {{ run: number, json: string }} Token */
 
 class Client {
-  /** @param {number} port @param {(count: number) => void} acknowledge */
-  constructor(port, acknowledge) {
-    this.port = port
+  /** @param {number[]} ports of all servers; the first gets the connections @param {(count: number) => void} acknowledge */
+  constructor(ports, acknowledge) {
+    this.port = ports[0]
+    this.servers = ports.length
     this.acknowledge = acknowledge
   }
 
@@ -145,41 +148,56 @@ class Redis extends Client {
 }
 
 class Nats extends Client {
+  /** A cluster does not sync, and is faster with one JetStream stream. */
+  jetstreams = this.servers > 1 ? 1 : JETSTREAMS
+
   async create() {
     this.writer = await this.subscribe("acks", (text) => this.acknowledge(count(text, '"seq":')))
     this.api = await this.subscribe("api", (text) => {
-      if (text.includes("io.nats.jetstream.api")) this.api.emit("reply")
+      if (text.includes("io.nats.jetstream.api")) this.api.emit("reply", text)
     })
-    for (let index = 0; index < JETSTREAMS; index++) {
-      const name = jetstream(index)
-      await this.request(`STREAM.CREATE.${name}`, { name, subjects: [`${name}.*`], storage: "file" })
+
+    for (let index = 0; index < this.jetstreams; index++) {
+      const name = this.jetstream(index)
+      await this.request(`STREAM.CREATE.${name}`, { name, subjects: [`${name}.*`], storage: "file", num_replicas: this.servers })
     }
+  }
+
+  jetstream(run) {
+    return `runs-${run % this.jetstreams}`
   }
 
   /** @param {Token[]} tokens */
   append(tokens) {
     let messages = ""
-    for (const { run, json } of tokens) messages += publish(`${jetstream(run)}.${run}`, "acks", json)
+    for (const { run, json } of tokens) messages += publish(`${this.jetstream(run)}.${run}`, "acks", json)
     this.writer.write(messages, "latin1")
   }
 
   /** As with an ordered consumer, stored messages are pushed and not acknowledged, and its state is in memory. */
   async follow(run, onText) {
-    const name = jetstream(run)
+    const name = this.jetstream(run)
     const inbox = `reader.${run}`
     await this.subscribe(inbox, onText)
-    const config = { deliver_subject: inbox, filter_subject: `${name}.${run}`, ack_policy: "none", mem_storage: true }
+    const config = { deliver_subject: inbox, filter_subject: `${name}.${run}`, ack_policy: "none", mem_storage: true, num_replicas: 1 }
     await this.request(`CONSUMER.CREATE.${name}`, { stream_name: name, config })
   }
 
+  /** A new cluster refuses or ignores requests until it has a leader. The deadline of the whole measurement ends the retries. */
   async request(subject, body) {
-    this.api.write(publish(`$JS.API.${subject}`, "api", JSON.stringify(body)))
-    await once(this.api, "reply")
+    for (;;) {
+      this.api.write(publish(`$JS.API.${subject}`, "api", JSON.stringify(body)))
+      const [reply] = await once(this.api, "reply", { signal: AbortSignal.timeout(RETRY_MS) }).catch(() => [""])
+      if (reply && !reply.includes('"error"')) return
+
+      await sleep(RETRY_MS)
+    }
   }
 
   async subscribe(subject, onLines) {
     const socket = await this.connect((text, socket) => {
-      if (/^-ERR|"error"/m.test(text)) fail(text)
+      if (/^-ERR/m.test(text)) fail(text)
+      if (subject !== "api" && text.includes('"error"')) fail(text)
       if (text.includes("PING\r\n")) socket.write("PONG\r\n")
       onLines(text)
     })
@@ -198,10 +216,6 @@ function command(...words) {
   let text = `*${words.length}\r\n`
   for (const word of words) text += `$${word.length}\r\n${word}\r\n`
   return text
-}
-
-function jetstream(run) {
-  return `runs-${run % JETSTREAMS}`
 }
 
 function publish(subject, replyTo, body) {

@@ -22,8 +22,9 @@ const delays = []
 let sent = 0
 let acknowledged = 0
 
-const url = new URL(load.url)
-const client = new CLIENTS[url.protocol](Number(url.port), (count) => (acknowledged += count))
+const [protocol, addresses] = load.url.split("//")
+const ports = addresses.split(",").map((address) => Number(address.split(":")[1]))
+const client = new CLIENTS[protocol](ports, (count) => (acknowledged += count))
 
 function sendStep(due) {
   const slot = dueTimes.length % SLOTS

@@ -17,13 +17,16 @@ from servers import SERVERS, TARGET, VERSIONS, Running, scratch
 from summary import rounded
 
 GENERATOR = Path(__file__).with_name("watched-load.mjs")
-CLUSTER = "ours-cluster-8"
-TITLES = {
-    "ours-fsync": "Ursula, one process",
-    "redis-fsync": f"Redis {VERSIONS['redis-server']}",
-    "nats-fsync": f"NATS {VERSIONS['nats-server']}",
-    CLUSTER: "Ursula, 3 nodes and a gateway",
+CLUSTERS = {
+    "ours-cluster-8": "Ursula, 3 nodes and a gateway, synced",
+    "nats-3": f"NATS {VERSIONS['nats-server']}, 3 servers, not synced",
 }
+SINGLE_SERVERS = {
+    "ours-fsync": "Ursula, one process, synced",
+    "redis-fsync": f"Redis {VERSIONS['redis-server']}, one process, synced",
+    "nats-fsync": f"NATS {VERSIONS['nats-server']}, one process, synced",
+}
+TITLES = CLUSTERS | SINGLE_SERVERS
 
 
 @dataclasses.dataclass(frozen=True)
@@ -44,12 +47,11 @@ class Figures:
 
 
 def rows(runs: int) -> list[Row]:
-    single = [server for server in TITLES if server != CLUSTER]
     return [
-        *(Row(server, 2 * runs, 1) for server in single),
-        *(Row(server, runs, runs) for server in single),
-        Row(CLUSTER, runs, 1),
-        Row(CLUSTER, runs, runs),
+        *(Row(server, runs, runs) for server in CLUSTERS),
+        *(Row(server, runs, 1) for server in CLUSTERS),
+        *(Row(server, runs, runs) for server in SINGLE_SERVERS),
+        *(Row(server, 2 * runs, 1) for server in SINGLE_SERVERS),
     ]
 
 
@@ -102,7 +104,7 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--program", type=Path, default=TARGET / "release/ursula", help="the build of our server")
     parser.add_argument("--servers", nargs="+", choices=TITLES, default=list(TITLES), help="measure only these")
-    parser.add_argument("--runs", type=int, default=250, help="the first rows have twice as many")
+    parser.add_argument("--runs", type=int, default=250, help="the last rows have twice as many")
     parser.add_argument("--rounds", type=int, default=3, help="measurements for each row")
     parser.add_argument("--seconds", type=int, default=2, help="duration of a measurement, after 1 s of warm-up")
     options = parser.parse_args()
