@@ -104,7 +104,7 @@ def parse_options():
     parser.add_argument("--results", type=Path, default=ROOT / "bench" / "results.json", help="the file of results")
     parser.add_argument("--program", type=Path, metavar="PATH", help="measure this build of our server, and do not build one")
     parser.add_argument("--generator", type=Path, metavar="PATH", help="an ursula-bench to use instead of `ursula bench`")
-    parser.add_argument("--summary", type=Path, metavar="RESULTS", help="measure nothing, and print this results file as one table")
+    parser.add_argument("--summary", type=Path, metavar="RESULTS", help="measure nothing, and print this results file as tables")
     parser.add_argument("--chart", type=Path, metavar="SVG", help="with --summary, also write a bar chart of the ratios")
     options = parser.parse_args()
     if unknown := [name for name in options.rows or () if name not in CONTESTS]:
@@ -121,7 +121,7 @@ def main():
     options = parse_options()
     if options.summary:
         rows = summary.rows(options.summary, options.rows)
-        print(summary.table(rows))
+        print(summary.tables(rows))
         if options.chart:
             options.chart.write_text(chart.svg(rows), encoding="utf-8")
         return

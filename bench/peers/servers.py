@@ -79,7 +79,7 @@ def nats(streams):
     )
     arguments = ("--nats-replicas", "3", "--nats-streams", str(streams))
     url = "nats://" + ",".join(map(address, range(3)))
-    return Server(NATS, "on two of three nodes, not synced", commands, {}, arguments, "nats-server", "NATS", url)
+    return Server(NATS, "3 servers, not synced", commands, {}, arguments, "nats-server", "NATS", url)
 
 
 def nats_synced() -> Server:

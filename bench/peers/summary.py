@@ -1,12 +1,13 @@
-"""The contests of a results file as one Markdown table for the documentation. It measures nothing."""
+"""The contests of a results file as Markdown tables for the documentation. It measures nothing."""
 
 import dataclasses
 import json
 import statistics
+from collections import defaultdict
 from pathlib import Path
 
 from contests import CONTESTS, TITLES
-from report import Ratio, compare, passed, shown
+from report import Ratio, compare, passed
 from servers import SERVERS
 
 
@@ -22,10 +23,10 @@ FIGURES = {
     "messages_per_s": Figure("", " messages/s", True),
     "tokens_per_s": Figure("", " tokens/s", True),
     "client_cpu_us_per_token": Figure("CPU of the client for each token", " µs"),
-    "p50_ms": Figure("p50", " ms"),
-    "p99_ms": Figure("p99", " ms"),
-    "server_cpu_us_per_append": Figure("CPU for each", " µs"),
-    "server_cpu_us_per_event": Figure("CPU for each event", " µs"),
+    "p50_ms": Figure("median delay", " ms"),
+    "p99_ms": Figure("p99 delay", " ms"),
+    "server_cpu_us_per_append": Figure("server CPU for each", " µs"),
+    "server_cpu_us_per_event": Figure("server CPU for each event", " µs"),
     "server_rss_after_mib": Figure("memory", " MiB"),
 }
 
@@ -36,12 +37,14 @@ class Row:
 
     load: str
     setup: str
-    guarantee: str
     peer: str
+    heads: tuple[str, str]
+    """Our server and the peer, each with what its acknowledgement guarantees."""
     ours_figure: str
     peer_figure: str
     ratio: Ratio | None
     more_is_better: bool
+    rounds_won: str
 
     def lost(self):
         return self.ratio is not None and (self.ratio.median < 1 if self.more_is_better else self.ratio.median > 1)
@@ -57,20 +60,33 @@ def rows(path, names=None):
 
 
 def row(aim, ours, result):
-    figure, ratio = FIGURES[aim.figure], compare(aim, ours, result["rounds"])
+    figure = FIGURES[aim.figure]
+    values = passed(aim, ours, result["rounds"])
+    ratio = compare(aim, ours, result["rounds"])
     peer = ratio.peer if ratio else aim.peers[0]
-    load = TITLES[aim.load] + (f": {figure.name}" if figure.name else "")
-    own, other = (result["servers"].get(server, {}).get("promise", SERVERS[server].promise) for server in (ours, peer))
-    guarantee = own if own == other else f"{own}; peer: {other}"
 
     def text(server):
-        if server not in passed(aim, ours, result["rounds"]):
-            return "failed"
-        median = lambda name: statistics.median(figures[server][aim.load][name] for figures in result["rounds"])
-        volume = f", {rounded(median('mb_per_s'))} MB/s" if aim.figure == "messages_per_s" else ""
-        return rounded(median(aim.figure)) + figure.unit + volume
+        return rounded(statistics.median(values[server])) + figure.unit if server in values else "failed"
 
-    return Row(load, SERVERS[ours].title, guarantee, SERVERS[peer].title or peer, text(ours), text(peer), ratio, figure.more_is_better)
+    rounds_won = ""
+    if ratio:
+        # A table shows the two medians, so its ratio must be theirs.
+        ratio = dataclasses.replace(ratio, median=ratio.of(ours) / ratio.of(peer))
+        won = sum(own != other and aim.best([own, other]) == own for own, other in zip(values[ours], values[peer]))
+        rounds_won = f"{won} of {len(values[ours])}"
+
+    load = TITLES[aim.load] + (f": {figure.name}" if figure.name else "")
+    heads = (head(ours), head(peer))
+    return Row(load, SERVERS[ours].title, SERVERS[peer].title, heads, text(ours), text(peer), ratio, figure.more_is_better, rounds_won)
+
+
+def head(name: str) -> str:
+    server = SERVERS[name]
+    if server.package:
+        return f"{server.title}, {server.promise}"
+    if "nodes" in server.title:
+        return f"Ursula, {server.title}, synced"
+    return f"Ursula, {server.promise}"
 
 
 def rounded(value):
@@ -78,15 +94,24 @@ def rounded(value):
     return f"{float(f'{value:.3g}'):,.0f}" if value >= 100 else f"{value:.3g}"
 
 
-def table(rows):
-    """A ratio is bold if the peer is better."""
-    lines = ["| load | guarantee | ours | peer | its figure | ratio | spread |", "|---|---|---|---|---|---|---|"]
+def winner(row: Row) -> str:
+    if not row.ratio:
+        return ""
+
+    factor = max(row.ratio.median, 1 / row.ratio.median)
+    if factor < 1.05:
+        return "equal"
+    return f"{row.peer if row.lost() else 'Ursula'}, {factor:.1f}×"
+
+
+def tables(rows: list[Row]) -> str:
+    """One table for each pair of servers."""
+    lines: dict[tuple[str, str], list[str]] = defaultdict(list)
     for row in rows:
-        ratio = spread = ""
-        if row.ratio:
-            ratio = f"**{shown(row.ratio.median)}**" if row.lost() else shown(row.ratio.median)
-            spread = f"{shown(row.ratio.lowest)} to {shown(row.ratio.highest)}"
-        load = row.load if row.guarantee.startswith(row.setup) else f"{row.load} ({row.setup})"
-        cells = (load, row.guarantee, row.ours_figure, row.peer, row.peer_figure, ratio, spread)
-        lines.append(f"| {' | '.join(cells)} |")
-    return "\n".join(lines)
+        cells = (row.load, row.ours_figure, row.peer_figure, winner(row), row.rounds_won)
+        lines[row.heads].append(f"| {' | '.join(cells)} |")
+
+    found = []
+    for (ours, peer), body in lines.items():
+        found.append("\n".join([f"| load | {ours} | {peer} | better | rounds that Ursula won |", "|---|---|---|---|---|", *body]))
+    return "\n\n".join(found)
