@@ -68,6 +68,9 @@ fn a_signal_stops_the_cluster_at_any_time_and_another_address_is_refused() {
     starting.terminate();
     assert!(starting.wait().success(), "{}", starting.output());
 
+    // As if that node had just created its directory.
+    std::fs::create_dir_all(folder.path().join("node-3")).expect("a folder");
+
     let serving = start();
     serving.line_with("Status: ");
     serving.terminate();

@@ -17,6 +17,8 @@ const DEFAULT_LISTEN: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LO
 const NODES_MAX: u16 = 9;
 /// Has the value of `--listen`, once the cluster has started.
 const ADDRESS_FILE: &str = "address";
+/// The file in which a node keeps its number of groups.
+const IDENTITY_FILE: &str = "identity.toml";
 const STORE_MAY_LAG: &str = "\nThe nodes have kept all acknowledged events. Their store may lack those of the last seconds: for a complete \
                              backup, run `ursula cluster stop-writes` before you stop the cluster.\n";
 
@@ -193,8 +195,10 @@ fn node_arguments(flags: &LocalFlags, store: Option<&Path>, id: u16) -> Vec<Stri
     let operations = address(flags, NODE_OPERATIONS, id).to_string();
     let number = id.to_string();
     let listen = address(flags, NODES, id).to_string();
+    // A stop during the first start can leave a directory that has no number of groups yet.
+    let is_new = !data.join(IDENTITY_FILE).exists();
     // A number of groups in the environment of the nodes takes precedence.
-    let groups_are_ours = !data.exists() && std::env::var_os("URSULA_NODE_GROUPS").is_none();
+    let groups_are_ours = is_new && std::env::var_os("URSULA_NODE_GROUPS").is_none();
     let data = data.display().to_string();
     let mut pairs =
         vec![("--node-id", number), ("--data-dir", data), ("--listen", listen), ("--operations-listen", operations)];
