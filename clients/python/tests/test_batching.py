@@ -209,16 +209,26 @@ class Batching(ServerTest):
         if chance.random() < 0.7:
             faults.append(REPEATING)
         proxy.script(*faults)
-        async with AsyncUrsula(proxy.url, token=lambda: "token") as client, AsyncUrsula(self.server.url) as direct:
+        async with AsyncUrsula(self.server.url) as direct:
+            client = AsyncUrsula(proxy.url, token=lambda: "token")
             names = [self.name() for _ in range(chance.randrange(200, 300))]
             pairs = [(client.stream(name), direct.stream(name)) for name in names]
             writers = (write(stream, other, random.Random(chance.random())) for stream, other in pairs)
-            told = await asyncio.gather(*writers)
+            told: list[dict[str, str]] = []
+            try:
+                async with client:
+                    told = await asyncio.gather(*writers)
+            except UrsulaError as error:
+                # The end of a client reports the failure of an append that nobody waits for any more.
+                if error.code != "token_expired" or not any("cancelled" in outcomes.values() for outcomes in told):
+                    raise
+
             for name, outcomes in zip(names, told):
                 stored = []
                 with suppress(NotFoundError):
                     stored = [event.data async for event in direct.stream(name).read() if event.data != "other"]
-                allowed = [text for text, outcome in outcomes.items() if outcome == "stored" or (outcome == "unknown" and text in stored)]
+                certain = [text for text, outcome in outcomes.items() if outcome == "stored"]
+                allowed = [text for text, outcome in outcomes.items() if text in certain or (outcome != "refused" and text in stored)]
                 self.assertEqual(stored, allowed, list(outcomes.values()))
 
 
@@ -269,7 +279,7 @@ async def write(stream: AsyncStream, direct: AsyncStream, chance: random.Random)
         await asyncio.wait({sending})
         if sending.cancelled():
             # It may be stored later, so the order of further messages is unknown.
-            return outcomes | {message: "unknown"}
+            return outcomes | {message: "cancelled"}
         if isinstance(error := sending.exception(), UrsulaError) and error.code in expected:
             # An append that was stored before a close succeeds, unless its epoch has ended.
             is_certain = not error.may_be_applied or (error.code == "stream_closed" and not takes_over)
