@@ -22,9 +22,10 @@ fn shell(folder: &Path, command: &str) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// The only block with commands that contain the path of the checkout.
+/// The only block with commands of Cargo that contain the path of the checkout.
 fn documented(document: &str) -> String {
-    let found: Vec<String> = blocks(document, "text").into_iter().filter(|text| text.contains(REPOSITORY)).collect();
+    let is_wanted = |text: &String| text.starts_with("cargo ") && text.contains(REPOSITORY);
+    let found: Vec<String> = blocks(document, "text").into_iter().filter(is_wanted).collect();
     assert_eq!(found.len(), 1, "{document}: {found:?}");
     found[0].trim().to_owned()
 }
