@@ -240,6 +240,8 @@ impl Machine {
     /// Runs the node. Never fails: records the result instead.
     pub(crate) async fn run(self: Arc<Self>) {
         let ended = self.serve().await;
+        // A node that cannot start again would keep the lag that it had as a leader.
+        self.unpacked.store(0, Ordering::Relaxed);
         *self.end() = Some(ended);
     }
 
