@@ -5,7 +5,6 @@ import contextlib
 import itertools
 import json
 import time
-from asyncio.subprocess import Process
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -18,11 +17,11 @@ from workers.waiting import same, until
 
 from .backend import RUNS_BUCKET, TOKEN_SECONDS, TRACES_BUCKET, Backend
 from .checker import Run, check_all
-from .deployment import LEASE_SECONDS, REST_SECONDS, URL, Deployment, judge, together
+from .deployment import LEASE_SECONDS, REST_SECONDS, URL, Deployment, judge, start_lasting_programs, together
 from .driver import PLANS, User
 from .faults import check_coverage
 from .fleet import Fleet
-from .monitor import SAMPLE_SECONDS, Memory, query
+from .monitor import SAMPLE_SECONDS, query
 from .project import LANGUAGES, Buttons, Project, Settings
 from .traces import Recorder
 
@@ -58,26 +57,19 @@ class Application:
         self._forgetful_reader = connect(bucket=RUNS_BUCKET, token=backend.token("follow"))
         self._recorder = Recorder(URL, settings.ca_file, backend)
         self._fleet = Fleet(project, settings, load.seed, REST_SECONDS)
-        # These get no faults, so they outlive their tokens, and a leak shows.
-        self._programs: dict[str, Process] = {}
         self._runs: list[Run] = []
         self._lifetimes: list[float] = []
 
     async def run(self) -> None:
         for client in (self._operator, self._traces):
             await client.create_bucket(default_ttl=self._load.lifetime_seconds)
-        for name, language in itertools.product(("worker", "press", "follow"), LANGUAGES):
-            self._programs[f"{name} {language}"] = await self._project.start(language, name)
-        self._memory = Memory({name: program.pid for name, program in self._programs.items()})
+        self._programs = await start_lasting_programs(self._project, "worker", "press", "follow")
         fetches = self._backend.fetches
         await until("the programs to start", lambda: min(fetches["worker"], fetches["follow"]) >= len(LANGUAGES))
-        self._deployment = Deployment(self._load.seconds)
+        self._deployment = Deployment(self._project, self._programs, self._load.seconds)
         await together(
             self._play_all(),
-            self._fleet.run(),
-            self._deployment.lose_zone(),
-            self._memory.watch(self._load.seconds),
-            self._report(),
+            self._deployment.run(self._fleet, self._progress),
             self._check_token_expires(),
         )
 
@@ -89,7 +81,7 @@ class Application:
             "the oldest workers still get work": self._check_workers,
             "runs and traces have expired, and no node keeps them": self._check_expiry,
             "only the lost zone has restarted": self._deployment.check_restarts,
-            "memory is level": self._memory.check,
+            "memory is level": self._deployment.memory.check,
             "no alert remains": self._deployment.check_alerts,
         }
         await judge(verdicts)
@@ -140,23 +132,10 @@ class Application:
         assert age >= earliest, f"{stream.name} is gone {age:.1f} s after its last read"
         self._lifetimes.append(age)
 
-    async def _report(self) -> None:
-        for second in itertools.count():
-            if not self._fleet.is_needed:
-                return
-            for program in self._programs.values():
-                self._project.check_alive(program)
-            if second % 60 == 0:
-                ended = sum(bool(run.find("RUN_FINISHED")) for run in self._runs)
-                streams = await query(STREAMS)
-                alerts = await query('ALERTS{alertstate="firing"}', "alertname")
-                print(
-                    f"{time.time() - self._deployment.began:4.0f} s: {ended} of {len(self._runs)} runs have ended,",
-                    f"{max(streams.values()):.0f} streams exist, {len(self._lifetimes)} have expired",
-                    *alerts,
-                    flush=True,
-                )
-            await asyncio.sleep(1)
+    async def _progress(self) -> str:
+        ended = sum(bool(run.find("RUN_FINISHED")) for run in self._runs)
+        streams = max((await query(STREAMS)).values())
+        return f"{ended} of {len(self._runs)} runs have ended, {streams:.0f} streams exist, {len(self._lifetimes)} have expired"
 
     async def _check_token_expires(self) -> None:
         """Otherwise the programs would pass without renewing theirs."""

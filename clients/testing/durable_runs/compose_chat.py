@@ -6,7 +6,6 @@ import json
 import random
 import subprocess
 import time
-from asyncio.subprocess import Process
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -19,9 +18,9 @@ from . import zone
 from .backend import RUNS_BUCKET, Backend
 from .chat import User, check_coverage
 from .chat_checker import Chat, check_all
-from .deployment import LEASE_SECONDS, REST_SECONDS, URL, Deployment, judge, together
+from .deployment import LEASE_SECONDS, REST_SECONDS, URL, Deployment, judge, start_lasting_programs, together
 from .fleet import Fleet
-from .monitor import Memory, query
+from .monitor import query
 from .project import LANGUAGES, Buttons, Project, Settings
 
 FAULTS = ("kill", "redeploy")
@@ -56,8 +55,6 @@ class Application:
         self._eraser = connect(token=partial(backend.token, "eraser"))
 
         self._fleet = Fleet(project, settings, load.seed, REST_SECONDS, FAULTS)
-        # These get no faults, so they outlive their tokens, and a leak shows.
-        self._programs: dict[str, Process] = {}
         self._chats: list[Chat] = []
         # The id of the erasure of each erased chat.
         self._erasures: dict[str, str] = {}
@@ -65,18 +62,13 @@ class Application:
 
     async def run(self) -> None:
         await self._operator.create_bucket()
-        for name, language in itertools.product(("worker", "press"), LANGUAGES):
-            self._programs[f"{name} {language}"] = await self._project.start(language, name)
+        self._programs = await start_lasting_programs(self._project, "worker", "press")
 
-        self._memory = Memory({name: program.pid for name, program in self._programs.items()})
-        self._deployment = Deployment(self._load.seconds)
+        self._deployment = Deployment(self._project, self._programs, self._load.seconds)
         await together(
             self._play_all(),
-            self._fleet.run(),
-            self._deployment.lose_zone(),
+            self._deployment.run(self._fleet, self._progress),
             self._keep_buffers_full(),
-            self._memory.watch(self._load.seconds),
-            self._report(),
         )
 
     async def judge(self) -> None:
@@ -87,7 +79,7 @@ class Application:
                 "turns have ended all the time": lambda: self._deployment.check_progress(self._endings),
                 "each erasure is done, and has removed only its chat": self._check_erasures,
                 "only the lost zone has restarted": self._deployment.check_restarts,
-                "memory is level": self._memory.check,
+                "memory is level": self._deployment.memory.check,
                 "no alert remains": self._deployment.check_alerts,
             }
         )
@@ -151,19 +143,9 @@ class Application:
         await self._deployment.zone_is_back.wait()
         await fill_buffers()
 
-    async def _report(self) -> None:
-        for second in itertools.count():
-            if not self._fleet.is_needed:
-                return
-            for program in self._programs.values():
-                self._project.check_alive(program)
-
-            if second % 60 == 0:
-                ended = sum(chat.count("RUN_FINISHED") for chat in self._chats)
-                alerts = await query('ALERTS{alertstate="firing"}', "alertname")
-                progress = f"{ended} turns have ended, {len(self._erasures)} chats are erased"
-                print(f"{time.time() - self._deployment.began:4.0f} s: {progress}", *alerts, flush=True)
-            await asyncio.sleep(1)
+    async def _progress(self) -> str:
+        ended = sum(chat.count("RUN_FINISHED") for chat in self._chats)
+        return f"{ended} turns have ended, {len(self._erasures)} chats are erased"
 
     def _remaining(self) -> list[Chat]:
         return [chat for chat in self._chats if chat.name not in self._erasures]

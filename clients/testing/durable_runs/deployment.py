@@ -1,15 +1,19 @@
-"""What the long tests on Compose share: the loss of a zone, the verdicts on the servers, and how verdicts are given."""
+"""What the long tests on Compose share: the lasting programs, the report, the loss of a zone, and verdicts."""
 
 import asyncio
 import inspect
+import itertools
 import time
-from collections.abc import Callable, Coroutine
+from asyncio.subprocess import Process
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
 from workers.waiting import same
 
 from . import zone
-from .monitor import SERVERS, query
+from .fleet import Fleet
+from .monitor import SERVERS, Memory, query
+from .project import LANGUAGES, Project
 
 URL = "https://127.0.0.1:4437"
 LEASE_SECONDS = 10
@@ -20,17 +24,44 @@ STALL_SECONDS_MAX = 30
 ALERT_SECONDS = 150
 
 
-class Deployment:
-    """The servers during a load of `seconds`, which begins with this object."""
+async def start_lasting_programs(project: Project, *names: str) -> dict[str, Process]:
+    """Starts each program in each language. These get no faults, so they outlive their tokens, and a leak shows."""
+    programs = {}
+    for name, language in itertools.product(names, LANGUAGES):
+        programs[f"{name} {language}"] = await project.start(language, name)
+    return programs
 
-    def __init__(self, seconds: int) -> None:
+
+class Deployment:
+    """The servers and the lasting programs during a load of `seconds`, which begins with this object."""
+
+    def __init__(self, project: Project, programs: dict[str, Process], seconds: int) -> None:
         self.began = time.time()
+        self.memory = Memory({name: program.pid for name, program in programs.items()})
         self.zone_is_back = asyncio.Event()
+        self._project = project
+        self._programs = programs
         self._seconds = seconds
         self._lost: list[str] = []
         self._alerts: dict[str, float] = {}
 
-    async def lose_zone(self) -> None:
+    async def run(self, fleet: Fleet, progress: Callable[[], Awaitable[str]]) -> None:
+        """Runs the workers with their faults, loses a zone, samples the memory, and prints the progress each minute."""
+        await together(fleet.run(), self._lose_zone(), self.memory.watch(self._seconds), self._report(fleet, progress))
+
+    async def _report(self, fleet: Fleet, progress: Callable[[], Awaitable[str]]) -> None:
+        for second in itertools.count():
+            if not fleet.is_needed:
+                return
+            for program in self._programs.values():
+                self._project.check_alive(program)
+
+            if second % 60 == 0:
+                alerts = await query('ALERTS{alertstate="firing"}', "alertname")
+                print(f"{time.time() - self.began:4.0f} s: {await progress()}", *alerts, flush=True)
+            await asyncio.sleep(1)
+
+    async def _lose_zone(self) -> None:
         """Also notes the alerts at the end of the load, or later if the rules need more time."""
         await asyncio.sleep(self._seconds / 3)
         self._lost = await zone.lose(self._seconds / 10)
