@@ -185,7 +185,7 @@ cluster_settings! {
     }
 
     "Scans" {
-        /// Stored bytes that one request with a [filter](reads.md#filters) scans before it says where to continue.
+        /// Stored bytes that a read with a [filter](reads.md#filters) may scan. Its response then has the next offset.
         scan_bytes_max: usize = 64 << 20;
         /// Time limit of that scan, and of a list with details.
         scan_timeout_ms: u64 = 5000;

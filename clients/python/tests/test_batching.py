@@ -219,7 +219,7 @@ class Batching(ServerTest):
                 async with client:
                     told = await asyncio.gather(*writers)
             except UrsulaError as error:
-                # The end of a client reports the failure of an append that nobody waits for any more.
+                # Closing the client raises the error of a cancelled append, because no caller has seen that error.
                 if error.code != "token_expired" or not any("cancelled" in outcomes.values() for outcomes in told):
                     raise
 
