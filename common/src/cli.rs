@@ -129,7 +129,7 @@ fn return_freed_memory_soon() {
 /// # Errors
 /// Those of `server`, or if no threads can be started.
 pub fn block_on(server: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(server)
+    crate::task::runtime(&mut tokio::runtime::Builder::new_multi_thread())?.block_on(server)
 }
 
 /// Listens on the address of a setting.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
-use tokio::runtime::Handle;
+use tokio::runtime::{Builder, Handle};
 use tracing::warn;
 
 pub use background::BackgroundThreads;
@@ -46,7 +46,7 @@ impl Workers {
     #[expect(clippy::disallowed_methods, reason = "threads of a server binary, which no simulation has")]
     pub fn start(count: usize) -> io::Result<Workers> {
         let start = |index| {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let runtime = crate::task::runtime(&mut Builder::new_current_thread())?;
             let handle = runtime.handle().clone();
             std::thread::Builder::new()
                 .name(format!("worker-{index}"))

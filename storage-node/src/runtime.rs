@@ -10,11 +10,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::runtime::Builder;
 use tokio::sync::{RwLock, oneshot};
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 use ursula_common::GroupId;
-use ursula_common::task::spawn_local;
+use ursula_common::task::{self, spawn_local};
 use ursula_wal::{Batch, Poisoned, Writer};
 
 pub(crate) use flush::{next_flush, read_at_flush};
@@ -74,9 +75,7 @@ impl Runtime {
     /// If the system refuses it.
     pub(crate) fn place(&self) -> io::Result<CoreRuntime> {
         match self {
-            Runtime::Threads(_) => {
-                Ok(CoreRuntime::Thread(tokio::runtime::Builder::new_current_thread().enable_all().build()?))
-            }
+            Runtime::Threads(_) => Ok(CoreRuntime::Thread(task::runtime(&mut Builder::new_current_thread())?)),
             Runtime::Tasks(_) => Ok(CoreRuntime::Task),
         }
     }
