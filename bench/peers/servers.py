@@ -47,6 +47,12 @@ class Server:
     title: str = ""
     url: str = "http://127.0.0.1:{port0}"
     environment: dict[str, str] = dataclasses.field(default_factory=dict)
+    # For a promise that is too long for the heading of a column.
+    short_promise: str = ""
+
+    def heading(self) -> str:
+        name = self.title if self.package else "Ursula"
+        return f"{name}, {self.short_promise or self.promise}"
 
 
 def ours(title, promise, command, **environment):
@@ -58,7 +64,8 @@ def our_cluster(groups):
     promise = "synced to disk on two of three nodes"
     command = "{program} cluster local --gateways 1 --dir {dir}/data --listen 127.0.0.1:{port0}"
     title = f"3 nodes, {groups} group{'s' * (groups > 1)}"
-    return ours(title, promise, command, URSULA_NODE_GROUPS=str(groups), URSULA_NODE_STORE="none")
+    server = ours(title, promise, command, URSULA_NODE_GROUPS=str(groups), URSULA_NODE_STORE="none")
+    return dataclasses.replace(server, short_promise=f"{title}, synced")
 
 
 def redis(promise, settings):

@@ -76,17 +76,8 @@ def row(aim, ours, result):
         rounds_won = f"{won} of {len(values[ours])}"
 
     load = TITLES[aim.load] + (f": {figure.name}" if figure.name else "")
-    heads = (head(ours), head(peer))
+    heads = (SERVERS[ours].heading(), SERVERS[peer].heading())
     return Row(load, SERVERS[ours].title, SERVERS[peer].title, heads, text(ours), text(peer), ratio, figure.more_is_better, rounds_won)
-
-
-def head(name: str) -> str:
-    server = SERVERS[name]
-    if server.package:
-        return f"{server.title}, {server.promise}"
-    if "nodes" in server.title:
-        return f"Ursula, {server.title}, synced"
-    return f"Ursula, {server.promise}"
 
 
 def rounded(value):
