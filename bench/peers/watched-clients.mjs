@@ -9,6 +9,7 @@ export const SLOTS = 5
 /** NATS syncs the messages of one JetStream stream one by one, and several streams in parallel. */
 const JETSTREAMS = 8
 const RETRY_MS = 1000
+const LEADER_MS = 20_000
 const buffer = Buffer.alloc(1 << 16)
 
 /** @typedef {{ run: number, json: string }} Token */
@@ -183,12 +184,14 @@ class Nats extends Client {
     await this.request(`CONSUMER.CREATE.${name}`, { stream_name: name, config })
   }
 
-  /** A new cluster refuses or ignores requests until it has a leader. The deadline of the whole measurement ends the retries. */
+  /** A new cluster refuses or ignores requests until it has a leader. */
   async request(subject, body) {
+    const deadline = performance.now() + LEADER_MS
     for (;;) {
       this.api.write(publish(`$JS.API.${subject}`, "api", JSON.stringify(body)))
       const [reply] = await once(this.api, "reply", { signal: AbortSignal.timeout(RETRY_MS) }).catch(() => [""])
       if (reply && !reply.includes('"error"')) return
+      if (performance.now() > deadline) fail(reply || `no reply to ${subject}`)
 
       await sleep(RETRY_MS)
     }
