@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from ursula_client import AsyncUrsula
+from ursula_client import AsyncUrsula, UnavailableError
 from workers.waiting import same, until
 
 from . import zone
@@ -177,11 +177,16 @@ class Application:
 
     async def _until_done(self, id: str) -> None:
         erasure = await self._eraser.erasure(id)
+        if erasure.is_done:
+            return
 
-        async def is_done() -> bool:
-            return (await self._eraser.erasure(id)).is_done
+        seconds = erasure.deadline.timestamp() - time.time()
+        assert seconds > 0, f"the erasure {id} has missed its deadline"
 
-        await until(f"the erasure {id}", is_done, erasure.deadline.timestamp() - time.time())
+        try:
+            await self._eraser.wait_for_erasure(id, timeout=seconds)
+        except UnavailableError as error:
+            raise AssertionError(error) from error
 
 
 def questions_of(chats: list[Chat]) -> list[str]:
