@@ -61,7 +61,8 @@ class Project(contextlib.AbstractAsyncContextManager):
     async def start(self, language: str, name: str, *arguments: str) -> Process:
         command = [sys.executable, "-S", f"{name}.py"]
         if language == "typescript":
-            command = ["node", "--liftoff-only", f"{name}.mjs"]
+            # By default V8 enlarges a heap of 13 MiB to 85 MiB in steps, which would look like a leak, or hide one.
+            command = ["node", "--liftoff-only", "--optimize-for-size", f"{name}.mjs"]
         environment = {**os.environ, "PYTHONPATH": str(ROOT / "clients/python"), "URSULA_URL": self._url}
         path = self.folder / f"{name}-{language}-{next(self._numbers)}.log"
         with path.open("w") as log:
