@@ -1,3 +1,5 @@
+//! Tests of the runtime that the programs share.
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
 
