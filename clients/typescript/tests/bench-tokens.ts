@@ -84,7 +84,10 @@ async function generate(append: (token: Token) => Promise<unknown>, first: numbe
   for (let n = 0; n < count; n += 1) {
     const due = first + (n * 1000) / TOKENS_PER_SECOND
     if (due > performance.now()) await sleep(due - performance.now())
-    last = append({ type: "text-delta", delta: " word", due })
+
+    // A timer of Node can fire a millisecond early, which must not shorten the delay.
+    const produced = Math.min(due, performance.now())
+    last = append({ type: "text-delta", delta: " word", due: produced })
   }
   await last
 }
