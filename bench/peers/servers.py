@@ -47,16 +47,16 @@ class Server:
     title: str = ""
     url: str = "http://127.0.0.1:{port0}"
     environment: dict[str, str] = dataclasses.field(default_factory=dict)
-    # For a promise that is too long for the heading of a column.
-    short_promise: str = ""
+    # For the heading of a column, if the promise is too long or leaves out the setup.
+    setup: str = ""
 
     def heading(self) -> str:
         name = self.title if self.package else "Ursula"
-        return f"{name}, {self.short_promise or self.promise}"
+        return f"{name}, {self.setup or self.promise}"
 
 
 def ours(title, promise, command, **environment):
-    return Server(OURS, promise, (command,), title=title, environment=environment)
+    return Server(OURS, promise, (command,), title=title, environment=environment, setup=f"one process, {promise}")
 
 
 def our_cluster(groups):
@@ -65,7 +65,7 @@ def our_cluster(groups):
     command = "{program} cluster local --gateways 1 --dir {dir}/data --listen 127.0.0.1:{port0}"
     title = f"3 nodes, {groups} group{'s' * (groups > 1)}"
     server = ours(title, promise, command, URSULA_NODE_GROUPS=str(groups), URSULA_NODE_STORE="none")
-    return dataclasses.replace(server, short_promise=f"{title}, synced")
+    return dataclasses.replace(server, setup=f"{title}, synced")
 
 
 def redis(promise, settings):
