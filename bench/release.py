@@ -22,6 +22,7 @@ PARTS = {
     "workers": "subscriptions.py",
     "timers": "timers.py",
     "history": "history.py",
+    "moves": "moves.py",
     "langgraph": "checkpointers.py",
     "runs": "runs.py --runs 1000000 3000000",
     "upkeep": "upkeep.py --runs 1000000",
