@@ -98,7 +98,7 @@ def parse_options():
     parser = argparse.ArgumentParser(prog="bench-peers", description="Measures this server and its peers alternately.")
     parser.add_argument("--rows", type=lambda text: text.split(","), help=f"of {', '.join(CONTESTS)}; by default all")
     parser.add_argument("--rounds", type=int, default=3, help="measurements of each server")
-    parser.add_argument("--seconds", type=int, default=5, help="duration of each load; with 2, all rows take 18 minutes")
+    parser.add_argument("--seconds", type=int, default=5, help="duration of each load; with 2, all rows take 15 minutes")
     parser.add_argument("--against", metavar="REV", help="compare with the server of another commit instead of the peers")
     parser.add_argument("--plain", action="store_true", help="build our server without profile-guided optimisation, like the peers")
     parser.add_argument("--results", type=Path, default=ROOT / "bench" / "results.json", help="the file of results")
