@@ -216,6 +216,23 @@ fn accepts_an_ack_of_trimmed_messages_that_a_horizon_has_passed() {
 }
 
 #[test]
+fn accepts_an_ack_of_trimmed_messages_beside_the_cursor_of_an_earlier_stream() {
+    let mut world = world();
+    let earlier = world.claim("w").expect("a lease");
+    assert_eq!(world.ack(&earlier, &[("events/a", 20)], true), Ok(false));
+
+    let successor = Tail { id: StreamId(2), ..tail(20) };
+    world.tails.insert("events/a".into(), successor.clone());
+    let claimed = world.claim("w").expect("a lease");
+
+    world.tails.insert("events/a".into(), Tail { earliest: Offset(20), ..successor });
+    world.state.skip_before(Millis(5));
+    assert!(world.state.has_cursor("events/a"));
+
+    assert_eq!(world.ack(&claimed, &[("events/a", 10)], true), Ok(false));
+}
+
+#[test]
 fn refuses_an_ack_of_a_replaced_fork_while_the_position_in_the_new_one_is_unknown() {
     let mut world = World::new(pull(r#""pattern":"events/*""#), &[]);
     world.tails.insert("events/a".into(), fork(1, 10, 20));

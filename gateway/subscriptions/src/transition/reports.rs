@@ -137,7 +137,7 @@ impl Transition<'_> {
             }
             Ok(at) if is_of_earlier(at) => refuse(OF_EARLIER_STREAM),
             // A horizon passes a stream whose work was trimmed, also while a worker processes it.
-            Ok(at) if at < position && at <= tail.earliest && !self.state.has_cursor(name) => Ok(None),
+            Ok(at) if at < position && at <= tail.earliest && self.state.cursor(name, tail).is_none() => Ok(None),
             Ok(at) if at < position => refuse("a later offset was acknowledged before"),
             Ok(at) if at > tail.tail => refuse("it is after the end of the stream"),
             Ok(at) if at == position || is_uncertain => Ok(None),
