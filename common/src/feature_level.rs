@@ -20,8 +20,10 @@ impl FeatureLevel {
     pub const CLOCKS: FeatureLevel = FeatureLevel(4);
     /// Groups have an index of garbage, and packs only the buckets that they need. The same level as [`FeatureLevel::CLOCKS`].
     pub const GARBAGE: FeatureLevel = FeatureLevel(4);
+    /// The ops and formats that 0.5.0 lacks: `docs/operate/upgrades.md` lists them.
+    pub const FIFTH: FeatureLevel = FeatureLevel(5);
     /// The level of this build.
-    pub const LATEST: FeatureLevel = FeatureLevel::CLOCKS;
+    pub const LATEST: FeatureLevel = FeatureLevel::FIFTH;
 }
 
 impl fmt::Display for FeatureLevel {
