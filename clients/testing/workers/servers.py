@@ -35,7 +35,8 @@ def encoded(data: bytes) -> str:
 def sign(seconds: float, *permissions: str) -> str:
     """A token that expires after this time, with the permissions of a worker and the given ones."""
     expiry = int(time.time() + seconds)
-    claims = {"aud": "ursula", "exp": expiry, "bucket": "*", "permissions": ["read", "append", *permissions]}
+    grant = {"bucket": "*", "permissions": ["read", "append", *permissions]}
+    claims = {"aud": "ursula", "exp": expiry, "whole_buckets": ["*"], **grant}
     text = encoded(b'{"alg":"HS256"}') + "." + encoded(json.dumps(claims).encode())
     return text + "." + encoded(hmac.digest(SECRET, text.encode(), "sha256"))
 

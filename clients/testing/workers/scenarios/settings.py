@@ -44,6 +44,27 @@ async def from_start_includes_what_streams_hold(world: World) -> None:
     same("events", sorted(await world.rest()), [0, 1, 2])
 
 
+@scenario()
+async def existing_events_need_a_choice_of_the_start(world: World) -> None:
+    await world.backlog(1)
+    error = await world.call("create", SETTINGS)
+    mentions(error, "START_REQUIRED")
+    same("the status", status_of(await world.attempt("GET", SUBSCRIPTION)), 404)
+
+    same("the error", await world.call("create", {**SETTINGS, "from": "now"}), None)
+    same("the error without a start", await world.call("create", SETTINGS), None)
+    await world.append("jobs/0", "new")
+    same("events", await world.rest(), ["new"])
+
+
+@scenario()
+async def a_create_without_a_start_can_be_repeated_after_events(world: World) -> None:
+    same("the error", await world.call("create", SETTINGS), None)
+    await world.backlog(2)
+    same("the error of the second call", await world.call("create", SETTINGS), None)
+    same("events", sorted(await world.rest()), [0, 1])
+
+
 @scenario("whole")
 async def an_update_keeps_the_backlog_and_running_jobs(world: World) -> None:
     await world.subscribe()

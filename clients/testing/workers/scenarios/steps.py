@@ -166,3 +166,60 @@ async def steps_need_names_of_their_own_and_do_not_overlap(world: World) -> None
 
     mentions(await call.change("step", name="outer"), "a name of its own")
     same("events", await world.read(STREAM), [JOB, started("outer"), finished("outer", result=1)])
+
+
+@scenario(libraries=LIBRARIES)
+async def a_step_without_a_filter_runs_once(world: World) -> None:
+    await world.subscribe()
+    await world.append(STREAM, JOB)
+    worker = await world.worker()
+
+    call = await worker.next()
+    assert await call.begin_step("send")
+    await call.end_step("sent")
+    call.succeed()
+
+    await world.append(STREAM, "next")
+    await worker.expect("next")
+
+
+@scenario(libraries=LIBRARIES)
+async def a_record_of_the_same_subscription_can_have_no_step(world: World) -> None:
+    await world.subscribe()
+    records = [finished("send", result=1), finished("send", "other@0", result=1)]
+    await world.append(STREAM, *records)
+    worker = await world.worker(where={"type": "STEP_FINISHED"})
+
+    own = await worker.next()
+    assert not await own.begin_step("audit"), "the records of this step would be work, without end"
+    mentions(own.write_errors[0], "where")
+    same("events", await world.read(STREAM), records)
+    own.succeed()
+
+    foreign = await worker.next()
+    assert await foreign.begin_step("audit")
+
+
+@scenario(libraries=LIBRARIES)
+async def a_result_that_cannot_be_encoded_does_not_repeat_its_action(world: World) -> None:
+    await world.subscribe(max_attempts=2)
+    await world.append(STREAM, JOB)
+    worker = await world.worker()
+
+    first = await worker.next()
+    assert await first.begin_step("send")
+    error = await first.change("succeed", is_nan=True)
+    assert not await first.begin_step("send"), "the action runs again in the same attempt"
+    first.fail()
+    await worker.error()
+
+    events = await world.read(STREAM)
+    reason = events[-1].get("error")
+    assert reason, f"the record has no reason: {events}"
+    same("events", events, [JOB, started("send"), finished("send", error=reason)])
+    mentions(error, reason)
+
+    other = await world.worker(library="threads" if world.library == "typescript" else "typescript")
+    second = await other.expect(JOB, attempt=2)
+    assert not await second.begin_step("send"), "the action runs again"
+    mentions(second.write_errors[0], reason)
