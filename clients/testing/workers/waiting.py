@@ -31,4 +31,4 @@ def same(what: str, found: object, expected: object) -> None:
 
 
 def mentions(text: str | None, word: str) -> None:
-    assert word in (text or "").lower(), f"expected {word!r} in {text!r}"
+    assert word.lower() in (text or "").lower(), f"expected {word!r} in {text!r}"
