@@ -1,6 +1,7 @@
 //! The client library for Rust against real servers, whose responses are lost, doubled and late, and which are restarted.
 
 mod command_line;
+mod defaults;
 mod deletion;
 mod documents;
 mod finding;
@@ -362,7 +363,7 @@ fn a_snapshot_replaces_trimmed_messages() {
         assert_eq!((gone.code(), gone.earliest_offset().as_ref()), (Some("offset_gone"), Some(at)));
 
         assert!(stream.publish(at, "application/json", "{\"sum\":1}").await.expect("it is published"));
-        let events: Vec<Event> = stream.follow(&begin).limit(3).into_vec().await.expect("events");
+        let events: Vec<Event> = stream.follow(&begin).snapshots(true).limit(3).into_vec().await.expect("events");
         let EventData::Snapshot(snapshot) = &events[0].data else { panic!("{:?}", events[0]) };
         assert_eq!((snapshot.json::<Value>().expect("JSON"), &events[0].next), (json!({ "sum": 1 }), at));
         let rest: Vec<u32> = events[1..].iter().map(|event| event.json().expect("a number")).collect();

@@ -28,8 +28,7 @@ pub struct Event {
     pub time: Option<SystemTime>,
     /// What happened.
     pub data: EventData,
-    /// Whether this is the first message that a reader gets of a trimmed stream: those before it are gone, and no snapshot replaces
-    /// them.
+    /// Whether this is the first message that a reader gets of a trimmed stream: those before it are gone.
     pub after_trim: bool,
     /// Of a match in a streamed text: its delta with those around it. See [`Filter::join`](crate::Filter::join).
     pub joined: Option<String>,
@@ -45,7 +44,8 @@ pub enum EventData {
     Json(Bytes),
     /// A record of a stream that is neither JSON nor text.
     Binary(Bytes),
-    /// The messages after the last position were trimmed. This state replaces everything before [`Event::next`].
+    /// Only with [`Events::snapshots`](crate::Events::snapshots): the messages after the last position were trimmed, and this
+    /// state replaces everything before [`Event::next`].
     Snapshot(Snapshot),
     /// The stream was created.
     Created,

@@ -25,8 +25,7 @@ pub struct Offset {
 const SKIPPED: char = '+';
 
 impl Offset {
-    /// The start of every stream. Unlike [`Position::Start`], a read from here fails if messages were trimmed and no snapshot
-    /// replaces them.
+    /// The start of every stream. Unlike [`Position::Start`], a read from here fails if messages were trimmed.
     pub fn start() -> Offset {
         Offset::from(START)
     }
@@ -102,7 +101,7 @@ impl<'de> Deserialize<'de> for Offset {
 /// Where to begin, or to end.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Position {
-    /// The beginning of the stream. If it was trimmed: the newest snapshot, or else the earliest message.
+    /// The beginning of the stream. If it was trimmed, the earliest stored message.
     Start,
     /// The end of the stream at the time of the request.
     Now,

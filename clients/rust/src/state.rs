@@ -112,9 +112,6 @@ where
         let mut state = self.initial.clone();
         let mut events = self.stream.read(self.begin().at);
         while let Some(event) = events.next().await.transpose()? {
-            if matches!(event.data, EventData::Snapshot(_)) {
-                return Err(trimmed(&event, "a snapshot does not tell when the condition became true"));
-            }
             (self.fold)(&mut state, event.json()?);
             if condition(&state) {
                 return Ok(Some(event));
@@ -156,13 +153,11 @@ where
 
     /// Folds messages up to `end`.
     async fn fold_until(&self, mut folded: Folded<S>, end: Position) -> Result<Folded<S>, Error> {
-        let mut events = self.stream.read(&folded.at).to(end);
+        let mut events = self.stream.read(&folded.at).to(end).snapshots(true);
         while let Some(event) = events.next().await.transpose()? {
             match &event.data {
                 EventData::Snapshot(snapshot) if self.is_checkpoint(snapshot) => folded.state = snapshot.json()?,
-                EventData::Snapshot(_) => {
-                    return Err(trimmed(&event, "the snapshot there is no checkpoint of this state"));
-                }
+                EventData::Snapshot(_) => return Err(trimmed(&event)),
                 _ => (self.fold)(&mut folded.state, event.json()?),
             }
             folded.at = event.next.clone();
@@ -190,7 +185,8 @@ impl<S, T, F> Debug for State<S, T, F> {
 }
 
 /// The error of a state that needs the messages that a snapshot replaces.
-fn trimmed(snapshot: &Event, why: &str) -> Error {
+fn trimmed(snapshot: &Event) -> Error {
+    let why = "the snapshot there is no checkpoint of this state";
     Error::invalid(format!("the messages before {} were trimmed, and {why}", snapshot.next))
         .with_code(code::OFFSET_GONE)
 }

@@ -20,7 +20,7 @@ pub(crate) use self::info::{may_be_state, properties, refuse_state};
 use crate::error::code;
 use crate::request::{Repeat, Request, encoded, path_of};
 use crate::transport::Transport;
-use crate::{Client, Contents, Error, EventData, Events, Offset, Position, State, Writer, WriterOptions};
+use crate::{Client, Contents, Error, Events, Offset, Position, State, Writer, WriterOptions};
 
 /// Times of records have this precision.
 const MILLISECOND: Duration = Duration::from_millis(1);
@@ -66,8 +66,8 @@ impl Stream {
         Writer::new(self.clone(), options)
     }
 
-    /// The events from a position up to the tail. The newest snapshot replaces messages that were trimmed. Without one, a read from an
-    /// offset fails, and any other begins with an event that has [`Event::after_trim`](crate::Event::after_trim).
+    /// The events from a position up to the tail. If messages after it were trimmed, a read from an offset fails, and any
+    /// other begins with an event that has [`Event::after_trim`](crate::Event::after_trim). See also [`Events::snapshots`].
     pub fn read(&self, from: impl Into<Position>) -> Events {
         Events::new(self.transport().clone(), self.path(), self.name.clone(), from.into(), false)
     }
@@ -134,7 +134,7 @@ impl Stream {
     pub(crate) async fn offset_at(&self, time: SystemTime) -> Result<Option<Offset>, Error> {
         match self.read(time.checked_add(MILLISECOND).unwrap_or(time)).limit(1).next().await.transpose()? {
             // Trimmed messages may be of a later time, too.
-            Some(event) if event.after_trim || matches!(event.data, EventData::Snapshot(_)) => Err(Error::reported(
+            Some(event) if event.after_trim => Err(Error::reported(
                 code::OFFSET_GONE,
                 format!("the time is before the beginning of {}, which was trimmed ({})", self.name, code::OFFSET_GONE),
             )),

@@ -134,7 +134,7 @@ fn readers_of_trimmed_streams_begin_as_the_shared_cases_say() {
             stream.close().await.expect("it is closed");
             let from = after(&case["from"]).map_or(Position::Start, Position::from);
             for events in [stream.read(from.clone()), stream.follow(from)] {
-                match events.into_vec().await {
+                match events.snapshots(case["snapshots"] == true).into_vec().await {
                     Ok(events) => assert_eq!(events.iter().map(shown).collect::<Value>(), case["events"], "{case}"),
                     Err(error) => assert_eq!(error.code().expect("a code"), case["error"], "{case}"),
                 }

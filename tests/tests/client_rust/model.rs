@@ -251,7 +251,9 @@ impl World {
 
     async fn read(&mut self) {
         self.follower = None;
-        let mut events = self.stream.read(self.continuation()).limit(1 + self.below(12) as u64);
+        let takes_snapshots = self.below(2) == 0;
+        let mut events =
+            self.stream.read(self.continuation()).snapshots(takes_snapshots).limit(1 + self.below(12) as u64);
         while self.receive(events.next().await) {}
     }
 
@@ -259,7 +261,7 @@ impl World {
     async fn follow(&mut self) {
         loop {
             let from = self.continuation();
-            let follower = self.follower.get_or_insert_with(|| self.stream.follow(from));
+            let follower = self.follower.get_or_insert_with(|| self.stream.follow(from).snapshots(true));
             let Ok(next) = timeout(Duration::from_millis(30), follower.next()).await else { return };
             if !self.receive(next) {
                 return;

@@ -1,5 +1,5 @@
-//! Events of one stream, with their positions and times. Continues after lost connections where it was, and after trimmed messages
-//! at the newest snapshot.
+//! Events of one stream, with their positions and times. Continues after lost connections where it was. A snapshot replaces
+//! messages only if the caller has asked for that.
 
 mod filtered;
 mod other_bucket;
@@ -43,6 +43,7 @@ struct Plan {
     /// The largest number of events.
     limit: Option<u64>,
     follows: bool,
+    takes_snapshots: bool,
     filter: Filter,
     /// The number of last events to begin with, until they are read.
     newest: Option<u64>,
@@ -55,7 +56,9 @@ pub struct Events {
 
 impl Events {
     pub(crate) fn new(transport: Transport, path: String, stream: Arc<str>, from: Position, follows: bool) -> Events {
-        let plan = Plan { path, stream, from, to: None, limit: None, follows, filter: Filter::default(), newest: None };
+        let filter = Filter::default();
+        let plan =
+            Plan { path, stream, from, to: None, limit: None, follows, takes_snapshots: false, filter, newest: None };
         Events { batches: Batches::new((transport, plan)) }
     }
 
@@ -75,6 +78,13 @@ impl Events {
     #[must_use]
     pub fn matching(self, filter: Filter) -> Events {
         self.with(|plan| plan.filter = filter)
+    }
+
+    /// Whether the newest snapshot replaces trimmed messages, and all others before it; false by default. For a reader that
+    /// computes a state: it must handle [`EventData::Snapshot`].
+    #[must_use]
+    pub fn snapshots(self, takes_snapshots: bool) -> Events {
+        self.with(|plan| plan.takes_snapshots = takes_snapshots)
     }
 
     pub(crate) fn newest(self, events: u64) -> Events {
@@ -443,7 +453,7 @@ impl Reader {
     async fn snapshot(&mut self, earliest: Option<Offset>) -> Result<Option<Event>, Error> {
         self.snapshots += 1;
         let end = match &self.plan.to {
-            _ if self.snapshots > SNAPSHOTS_MAX => return Ok(None),
+            _ if !self.plan.takes_snapshots || self.snapshots > SNAPSHOTS_MAX => return Ok(None),
             Some(Position::Start | Position::Time(_)) => return Ok(None),
             Some(Position::Offset(end)) => Some(end),
             Some(Position::Now) | None => None,

@@ -13,7 +13,7 @@ use crate::error::code;
 use crate::message::Encoded;
 use crate::request::{Repeat, encoded};
 use crate::writer::{producer_request, tail_if_stored};
-use crate::{ContentKind, Error, EventData, Offset, Position, Stream};
+use crate::{ContentKind, Error, Offset, Position, Stream};
 
 /// How often one append creates a stream that another client keeps deleting.
 const CREATES_MAX: u32 = 5;
@@ -178,11 +178,7 @@ impl Stream {
     async fn end_of(&self, begin: &Offset, count: u64) -> Option<Offset> {
         let (mut events, mut end) = (self.read(begin).limit(count), None);
         for _ in 0..count {
-            let event = events.next().await?.ok()?;
-            if matches!(event.data, EventData::Snapshot(_)) {
-                return None;
-            }
-            end = Some(event.next);
+            end = Some(events.next().await?.ok()?.next);
         }
         end
     }

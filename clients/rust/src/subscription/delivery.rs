@@ -14,7 +14,7 @@ use super::lease::Lease;
 use crate::error::code;
 use crate::timer::{ProducerEpoch, TimerApi};
 use crate::writer::Fence;
-use crate::{Client, Error, Event, EventData, Settings, Stream, Timer, Writer, WriterOptions};
+use crate::{Client, Error, Event, Settings, Stream, Timer, Writer, WriterOptions};
 
 /// The longest pause that the server accepts.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -118,11 +118,9 @@ impl Event {
     /// Counts a call, and returns its key. Streams remember these keys, and all libraries use the same format.
     fn timer_key(&self, call: TimerCall, id: &str) -> Result<String, Error> {
         let delivery = self.delivery()?;
-        // The message after a snapshot has the same offset.
-        let kind = if matches!(self.data, EventData::Snapshot(_)) { "snapshot-" } else { "" };
         let mut calls = lock(&delivery.timer_calls);
         let count = calls.entry((call, id.to_owned())).or_default();
-        let key = format!("{}@{kind}{}#{count}", delivery.source.subscription, self.offset.stable_position());
+        let key = format!("{}@{}#{count}", delivery.source.subscription, self.offset.stable_position());
         *count += 1;
         Ok(key)
     }

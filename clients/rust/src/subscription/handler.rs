@@ -14,7 +14,7 @@ use super::api::Link;
 use super::delivery::{Delivery, Source};
 use super::lease::Lease;
 use crate::error::{code, warn};
-use crate::{Client, Error, Event, EventData, Events, Offset};
+use crate::{Client, Error, Event, Events, Offset};
 
 /// The reason for an error that has no text, because it need not implement `Display`.
 const ENDED_WORKER: &str = "the handler has returned an error, which has ended its worker";
@@ -82,7 +82,7 @@ where
             event.after_trim |= take(&mut has_gap);
             if self.filter.as_ref().is_some_and(|Predicate(selects)| !selects(&event)) {
                 has_skipped = true;
-                has_gap = event.after_trim || matches!(event.data, EventData::Snapshot(_));
+                has_gap = event.after_trim;
                 lease.advance(&link.path, event.next);
                 continue;
             }
@@ -214,7 +214,7 @@ impl<'a> Pending<'a> {
                 continue;
             }
 
-            // Without a snapshot, the rest of the stream is what there is.
+            // A snapshot would skip stored events, so the worker continues at the earliest one.
             self.position = match error.earliest_offset() {
                 Some(earliest) if error.has_code(code::OFFSET_GONE) && earliest > self.position => earliest,
                 _ => return Err(error),

@@ -105,7 +105,7 @@ async fn deleted_and_trimmed_streams_do_not_stop_a_worker() {
 
     let body = r#"{"error":{"code":"offset_gone","message":"a message","retry":"no"}}"#;
     let gone = response(410, &["stream-earliest-offset: 3"], body);
-    let script = [claim(4), gone, error(404, "snapshot_not_found"), records(3, &["3"]), acknowledged(false)];
+    let script = [claim(4), gone, records(3, &["3"]), acknowledged(false)];
     let server = Scripted::start(script).await;
     assert_eq!(work(&server, None).await.0, [3]);
     assert_eq!(bodies(&server)[1]["acks"][0]["offset"], "4");

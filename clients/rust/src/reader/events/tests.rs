@@ -131,12 +131,13 @@ async fn reads_text_of_a_server_without_records() {
 async fn a_snapshot_replaces_trimmed_messages() {
     let snapshot = response(200, &["content-type: application/json", "stream-snapshot-offset: 7"], "{}");
     let server = Scripted::start([error(410, "offset_gone"), snapshot, records(7, &["7"])]).await;
-    let events = read(server.client.stream("a").read(Offset::from("4"))).await.expect("events");
+    let events = read(server.client.stream("a").read(Offset::from("4")).snapshots(true)).await.expect("events");
     assert_eq!(events, ["snapshot 7 b\"{}\"", "7..8 7"]);
     assert_eq!(server.requests()[1..], ["GET a/snapshot", "GET a?offset=7&format=records"]);
 
     let server = Scripted::start([error(410, "offset_gone"), error(404, "snapshot_not_found")]).await;
-    let failed = read(server.client.stream("a").read(Offset::from("4"))).await.expect_err("no snapshot");
+    let failed =
+        read(server.client.stream("a").read(Offset::from("4")).snapshots(true)).await.expect_err("no snapshot");
     assert_eq!((failed.code(), failed.kind()), (Some("offset_gone"), ErrorKind::Refused));
 }
 
@@ -181,7 +182,7 @@ async fn a_server_that_repeats_itself_is_an_error() {
 #[tokio::test]
 async fn tells_of_a_trim_of_the_stream_that_it_waited_for() {
     let trimmed = records(5, &["5"]).replacen("connection", "stream-earliest-offset: 5\r\nconnection", 1);
-    let script = [error(404, "stream_not_found"), error(410, "offset_gone"), trimmed, error(404, "snapshot_not_found")];
+    let script = [error(404, "stream_not_found"), error(410, "offset_gone"), trimmed];
     let server = Scripted::start(script).await;
     let first = server.client.stream("a").follow(Position::Start).next().await.expect("an event").expect("no error");
     assert!(first.after_trim);
@@ -191,7 +192,7 @@ async fn tells_of_a_trim_of_the_stream_that_it_waited_for() {
 async fn a_snapshot_that_ends_before_the_beginning_replaces_nothing() {
     let gone = error(410, "offset_gone").replacen("connection", "stream-earliest-offset: 8\r\nconnection", 1);
     let server = Scripted::start([gone, response(200, &["stream-snapshot-offset: 7"], "{}")]).await;
-    let first = server.client.stream("a").read(Offset::from("4")).next().await.expect("an end");
+    let first = server.client.stream("a").read(Offset::from("4")).snapshots(true).next().await.expect("an end");
     assert_eq!(first.expect_err("a gap").code(), Some("offset_gone"));
 }
 

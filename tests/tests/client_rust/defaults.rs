@@ -1,0 +1,36 @@
+//! Programs that set no option lose nothing, and remove no more than they name.
+
+use ursula_client::SubscriptionOptions;
+
+use super::*;
+
+/// The events that a worker without options gets, and whether each follows a trim.
+async fn handled(client: &Client, id: &str) -> Vec<(Value, bool)> {
+    let mut handled = Vec::new();
+    let handle = async |event: Event| {
+        handled.push((event.json()?, event.after_trim));
+        Ok::<_, Error>(())
+    };
+    client.subscription(id).until_idle().run(handle).await.expect("it is done");
+    handled
+}
+
+#[test]
+fn workers_and_readers_get_the_stored_events_that_a_snapshot_covers() {
+    let server = Server::dev();
+    block(async {
+        let client = client(&server.base_url);
+        let options = SubscriptionOptions::default().pattern("orders").from_start(true);
+        client.subscription("shop").create(&options).await.expect("a subscription");
+
+        let orders = client.stream("orders");
+        let first = orders.append(&1).await.expect("it is stored");
+        let tail = orders.append_many([2, 3]).await.expect("they are stored");
+        orders.publish(&tail, "application/json", "6").await.expect("a snapshot");
+        orders.trim(&first).await.expect("it is trimmed");
+
+        assert_eq!(handled(&client, "shop").await, [(json!(2), true), (json!(3), false)]);
+        assert_eq!(messages(&orders, Position::Start).await, [2, 3]);
+        assert_eq!(code(orders.read(Offset::start()).into_vec().await), "offset_gone");
+    });
+}
