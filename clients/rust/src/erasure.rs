@@ -29,6 +29,7 @@ pub struct Erase {
     filters: Vec<Filter>,
     before: Option<SystemTime>,
     forks: bool,
+    is_open_ended: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,7 +45,7 @@ impl Erase {
         Erase::of(Names::Stream(name.to_owned()))
     }
 
-    /// The streams whose names begin with this text, which must not be empty.
+    /// The streams whose names begin with this text. It must end with `/`, except with [`Erase::open_ended`].
     pub fn prefix(prefix: &str) -> Erase {
         Erase::of(Names::Prefix(prefix.to_owned()))
     }
@@ -70,12 +71,30 @@ impl Erase {
         Erase { forks, ..self }
     }
 
+    /// Permits a prefix that does not end with `/`: `user/1` then also erases `user/10` and `user/11`.
+    pub fn open_ended(self, is_open_ended: bool) -> Erase {
+        Erase { is_open_ended, ..self }
+    }
+
     fn of(names: Names) -> Erase {
-        Erase { names, filters: Vec::new(), before: None, forks: false }
+        Erase { names, filters: Vec::new(), before: None, forks: false, is_open_ended: false }
     }
 
     fn has_conditions(&self) -> bool {
         !self.filters.is_empty() || self.before.is_some()
+    }
+
+    /// Refuses a prefix that may select more than the caller means.
+    fn check_prefix(&self) -> Result<(), Error> {
+        match &self.names {
+            Names::Prefix(prefix) if !prefix.is_empty() && !prefix.ends_with('/') && !self.is_open_ended => {
+                Err(Error::invalid(format!(
+                    "the prefix {prefix:?} does not end with `/`, so it also erases streams such as \"{prefix}0\": \
+                     end it with `/`, or add `open_ended(true)`"
+                )))
+            }
+            Names::Prefix(_) | Names::Stream(_) | Names::All => Ok(()),
+        }
     }
 
     fn query(&self) -> Result<String, Error> {
@@ -101,6 +120,9 @@ impl Erase {
         }
         if let Some(before) = self.before {
             query += &format!("&before={}", time::milliseconds(before));
+        }
+        if self.is_open_ended && matches!(self.names, Names::Prefix(_)) {
+            query += "&open-ended=true";
         }
         Ok(format!("?{query}&forks={}", self.forks))
     }
@@ -168,8 +190,8 @@ impl Client {
     /// Many streams take several requests. If the call fails or is dropped, a repeated call erases the rest.
     ///
     /// # Errors
-    /// The name, the prefix or a filter is empty, the streams have forks ([`Error::forks`]), the token lacks the
-    /// permission `erase`, or the server is too old for conditions.
+    /// The name, the prefix or a filter is empty, the prefix does not end with `/`, the streams have forks
+    /// ([`Error::forks`]), the token lacks the permission `erase`, or the server is too old for conditions.
     pub async fn erase(&self, streams: &Erase) -> Result<Erasure, Error> {
         self.erase_with_progress(streams, |_| {}).await
     }
@@ -179,6 +201,8 @@ impl Client {
     /// # Errors
     /// Those of [`Client::erase`].
     pub async fn erase_with_progress(&self, streams: &Erase, mut progress: impl FnMut(u64)) -> Result<Erasure, Error> {
+        streams.check_prefix()?;
+
         let mut erased = 0;
         let mut after = String::new();
         loop {

@@ -161,7 +161,7 @@ fn erases_a_stream_a_prefix_or_all_and_waits() {
 
         let erasure = kept.erase(&Erase::stream(ODD).forks(true)).await.expect("an erasure");
         assert!(erasure.streams == Some(2) && !erasure.is_done && erasure.requested_at < erasure.deadline);
-        assert_eq!(kept.erase(&Erase::prefix(ODD)).await.expect("an erasure").streams, Some(2));
+        assert_eq!(kept.erase(&Erase::prefix(ODD).open_ended(true)).await.expect("an erasure").streams, Some(2));
         assert_eq!(kept.list("").await.expect("names"), ["other"]);
         assert_eq!(kept.erase(&Erase::all()).await.expect("an erasure").streams, Some(1));
 

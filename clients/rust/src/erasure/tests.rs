@@ -23,11 +23,12 @@ async fn erases_in_pieces_and_retries_one() {
     let lost = String::new();
     let server = Scripted::start([piece("1", 3, Some("a")), lost, piece("2", 0, Some("b")), piece("3", 2, None)]).await;
     let mut counts = Vec::new();
-    let streams = Erase::prefix("run").matching(of_ada());
+    let streams = Erase::prefix("run").matching(of_ada()).open_ended(true);
     let erasure = server.client.erase_with_progress(&streams, |count| counts.push(count)).await.expect("an erasure");
     assert_eq!((&*erasure.id, erasure.streams, counts), ("3", Some(5), vec![3, 3]));
     for (request, after) in server.requests().iter().zip(["", "&after=a", "&after=a", "&after=b"]) {
-        let query = format!("?matching=true&within=run&where=%2Fuser%3Dada&forks=false&limit=10000{after}");
+        let query =
+            format!("?matching=true&within=run&where=%2Fuser%3Dada&open-ended=true&forks=false&limit=10000{after}");
         assert!(request.ends_with(&query), "{request}");
     }
 }
@@ -35,8 +36,8 @@ async fn erases_in_pieces_and_retries_one() {
 #[tokio::test]
 async fn erases_in_one_request_if_the_gateway_refuses_pieces() {
     let server = Scripted::start([error(400, "invalid_query"), piece("1", 3, None)]).await;
-    assert_eq!(server.client.erase(&Erase::prefix("run")).await.expect("an erasure").streams, Some(3));
-    assert!(server.requests()[1].ends_with("?prefix=run&forks=false"));
+    assert_eq!(server.client.erase(&Erase::prefix("run/")).await.expect("an erasure").streams, Some(3));
+    assert!(server.requests()[1].ends_with("?prefix=run%2F&forks=false"));
 }
 
 #[tokio::test]
@@ -60,6 +61,8 @@ async fn sends_no_selection_that_could_erase_more() {
         Erase::all().matching(Filter::default()),
         Erase::all().matching(of_ada().contains("text")),
         Erase::prefix("").matching(of_ada()),
+        Erase::prefix("user/1"),
+        Erase::prefix("user/1").matching(of_ada()),
         Erase::stream("run").before(SystemTime::UNIX_EPOCH),
     ] {
         assert_eq!(server.client.erase(&unclear).await.expect_err("it is unclear").kind(), ErrorKind::Invalid);
