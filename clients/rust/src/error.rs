@@ -42,6 +42,7 @@ pub(crate) mod code {
     pub(crate) const TIMER_NOT_FOUND: &str = "timer_not_found";
     pub(crate) const UPGRADE_PENDING: &str = "upgrade_pending";
     pub(crate) const SUBSCRIPTION_NOT_FOUND: &str = "SUBSCRIPTION_NOT_FOUND";
+    pub(crate) const START_REQUIRED: &str = "START_REQUIRED";
 
     // The library itself reports these.
     pub(crate) const FOREIGN_RESPONSE: &str = "foreign_response";

@@ -63,8 +63,8 @@ impl<P> Subscription<P> {
     /// dead-letter stream, if they are missing. A program can call this at each start: retry pauses go on.
     ///
     /// # Errors
-    /// The subscription exists with other settings that [`SubscriptionOptions::update`] does not change, a setting is
-    /// invalid, or the gateway does not know one.
+    /// The subscription exists with other settings that [`SubscriptionOptions::update`] does not change, its streams have
+    /// events and no [start](SubscriptionOptions::from_start) is chosen, a setting is invalid, or the gateway does not know one.
     pub async fn create(&self, options: &SubscriptionOptions) -> Result<SubscriptionInfo, Error> {
         settings::create(&self.client, &self.id, options).boxed().await
     }

@@ -36,6 +36,10 @@ pub struct SubscriptionInfo {
     pub status: String,
     /// Why the status is `failed`.
     pub failure: Option<String>,
+    /// How often work has expired or was trimmed before it was handled. The status is `failed` until
+    /// [`SubscriptionOptions::clear_missed`](crate::SubscriptionOptions::clear_missed).
+    #[serde(default, deserialize_with = "count")]
+    pub missed: u64,
     /// Linked streams. Those without work may be left out.
     #[serde(default)]
     pub streams: Vec<LinkedStream>,
@@ -126,6 +130,14 @@ fn url<'de, D: Deserializer<'de>>(field: D) -> Result<Option<String>, D::Error> 
         url: String,
     }
     Ok(Some(Webhook::deserialize(field)?.url))
+}
+
+fn count<'de, D: Deserializer<'de>>(field: D) -> Result<u64, D::Error> {
+    #[derive(Deserialize)]
+    struct Counted {
+        count: u64,
+    }
+    Ok(Counted::deserialize(field)?.count)
 }
 
 fn is_start<'de, D: Deserializer<'de>>(field: D) -> Result<bool, D::Error> {

@@ -21,6 +21,8 @@ const ECHOED: [&str; 6] = ["from", "leases", "lease_ttl_ms", "dead_letter", "des
 /// The settings that cannot change.
 const FIXED: [&str; 5] = ["type", "pattern", "streams", "wake_stream", "from"];
 const ALREADY_EXISTS: &str = "SUBSCRIPTION_ALREADY_EXISTS";
+/// The start of a program that has chosen none. The server refuses it if the choice makes a difference.
+const ASK: &str = "ask";
 
 /// Settings of a subscription. What is not named has its default in a new subscription, and stays in an update.
 #[derive(Clone, Default)]
@@ -28,6 +30,7 @@ const ALREADY_EXISTS: &str = "SUBSCRIPTION_ALREADY_EXISTS";
 pub struct SubscriptionOptions {
     fields: Map<String, Value>,
     updates: bool,
+    clears_missed: bool,
 }
 
 impl fmt::Debug for SubscriptionOptions {
@@ -36,7 +39,11 @@ impl fmt::Debug for SubscriptionOptions {
         if let Some(Value::String(secret)) = fields.get_mut("authorization") {
             *secret = "...".to_owned();
         }
-        f.debug_struct("SubscriptionOptions").field("fields", &fields).field("updates", &self.updates).finish()
+        f.debug_struct("SubscriptionOptions")
+            .field("fields", &fields)
+            .field("updates", &self.updates)
+            .field("clears_missed", &self.clears_missed)
+            .finish()
     }
 }
 
@@ -51,7 +58,8 @@ impl SubscriptionOptions {
         self.with("streams", names.into_iter().map(|name| Value::String(name.into())).collect())
     }
 
-    /// Whether the subscription includes what its streams hold already; false by default. Cannot be changed.
+    /// Whether the subscription includes what its streams hold already. A new subscription needs this choice if they
+    /// have events. Cannot be changed.
     pub fn from_start(self, from_start: bool) -> SubscriptionOptions {
         self.with("from", if from_start { "start" } else { "now" }.into())
     }
@@ -102,6 +110,12 @@ impl SubscriptionOptions {
         SubscriptionOptions { updates, ..self }
     }
 
+    /// Whether [`update`](crate::Subscription::update) accepts the loss that [`SubscriptionInfo::missed`] counts, so that
+    /// it no longer fails the subscription.
+    pub fn clear_missed(self, clears_missed: bool) -> SubscriptionOptions {
+        SubscriptionOptions { clears_missed, ..self }
+    }
+
     fn with(mut self, name: &str, value: Value) -> SubscriptionOptions {
         self.fields.insert(name.to_owned(), value);
         self
@@ -136,7 +150,10 @@ impl SubscriptionOptions {
         }
 
         for name in FIXED {
-            body[name] = creation[name].clone();
+            let is_open = name == "from" && creation[name] == ASK;
+            if !is_open {
+                body[name] = creation[name].clone();
+            }
         }
         Ok(body)
     }
@@ -157,6 +174,9 @@ pub(super) async fn create(
         && !error.has_code(code::SUBSCRIPTION_NOT_FOUND)
     {
         return Err(error);
+    }
+    if body["from"].is_null() {
+        body["from"] = ASK.into();
     }
     body["keep_pauses"] = true.into();
     if body["webhook"].is_null() {
@@ -181,6 +201,10 @@ pub(super) async fn create(
             let advice = "add `update(true)` to the options to change them, which keeps its pending work";
             return Err(error.reworded(&format!("the subscription exists with other settings: {advice}")));
         }
+        Err(error) if error.has_code(code::START_REQUIRED) => {
+            let advice = "add `from_start(true)` to the options to handle them, or `from_start(false)` to skip them";
+            return Err(error.reworded(&format!("the streams of the subscription have events already: {advice}")));
+        }
         response => response?,
     };
     confirmed(&body, &response)
@@ -191,7 +215,11 @@ pub(super) async fn update(
     id: &str,
     options: &SubscriptionOptions,
 ) -> Result<SubscriptionInfo, Error> {
-    let body = options.body(false)?;
+    let mut body = options.body(false)?;
+    if options.clears_missed {
+        body["missed"] = Value::Null;
+    }
+
     if let Some(name) = body["dead_letter"]["stream"].as_str() {
         create_missing(client, name, None).await?;
     }
@@ -242,6 +270,7 @@ fn confirmed(sent: &Value, response: &Response) -> Result<SubscriptionInfo, Erro
         let echoed = echo.get(name).unwrap_or(&Value::Null);
         let is_confirmed = match sent.get(name) {
             None => true,
+            Some(start) if name == "from" && start == ASK => true,
             Some(Value::Object(fields)) => fields.iter().all(|(field, value)| match field.as_str() {
                 "authorization" => (echoed["has_authorization"] == true) == value.is_string(),
                 _ => echoed[field] == *value,

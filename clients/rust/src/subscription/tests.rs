@@ -161,10 +161,33 @@ async fn create_with_update_patches_the_named_settings_and_repeats_the_fixed_one
     mail.create(&options.update(true)).await.expect("it is changed");
     let patch = json!({
         "lease_ttl_ms": 5000, "webhook": null,
-        "type": "pull-wake", "pattern": "*", "streams": null, "wake_stream": "wakes", "from": null,
+        "type": "pull-wake", "pattern": "*", "streams": null, "wake_stream": "wakes",
     });
     assert_eq!(requests(&server).last().map(String::as_str), Some("PATCH "));
     assert_eq!(bodies(&server).last(), Some(&patch));
+}
+
+#[tokio::test]
+async fn a_program_that_chooses_no_start_lets_the_server_ask() {
+    let bucket = response(200, &[], r#"{"ack":"quorum"}"#);
+    let server = Scripted::start([bucket, error(409, "stream_exists"), error(409, "START_REQUIRED")]).await;
+    let options = SubscriptionOptions::default().pattern("*");
+
+    let refused = server.client.subscription("mail").create(&options).await.expect_err("there are events");
+    assert!(refused.message().contains("`from_start(true)`"), "{refused}");
+    assert_eq!(bodies(&server)[0]["from"], "ask");
+}
+
+#[tokio::test]
+async fn missed_work_is_counted_and_cleared() {
+    let echo = json!({ "id": "mail", "lease_ttl_ms": 5000, "status": "active" });
+    let failed = json!({ "id": "mail", "lease_ttl_ms": 5000, "status": "failed", "missed": { "count": 3 } });
+    let server = Scripted::start([failed, echo].map(|info| response(200, &[], &info.to_string()))).await;
+    let mail = server.client.subscription("mail");
+
+    assert_eq!(mail.info().await.expect("it exists").missed, 3);
+    let cleared = mail.update(&SubscriptionOptions::default().clear_missed(true)).await.expect("it is changed");
+    assert_eq!((cleared.missed, bodies(&server)), (0, vec![json!({ "missed": null })]));
 }
 
 #[tokio::test]
