@@ -13,6 +13,7 @@ mod lease;
 mod reasons;
 mod reporter;
 mod settings;
+mod steps;
 mod worker;
 
 use std::fmt::Display;
@@ -94,7 +95,7 @@ impl<P> Subscription<P> {
     }
 
     /// Passes only the events to the handler for which `predicate` is true. The others count as done. Several filters
-    /// must all be true.
+    /// must all be true. Without one, the handler gets all events but the records of steps.
     #[must_use]
     pub fn filter(self, predicate: impl Fn(&Event) -> bool + Send + Sync + 'static) -> Subscription<P> {
         let filter = match self.filter {

@@ -34,3 +34,34 @@ fn workers_and_readers_get_the_stored_events_that_a_snapshot_covers() {
         assert_eq!(code(orders.read(Offset::start()).into_vec().await), "offset_gone");
     });
 }
+
+#[test]
+fn the_records_of_steps_are_no_work() {
+    let server = Server::dev();
+    block(async {
+        let client = client(&server.base_url);
+        let steps =
+            ["STEP_STARTED", "STEP_FINISHED", "STEP_FAILED"].map(|kind| json!({ "type": kind, "event": "a@17" }));
+        let work = [
+            json!({ "type": "STEP_STARTED", "stepName": "of AG-UI" }),
+            json!({ "type": "STEP_STARTED", "event": "ada@example.com" }),
+            json!({ "type": "order", "event": "a@17" }),
+            json!(["STEP_STARTED", "a@17"]),
+        ];
+        client.stream("run").append_many(steps.iter().chain(&work)).await.expect("they are stored");
+        let options = SubscriptionOptions::default().pattern("run").from_start(true);
+        for id in ["plain", "filtered"] {
+            client.subscription(id).create(&options).await.expect("a subscription");
+        }
+
+        assert_eq!(handled(&client, "plain").await, work.map(|message| (message, false)));
+
+        let mut count = 0;
+        let handle = async |_| {
+            count += 1;
+            Ok::<_, Error>(())
+        };
+        client.subscription("filtered").filter(|_| true).until_idle().run(handle).await.expect("it is done");
+        assert_eq!(count, 7);
+    });
+}

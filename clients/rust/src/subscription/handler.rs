@@ -13,6 +13,7 @@ use tokio::task::coop::unconstrained;
 use super::api::Link;
 use super::delivery::{Delivery, Source};
 use super::lease::Lease;
+use super::steps::is_record_of_step;
 use crate::error::{code, warn};
 use crate::{Client, Error, Event, Events, Offset};
 
@@ -80,7 +81,7 @@ where
             attempt = attempt.and(Some(1));
             event.delivery = Some(delivery.clone());
             event.after_trim |= take(&mut has_gap);
-            if self.filter.as_ref().is_some_and(|Predicate(selects)| !selects(&event)) {
+            if !self.is_work(&event) {
                 has_skipped = true;
                 has_gap = event.after_trim;
                 lease.advance(&link.path, event.next);
@@ -100,6 +101,13 @@ where
             tokio::task::yield_now().await;
         }
         Ok(())
+    }
+
+    fn is_work(&self, event: &Event) -> bool {
+        match &self.filter {
+            Some(Predicate(selects)) => selects(event),
+            None => !is_record_of_step(event),
+        }
     }
 
     /// Returns whether the event is done.
