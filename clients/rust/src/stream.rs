@@ -8,6 +8,7 @@ mod info;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use futures_util::FutureExt;
 use http::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -98,22 +99,23 @@ impl Stream {
         State::new(self.clone(), initial, fold)
     }
 
-    /// Closes the stream, so that it accepts no more appends. Returns its end. [`Writer::finish`] closes it after all messages.
+    /// Closes the stream after the earlier appends and the accepted messages of its writers. Returns its end.
     ///
     /// # Errors
     /// The stream is missing, or the token does not permit it.
     pub async fn close(&self) -> Result<Offset, Error> {
         let mut request = Request::new(Method::POST, self.own_path()?, Repeat::Idempotent);
         request.headers.push(("stream-closed", "true".to_owned()));
-        self.transport().hedged().send(&request).await?.next_offset()
+        self.after_appends(self.transport().hedged().send(&request).boxed()).await?.next_offset()
     }
 
-    /// Deletes the stream. Returns false if it did not exist.
+    /// Deletes the stream after the earlier appends and the accepted messages of its writers. Returns false if it did not exist.
     ///
     /// # Errors
     /// The token does not permit it, or the server was away for too long.
     pub async fn delete(&self) -> Result<bool, Error> {
-        match self.transport().send(&Request::new(Method::DELETE, self.own_path()?, Repeat::Idempotent)).await {
+        let request = Request::new(Method::DELETE, self.own_path()?, Repeat::Idempotent);
+        match self.after_appends(self.transport().send(&request).boxed()).await {
             Err(error) if error.has_code(code::STREAM_NOT_FOUND) => Ok(false),
             response => response?.deleted().map(|_| true),
         }
@@ -154,6 +156,11 @@ impl Stream {
             return Err(Error::reported(code::INVALID_NAME, message));
         }
         Ok(self.path())
+    }
+
+    /// Identifies the stream among those of all clients.
+    pub(crate) fn url(&self) -> String {
+        format!("{}{}", self.transport().base(), self.path())
     }
 
     /// A handle that retries without a time limit, unless the program has set one.

@@ -18,6 +18,7 @@ use self::liveness::Liveness;
 use self::producer::Producer;
 pub(crate) use self::producer::{producer_request, tail_if_stored};
 use self::queue::{Form, Owner, Queue};
+pub(crate) use self::task::writers_settled;
 use crate::message::Encoded;
 use crate::{ContentKind, Error, Offset, Stream};
 
@@ -159,7 +160,8 @@ impl Writer {
             idle.map(|idle| Arc::new(Liveness::new(stream.clone(), content_type.clone(), creates, idle, sets_status)));
         let owner = Owner {
             stream: stream.name().to_owned(),
-            identity: name.as_ref().map(|name| format!("{} {} {name}", stream.transport().base(), stream.path())),
+            url: stream.url(),
+            name: name.clone(),
             warns,
             fence,
             liveness: liveness.clone(),

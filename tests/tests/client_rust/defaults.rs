@@ -65,3 +65,27 @@ fn the_records_of_steps_are_no_work() {
         assert_eq!(count, 7);
     });
 }
+
+#[test]
+fn a_close_and_a_deletion_follow_the_earlier_appends() {
+    let server = Server::dev();
+    block(async {
+        let stream = client(&server.base_url).stream("draft");
+        let (appended, deleted) = tokio::join!(biased; stream.append(&0), stream.delete());
+        assert!(appended.is_ok() && deleted.expect("an answer"));
+        assert_eq!(code(stream.info().await), "stream_not_found");
+
+        let writer = stream.writer("a");
+        writer.append(&0).await.expect("it is accepted");
+        assert!(stream.delete().await.expect("an answer"));
+        writer.flush().await.expect("it was stored");
+        assert_eq!(code(stream.info().await), "stream_not_found");
+
+        let writer = stream.writer_with(WriterOptions::default().joins(false));
+        for number in 0..20 {
+            writer.append(&number).await.expect("it is accepted");
+        }
+        stream.close().await.expect("it is closed");
+        assert_eq!(messages(&stream, Position::Start).await, numbers(20));
+    });
+}

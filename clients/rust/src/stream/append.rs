@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::error::code;
 use crate::message::Encoded;
 use crate::request::{Repeat, encoded};
-use crate::writer::{producer_request, tail_if_stored};
+use crate::writer::{producer_request, tail_if_stored, writers_settled};
 use crate::{ContentKind, Error, Offset, Position, Stream};
 
 /// How often one append creates a stream that another client keeps deleting.
@@ -132,6 +132,17 @@ impl Stream {
         tail: impl Into<Position>,
     ) -> Result<Offset, Error> {
         self.store(Encoded::bytes(self.kind(), bytes.into())?, Some(condition(tail.into())?)).await
+    }
+
+    /// Runs a request that ends the stream after the earlier appends and the accepted messages of writers, which would
+    /// otherwise fail, or create the stream again.
+    pub(super) async fn after_appends<T>(&self, request: impl Future<Output = T>) -> T {
+        let path = self.path();
+        let turn = self.client.appends().queue(&path);
+        let _sending = turn.lock.lock().await;
+        writers_settled(self).await;
+
+        request.await
     }
 
     fn kind(&self) -> ContentKind {

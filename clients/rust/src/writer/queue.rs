@@ -50,8 +50,8 @@ impl Form {
 #[derive(Default)]
 pub(super) struct Owner {
     pub(super) stream: String,
-    /// The server, the stream and the name of a writer that has one.
-    pub(super) identity: Option<String>,
+    pub(super) url: String,
+    pub(super) name: Option<String>,
     /// Whether a failure that no call has returned goes to standard error.
     pub(super) warns: bool,
     pub(super) fence: Option<Arc<dyn Fence>>,
@@ -219,6 +219,12 @@ impl Queue {
     pub(super) async fn stopped(&self) {
         // A task whose runtime does not run is fenced, and reports its loss itself.
         let _ = self.until(|state| state.is_stopped.then_some(())).await;
+    }
+
+    /// Waits until everything that was appended is stored, or has failed. The failure is left to the writer's own calls.
+    pub(super) async fn settled(&self) {
+        let appended = self.lock().appended;
+        let _ = self.until(|state| (state.is_stopped || state.progress.messages >= appended).then_some(())).await;
     }
 
     pub(super) fn is_ended(&self) -> bool {

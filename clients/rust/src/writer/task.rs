@@ -5,30 +5,35 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
 use super::pipeline::{self, Target};
 use super::queue::Queue;
-use crate::Error;
 use crate::error::code;
+use crate::{Error, Stream};
 
 /// A runtime that runs no task for this time counts as stopped.
 const STALL: Duration = Duration::from_secs(3);
 
-/// The queues of named writers whose tasks run, by their identity. Not a part of a client, since a program may build a new one
-/// for each writer.
+/// The queues whose tasks run, by the URL of their stream. Not a part of a client, since a program may build a new one for each
+/// writer.
 static RUNNING: Mutex<BTreeMap<String, Vec<Arc<Queue>>>> = Mutex::new(BTreeMap::new());
 
 /// Starts the task of a queue.
 pub(super) fn start(runtime: &Handle, target: impl Target, queue: Arc<Queue>) {
     let mut dropped = Vec::new();
-    if let Some(identity) = &queue.owner.identity {
+    {
         let mut running = running();
-        let earlier = running.entry(identity.clone()).or_default();
-        dropped.extend(earlier.iter().filter(|earlier| earlier.is_ended()).cloned());
+        let earlier = running.entry(queue.owner.url.clone()).or_default();
+        if queue.owner.name.is_some() {
+            let namesakes = earlier.iter().filter(|earlier| earlier.owner.name == queue.owner.name);
+            dropped.extend(namesakes.filter(|earlier| earlier.is_ended()).cloned());
+        }
         earlier.push(queue.clone());
     }
+
     // Outside of the future, which a runtime may drop before it has run.
     let task = Task(queue);
     runtime.spawn(async move {
@@ -49,6 +54,12 @@ pub(super) fn start(runtime: &Handle, target: impl Target, queue: Arc<Queue>) {
         }
         queue.stop(failure);
     });
+}
+
+/// Waits until the messages that the writers of a stream have accepted so far are stored, or have failed.
+pub(crate) async fn writers_settled(stream: &Stream) {
+    let queues = running().get(&stream.url()).cloned().unwrap_or_default();
+    join_all(queues.iter().map(|queue| queue.settled())).await;
 }
 
 /// Sends all messages. The timer of `abandon_after` is set before the first one, and renewed until the end.
@@ -81,12 +92,12 @@ struct Task(Arc<Queue>);
 impl Drop for Task {
     fn drop(&mut self) {
         self.0.abandon();
-        let Some(identity) = &self.0.owner.identity else { return };
+        let url = &self.0.owner.url;
         let mut running = running();
-        let Some(queues) = running.get_mut(identity) else { return };
+        let Some(queues) = running.get_mut(url) else { return };
         queues.retain(|queue| !Arc::ptr_eq(queue, &self.0));
         if queues.is_empty() {
-            running.remove(identity);
+            running.remove(url);
         }
     }
 }
