@@ -1,5 +1,6 @@
 //! Writers: each message is stored once and in order, or the writer reports an error.
 
+mod exit;
 mod fence;
 mod liveness;
 mod pipeline;
@@ -88,8 +89,8 @@ impl WriterOptions {
         WriterOptions { buffer_bytes, ..self }
     }
 
-    /// Whether a loss that no call has returned is reported on standard error; true by default. Turn it off only in a program that
-    /// reports [`Writer::progress`] itself.
+    /// Whether a loss that no call has returned is reported on standard error, and makes the program exit with 1; true by default.
+    /// Turn it off only in a program that reports [`Writer::progress`] itself.
     #[must_use]
     pub fn warns(self, warns: bool) -> WriterOptions {
         WriterOptions { warns, ..self }
@@ -126,8 +127,8 @@ pub struct Progress {
 /// Appends messages to a stream. Tasks can share a writer.
 ///
 /// Appends are sent in the background, in batches. Call [`Writer::flush`] or [`Writer::finish`] before the program ends. A message
-/// that was not stored is an error of this and each later call; if no call follows, a warning on standard error. A writer stops with
-/// the runtime of its first append.
+/// that was not stored is an error of this and each later call; if no call follows, a warning on standard error and the exit
+/// code 1. A writer stops with the runtime of its first append.
 #[derive(Debug)]
 pub struct Writer {
     queue: Arc<Queue>,

@@ -89,3 +89,29 @@ fn a_close_and_a_deletion_follow_the_earlier_appends() {
         assert_eq!(messages(&stream, Position::Start).await, numbers(20));
     });
 }
+
+#[test]
+fn a_program_that_exits_with_unconfirmed_messages_fails() {
+    if let Some(url) = child_url() {
+        // No other thread sends the message.
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let writer = client(&url).stream("report").writer("a");
+        runtime.block_on(writer.append(&1)).expect("it is accepted");
+        std::process::exit(0);
+    }
+    let server = Server::dev();
+    assert_eq!(child(&server.base_url).wait().code(), Some(1));
+}
+
+#[test]
+fn a_program_that_was_told_of_its_loss_chooses_its_exit_code() {
+    if let Some(url) = child_url() {
+        return block(async {
+            let stream = client(&url).stream("report");
+            stream.writer("a").finish_with(&1).await.expect("it is stored");
+            assert_eq!(code(stream.writer("a").finish_with(&2).await), "stream_closed");
+        });
+    }
+    let server = Server::dev();
+    assert!(child(&server.base_url).wait().success());
+}

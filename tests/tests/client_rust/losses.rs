@@ -29,7 +29,8 @@ fn the_end_of_a_program_reports_messages_that_are_not_stored() {
     let child = child(&proxy.url);
     child.line_with("has not confirmed 100 of 100 messages of a writer of hangs: the runtime of the writer has ended");
     assert!(child.line_with("has not confirmed 2 of 2 messages of a writer of closed").contains("stream_closed"));
-    assert_eq!(output_of(&child).matches("has not confirmed").count(), 2);
+    child.line_with("exiting with 1");
+    assert_eq!((child.wait().code(), child.output().matches("has not confirmed").count()), (Some(1), 2));
 }
 
 #[test]

@@ -10,6 +10,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
+use super::exit::Risk;
 use super::fence::Fence;
 use super::liveness::Liveness;
 use super::pipeline::Target;
@@ -52,7 +53,7 @@ pub(super) struct Owner {
     pub(super) stream: String,
     pub(super) url: String,
     pub(super) name: Option<String>,
-    /// Whether a failure that no call has returned goes to standard error.
+    /// Whether a failure that no call has returned goes to standard error, and fails the exit.
     pub(super) warns: bool,
     pub(super) fence: Option<Arc<dyn Fence>>,
     pub(super) liveness: Option<Arc<Liveness>>,
@@ -111,15 +112,26 @@ struct State {
     /// Whether the task sends nothing more.
     is_stopped: bool,
     failure: Option<Error>,
-    /// Whether a call has returned the failure, or a warning has named it.
+    /// Whether a call has returned the failure, and whether a warning has named it.
     is_reported: bool,
+    has_warned: bool,
+    /// `None` if no loss of this writer fails the exit.
+    risk: Option<Risk>,
 }
 
 impl State {
     /// The failure, for a caller that passes it on.
     fn report(&mut self) -> Option<Error> {
         self.is_reported |= self.failure.is_some();
+        self.update_risk();
         self.failure.clone()
+    }
+
+    fn update_risk(&mut self) {
+        let is_at_risk = self.has_unstored() && !self.is_reported;
+        if let Some(risk) = &mut self.risk {
+            risk.set(is_at_risk);
+        }
     }
 
     fn has_unstored(&self) -> bool {
@@ -160,6 +172,9 @@ impl Queue {
             is_stopped: false,
             failure: None,
             is_reported: false,
+            has_warned: false,
+            // The event of a lease comes again if its output is lost.
+            risk: (owner.warns && owner.fence.is_none()).then(Risk::default),
         };
         let (start, runtime) = (Mutex::new(Some(start)), OnceLock::new());
         let (state, input, changed) = (Mutex::new(state), Notify::new(), Notify::new());
@@ -294,6 +309,7 @@ impl Queue {
             state.wanted = Wanted::Nothing;
             self.input.notify_one();
         }
+        state.update_risk();
     }
 
     /// The next batch; without `any`, only one that is full. `is_alone`: nothing else is in flight.
@@ -331,6 +347,7 @@ impl Queue {
         state.progress.messages += batch.messages;
         state.progress.next = Some(next);
         state.is_closed |= batch.closes;
+        state.update_risk();
         drop(state);
         self.changed.notify_waiters();
     }
@@ -375,10 +392,11 @@ impl Queue {
     /// Reports a failure that no call has returned.
     fn warn(&self) {
         let mut state = self.lock();
-        if !self.owner.warns || state.is_reported || !state.has_unstored() {
+        if !self.owner.warns || state.is_reported || state.has_warned || !state.has_unstored() {
             return;
         }
-        let Some(error) = state.report() else { return };
+        let Some(error) = state.failure.clone() else { return };
+        state.has_warned = true;
         let (stored, appended) = (state.progress.messages, state.appended);
         let what = match appended - stored {
             0 => "the close".to_owned(),
