@@ -27,7 +27,7 @@ pub(crate) mod code {
     pub(crate) const OFFSET_MISMATCH: &str = "offset_mismatch";
     pub(crate) const CONTENT_TYPE_MISMATCH: &str = "content_type_mismatch";
     pub(crate) const INVALID_NAME: &str = "invalid_name";
-    pub(crate) const FOLD_FAILED: &str = "fold_failed";
+    pub(crate) const STATE_INCOMPLETE: &str = "state_incomplete";
     pub(crate) const DELETED_STREAM_NOT_FOUND: &str = "deleted_stream_not_found";
     pub(crate) const STREAM_HAS_FORKS: &str = "stream_has_forks";
     pub(crate) const INVALID_ATTRIBUTES: &str = "invalid_attributes";
@@ -147,6 +147,10 @@ impl Error {
 
     pub(crate) fn with_code(self, code: &str) -> Error {
         Error(Arc::new(Details { code: Some(code.to_owned()), ..(*self.0).clone() }))
+    }
+
+    pub(crate) fn with_hint(self, hint: &'static str) -> Error {
+        Error(Arc::new(Details { hint, ..(*self.0).clone() }))
     }
 
     /// The same error with a message that fits the operation better than that of the server.

@@ -134,8 +134,12 @@ fn a_folded_state_that_is_incomplete_is_an_error() {
         stopped.append_many([json!({ "n": 1 }), json!({ "n": "x" })]).await.expect("they are stored");
         assert_eq!(code(stopped.folded(Position::Now).await), "state_not_found");
         assert_eq!(server.request("PUT", "/default/__ds/folds/f?prefix=run/", &[], "sum /n").status, 201);
-        assert_eq!(code(trimmed.folded(Position::Now).await), "offset_gone");
-        assert_eq!(code(stopped.folded(Position::Now).await), "fold_failed");
+        assert_eq!(code(trimmed.folded(Position::Now).await), "state_incomplete");
+        assert_eq!(code(stopped.folded(Position::Now).await), "state_incomplete");
+
+        let partial = trimmed.folded_partial(Position::Now).await.expect("a state");
+        assert_eq!((&*partial.data, partial.start), (&b"2"[..], Some(end)));
+        assert!(stopped.folded_partial(Position::Now).await.expect("a state").error.is_some());
     });
 }
 
