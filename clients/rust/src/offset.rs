@@ -140,13 +140,15 @@ impl Position {
         }
         let time = time::parse(text).or_else(|| time::last(text, now)).map(Position::Time);
         time.ok_or_else(|| {
-            let known = "an offset, start, now, or a time such as 2026-12-22T08:19:28Z or 14:32";
+            let known =
+                "an offset, start, now, or a time with a zone, such as 2026-12-22T08:19:28Z, 14:32Z or 14:32+09:00";
             Error::invalid(format!("{text:?} is no position: use {known}"))
         })
     }
 }
 
-/// `start` or `-1`, `now`, an offset, a time with a zone (`2026-12-22T08:19:28Z`), or a time of the last 24 hours in UTC (`14:32`).
+/// `start` or `-1`, `now`, an offset, a date and time (`2026-12-22T08:19:28Z`), or a time of the last 24 hours (`14:32Z`,
+/// `14:32+09:00`). A time without a zone is refused.
 impl FromStr for Position {
     type Err = Error;
 

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use serde::de::{Deserialize, Deserializer, Error};
 
 const DAY: i64 = 24 * 3600;
+const ZONE_STARTS: [char; 4] = ['Z', 'z', '+', '-'];
 
 /// Parses a date and time with a zone, such as `2026-12-22T08:19:28.123Z`.
 pub(crate) fn parse(text: &str) -> Option<SystemTime> {
@@ -12,19 +13,11 @@ pub(crate) fn parse(text: &str) -> Option<SystemTime> {
     let rest = rest.strip_prefix(['T', 't', ' '])?;
     let [year, month, day] = numbers(date, '-', [4, 2, 2])?;
     // The zone begins after the seconds and their fraction.
-    let (clock, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
+    let (clock, zone) = rest.split_at(rest.find(ZONE_STARTS)?);
     let (clock, fraction) = clock.split_once('.').unwrap_or((clock, "0"));
     let is_number = !fraction.is_empty() && fraction.bytes().all(|digit| digit.is_ascii_digit());
     let nanoseconds = format!("{fraction:0<9.9}").parse::<u64>().ok().filter(|_| is_number)?;
-    let offset = match zone.split_at_checked(1)? {
-        ("Z" | "z", "") => 0,
-        (sign, zone) => {
-            let [hours, minutes] = numbers(zone, ':', [2, 2])?;
-            let seconds = (hours < 24 && minutes < 60).then_some(hours * 3600 + minutes * 60)?;
-            if sign == "-" { -seconds } else { seconds }
-        }
-    };
-    let seconds = days(year, month, day)? * DAY + seconds_of(clock)? - offset;
+    let seconds = days(year, month, day)? * DAY + seconds_of(clock)? - offset_of(zone)?;
     at(seconds)?.checked_add(Duration::from_nanos(nanoseconds))
 }
 
@@ -55,10 +48,11 @@ pub(crate) fn deserialize_some<'de, D: Deserializer<'de>>(field: D) -> Result<Op
     deserialize(field).map(Some)
 }
 
-/// The last time before `now` at which it was this time of the day (UTC), such as `14:32` or `14:32:05`.
+/// The last time before `now` at which it was this time of the day, such as `14:32Z` or `14:32:05+09:00`.
 pub(crate) fn last(text: &str, now: SystemTime) -> Option<SystemTime> {
-    let clock = if text.len() == 5 { format!("{text}:00") } else { text.to_owned() };
-    let seconds = seconds_of(&clock)?;
+    let (clock, zone) = text.split_at(text.find(ZONE_STARTS)?);
+    let clock = if clock.len() == 5 { format!("{clock}:00") } else { clock.to_owned() };
+    let seconds = (seconds_of(&clock)? - offset_of(zone)?).rem_euclid(DAY);
     let now = i64::try_from(now.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs()).ok()?;
     let today = now - now.rem_euclid(DAY) + seconds;
     at(if today > now { today - DAY } else { today })
@@ -72,6 +66,18 @@ pub(crate) fn milliseconds(time: SystemTime) -> u128 {
 fn at(seconds: i64) -> Option<SystemTime> {
     let (epoch, distance) = (SystemTime::UNIX_EPOCH, Duration::from_secs(seconds.unsigned_abs()));
     if seconds < 0 { epoch.checked_sub(distance) } else { epoch.checked_add(distance) }
+}
+
+/// The seconds by which a zone, such as `Z` or `+09:00`, is ahead of UTC.
+fn offset_of(zone: &str) -> Option<i64> {
+    let (sign, distance) = match zone.split_at_checked(1)? {
+        ("Z" | "z", "") => return Some(0),
+        ("+", distance) => (1, distance),
+        ("-", distance) => (-1, distance),
+        _ => return None,
+    };
+    let [hours, minutes] = numbers(distance, ':', [2, 2])?;
+    (hours < 24 && minutes < 60).then_some(sign * (hours * 3600 + minutes * 60))
 }
 
 fn seconds_of(clock: &str) -> Option<i64> {

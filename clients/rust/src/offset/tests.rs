@@ -36,7 +36,13 @@ fn positions_are_offsets_and_times() {
     let vectors = vectors();
     for case in vectors["positions"].as_array().expect("a list") {
         let now = case["now"].as_str().map_or(SystemTime::UNIX_EPOCH, |now| time::parse(now).expect("a time"));
-        let position = Position::parse(case["value"].as_str().expect("text"), now).expect("a position");
+        let value = case["value"].as_str().expect("text");
+        // Other libraries know the local zone, which is UTC in these cases.
+        let lacks_zone = value.split_once(':').is_some_and(|(_, rest)| !rest.contains(['Z', '+', '-']));
+        assert_eq!(Position::parse(value, now).is_err(), lacks_zone, "{case}");
+
+        let position =
+            Position::parse(&format!("{value}{}", if lacks_zone { "Z" } else { "" }), now).expect("a position");
         let expected = match case["offset"].as_str() {
             Some(offset) => format!("offset={offset}"),
             None => format!("at={}", case["at_ms"]),
@@ -45,6 +51,18 @@ fn positions_are_offsets_and_times() {
     }
     for text in texts(&vectors["refused"]) {
         assert!(Position::parse(text, SystemTime::UNIX_EPOCH).is_err(), "{text:?}");
+    }
+}
+
+#[test]
+fn a_time_of_the_day_is_the_last_one_in_its_zone() {
+    let now = time::parse("2026-12-22T15:00:00Z").expect("a time");
+    for (text, expected) in [
+        ("14:32+09:00", "2026-12-22T05:32:00Z"),
+        ("08:00+09:00", "2026-12-21T23:00:00Z"),
+        ("20:00:05-08:00", "2026-12-22T04:00:05Z"),
+    ] {
+        assert_eq!(Position::parse(text, now).ok(), time::parse(expected).map(Position::Time), "{text}");
     }
 }
 
