@@ -27,6 +27,7 @@ pub(crate) mod code {
     pub(crate) const OFFSET_MISMATCH: &str = "offset_mismatch";
     pub(crate) const CONTENT_TYPE_MISMATCH: &str = "content_type_mismatch";
     pub(crate) const INVALID_NAME: &str = "invalid_name";
+    pub(crate) const FOLD_FAILED: &str = "fold_failed";
     pub(crate) const STATE_INCOMPLETE: &str = "state_incomplete";
     pub(crate) const DELETED_STREAM_NOT_FOUND: &str = "deleted_stream_not_found";
     pub(crate) const STREAM_HAS_FORKS: &str = "stream_has_forks";

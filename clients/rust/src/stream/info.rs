@@ -116,6 +116,9 @@ impl Stream {
     }
 }
 
+/// The errors that only a read of a state has.
+const STATE_ERRORS: [&str; 3] = [code::FOLD_FAILED, code::STATE_INCOMPLETE, "state_not_found"];
+
 pub(crate) async fn properties(transport: &Transport, path: &str) -> Result<Properties, Error> {
     let transport = transport.hedged();
     let head = Request::new(Method::HEAD, path.to_owned(), Repeat::Read);
@@ -124,7 +127,7 @@ pub(crate) async fn properties(transport: &Transport, path: &str) -> Result<Prop
         Err(error) if error.kind() == ErrorKind::Foreign && !error.is_temporary() => {
             let read = Request::new(Method::GET, format!("{path}?{}", Position::Now.query()), Repeat::Read);
             match transport.send(&read).await {
-                Err(error) if error.has_code(code::FOLD_FAILED) || error.has_code("state_not_found") => {
+                Err(error) if STATE_ERRORS.iter().any(|code| error.has_code(code)) => {
                     return Err(only_a_state());
                 }
                 // The stream was created meanwhile, or a proxy refuses HEAD. A read does not return the settings.

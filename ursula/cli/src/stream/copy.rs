@@ -223,11 +223,12 @@ pub async fn next_millisecond() {
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
 
-/// The state of a stream at an offset or `now`; `None` if it has none there.
+/// The state of a stream at an offset or `now`, also an incomplete one; `None` if it has none there.
 pub(super) async fn state(client: &Client, stream: &Stream, offset: &str) -> Result<Option<Response>, Error> {
     // The short form, `<stream>/state`, could name another stream.
     let path = client.stream(&format!("__ds/state/{}", stream.name())).path();
-    match client.send(&Request::new(Method::GET, format!("{path}?offset={offset}"), Repeat::Read)).await {
+    let path = format!("{path}?offset={offset}&partial=true");
+    match client.send(&Request::new(Method::GET, path, Repeat::Read)).await {
         Err(error)
             if matches!(error.code(), Some("state_not_found" | "fold_failed" | "offset_gone" | "offset_invalid")) =>
         {
