@@ -37,9 +37,23 @@ pub struct Claims {
     /// More grants.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub grants: Vec<GrantClaims>,
+    /// Confirms grants that a slip of a backend could have widened.
+    #[serde(flatten)]
+    pub confirmed: Confirmed,
     /// Quotas of the token.
     #[serde(skip_serializing_if = "TokenLimits::is_unlimited")]
     pub limits: TokenLimits,
+}
+
+/// The claims that wide grants need. They stand beside the grants, so that one claim serves grants in any place.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Confirmed {
+    /// The buckets whose grants may name no streams, as the grants spell them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub whole_buckets: Vec<String>,
+    /// Whether a prefix may end within a word, like `user/7`, which also covers `user/70`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub open_ended: bool,
 }
 
 /// Permissions on some streams.
@@ -48,7 +62,7 @@ pub struct GrantClaims {
     /// The name of a bucket, or `*`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bucket: Option<String>,
-    /// The name of one stream. Without it and `prefix`, the grant covers the whole bucket.
+    /// The name of one stream. Without it and `prefix`, the grant needs [`Confirmed::whole_buckets`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stream: Option<String>,
     /// What the names of streams begin with.

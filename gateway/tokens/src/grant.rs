@@ -4,7 +4,7 @@ use std::fmt;
 
 use ursula_common::BucketName;
 
-use crate::claims::GrantClaims;
+use crate::claims::{Confirmed, GrantClaims};
 
 /// What the names of subscriptions begin with, and that of no stream.
 const CONTROL: &str = "__ds/";
@@ -85,6 +85,32 @@ pub enum Scope {
 }
 
 impl Scope {
+    fn parse(stream: Option<String>, prefix: Option<String>) -> Result<Scope, String> {
+        match (stream, prefix) {
+            (None, None) => Ok(Scope::Bucket),
+            (Some(name), None) if name.is_empty() => Err("the claim stream is empty".to_owned()),
+            (Some(name), None) => Ok(Scope::Stream(name.into())),
+            (None, Some(prefix)) if prefix.is_empty() => Ok(Scope::Bucket),
+            (None, Some(prefix)) => Ok(Scope::Prefix(prefix.into())),
+            (Some(_), Some(_)) => Err("it has both stream and prefix: use one of them".to_owned()),
+        }
+    }
+
+    /// A backend that signs `prefix: user.folder` or `prefix: "user/" + id` must not open the streams of other users.
+    fn check_confirmed(&self, bucket: &str, confirmed: &Confirmed) -> Result<(), String> {
+        match self {
+            Scope::Bucket if !confirmed.whole_buckets.iter().any(|whole| whole == bucket) => Err(format!(
+                "a grant without stream or prefix would open the whole bucket: name the streams, or add the claim \
+                 \"whole_buckets\":[\"{bucket}\"] if you mean that"
+            )),
+            Scope::Prefix(prefix) if prefix.ends_with(char::is_alphanumeric) && !confirmed.open_ended => Err(format!(
+                "the prefix {prefix:?} also covers longer words, as user/7 covers user/70: end it with /, or add the \
+                 claim \"open_ended\":true (--open-ended) if you mean that"
+            )),
+            Scope::Bucket | Scope::Prefix(_) | Scope::Stream(_) => Ok(()),
+        }
+    }
+
     fn covers(&self, stream: Option<&str>) -> bool {
         match (self, stream) {
             (Scope::Bucket, _) => true,
@@ -111,21 +137,15 @@ pub struct Grant {
 
 impl Grant {
     /// Checks the claims of a grant.
-    pub(crate) fn parse(claims: GrantClaims) -> Result<Grant, String> {
+    pub(crate) fn parse(claims: GrantClaims, confirmed: &Confirmed) -> Result<Grant, String> {
         let GrantClaims { bucket, stream, prefix, permissions } = claims;
-        let bucket = match bucket.as_deref() {
-            None => return Err("it names no bucket: add the claim bucket, or \"*\" for every bucket".to_owned()),
-            Some("*") => None,
-            Some(name) => Some(BucketName::parse(name).map_err(|error| format!("the claim bucket is wrong: {error}"))?),
-        };
-        let scope = match (stream, prefix) {
-            (None, None) => Scope::Bucket,
-            (Some(name), None) if name.is_empty() => return Err("the claim stream is empty".to_owned()),
-            (Some(name), None) => Scope::Stream(name.into()),
-            (None, Some(prefix)) if prefix.is_empty() => Scope::Bucket,
-            (None, Some(prefix)) => Scope::Prefix(prefix.into()),
-            (Some(_), Some(_)) => return Err("it has both stream and prefix: use one of them".to_owned()),
-        };
+        let spelling = bucket.ok_or("it names no bucket: add the claim bucket, or \"*\" for every bucket")?;
+        let bucket = (spelling != "*").then(|| BucketName::parse(&spelling)).transpose();
+        let bucket = bucket.map_err(|error| format!("the claim bucket is wrong: {error}"))?;
+
+        let scope = Scope::parse(stream, prefix)?;
+        scope.check_confirmed(&spelling, confirmed)?;
+
         let known = |name: &String| {
             let all = || Permission::ALL.map(Permission::name).join(", ");
             Permission::parse(name).ok_or_else(|| format!("the permission {name:?} does not exist: use {}", all()))

@@ -12,7 +12,7 @@ mod private;
 mod rules;
 mod verify;
 
-pub use claims::{AUDIENCE, Claims, GrantClaims, TokenLimits};
+pub use claims::{AUDIENCE, Claims, Confirmed, GrantClaims, TokenLimits};
 pub use grant::{Grant, Permission, Scope};
 pub use keys::{Fingerprint, Keys, KeysError, Origin};
 pub use private::PrivateKey;

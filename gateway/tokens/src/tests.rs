@@ -101,6 +101,7 @@ fn a_remembered_token_still_expires_and_ends_with_its_key() {
 fn a_token_permits_what_its_grants_say() {
     let key = key();
     let token = claims(json!({
+        "whole_buckets": ["own"],
         "grants": [
             { "bucket": "docs", "prefix": "team/", "permissions": ["read"] },
             { "bucket": "own", "permissions": ["manage", "manage"] },

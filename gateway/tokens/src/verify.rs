@@ -105,8 +105,8 @@ impl Token {
     fn new(id: u64, key: Fingerprint, claims: Claims) -> Result<Token, TokenError> {
         let expires = claims.exp.ok_or_else(|| malformed("it never expires: add the claim exp"))?;
         let all = (!claims.grant.is_empty()).then_some(claims.grant).into_iter().chain(claims.grants);
-        let grants = all.take(GRANTS_MAX + 1).map(Grant::parse).collect::<Result<Vec<_>, _>>();
-        let grants = grants.map_err(TokenError::Malformed)?;
+        let grants = all.take(GRANTS_MAX + 1).map(|grant| Grant::parse(grant, &claims.confirmed));
+        let grants = grants.collect::<Result<Vec<_>, _>>().map_err(TokenError::Malformed)?;
         if grants.len() > GRANTS_MAX {
             return Err(malformed(&format!("it has more than {GRANTS_MAX} grants")));
         }

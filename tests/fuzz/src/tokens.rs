@@ -16,8 +16,8 @@ pub(crate) const KEYS: Target = Target {
         br#"{"keys":[{"kty":"RSA","n":"AAEC","e":"AQAB","use":"sig"},{"kty":"EC","crv":"P-256","x":"AA","y":"AA","key_ops":["verify"]}]}"#,
         br#"{"keys":[{"kty":"oct","k":"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA","issuer":"{tenantid}"}]}"#,
         b"-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n-----END PUBLIC KEY-----\n",
-        br#"{"aud":["ursula"],"exp":1.9e9,"bucket":"*","prefix":"a","permissions":["read"],"limits":{"readers":1}}"#,
-        br#"{"exp":1,"a":{"b":[{"bucket":"shop"}]},"grants":"[{\"bucket\":\"shop\",\"stream\":\"a\"}]"}"#,
+        br#"{"aud":["ursula"],"exp":1.9e9,"bucket":"*","prefix":"a","open_ended":true,"permissions":["read"],"limits":{"readers":1}}"#,
+        br#"{"exp":1,"whole_buckets":["shop"],"a":{"b":[{"bucket":"shop"}]},"grants":"[{\"bucket\":\"shop\",\"stream\":\"a\"}]"}"#,
     ],
 };
 

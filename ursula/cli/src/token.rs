@@ -13,8 +13,8 @@ use time::format_description::well_known::Rfc3339;
 use ursula_common::clock::{Clock, SystemClock};
 use ursula_common::name::DEFAULT_BUCKET;
 use ursula_tokens::{
-    AUDIENCE, Claims, GrantClaims, Keys, Origin, Permission, PrivateKey, Rules, TokenError, TokenLimits, Verifier,
-    unverified,
+    AUDIENCE, Claims, Confirmed, GrantClaims, Keys, Origin, Permission, PrivateKey, Rules, TokenError, TokenLimits,
+    Verifier, unverified,
 };
 
 use crate::failure::Failure;
@@ -58,6 +58,9 @@ struct CreateFlags {
     /// Confirm that an empty --prefix means all streams of the bucket.
     #[arg(long, conflicts_with = "stream")]
     whole_bucket: bool,
+    /// Confirm that --prefix ends within a word, so that user/7 also covers user/70.
+    #[arg(long, requires = "prefix")]
+    open_ended: bool,
     /// Permissions: read, append, create, delete, erase, snapshot, fold, subscribe, manage.
     #[arg(long, value_name = "PERMISSION", value_delimiter = ',', required = true, value_parser = permission)]
     allow: Vec<String>,
@@ -160,7 +163,9 @@ fn create(flags: &CreateFlags) -> Result<(String, Value), Failure> {
     let key = read(&flags.key)?;
     let in_file = |reason| Failure::refused(format!("{}: {reason}", flags.key.display()));
     let key = PrivateKey::parse(&key).map_err(in_file)?;
+
     let now = SystemClock.now().0 / 1000;
+    let is_whole_bucket = flags.stream.is_none() && flags.prefix.as_deref().is_none_or(str::is_empty);
     let claims = Claims {
         aud: vec![flags.audience.clone()],
         sub: flags.subject.clone(),
@@ -171,6 +176,10 @@ fn create(flags: &CreateFlags) -> Result<(String, Value), Failure> {
             stream: flags.stream.clone(),
             prefix: flags.prefix.clone(),
             permissions: flags.allow.clone(),
+        },
+        confirmed: Confirmed {
+            whole_buckets: is_whole_bucket.then(|| flags.bucket.clone()).into_iter().collect(),
+            open_ended: flags.open_ended,
         },
         limits: TokenLimits {
             requests_per_second: flags.max_requests_per_second,

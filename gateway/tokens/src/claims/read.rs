@@ -2,13 +2,11 @@
 
 use serde_json::{Map, Value};
 
-use super::{Claims, GrantClaims};
+use super::{Claims, Confirmed, GrantClaims};
 
 /// The end of the year 9999. A later time is in milliseconds by mistake.
 const SECONDS_MAX: f64 = 253_402_300_799.0;
 const GRANT_MEMBERS: [&str; 4] = ["bucket", "stream", "prefix", "permissions"];
-/// Among the other claims of a token, only these can be recognised as misspelt.
-const MISSPELT: [&str; 2] = ["streams", "prefixes"];
 
 /// A JSON object.
 pub(crate) type Members = Map<String, Value>;
@@ -44,6 +42,10 @@ impl Claims {
             iat: seconds(members, "iat")?,
             grant,
             grants,
+            confirmed: Confirmed {
+                whole_buckets: texts(members, "whole_buckets")?,
+                open_ended: flag(members, "open_ended")?,
+            },
             limits: limits.map_err(|error| format!("the claim limits is wrong: {error}"))?.unwrap_or_default(),
         })
     }
@@ -55,12 +57,8 @@ fn top_grant(members: &Members, has_more: bool) -> Result<GrantClaims, String> {
     if has_more && ["bucket", "stream", "prefix"].iter().all(|name| present(members, name).is_none()) {
         return Ok(GrantClaims::default());
     }
-    let grant = grant(members)?;
-    let is_whole_bucket = grant.bucket.is_some() && grant.stream.is_none() && grant.prefix.is_none();
-    match MISSPELT.iter().find(|name| is_whole_bucket && members.contains_key(**name)) {
-        Some(name) => Err(format!("the claim {name} does not exist: use stream, prefix or grants")),
-        None => Ok(grant),
-    }
+
+    grant(members)
 }
 
 /// One grant or a list of them. Some identity providers can only write text, so JSON in a text counts, too.
@@ -85,7 +83,7 @@ fn grant(members: &Members) -> Result<GrantClaims, String> {
     // Backends write null for a value that a user lacks.
     let null = ["stream", "prefix"].into_iter().find(|name| members.get(*name).is_some_and(Value::is_null));
     if let Some(name) = null.filter(|_| bucket.is_some() && !is_narrow) {
-        return Err(format!("the claim {name} is null: name streams, or leave it out to grant the whole bucket"));
+        return Err(format!("the claim {name} is null: name streams, or leave it out and add whole_buckets"));
     }
     if present(members, "permissions").is_some_and(Value::is_string) {
         return Err("the claim permissions must be a list of texts".to_owned());
@@ -107,6 +105,16 @@ fn text(members: &Members, name: &str) -> Result<Option<String>, String> {
     let text =
         |value: &Value| value.as_str().map(str::to_owned).ok_or_else(|| format!("the claim {name} must be a text"));
     present(members, name).map(text).transpose()
+}
+
+/// Some identity providers can only write text.
+fn flag(members: &Members, name: &str) -> Result<bool, String> {
+    match present(members, name) {
+        None => Ok(false),
+        Some(Value::Bool(value)) => Ok(*value),
+        Some(value) if value == "true" => Ok(true),
+        Some(_) => Err(format!("the claim {name} must be true or false")),
+    }
 }
 
 /// A claim with one text or a list of them.

@@ -28,19 +28,19 @@ fn a_wrong_claim_is_refused_by_name() {
         grant("prefix", Value::Null),
         grant("stream", Value::Null),
         grant("stream", json!("")),
-        grant("streams", json!(["a"])),
-        grant("prefixes", json!(["a"])),
         grant("prefix", json!(7)),
         grant("bucket", json!(["demo"])),
         grant("permissions", json!("read create")),
     ];
-    let listed = in_grants.iter().cloned().chain([grant("prefx", json!("a/"))]);
+    let listed = in_grants.iter().cloned().chain([grant("prefx", json!("a/")), grant("streams", json!(["a"]))]);
     let listed: Vec<_> = listed.map(|(name, grant)| (name, json!({ "grants": [grant] }))).collect();
     let others = [
         grant("sub", json!(42)),
         grant("exp", json!("1900000000")),
         grant("exp", json!(NOW * 1000)),
         grant("nbf", json!(-1)),
+        grant("whole_buckets", json!(true)),
+        grant("open_ended", json!(1)),
         grant("grants", json!("[")),
         grant("limits", json!({ "readers": "many" })),
     ];
@@ -51,10 +51,36 @@ fn a_wrong_claim_is_refused_by_name() {
 }
 
 #[test]
+fn a_slip_of_a_backend_opens_no_streams_of_others() {
+    let whole = json!({ "bucket": "demo", "permissions": ["read"] });
+    let narrow = json!({ "bucket": "other", "stream": "a", "permissions": ["read"] });
+
+    for (mut claims, advice) in [
+        (json!({}), r#""whole_buckets":["demo"]"#),
+        (json!({ "prefix": "" }), r#""whole_buckets":["demo"]"#),
+        (json!({ "stream_prefix": "user/7/" }), r#""whole_buckets":["demo"]"#),
+        (json!({ "prefixes": ["user/7/"] }), r#""whole_buckets":["demo"]"#),
+        (json!({ "whole_buckets": ["other", "*"] }), r#""whole_buckets":["demo"]"#),
+        (json!({ "stream": "a", "grants": [narrow, whole] }), r#""whole_buckets":["demo"]"#),
+        (json!({ "bucket": "*", "whole_buckets": ["demo"] }), r#""whole_buckets":["*"]"#),
+        (json!({ "prefix": "user/7" }), r#""open_ended":true"#),
+        (json!({ "prefix": "user/zoë", "open_ended": false }), r#""open_ended":true"#),
+    ] {
+        claims["bucket"] = claims.get("bucket").unwrap_or(&whole["bucket"]).clone();
+        claims["permissions"] = whole["permissions"].clone();
+
+        let refused = verify(Rules::default(), claims.clone()).expect_err(&claims.to_string());
+        assert!(refused.code() == "token_malformed" && refused.to_string().contains(advice), "{claims}: {refused}");
+    }
+}
+
+#[test]
 fn safe_grants_are_accepted() {
     let read = json!({ "bucket": "demo", "stream": "a", "permissions": ["read"] });
     for (claims, is_whole_bucket) in [
-        (json!({ "bucket": "demo", "prefix": "", "permissions": ["read"] }), true),
+        (json!({ "bucket": "demo", "prefix": "", "whole_buckets": ["demo"], "permissions": ["read"] }), true),
+        (json!({ "grants": { "bucket": "*", "permissions": ["read"] }, "whole_buckets": "*" }), true),
+        (json!({ "bucket": "demo", "prefix": "a", "open_ended": "true", "permissions": ["read"] }), false),
         (json!({ "bucket": "demo", "stream": "a", "prefix": null, "permissions": ["read"], "sub": null }), false),
         (json!({ "permissions": ["read:invoices"], "grants": [read] }), false),
         (json!({ "bucket": null, "prefix": null, "grants": json!([read]).to_string() }), false),
@@ -68,7 +94,8 @@ fn safe_grants_are_accepted() {
 #[test]
 fn manage_includes_the_narrower_permissions_and_no_others() {
     let permitted = |name: &str| {
-        let token = verify(Rules::default(), json!({ "bucket": "demo", "permissions": [name] })).expect("a token");
+        let claims = json!({ "bucket": "demo", "whole_buckets": ["demo"], "permissions": [name] });
+        let token = verify(Rules::default(), claims).expect("a token");
         let all = Permission::ALL.into_iter().filter(|permission| permits(&token, *permission, None));
         all.map(Permission::name).collect::<Vec<_>>().join(" ")
     };
@@ -79,7 +106,10 @@ fn manage_includes_the_narrower_permissions_and_no_others() {
 fn only_a_prefix_with_the_control_segment_covers_subscriptions() {
     for (prefix, covers) in [("_", false), ("__ds", false), ("__ds/", true), ("__ds/subscriptions/a", true), ("", true)]
     {
-        let token = verify(Rules::default(), json!({ "bucket": "demo", "prefix": prefix, "permissions": ["append"] }));
+        let claims = json!({
+            "bucket": "demo", "prefix": prefix, "permissions": ["append"], "whole_buckets": ["demo"], "open_ended": true,
+        });
+        let token = verify(Rules::default(), claims);
         let name = Some("__ds/subscriptions/all");
         assert_eq!(permits(&token.expect("a token"), Permission::Append, name), covers, "{prefix}");
     }
@@ -96,6 +126,7 @@ fn the_rules_of_a_source_are_checked() {
     };
     let valid = json!({
         "iss": "two", "client_id": "app", "token_use": "access", "bucket": "*", "permissions": ["delete"],
+        "whole_buckets": ["demo"],
         "https://example.com/data": { "grants": { "bucket": "demo", "permissions": ["read"] } },
     });
     let token = verify(rules.clone(), valid.clone()).expect("a valid token");
