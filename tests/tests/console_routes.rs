@@ -37,7 +37,10 @@ fn start(folder: TempDir, settings: &str) -> (Server, TempDir) {
 
 /// The value of `Authorization` for a token with these grants.
 fn bearer(grants: &Value) -> String {
-    let claims = json!({ "aud": "ursula", "exp": 4_000_000_000_u64, "grants": grants });
+    let buckets: Vec<&Value> = grants.as_array().into_iter().flatten().map(|grant| &grant["bucket"]).collect();
+    let claims = json!({
+        "aud": "ursula", "exp": 4_000_000_000_u64, "grants": grants, "whole_buckets": buckets, "open_ended": true,
+    });
     let signed = [json!({ "alg": "HS256" }), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, SECRET), signed.as_bytes());
     format!("Bearer {signed}.{}", URL_SAFE_NO_PAD.encode(signature))

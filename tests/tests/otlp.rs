@@ -311,6 +311,6 @@ fn a_token_needs_create_and_append_for_the_prefix() {
     for allow in ["append", "create", "read"] {
         assert_eq!(refusal(&export(allow, "ada/")), (403, "forbidden".to_owned()), "{allow}");
     }
-    assert_eq!(refusal(&export("create,append", "bob/")).0, 404);
+    assert_eq!(refusal(&export("create,append", "bob/")).0, 403);
     assert_eq!(export("create,append", "ada/").status, 200);
 }

@@ -75,7 +75,7 @@ fn tokens_of_other_libraries_are_accepted() {
     let server = Server::dev_with(&flags.iter().map(String::as_str).collect::<Vec<_>>());
     for (index, (name, token)) in tokens.iter().enumerate() {
         assert_eq!(status(&server, "PUT", &format!("/v1/stream/mine/{index}"), token), 201, "{name}");
-        assert_eq!(status(&server, "PUT", &format!("/v1/stream/yours/{index}"), token), 404, "{name}");
+        assert_eq!(status(&server, "PUT", &format!("/v1/stream/yours/{index}"), token), 403, "{name}");
     }
     // A token cannot choose the key that is used for it.
     let swapped = Server::dev_with(&["--token-keys", flags[1].as_str()]);
@@ -94,7 +94,7 @@ fn the_token_of_the_guide_permits_only_the_streams_of_its_user() {
     let (server, token) = (Server::dev_with(&["--token-keys", &keys]), String::from_utf8_lossy(&output.stdout));
     assert_eq!(status(&server, "PUT", "/v1/stream/user/ada/chat", &token), 201);
     assert_eq!(status(&server, "GET", "/v1/stream/user/ada/chat", &token), 200);
-    assert_eq!(status(&server, "PUT", "/v1/stream/user/adam/chat", &token), 404);
+    assert_eq!(status(&server, "PUT", "/v1/stream/user/adam/chat", &token), 403);
 }
 
 /// An identity provider: serves the key set that is set, or nothing.

@@ -306,6 +306,7 @@ fn challenge(rejection: &ProtocolError) -> Option<HeaderValue> {
             format!("{REALM}, error=\"insufficient_scope\", scope=\"{permission}\"")
         }
         ProtocolError::ForkForbidden => format!("{REALM}, error=\"insufficient_scope\", scope=\"erase\""),
+        ProtocolError::OutOfScope { .. } => format!("{REALM}, error=\"insufficient_scope\""),
         _ => return None,
     };
     HeaderValue::try_from(challenge).ok()

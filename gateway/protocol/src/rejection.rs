@@ -59,13 +59,9 @@ pub enum ProtocolError {
     /// The client may not know whether the resource exists, so it looks missing.
     #[error(transparent)]
     Hidden(Error),
-    /// The token permits nothing on a path. It has the code of a missing resource, and depends only on the token and the path.
-    #[error(
-        "the token permits nothing on {path}, so it looks missing: check the bucket and the prefix or stream in the token"
-    )]
+    /// The token permits nothing on a path. That depends only on the token, so it does not reveal whether the path exists.
+    #[error("the token permits nothing on {path}: check the bucket and the prefix or stream in the token")]
     OutOfScope {
-        /// What the client is told that the path does not have.
-        error: Error,
         /// The bucket, and perhaps the stream.
         path: String,
     },
@@ -278,8 +274,10 @@ impl ProtocolError {
             ProtocolError::TokenMissing => "token_missing",
             ProtocolError::TokenRefused { code, .. } => code,
             ProtocolError::TokenKeysMissing => "token_keys_missing",
-            ProtocolError::Forbidden { .. } | ProtocolError::ForkForbidden => "forbidden",
-            ProtocolError::Hidden(error) | ProtocolError::OutOfScope { error, .. } => error.code(),
+            ProtocolError::Forbidden { .. } | ProtocolError::ForkForbidden | ProtocolError::OutOfScope { .. } => {
+                "forbidden"
+            }
+            ProtocolError::Hidden(error) => error.code(),
             ProtocolError::Name(_) => "invalid_name",
             ProtocolError::SnapshotPath | ProtocolError::FoldName => "invalid_name",
             ProtocolError::FoldNotFound => "fold_not_found",

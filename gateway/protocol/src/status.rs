@@ -148,12 +148,11 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         ProtocolError::UnsupportedEncoding(_) | ProtocolError::OtlpContentType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         ProtocolError::TokenMissing | ProtocolError::TokenRefused { .. } => StatusCode::UNAUTHORIZED,
         ProtocolError::TokenKeysMissing | ProtocolError::OtlpOverloaded => StatusCode::SERVICE_UNAVAILABLE,
-        ProtocolError::Forbidden { .. } | ProtocolError::ForkForbidden | ProtocolError::OriginNotAllowed => {
-            StatusCode::FORBIDDEN
-        }
-        ProtocolError::Hidden(hidden) | ProtocolError::OutOfScope { error: hidden, .. } => {
-            error(hidden, Context::default())
-        }
+        ProtocolError::Forbidden { .. }
+        | ProtocolError::ForkForbidden
+        | ProtocolError::OutOfScope { .. }
+        | ProtocolError::OriginNotAllowed => StatusCode::FORBIDDEN,
+        ProtocolError::Hidden(hidden) => error(hidden, Context::default()),
         ProtocolError::NotFound
         | ProtocolError::OtlpPath
         | ProtocolError::FoldNotFound

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use ursula_common::selection::Part;
-use ursula_common::{BucketName, Error, Millis, Selection, StreamName};
+use ursula_common::{BucketName, Millis, Selection, StreamName};
 use ursula_protocol::{self as protocol, ProtocolError, Request};
 use ursula_subscriptions::ClaimAccess;
 use ursula_tokens::{Fingerprint, Permission, Scope, Token, TokenError};
@@ -237,17 +237,13 @@ async fn verify_again(keys: &KeyRing, sent: &str, error: TokenError, now: Millis
 fn permit(token: &Token, need: &Need<'_>) -> Result<(), ProtocolError> {
     let stream = need.stream.map(StreamName::as_str);
     let knows = token.knows(need.bucket, stream);
-    let out_of_scope = |error| {
-        let path = stream.map_or_else(|| format!("/{}", need.bucket), |stream| format!("/{}/{stream}", need.bucket));
-        Err(ProtocolError::OutOfScope { error, path })
-    };
-    match need.permission {
-        None if knows => Ok(()),
-        Some(permission) if token.permits(permission, need.bucket, stream) => Ok(()),
-        Some(permission) if knows => Err(ProtocolError::Forbidden { permission: permission.name() }),
-        _ if need.is_source => out_of_scope(Error::ForkSourceNotFound),
-        _ if stream.is_some() && token.knows(need.bucket, None) => out_of_scope(Error::StreamNotFound),
-        _ => out_of_scope(Error::BucketNotFound),
+
+    match (need.permission, stream) {
+        (None, _) if knows => Ok(()),
+        (Some(permission), _) if token.permits(permission, need.bucket, stream) => Ok(()),
+        (Some(permission), _) if knows => Err(ProtocolError::Forbidden { permission: permission.name() }),
+        (_, Some(stream)) => Err(ProtocolError::OutOfScope { path: format!("/{}/{stream}", need.bucket) }),
+        (_, None) => Err(ProtocolError::OutOfScope { path: format!("/{}", need.bucket) }),
     }
 }
 

@@ -143,8 +143,8 @@ fn an_erasure_needs_its_permission_on_every_stream_and_is_audited() {
     let eraser = |prefix| bearer(json!({ "sub": "job", "bucket": "shop", "prefix": prefix, "permissions": ["erase"] }));
     let erase = |token: &str, query| server.ask(token, "POST", &format!("/shop/__ds/erasures?{query}"), &[], "");
     assert!(erase(&admin(), "all=true").has_code("forbidden"), "`manage` does not include it");
-    for query in ["prefix=o", "all=true", "stream=other/copy", "prefix=own/&forks=true"] {
-        assert!([403, 404].contains(&erase(&eraser("own/"), query).status), "{query}");
+    for query in ["prefix=o&open-ended=true", "all=true", "stream=other/copy", "prefix=own/&forks=true"] {
+        assert_eq!(erase(&eraser("own/"), query).status, 403, "{query}");
     }
     let refused = erase(&eraser("own/"), "prefix=own/");
     assert!(refused.has_code("stream_has_forks") && !refused.text().contains("copy"), "{}", refused.text());
@@ -177,7 +177,7 @@ fn conditions_previews_and_continuations_of_erasures_grant_nothing() {
 
     // The continuation is past the check of forks.
     server.must("PUT", "/default/other/copy", &[("Stream-Forked-From", "/default/own/2")], "");
-    for within in ["", "&within=o", "&within=other/", "&within=own/"] {
+    for within in ["", "&within=o&open-ended=true", "&within=other/", "&within=own/"] {
         for refused in [ask("GET", within), ask("POST", within), ask("POST", &format!("{within}&after={next}"))] {
             assert!(refused.has_code("forbidden") && !refused.text().contains("copy"), "{}", refused.text());
         }
@@ -191,10 +191,10 @@ fn conditions_previews_and_continuations_of_erasures_grant_nothing() {
 fn a_token_for_other_streams_is_named_as_the_cause_whether_the_stream_exists_or_not() {
     let server = Guarded::start("");
     let token = bearer(json!({ "bucket": "default", "prefix": "own/", "permissions": ["read", "create"] }));
-    for (bucket, code) in [("default", "stream_not_found"), ("other", "bucket_not_found")] {
+    for bucket in ["default", "other"] {
         let path = format!("/{bucket}/run/1");
         let missing = server.ask(&token, "GET", &path, &[], "");
-        assert!(missing.has_code(code) && missing.text().contains(&format!("the token permits nothing on {path}")));
+        assert!(missing.status == 403 && missing.text().contains(&format!("the token permits nothing on {path}")));
         server.must("PUT", &format!("/{bucket}"), &[], "");
         server.must("PUT", &path, &[], "");
         assert_eq!(server.ask(&token, "PUT", &path, &[], "").text(), missing.text());

@@ -26,7 +26,7 @@ fn readers_only_see_timers_and_the_audit_log_names_who_may_close_a_stream() {
     for (method, body) in changes {
         let refused = guarded.ask(&token("reader", "ada/", "read"), method, TIMER, &[], body);
         assert!(refused.status == 403 && refused.text().contains("permission append"), "{}", refused.text());
-        assert_eq!(guarded.ask(&token("bob", "bob/", "append"), method, TIMER, &[], body).status, 404);
+        assert_eq!(guarded.ask(&token("bob", "bob/", "append"), method, TIMER, &[], body).status, 403);
         let asks = [("Origin", "https://app.example.com"), ("Access-Control-Request-Method", method)];
         let preflight = server.request("OPTIONS", TIMER, &asks, "");
         assert!(preflight.header("access-control-allow-methods").is_some_and(|all| all.contains(method)));

@@ -37,7 +37,7 @@ fn each_recipe_works_beside_the_others() {
     for (index, (name, issued)) in issued.iter().enumerate() {
         let accepted = issued["accepted"].as_str().expect("a token");
         let create = |user: u32| status(&server, "PUT", &format!("/default/user/{user}/{index}"), accepted);
-        assert_eq!([create(7), create(8)], [201, 404], "{name}");
+        assert_eq!([create(7), create(8)], [201, 403], "{name}");
         for refused in issued["refused"].as_array().expect("tokens") {
             let bearer = format!("Bearer {}", refused[0].as_str().expect("a token"));
             let response = server.request("GET", "/default", &[("Authorization", &bearer)], "");

@@ -30,7 +30,7 @@ export async function isSourceGone(server, fork, signal) {
   try {
     return !canBeSource(await streamAt(server, fork.source).describe(signal), fork)
   } catch (error) {
-    if (hasStatus(error, 404, 410)) return true
+    if (hasStatus(error, 403, 404, 410)) return true
     throw error
   }
 }

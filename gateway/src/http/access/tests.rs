@@ -115,7 +115,8 @@ impl World {
     }
 
     fn token(&self, claims: Value) -> String {
-        let mut all = json!({ "aud": "ursula", "exp": 100 });
+        let buckets = ["*", "default", "demo", "other", "private"];
+        let mut all = json!({ "aud": "ursula", "exp": 100, "whole_buckets": buckets, "open_ended": true });
         all.as_object_mut().expect("an object").extend(claims.as_object().expect("an object").clone());
         self.key.sign(&all).expect("a token")
     }
@@ -145,9 +146,7 @@ impl World {
 #[tokio::test(start_paused = true)]
 async fn every_route_needs_its_permission() {
     let world = World::new(None);
-    let is_admitted = |outcome: &(u16, String)| {
-        !matches!(outcome.0, 401 | 403) && outcome.1 != "stream_not_found" && outcome.1 != "bucket_not_found"
-    };
+    let is_admitted = |outcome: &(u16, String)| !matches!(outcome.0, 401 | 403);
     // The routes of subscriptions have a test of their own.
     let is_control = |path: &str| ["__ds/subscriptions", "__ds/jwks.json"].iter().any(|part| path.contains(part));
     for (path, methods) in ROUTES.into_iter().filter(|(path, _)| !is_control(path)) {
@@ -212,12 +211,11 @@ async fn every_route_needs_its_permission() {
                 }
             }
             let all = |bucket: &str| json!({ "bucket": bucket, "stream": "other", "permissions": PERMISSIONS });
-            let missing = if is_bucket { None } else { Some((404, "stream_not_found".to_owned())) };
-            if let Some(missing) = missing {
-                assert_eq!(ask(Some(all("default"))).await.0, missing, "{what}: another stream");
+            let forbidden = (403, "forbidden".to_owned());
+            if !is_bucket {
+                assert_eq!(ask(Some(all("default"))).await.0, forbidden, "{what}: another stream");
             }
-            let hidden = (404, "bucket_not_found".to_owned());
-            assert_eq!(ask(Some(all("elsewhere"))).await.0, hidden, "{what}: another bucket");
+            assert_eq!(ask(Some(all("elsewhere"))).await.0, forbidden, "{what}: another bucket");
             let early = json!({ "bucket": "*", "permissions": PERMISSIONS, "nbf": 1000, "exp": 2000 });
             assert_eq!(ask(Some(early)).await.0, (401, "token_not_yet_valid".to_owned()), "{what}");
             assert_eq!(world.outcome(method, &at, Some("x")).await, (401, "token_malformed".to_owned()), "{what}");
@@ -290,7 +288,7 @@ async fn a_fork_needs_to_read_its_source() {
     let source = |permission: &str| json!({ "bucket": "demo", "stream": "source", "permissions": [permission] });
     assert_eq!(fork(source("read")).await, "unavailable");
     assert_eq!(fork(source("append")).await, "forbidden");
-    assert_eq!(fork(json!({ "bucket": "other", "permissions": ["read"] })).await, "fork_source_not_found");
+    assert_eq!(fork(json!({ "bucket": "other", "permissions": ["read"] })).await, "forbidden");
 }
 
 #[tokio::test(start_paused = true)]
@@ -346,12 +344,12 @@ async fn a_token_selects_the_streams_that_are_followed() {
         assert_eq!(follow(private, query, agents(private)).await, ok, "{query}");
         assert_eq!(follow(private, query, None).await, (401, "token_missing".to_owned()), "{query}");
     }
-    let hidden = (404, "stream_not_found".to_owned());
-    assert_eq!(follow(private, "prefix=user/", agents(private)).await, (403, "forbidden".to_owned()));
-    assert_eq!(follow(private, "stream=agent/1&stream=user/1", agents(private)).await, hidden);
-    assert_eq!(follow(private, "", agents(public)).await, (404, "bucket_not_found".to_owned()));
+    let forbidden = (403, "forbidden".to_owned());
+    assert_eq!(follow(private, "prefix=user/", agents(private)).await, forbidden);
+    assert_eq!(follow(private, "stream=agent/1&stream=user/1", agents(private)).await, forbidden);
+    assert_eq!(follow(private, "", agents(public)).await, forbidden);
     let appends = json!({ "bucket": private, "permissions": ["append"] });
-    assert_eq!(follow(private, "", Some(appends)).await, (403, "forbidden".to_owned()));
+    assert_eq!(follow(private, "", Some(appends)).await, forbidden);
     // Everybody can read a public bucket, but names are not public.
     assert_eq!(follow(public, "stream=user/1", None).await, ok);
     assert_eq!(follow(public, "stream=user/1", agents(public)).await, ok);
@@ -363,7 +361,7 @@ fn a_list_has_only_parts_that_the_token_can_read() {
     let parts = |grants: Value, prefix: &str| {
         let key = PrivateKey::generate().expect("a key");
         let keys = ursula_tokens::Keys::parse(key.to_key_set().as_bytes(), ursula_tokens::Origin::File).expect("keys");
-        let claims = json!({ "aud": "ursula", "exp": 100, "grants": grants });
+        let claims = json!({ "aud": "ursula", "exp": 100, "grants": grants, "whole_buckets": ["*", "other"], "open_ended": true });
         let token = key.sign(&claims).expect("a token");
         let verifier = ursula_tokens::Verifier::new("ursula".to_owned(), keys);
         let caller = Caller::Holder(verifier.verify(&token, ursula_common::Millis(0)).expect("a valid token"));
