@@ -45,15 +45,30 @@ pub struct EraseParts {
 }
 
 impl EraseParts {
+    /// Parses an erasure. Its prefix must be a whole folder, unless the client says otherwise.
     pub(crate) fn parse(bucket: BucketName, text: Option<&str>) -> Result<EraseParts, ProtocolError> {
+        let parts = EraseParts::parse_preview(bucket, text)?;
+        if query::flag(text, "open-ended")? {
+            return Ok(parts);
+        }
+
+        for name in ["prefix", "within"] {
+            if prefix(text, name)?.is_some_and(|prefix| !prefix.ends_with('/')) {
+                let problem = "does not end with /, so it also selects longer names, as user/1 selects user/10: end it \
+                               with /, or add open-ended=true to erase those, too";
+                return Err(invalid(name, problem));
+            }
+        }
+        Ok(parts)
+    }
+
+    /// Parses a preview, which takes any prefix.
+    pub(crate) fn parse_preview(bucket: BucketName, text: Option<&str>) -> Result<EraseParts, ProtocolError> {
+        query::flag(text, "open-ended")?;
         let is_matching = query::flag(text, "matching")?;
         if !is_matching {
             let problem = "needs matching=true in place of stream, prefix or all; within then takes a prefix";
             query::refuse(text, &["where", "before", "within"], problem)?;
-        }
-        if query::unknown(text).any(|(name, value)| is_matching || is_meant_to_limit(name, value)) {
-            let problem = "and before are the only conditions, and GET is the dry run: remove the unknown parameter";
-            return Err(invalid("where", problem));
         }
         let parts = EraseParts {
             part: part(&bucket, text, is_matching)?,
@@ -96,11 +111,6 @@ impl EraseParts {
         let before = self.before.map(|time| time.0);
         QueryId::new(cluster, ("erasure", self.bucket.as_str(), &self.part, conditions, before, self.with_forks))
     }
-}
-
-/// Whether an unknown parameter looks like a condition or a dry run. Programs for earlier versions may send others.
-fn is_meant_to_limit(name: &str, encoded_value: &str) -> bool {
-    name.starts_with("dry") || ["/", "%2F", "%2f"].iter().any(|slash| encoded_value.starts_with(slash))
 }
 
 /// Refuses empty prefixes: a variable that is not set must not erase a bucket.

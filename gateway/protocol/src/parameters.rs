@@ -1,11 +1,11 @@
 //! Which query parameters each request takes. A client that sends one of ours relies on it: to ignore a condition would give it too
-//! many streams, which it may then erase. Names that the server does not know are ignored everywhere.
+//! many streams, which it may then erase. Names that the server does not know are ignored, except where data is removed.
 
 use std::borrow::Cow;
 
 use crate::Request;
 use crate::query::{self, ACCESS_TOKEN, LAST_EVENT_ID, TIMER_KEY, invalid};
-use crate::{ControlAction, ProtocolError, WantedSnapshot};
+use crate::{ControlAction, ControlParts, ProtocolError, WantedSnapshot};
 
 /// The parameters of a request, and what a client is told that sends another one.
 struct Taken {
@@ -24,20 +24,12 @@ macro_rules! only {
 
 const NONE: Taken = Taken { names: &[], problem: "does not apply to this request, which takes no parameters" };
 
-/// Parameters that select a part of a stream, and that the protocol does not have.
-const PARTS: [&str; 7] = ["after", "at", "contains", "last", "limit", "until", "where"];
-
 impl Request {
     /// Refuses the parameters that this request would ignore, also a second value of one that has a single value.
     ///
     /// # Errors
     /// [`ProtocolError::InvalidQuery`].
     pub fn check_parameters(self, text: Option<&str>) -> Result<Request, ProtocolError> {
-        if matches!(self, Request::Delete(_)) {
-            let problem =
-                "does not apply to DELETE, which removes the whole stream: to remove its beginning, send before";
-            query::refuse(text, &PARTS, problem)?;
-        }
         let Some(Taken { names, problem }) = text.and_then(|_| self.taken()) else { return Ok(self) };
         let mut seen: Vec<(&str, Cow<'_, str>)> = Vec::new();
         for (name, value) in query::pairs(text).filter(|(name, _)| ![ACCESS_TOKEN, TIMER_KEY].contains(name)) {
@@ -54,22 +46,54 @@ impl Request {
                 Some(_) => return Err(invalid(name, "must be given only once")),
             }
         }
-        Ok(self)
+
+        // The parameter may be a misspelt condition, so to ignore it could remove too much.
+        match self.refusal_of_unknown() {
+            Some(refusal) if query::has_other(text, names) => Err(refusal),
+            _ => Ok(self),
+        }
+    }
+
+    /// What a request that removes data answers to a parameter that the server does not know. `None` for other requests.
+    fn refusal_of_unknown(&self) -> Option<ProtocolError> {
+        let (name, problem) = match self {
+            Request::Delete(_) | Request::Trim(_) => (
+                "before",
+                "selects what a DELETE trims, which without it removes the whole stream: remove the unknown parameter",
+            ),
+            Request::CancelTimer(_) => {
+                ("id", "and key are the only ones that select the timer to cancel: remove the unknown parameter")
+            }
+            Request::Erase(_) | Request::PreviewErasure(_) => {
+                ("where", "and before are the only conditions, and GET is the dry run: remove the unknown parameter")
+            }
+            Request::DeleteBucket(_)
+            | Request::RemoveSnapshot(_)
+            | Request::RemoveFold(..)
+            | Request::Control(ControlParts { action: ControlAction::Delete(_) | ControlAction::Unlink(..), .. }) => (
+                ACCESS_TOKEN,
+                "is the only one of this DELETE, which has no conditions and no dry run: remove the unknown parameter",
+            ),
+            _ => return None,
+        };
+        Some(invalid(name, problem))
     }
 
     /// `None` if the request ignores what it does not take. The match has no default, so a new kind of request needs a rule.
     fn taken(&self) -> Option<Taken> {
         Some(match self {
-            // Clients of the protocol can add their own parameters to each request for a stream, whatever their names.
-            Request::Create(_) | Request::Append(_) | Request::Head(_) | Request::Read(_) | Request::Delete(_) => {
-                return None;
-            }
+            // Clients of the protocol can add their own parameters to these requests, whatever their names.
+            Request::Create(_) | Request::Append(_) | Request::Head(_) | Request::Read(_) => return None,
+            Request::Delete(_) => Taken {
+                problem: "does not apply to DELETE, which removes the whole stream: to remove its beginning, send before",
+                ..NONE
+            },
             // The query of these belongs to another request or to a page. Our clients send `/health?offset=now`, which reads a stream
             // if their URL is that of a bucket.
             Request::Preflight | Request::Console(_) | Request::Health | Request::Ready => return None,
             Request::MultiAppend(_) => only!("wait"),
             Request::Otlp(_) => NONE,
-            Request::Trim(_) => only!("before"),
+            Request::Trim(_) => only!("before", "lose-state"),
             Request::ListBuckets(_) | Request::ListDeleted(_) => only!("prefix", "after", "limit"),
             Request::DescribeBucket(_) => Taken {
                 problem: "does not apply to the description of a bucket: send GET with list, live or a filter",
@@ -125,7 +149,19 @@ impl Request {
             Request::RenewTimer(_) | Request::ListTimers(..) => only!("id"),
             Request::Undelete(_) => only!("id", "as"),
             Request::Erase(_) | Request::PreviewErasure(_) => {
-                only!("stream", "prefix", "all", "matching", "within", "where", "before", "forks", "limit", "after")
+                only!(
+                    "stream",
+                    "prefix",
+                    "all",
+                    "matching",
+                    "within",
+                    "where",
+                    "before",
+                    "forks",
+                    "limit",
+                    "after",
+                    "open-ended"
+                )
             }
             Request::HeadSnapshot(parts) | Request::ReadSnapshot(parts) => match parts.wanted {
                 WantedSnapshot::At(_) => NONE,
@@ -137,10 +173,10 @@ impl Request {
             Request::Bootstrap(..) => only!("format"),
             Request::PushFold(_) => only!("prefix", "opt-in", "skip-refused"),
             Request::State(parts) if parts.is_live => {
-                only!("live", "heartbeat", "offset", "patch", "cursor", "lastEventId")
+                only!("live", "heartbeat", "offset", "patch", "partial", "cursor", "lastEventId")
             }
-            Request::State(_) => only!("offset", "at", "live", "patch"),
-            Request::Preview(_) => only!("fold", "offset", "at", "skip-refused"),
+            Request::State(_) => only!("offset", "at", "live", "patch", "partial"),
+            Request::Preview(_) => only!("fold", "offset", "at", "skip-refused", "partial"),
             Request::Control(parts) => match parts.action {
                 ControlAction::List(..) => only!("after", "limit"),
                 ControlAction::Describe(..) => only!("pending_only", "stream"),

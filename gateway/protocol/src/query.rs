@@ -7,8 +7,8 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 
 use crate::{ProtocolError, headers, query};
 
-/// The query parameters that the server reads. It ignores all others.
-pub const PARAMETERS: [&str; 38] = [
+/// The query parameters that the server reads. It ignores all others, except in a request that removes data.
+pub const PARAMETERS: [&str; 41] = [
     ACCESS_TOKEN,
     "after",
     "all",
@@ -33,11 +33,14 @@ pub const PARAMETERS: [&str; 38] = [
     "limit",
     "list",
     "live",
+    "lose-state",
     "matching",
     "missing",
     "offset",
+    "open-ended",
     "opt-in",
     "order",
+    "partial",
     "patch",
     "pending_only",
     "prefix",
@@ -108,11 +111,10 @@ pub(crate) fn count(query: Option<&str>, name: &'static str) -> Result<Option<u6
     single(query, name)?.map(|text| parse(text).ok_or(invalid(name, "must be a number from 1 to 100000"))).transpose()
 }
 
-/// The parameters that no request takes, and [`TIMER_KEY`], as they were sent.
-pub(crate) fn unknown(query: Option<&str>) -> impl Iterator<Item = (&str, &str)> {
-    let pairs = query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
-    let unknown = pairs.filter(|pair| encoded_pairs(Some(pair)).all(|(name, _)| name == TIMER_KEY));
-    unknown.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+/// Whether a query has a parameter other than these and [`ACCESS_TOKEN`], even one that no request takes.
+pub(crate) fn has_other(query: Option<&str>, names: &[&str]) -> bool {
+    let is_taken = |pair| is_parameter(pair, ACCESS_TOKEN) || names.iter().any(|name| is_parameter(pair, name));
+    query.unwrap_or_default().split('&').any(|pair| !pair.is_empty() && !is_taken(pair))
 }
 
 /// Refuses the first of these parameters that a query has. To ignore it would give the client a wrong result.

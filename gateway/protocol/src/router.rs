@@ -115,7 +115,7 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
             }
             (DeletionRoute::Erasures, true) => EraseParts::parse(bucket, uri.query()).map(Request::Erase),
             (DeletionRoute::Erasures, _) if is_read => {
-                EraseParts::parse(bucket, uri.query()).map(Request::PreviewErasure)
+                EraseParts::parse_preview(bucket, uri.query()).map(Request::PreviewErasure)
             }
             (DeletionRoute::Erasure(id), _) if is_read => Ok(Request::DescribeErasure(bucket, id)),
             _ => unsupported,

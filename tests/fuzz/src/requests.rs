@@ -39,7 +39,7 @@ pub(crate) const HEADS: Target = Target {
         b"GET /shop?contains=a&until=2030-01-02T03:04:05Z&last=1",
         b"PUT /shop/a\nstream-attributes:{\"a\":[1,{\"b\":\"\\u00fc\"}],\"c\":null}",
         b"PATCH /shop/__ds/attributes/a\nif-match:\"0123456789abcdef\"",
-b"POST /shop/__ds/erasures?matching=true&within=a&where=%22/a=%22!=b&before=5&limit=9&after=AgE",
+b"POST /shop/__ds/erasures?matching=true&within=a/&where=%22/a=%22!=b&before=5&limit=9&after=AgE",
 b"PATCH /shop\nbucket-default-ttl:60",
         b"PUT /shop/__ds/timers/a?id=%C3%BC&key=jobs@1%230\nproducer-id:p\nproducer-epoch:1",
         b"POST /shop/__ds/append?wait=100",

@@ -475,8 +475,9 @@ fn deletions() -> Vec<Request> {
         undelete("a?id=<id>", 200),
         undelete("missing", 404),
         erase("stream=a", 409),
-        erase("prefix=a&forks=true", 202),
-        erase("matching=true&within=a&where=/a&before=5&limit=1", 202),
+        erase("prefix=a&forks=true", 400),
+        erase("prefix=a&open-ended=true&forks=true", 202),
+        erase("matching=true&within=a/&where=/a&before=5&limit=1", 202),
         erase("all=true&after=x", 400),
         erase("all=true", 202),
         request("erase", "/missing/__ds/erasures?all=true", 404),
@@ -487,7 +488,7 @@ fn deletions() -> Vec<Request> {
     ];
     for preview in ["previewErasure", "checkErasurePreview"] {
         requests.extend([
-            request(preview, "/default/__ds/erasures?all=true&forks=true&limit=1", 200),
+            request(preview, "/default/__ds/erasures?all=true&forks=true&limit=1&open-ended=true", 200),
             request(preview, "/default/__ds/erasures?stream=a&prefix=a&after=x", 400),
             request(preview, "/missing/__ds/erasures?matching=true&within=a&where=/a&before=5", 404),
         ]);

@@ -45,8 +45,26 @@ fn the_id_of_an_erasure_has_one_form() {
 }
 
 fn parts(query: &str) -> Result<EraseParts, &'static str> {
-    let parts = EraseParts::parse(BucketName::default_bucket(), Some(query));
-    parts.map_err(|error| error.code())
+    match parse(Method::GET, &format!("/shop/__ds/erasures?{}", query.replace('>', "%3E")))? {
+        Request::PreviewErasure(parts) => Ok(parts),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_prefix_that_ends_no_folder_needs_a_flag() {
+    let erase = |query: String| parse(Method::POST, &format!("/shop/__ds/erasures?{query}"));
+
+    for selector in ["prefix=user/1", "matching=true&where=/a&within=user/1"] {
+        let previewed = parts(selector).expect("a preview");
+        assert_eq!(parts(&format!("{selector}&open-ended=true")), Ok(previewed.clone()));
+        assert_eq!(erase(format!("{selector}&open-ended=true")), Ok(Request::Erase(previewed)));
+        assert!(erase(format!("{selector}%2F")).is_ok());
+
+        for flag in ["", "&open-ended=false", "&open-ended", "&open_ended=true"] {
+            assert_eq!(erase(format!("{selector}{flag}")), Err("invalid_query"), "{selector}{flag}");
+        }
+    }
 }
 
 #[test]
@@ -82,10 +100,10 @@ fn a_position_belongs_to_one_selection_method_and_cluster() {
 
 #[test]
 fn a_misspelt_condition_or_a_time_in_another_unit_selects_nothing() {
-    for wrong in ["prefix=a&wher=/user=ada", "all=true&dry-run", "matching=true&where=/a&older=5"] {
+    for wrong in ["prefix=a&wher=/user=ada", "all=true&dry-run", "prefix=a&tenant=7", "matching=true&where=/a&older=5"]
+    {
         assert_eq!(parts(wrong), Err("invalid_query"), "{wrong}");
     }
-    assert!(parts("prefix=a&tenant=7").is_ok());
     assert!(parts("matching=true&where=/a&access_token=t&").is_ok());
     let now = Millis(1_800_000_000_000);
     let check = |before: u64| parts(&format!("matching=true&before={before}")).unwrap().check_time(now);

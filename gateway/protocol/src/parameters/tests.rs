@@ -19,7 +19,7 @@ const FORMS: [(&str, &str, &[&str]); 9] = [
     ("PUT", "/{bucket}/__ds/folds/{fold}", &["prefix=x", "opt-in=true"]),
     ("GET HEAD", "/{bucket}/__ds/state/{stream}", &["", "live=sse"]),
     ("GET HEAD", "/{bucket}/__ds/preview/{stream}", &["fold=merge"]),
-    ("GET HEAD POST", "/{bucket}/__ds/erasures", &["stream=x", "prefix=x", "all=true", "matching=true&where=/x"]),
+    ("GET HEAD POST", "/{bucket}/__ds/erasures", &["stream=x", "prefix=x/", "all=true", "matching=true&where=/x"]),
     ("GET HEAD", "/{bucket}/__ds/deleted", &["", "prefix=x"]),
     ("PUT POST DELETE", "/{bucket}/__ds/timers/{stream}", &["id=x", "id=x&key=y"]),
 ];
@@ -28,9 +28,8 @@ const FORMS: [(&str, &str, &[&str]); 9] = [
 fn values(name: &str) -> &'static [&'static str] {
     match name {
         "after" => &["a", "7:a"],
-        "all" | "attributes" | "forks" | "ignore-case" | "opt-in" | "patch" | "pending_only" | "skip-refused" => {
-            &["true"]
-        }
+        "all" | "attributes" | "forks" | "ignore-case" | "lose-state" | "open-ended" | "opt-in" | "partial"
+        | "patch" | "pending_only" | "skip-refused" => &["true"],
         "as" | "contains" | "key" | "missing" | "prefix" | "stream" | "within" => &["wait"],
         "at" | "cursor" | "id" | "last" | "limit" | "until" | "wait" => &["7"],
         "before" => &[OFFSET, "7"],
@@ -71,8 +70,12 @@ fn is_implied(plain: &Request, form: &str, pair: &str) -> bool {
     let is_live = form == "live=sse";
     let has_records = matches!(plain, Request::Search(_) | Request::Follow(_));
     let is_repeated = form.split('&').any(|given| given == pair.trim_end_matches('='));
-    // A cursor only makes a URL differ from the one before.
-    is_repeated || (is_live && pair == "cursor=7") || (has_records && pair == "format=records")
+    // A cursor only makes a URL differ from the one before, and `open-ended` only lifts a refusal.
+    let is_erasure = matches!(plain, Request::Erase(_) | Request::PreviewErasure(_));
+    is_repeated
+        || (is_erasure && pair == "open-ended=true")
+        || (is_live && pair == "cursor=7")
+        || (has_records && pair == "format=records")
 }
 
 #[test]
@@ -85,8 +88,8 @@ fn each_parameter_is_honoured_or_refused_on_our_routes() {
             for form in forms.map_or(others, |(.., forms)| forms) {
                 let plain = ask(method, path, form).unwrap_or_else(|error| panic!("{method} {path}?{form}: {error}"));
                 assert_eq!(ask(method, path, &format!("{form}&access_token=a")), Ok(plain.clone()));
-                // Only an erasure by conditions refuses an unknown name.
-                let expected = (!form.contains("matching=true")).then(|| plain.clone());
+                let removes_data = method == "DELETE" || path.ends_with("/erasures");
+                let expected = (!removes_data).then(|| plain.clone());
                 assert_eq!(ask(method, path, &format!("{form}&colour=red")).ok(), expected);
                 let takes_key = form.starts_with("id=");
                 if !takes_key {
@@ -116,10 +119,24 @@ fn each_parameter_is_honoured_or_refused_on_our_routes() {
 #[test]
 fn streams_and_probes_ignore_what_they_do_not_take() {
     for (path, methods) in ROUTES.into_iter().filter(|(path, _)| IGNORING.contains(path)) {
-        for method in methods.split(", ") {
+        for method in methods.split(", ").filter(|method| *method != "DELETE") {
             let plain = ask(method, path, "").expect(path);
             assert_eq!(ask(method, path, "colour=red&id=7&prefix=a&stream=b&offset=-1"), Ok(plain), "{method} {path}");
         }
+    }
+}
+
+#[test]
+fn a_mistyped_trim_does_not_delete_the_stream() {
+    for path in ["/shop/a", "/v1/stream/a"] {
+        assert!(matches!(ask("DELETE", path, "access_token=a&"), Ok(Request::Delete(_))));
+
+        let known = PARAMETERS.into_iter().filter(|name| ![ACCESS_TOKEN, "before"].contains(name));
+        for name in known.chain(["befor", "Before", "before%20", "to", ""]) {
+            let refusal = ask("DELETE", path, &format!("{name}={OFFSET}")).expect_err(name).to_string();
+            assert!(refusal.contains("removes the whole stream") && refusal.contains("before"), "{refusal}");
+        }
+        assert!(ask("DELETE", path, OFFSET).is_err());
     }
 }
 

@@ -211,12 +211,12 @@ fn a_delete_with_an_offset_is_a_trim() {
     let at = Offset(Offset::first_of(3).0 + 12);
     let trim = Request::Trim(Trim { key: key(), to: at, cut: None });
     assert_eq!(parse("?before=0000000000000003_0000000000000012"), Ok(trim.clone()));
-    assert_eq!(parse("?x=1&before=0000000000000003%5F0000000000000012"), Ok(trim));
-    assert_eq!(parse("?x=1"), Ok(Request::Delete(key())));
+    assert_eq!(parse("?before=0000000000000003%5F0000000000000012"), Ok(trim));
+    assert_eq!(parse("?"), Ok(Request::Delete(key())));
     let offset = "0000000000000003_0000000000000012";
     let twice = format!("?before={offset}&before={offset}");
     // An invalid `before` never deletes the stream.
-    for wrong in ["?before", "?before=", "?before=-1", "?before=now", "?before=12", &twice] {
+    for wrong in ["?before", "?before=", "?before=-1", "?before=now", "?before=12", "?x=1", &twice] {
         assert!(matches!(parse(wrong), Err(ProtocolError::InvalidQuery { name: "before", .. })), "{wrong}");
     }
 }
