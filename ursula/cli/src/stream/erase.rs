@@ -31,9 +31,12 @@ pub(super) struct EraseFlags {
     /// The name of the stream.
     #[arg(group = "streams")]
     name: Option<String>,
-    /// All streams whose names begin with this text, which must not be empty.
+    /// All streams whose names begin with this text, which must end with a slash.
     #[arg(long, group = "streams")]
     prefix: Option<String>,
+    /// Accept a --prefix that does not end with a slash: user/1 then also erases user/10.
+    #[arg(long, requires = "prefix")]
+    open_ended: bool,
     /// All streams of the bucket.
     #[arg(long, group = "streams")]
     all: bool,
@@ -82,7 +85,17 @@ impl EraseFlags {
         if let Some(before) = self.before {
             streams = streams.before(time_flag::date_of(before).into());
         }
-        Ok(streams.forks(self.forks))
+        Ok(streams.forks(self.forks).open_ended(self.open_ended))
+    }
+
+    fn check_prefix(&self) -> Result<(), Failure> {
+        let is_open = |prefix: &&str| !prefix.ends_with('/') && !self.open_ended;
+        let Some(prefix) = self.prefix.as_deref().filter(is_open).map(printable) else { return Ok(()) };
+
+        Err(Failure::refused(format!(
+            "--prefix {prefix} also selects longer names, such as {prefix}0: nothing was erased; write --prefix {prefix}/ \
+             for the folder, or add --open-ended to erase those, too"
+        )))
     }
 
     /// The selection in words.
@@ -113,6 +126,8 @@ pub(super) async fn erase(
     output: &Output,
 ) -> Result<(String, Value), Failure> {
     let streams = flags.streams()?;
+    flags.check_prefix()?;
+
     let sample = until_stopped(sample(client, &streams), async || "interrupted: nothing was erased".to_owned()).await?;
     say(&format!("selected {}", flags.text()));
     for line in sample {
