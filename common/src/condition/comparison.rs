@@ -68,7 +68,11 @@ impl Comparison {
     pub(super) fn holds(&self, value: &[u8]) -> bool {
         let mut unquoted = self.operands.iter().filter(|operand| !operand.is_quoted);
         match value.first() {
-            Some(b'"') => self.operands.iter().any(|Operand { text, .. }| {
+            Some(b'"') => self.operands.iter().any(|Operand { text, number, .. }| {
+                // In the order of texts, "9" and "unknown" would be greater than 500.
+                if number.is_some() && self.accepted != [Ordering::Equal] {
+                    return false;
+                }
                 let value = json::unescaped_beyond(json::inside(value, b'"'), text.len());
                 self.accepted.contains(&value.as_ref().cmp(text.as_bytes()))
             }),

@@ -67,7 +67,7 @@ fn finds_values_and_compares_them() {
         "/code=42",
         r#"/code="42""#,
         "/id>9",
-        "/code<9",
+        r#"/code<"9""#,
         "/id>=42",
         "/id<=42",
         "/ok=true",
@@ -158,6 +158,17 @@ fn compares_numbers_exactly() {
         let found = ["<", "=", ">"].map(|operator| matches(&format!("{operator}{operand}"), value));
         assert_eq!(found, [rank < other, rank == other, rank > other], "{value} and {operand}");
     }
+}
+
+#[test]
+fn orders_a_number_only_among_numbers() {
+    for condition in [">500", ">=500", "<500", "<=500"] {
+        for value in [r#""9""#, r#""unknown""#, r#""500""#, r#""1""#, r#"["9","1"]"#] {
+            assert!(!matches(condition, value), "{value}{condition}");
+        }
+    }
+    assert!(matches(">500", r#"["9",501]"#) && matches(r#">"500""#, r#""9""#) && !matches(r#">"500""#, "501"));
+    assert!(matches(">2030-01-01", r#""2030-01-31""#), "a date is no number");
 }
 
 #[test]
