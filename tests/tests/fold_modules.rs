@@ -257,8 +257,12 @@ fn ordinary_scripts_have_enough_fuel(folder: &Path, cache: &Path) {
         let (path, json) = (format!("/v1/stream/{task}"), [("Content-Type", "application/json")]);
         assert_eq!(server.request("PUT", &path, &json, format!(r#"{{"task":"{task}"}}"#)).status, 201);
         // A debug build on a busy machine is slow, so the test waits as long as the server.
-        let read =
-            server.connect().with_patience(Duration::from_secs(600)).request("GET", &format!("{path}/state"), &[], "");
+        let read = server.connect().with_patience(Duration::from_secs(600)).request(
+            "GET",
+            &format!("{path}/state?partial=true"),
+            &[],
+            "",
+        );
         let cause = read.header("stream-fold-error").and_then(|error| error.split(':').next());
         assert_eq!((&*read.text(), cause), (state, error), "{task}");
     }

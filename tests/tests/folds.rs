@@ -3,6 +3,7 @@
 mod choice;
 mod live;
 mod modules;
+mod partial;
 mod positions;
 mod problems;
 mod publishing;

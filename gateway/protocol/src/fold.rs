@@ -52,6 +52,14 @@ impl PushFoldParts {
     }
 }
 
+/// Whether the query of a trim lets it remove events whose effect on the state cannot be saved.
+///
+/// # Errors
+/// [`ProtocolError::InvalidQuery`].
+pub fn may_lose_state(text: Option<&str>) -> Result<bool, ProtocolError> {
+    query::boolean("lose-state", query::text(text, "lose-state")?)
+}
+
 /// A fold of a bucket, as the table has it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoldEntry {

@@ -113,6 +113,18 @@ pub enum ProtocolError {
         /// The reason.
         reason: String,
     },
+    /// The state lacks events, and the client has not asked for a partial one.
+    #[error(
+        "the state lacks events of the stream ({0}): if a partial state will do, send partial=true (the option \
+         partial, or --partial)"
+    )]
+    StateIncomplete(String),
+    /// A trim would remove events whose effect on the state is not saved.
+    #[error(
+        "nothing was trimmed, because the state of the stream would lose these events for good ({0}): remove that \
+         cause first, or trim anyway with lose-state=true (the option lose_state or loseState, or --lose-state)"
+    )]
+    StateNotSaved(String),
     /// The state is still being computed.
     #[error("the state is still being computed, which takes a while for a long stream: try again in a moment")]
     StatePending,
@@ -288,6 +300,8 @@ impl ProtocolError {
             ProtocolError::FoldPrefixTaken { .. } => "fold_prefix_taken",
             ProtocolError::TooManyFolds => "too_many_folds",
             ProtocolError::FoldFailed { .. } => "fold_failed",
+            ProtocolError::StateIncomplete(_) => "state_incomplete",
+            ProtocolError::StateNotSaved(_) => "state_not_saved",
             ProtocolError::StatePending => "state_pending",
             ProtocolError::Method { .. } => "method_not_allowed",
             ProtocolError::RepeatedHeader(_) => "repeated_header",

@@ -361,7 +361,7 @@ fn folds() -> Vec<Request> {
         request("createStream", "/shop/lacking", 201).with(JSON).with("Stream-Retention-Max-Bytes: 1").body("[1]"),
         request("append", "/shop/lacking", 204).with(JSON).body("[\"two\"]"),
         push("skipping?prefix=lacking&skip-refused=true", 201).body("sum"),
-        request("readState", "/shop/__ds/state/lacking", 200),
+        request("readState", "/shop/__ds/state/lacking?partial=true", 200),
     ];
     for operation in ["listFolds", "checkFolds"] {
         requests.push(request(operation, "/shop/__ds/folds", 200));
@@ -374,7 +374,8 @@ fn folds() -> Vec<Request> {
     for operation in ["readState", "describeState"] {
         requests.push(request(operation, "/shop/__ds/state/kept-closed", 200));
         requests.push(request(operation, "/shop/__ds/state/kept-closed", 304).with("If-None-Match: <etag>"));
-        requests.push(request(operation, "/shop/__ds/state/kept-wrong?offset=now", 200));
+        requests.push(request(operation, "/shop/__ds/state/kept-wrong?offset=now&partial=true", 200));
+        requests.push(request(operation, "/shop/__ds/state/kept-wrong", 409));
         requests.push(request(operation, "/shop/__ds/state/kept?at=2100-01-31T12:00:00Z", 200));
         requests.push(request(operation, "/shop/__ds/state/missing", 404));
     }
@@ -383,7 +384,8 @@ fn folds() -> Vec<Request> {
         requests.extend([
             preview("kept-closed?fold=count", 200),
             preview("kept-closed?fold=count", 304).with("If-None-Match: <etag>"),
-            preview("kept-wrong?fold=sum&offset=now", 200),
+            preview("kept-wrong?fold=sum&offset=now&partial=true", 200),
+            preview("kept-wrong?fold=sum", 409),
             preview("kept-wrong?fold=sum&skip-refused=true&at=2100-01-31T12:00:00Z", 200),
             preview("kept?fold=average", 400),
             preview("missing?fold=count", 404),
@@ -427,7 +429,7 @@ fn on_attributes(stream: &str, status: u16) -> [Request; 3] {
 /// A trimmed stream, then a deleted one that a fork still needs.
 fn deletes() -> Vec<Request> {
     let mut requests = vec![
-        request("deleteStream", "/shop/text?before=<5>", 204),
+        request("deleteStream", "/shop/text?before=<5>&lose-state=true", 204),
         request("deleteStream", "/shop/text?before=soon", 400),
         request("readStream", "/shop/text?offset=<1>", 410),
         request("readStream", "/shop/text", 200),

@@ -39,7 +39,7 @@ fn folding_time(server: &Server) -> u64 {
 fn a_preview_reports_a_refused_event_only_to_its_client() {
     let (server, _folder) = server("fold_snapshot_after_bytes = 1");
     let offsets = write(&server, "s", &["1", "2", "\"three\"", "4"]);
-    let stopped = preview(&server, "s", "sum");
+    let stopped = preview(&server, "s", "sum&partial=true");
     assert_eq!((body(&stopped), stopped.header("stream-next-offset")), (json!(3), Some(&*offsets[1])));
     assert!(stopped.header("stream-fold-error").is_some());
     let skipping = preview(&server, "s", "sum&skip-refused=true");
@@ -66,7 +66,7 @@ fn a_preview_follows_forks_and_says_what_a_trim_removed() {
     // The trim makes this fold publish a snapshot.
     must(&server, "PUT", "/default/__ds/folds/n?prefix=s", &[], "count");
     must(&server, "DELETE", &format!("/default/s?before={}", offsets[0]), &[], "");
-    let partial = preview(&server, "s", "sum");
+    let partial = preview(&server, "s", "sum&partial=true");
     assert_eq!((body(&partial), partial.header("stream-fold-start")), (json!(6), Some(&*offsets[0])));
     let whole = preview(&server, "s", "count");
     assert_eq!((body(&whole), whole.header("stream-fold-error")), (json!(3), None));

@@ -29,7 +29,7 @@ fn next(events: &mut Events) -> Update {
 }
 
 fn resume(server: &Server, id: &str) -> Events {
-    Events::open_url(server, &format!("/v1/stream/a/state?live=sse&lastEventId={id}"))
+    Events::open_url(server, &format!("/v1/stream/a/state?live=sse&partial=true&lastEventId={id}"))
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn live_readers_learn_that_the_fold_stopped_and_that_it_has_a_new_version() {
     let mut http = server.connect();
     push(&server, "fold", "", "sum");
     add(&mut http, "PUT", "/v1/stream/a", &json!([7]));
-    let mut events = Events::open_url(&server, "/v1/stream/a/state?live=sse");
+    let mut events = Events::open_url(&server, "/v1/stream/a/state?live=sse&partial=true");
     let healthy = next(&mut events);
     add(&mut http, "POST", "/v1/stream/a", &json!(["two", 3]));
     let stopped = next(&mut events);

@@ -71,7 +71,7 @@ fn harmful_modules_stop_without_effect_on_others() {
                 scope.spawn(move || {
                     // A module that uses all of its time is interrupted, too. Until then, the request may be asked to come back.
                     let read = eventually("a state", || {
-                        let read = server.request("GET", &format!("/v1/stream/{name}/1/state"), &[], "");
+                        let read = server.request("GET", &format!("/v1/stream/{name}/1/state?partial=true"), &[], "");
                         (!read.has_code("state_pending")).then_some(read)
                     });
                     assert_eq!(read.status, 200, "{name}: {}", read.text());

@@ -72,7 +72,7 @@ fn a_failing_fold_keeps_its_last_valid_state() {
     let valid = add(&mut http, "POST", "/v1/stream/a/1", &json!([{ "n": 2 }]));
     add(&mut http, "POST", "/v1/stream/a/1", &json!([{ "n": "three" }, { "n": 4 }]));
     for _ in 0..2 {
-        let stopped = state(&server, "/v1/stream/a/1/state");
+        let stopped = state(&server, "/v1/stream/a/1/state?partial=true");
         assert_eq!((value(&stopped), stopped.header("stream-next-offset")), (json!(3), Some(&*valid)));
         assert_eq!(stopped.header("stream-up-to-date"), None);
         let problem = stopped.header("stream-fold-error").expect("a reason");

@@ -90,7 +90,8 @@ fn a_new_version_needs_the_history_or_the_old_state() {
 
     push(&server, "fold", "", "text /id");
     assert_eq!(state(&server, &format!("{whole}/state")).text(), "ab", "folded from the beginning");
-    let old = state(&server, &format!("{trimmed}/state"));
+    assert!(server.request("GET", &format!("{trimmed}/state"), &[], "").has_code("state_incomplete"));
+    let old = state(&server, &format!("{trimmed}/state?partial=true"));
     assert_eq!(value(&old), json!({ "a": { "id": "a", "n": 1 }, "b": { "id": "b", "n": 2 } }));
     assert_eq!((old.header("stream-next-offset"), old.header("stream-up-to-date")), (Some(&*at), None));
     assert_eq!(old.header("stream-fold-version"), None);

@@ -9,7 +9,7 @@ use super::{JSON, add, push, state};
 /// The state of a stream, and its start if it is incomplete.
 #[track_caller]
 fn read(server: &Server, name: &str, query: &str) -> (String, Option<String>) {
-    let response = state(server, &format!("/default/__ds/state/{name}?{query}"));
+    let response = state(server, &format!("/default/__ds/state/{name}?partial=true&{query}"));
     let start = response.header("stream-fold-start").map(str::to_owned);
     let error = response.header("stream-fold-error");
     assert_eq!(error.map(|error| error.starts_with("incomplete: ")), start.as_ref().map(|_| true), "{error:?}");

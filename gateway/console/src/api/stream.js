@@ -296,11 +296,12 @@ export class Stream {
   }
 
   /**
+   * Asks for a partial state, too, so each screen must show its `problem`.
    * @param {string | undefined} offset
    * @param {string | undefined} preview The text of a built-in fold, instead of the stream's own.
    */
   stateRequest(offset, preview) {
-    return { path: this.#pathBelow(preview ? "__ds/preview/" : "__ds/state/"), query: { fold: preview, offset } }
+    return { path: this.#pathBelow(preview ? "__ds/preview/" : "__ds/state/"), query: { fold: preview, offset, partial: "true" } }
   }
 
   /**

@@ -18,6 +18,8 @@ pub struct PreviewParts {
     pub skip_refused: bool,
     /// See [`StateParts::at`].
     pub at: ReadFrom,
+    /// See [`StateParts::accepts_partial`].
+    pub accepts_partial: bool,
     /// The versions that the client has.
     pub if_none_match: IfNoneMatch,
 }
@@ -27,8 +29,8 @@ impl PreviewParts {
         query::refuse(text, &["live", "patch"], "is not supported for a preview: push the fold to follow its state")?;
         let problem = "is missing: send the text of a built-in fold, such as fold=merge";
         let fold = query::text(text, "fold")?.ok_or(ProtocolError::InvalidQuery { name: "fold", problem })?;
-        let StateParts { key, at, if_none_match, .. } = StateParts::parse(key, text, headers)?;
+        let StateParts { key, at, accepts_partial, if_none_match, .. } = StateParts::parse(key, text, headers)?;
         let skip_refused = query::boolean("skip-refused", query::text(text, "skip-refused")?)?;
-        Ok(PreviewParts { key, fold, skip_refused, at, if_none_match })
+        Ok(PreviewParts { key, fold, skip_refused, at, accepts_partial, if_none_match })
     }
 }

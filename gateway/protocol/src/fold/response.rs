@@ -14,7 +14,7 @@ use crate::headers::{
     STREAM_FOLD_VERSION, STREAM_UP_TO_DATE,
 };
 use crate::response::{self, NO_CACHE, NO_STORE, TRUE, beginning, content_type, json, offset, position};
-use crate::{IfNoneMatch, status};
+use crate::{IfNoneMatch, ProtocolError, status};
 
 /// The state of a stream, without its bytes.
 #[derive(Debug, Clone)]
@@ -50,8 +50,20 @@ impl StateHead<'_> {
         self.info.closed && self.is_up_to_date()
     }
 
-    /// Why the state is not that of the whole stream up to the requested position. It also reports a missing beginning, for clients
-    /// that do not know `Stream-Fold-Start`.
+    /// Checks that a client may get this state.
+    ///
+    /// # Errors
+    /// [`ProtocolError::StateIncomplete`] if it lacks events, unless the client accepts that.
+    pub fn check_complete(&self, accepts_partial: bool) -> Result<(), ProtocolError> {
+        let reason = match self.problem {
+            _ if accepts_partial => None,
+            Some(problem) => Some(format!("the fold stopped at {}: {problem}", self.at)),
+            None => self.error().map(Cow::into_owned),
+        };
+        reason.map_or(Ok(()), |reason| Err(ProtocolError::StateIncomplete(reason)))
+    }
+
+    /// Why the state is not that of the whole stream up to the requested position.
     pub(crate) fn error(&self) -> Option<Cow<'_, str>> {
         let incomplete = |start| {
             format!("incomplete: the events before {start} were trimmed, and no saved state up to here has them")

@@ -26,6 +26,8 @@ pub struct StateParts {
     pub seen: Option<StateId>,
     /// For a live request: whether the client applies patches.
     pub accepts_patches: bool,
+    /// Whether the client accepts a state that lacks events.
+    pub accepts_partial: bool,
     /// The versions that the client has.
     pub if_none_match: IfNoneMatch,
 }
@@ -83,7 +85,8 @@ impl StateParts {
         let at = if is_live { ReadFrom::Now } else { from.unwrap_or(ReadFrom::Now) };
         let if_none_match = IfNoneMatch::from_headers(headers);
         let heartbeat = if is_live { sse::Heartbeat::parse(text)? } else { None };
-        Ok(StateParts { key, at, is_live, reconnect, heartbeat, seen, accepts_patches, if_none_match })
+        let accepts_partial = query::boolean("partial", query::text(text, "partial")?)?;
+        Ok(StateParts { key, at, is_live, reconnect, heartbeat, seen, accepts_patches, accepts_partial, if_none_match })
     }
 }
 

@@ -91,6 +91,7 @@ fn a_state_is_that_of_the_tail_or_an_earlier_one() {
         "?live=long-poll",
         "?live=sse&at=1",
         "?patch=true",
+        "?partial=yes",
         "?live=sse&patch=yes",
     ] {
         assert!(matches!(at(query), Err(ProtocolError::InvalidQuery { .. })), "{query}");

@@ -83,7 +83,7 @@ async fn handle_any(
         }
         Ok(Request::Read(parts)) => read::serve(gateway, parts, caller, head).await,
         Ok(Request::Head(key)) => respond_with(streams::head(gateway, key, caller, &head).await),
-        Ok(Request::Trim(trim)) => respond_with(streams::trim(gateway, trim).await),
+        Ok(Request::Trim(trim)) => respond_with(streams::trim(gateway, trim, &head).await),
         Ok(Request::Delete(key)) => respond_with(streams::delete(gateway, key).await),
         Ok(Request::ListDeleted(parts)) => respond_with(deletions::list(gateway, parts, caller).await),
         Ok(Request::Undelete(parts)) => respond_with(Box::pin(deletions::undelete(gateway, parts, caller)).await),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use http::Method;
 use http::request::Parts;
-use http::{Method, Response};
 use tokio::time::{Instant, sleep_until};
 use ursula_common::backoff::{Backoff, Temporary};
 use ursula_common::verb::ReadFrom;
@@ -75,16 +75,20 @@ pub(super) async fn read(gateway: &Arc<App>, parts: StateParts, caller: &Caller,
     if parts.is_live && head.method == Method::GET {
         return follow(gateway, parts, caller).await;
     }
-    Ok(response(&gateway.folds.read(&parts.key, parts.at, true).await?, &parts.if_none_match))
+    let read = gateway.folds.read(&parts.key, parts.at, true).await?;
+    response(&read, parts.accepts_partial, &parts.if_none_match)
 }
 
 pub(super) async fn preview(gateway: &App, parts: &PreviewParts) -> Answer<Body> {
-    Ok(response(&gateway.folds.preview(parts).await?, &parts.if_none_match))
+    response(&gateway.folds.preview(parts).await?, parts.accepts_partial, &parts.if_none_match)
 }
 
-fn response(read: &StreamState, if_none_match: &IfNoneMatch) -> Response<Body> {
-    let response = respond::state(&read.head(), if_none_match);
-    response.map(|is_wanted| if is_wanted { read.state.content.clone().into() } else { Body::empty() })
+fn response(read: &StreamState, accepts_partial: bool, if_none_match: &IfNoneMatch) -> Answer<Body> {
+    let head = read.head();
+    head.check_complete(accepts_partial)?;
+
+    let response = respond::state(&head, if_none_match);
+    Ok(response.map(|is_wanted| if is_wanted { read.state.content.clone().into() } else { Body::empty() }))
 }
 
 /// Sends the state, and again after each change.
@@ -102,8 +106,9 @@ async fn follow(gateway: &Arc<App>, parts: StateParts, caller: &Caller) -> Answe
         Err(_) if parts.reconnect == Reconnect::EventSourceClient => DataKind::Text,
         Err(error) => return Err(error.clone().into()),
     };
-    let StateParts { key, seen, accepts_patches, heartbeat, .. } = parts;
-    let live = LiveState { gateway: gateway.clone(), key, seen, accepts_patches, is_base64: kind == DataKind::Base64 };
+    let StateParts { key, seen, accepts_patches, accepts_partial, heartbeat, .. } = parts;
+    let is_base64 = kind == DataKind::Base64;
+    let live = LiveState { gateway: gateway.clone(), key, seen, accepts_patches, accepts_partial, is_base64 };
     let admission = gateway.access.admission(caller, gateway.clock.system_time());
     Ok(event_stream::respond(gateway, admission, heartbeat, kind, Format::Content, |sink| live.run(sink, first)))
 }
@@ -115,6 +120,7 @@ struct LiveState {
     /// The state that the client has.
     seen: Option<StateId>,
     accepts_patches: bool,
+    accepts_partial: bool,
     /// What the head of the response announced.
     is_base64: bool,
 }
@@ -157,6 +163,7 @@ impl LiveState {
     /// The events for a state, unless the client has it.
     fn events(&mut self, read: &StreamState) -> Result<Option<Bytes>, End> {
         let (head, state) = (read.head(), &read.state);
+        head.check_complete(self.accepts_partial).map_err(|rejection| End(Some(sse::rejected(&rejection))))?;
         if (DataKind::of(head.content_type) == DataKind::Base64) != self.is_base64 {
             // The client reconnects, and learns the encoding of the new version.
             return Err(End(None));

@@ -116,10 +116,11 @@ pub(super) async fn delete(gateway: &App, key: StreamKey) -> Answer {
     Ok(respond::deleted())
 }
 
-pub(super) async fn trim(gateway: &App, trim: Trim) -> Answer {
+pub(super) async fn trim(gateway: &App, trim: Trim, head: &Parts) -> Answer {
+    let may_lose_state = ursula_protocol::fold::may_lose_state(head.uri.query())?;
     let op = Op::Trim(trim.clone());
     Box::pin(gateway.cluster.prefetch_cut(&op)).await;
-    Box::pin(gateway.folds.before_trim(&trim.key, trim.to)).await?;
+    Box::pin(gateway.folds.before_trim(&trim.key, trim.to, may_lose_state)).await?;
     match gateway.cluster.submit(&op).await? {
         Reply::Trimmed(earliest) => Ok(respond::trimmed(earliest)),
         _ => Err(HandlerError::unexpected_reply()),

@@ -10,6 +10,7 @@ use ursula_common::budget::{self, Reservation};
 use ursula_common::task::spawn;
 use ursula_common::verb::{Create, ReadFrom, StreamInfo};
 use ursula_common::{Error, Offset, StreamId, StreamKey};
+use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::{FoldEntry, chosen};
 
 use super::bases::Wanted;
@@ -24,6 +25,8 @@ pub(super) const FORK_COPIES: budget::Limits = budget::Limits::fixed(16, 12);
 const FORK_COPY_TIME: Duration = Duration::from_secs(60);
 /// How long a trim waits for room for its state. A leader with a full disk hands over in less time.
 const ROOM_WAIT: Duration = Duration::from_secs(4);
+/// Why a state cannot be a snapshot.
+const WITHIN_APPEND: &str = "the state ends within an append, at an event that is unfinished or that the fold refuses";
 
 /// What a new fork needs of its source to have a complete state.
 pub(crate) struct ForkCopy {
@@ -41,23 +44,38 @@ impl Folds {
     /// Publishes a state from which the fold can go on after a trim up to `to`.
     ///
     /// # Errors
-    /// Temporary ones, after which the trim must not happen. No lasting problem of a fold keeps a client from trimming.
-    pub(crate) async fn before_trim(&self, key: &StreamKey, to: Offset) -> Result<(), FoldRequestError> {
+    /// After each of them the trim must not happen: temporary ones, and unless `may_lose_state`,
+    /// [`ProtocolError::StateNotSaved`] if the fold has stopped before `to` or its state finds no room.
+    pub(crate) async fn before_trim(
+        &self,
+        key: &StreamKey,
+        to: Offset,
+        may_lose_state: bool,
+    ) -> Result<(), FoldRequestError> {
         let (mut deadline, mut backoff) = (None, Backoff::NODES);
-        loop {
+        let reason = loop {
             match self.publish_for_trim(key, to).await {
                 Err(FoldRequestError::Stored(error @ (Error::MemoryFull | Error::DiskFull))) => {
-                    // A trim is how clients make room, so it must happen in the end.
                     if Instant::now() >= *deadline.get_or_insert(Instant::now() + ROOM_WAIT) {
-                        warn!(stream = %key, %error, "a stream is trimmed without a snapshot of its state");
-                        return Ok(());
+                        break error.to_string();
                     }
                 }
+                Err(FoldRequestError::Stored(error @ (Error::ByteQuotaExceeded | Error::StreamQuotaExceeded))) => {
+                    break error.to_string();
+                }
+                Err(FoldRequestError::Refused(ProtocolError::StateNotSaved(reason))) => break reason,
                 Err(error) if error.is_temporary() => return Err(error),
+                // The stream has no state to lose, or the trim reports what is wrong with it.
                 Ok(()) | Err(_) => return Ok(()),
             }
             backoff.wait().await;
+        };
+
+        if !may_lose_state {
+            return Err(ProtocolError::StateNotSaved(reason).into());
         }
+        warn!(stream = %key, "a stream is trimmed without a snapshot of its state");
+        Ok(())
     }
 
     async fn publish_for_trim(&self, key: &StreamKey, to: Offset) -> Result<(), FoldRequestError> {
@@ -76,26 +94,40 @@ impl Folds {
             return Ok(());
         }
         // A state at the new beginning is the base of all later ones. But a snapshot must be the newest, and end with a record.
-        if later.is_none() && self.publish_from(key, ReadFrom::At(to), to).await? {
-            return Ok(());
+        if later.is_none() {
+            match self.publish_from(key, ReadFrom::At(to), to).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(_)) | Err(FoldRequestError::Stored(Error::OffsetInvalid)) => {}
+                Err(error) => return Err(error),
+            }
         }
-        self.publish_from(key, ReadFrom::Now, to).await.map(drop)
+
+        let reason = match self.publish_from(key, ReadFrom::Now, to).await {
+            Ok(Some(short)) if short.mark.start.is_none() => match &short.problem {
+                Some((problem, _)) => format!("the fold stopped at {}: {problem}", short.at),
+                None => WITHIN_APPEND.to_owned(),
+            },
+            // An incomplete state has nothing more to lose.
+            Ok(_) => return Ok(()),
+            Err(FoldRequestError::Stored(Error::OffsetInvalid)) => WITHIN_APPEND.to_owned(),
+            Err(error) => return Err(error),
+        };
+        Err(ProtocolError::StateNotSaved(reason).into())
     }
 
-    /// Publishes the state at a position if it reaches `to`. Returns whether it does and can be a snapshot.
-    async fn publish_from(&self, key: &StreamKey, from: ReadFrom, to: Offset) -> Result<bool, FoldRequestError> {
-        let published = async {
-            let read = self.read(key, from, false).await?;
-            let reaches = read.state.at >= to;
-            if reaches {
-                self.0.snapshots.publish(key, read.info.id, &read.state).await?;
-            }
-            Ok(reaches)
-        };
-        match published.await {
-            Err(FoldRequestError::Stored(Error::OffsetInvalid)) => Ok(false),
-            published => published,
+    /// Publishes the state at a position if it reaches `to`. Returns it if it ends before.
+    async fn publish_from(
+        &self,
+        key: &StreamKey,
+        from: ReadFrom,
+        to: Offset,
+    ) -> Result<Option<Arc<State>>, FoldRequestError> {
+        let read = self.read(key, from, false).await?;
+        if read.state.at < to {
+            return Ok(Some(read.state));
         }
+        self.0.snapshots.publish(key, read.info.id, &read.state).await?;
+        Ok(None)
     }
 
     /// Prepares the creation of a stream; `None` unless it is a fork with a fold. [`Folds::after_fork`] must follow.

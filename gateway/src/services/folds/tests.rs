@@ -130,7 +130,7 @@ async fn a_trim_waits_a_while_for_room_for_its_state() {
         };
         tokio::select! {
             at = publication => assert_eq!((at, is_published), (Offset(2), true)),
-            allowed = gateway.app().folds.before_trim(&key, Offset(2)) => assert_eq!((allowed, is_published), (Ok(()), false)),
+            allowed = gateway.app().folds.before_trim(&key, Offset(2), true) => assert_eq!((allowed, is_published), (Ok(()), false)),
         }
     }
 }

@@ -16,7 +16,7 @@ pub(super) struct WantedFlags {
     /// The state at this offset; -1 is the beginning.
     #[arg(long, value_name = "OFFSET", conflicts_with = "at", allow_hyphen_values = true)]
     offset: Option<String>,
-    /// The state at this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC), 10m (ago), or milliseconds since 1970.
+    /// The state at this time, such as 2030-01-31T12:00:00Z, 14:32Z, 10m (ago), or milliseconds since 1970.
     #[arg(long, value_name = "TIME", value_parser = time_flag::for_server)]
     pub(super) at: Option<String>,
     /// Preview the state of this built-in fold, such as "count by /type", which need not be pushed. Stores nothing.
@@ -25,9 +25,12 @@ pub(super) struct WantedFlags {
     /// Let the previewed fold skip the events that it refuses, instead of stopping at the first one.
     #[arg(long, requires = "fold")]
     skip_refused: bool,
+    /// Print the state even if it lacks events, because the fold has stopped or they were trimmed.
+    #[arg(long)]
+    partial: bool,
 }
 
-/// Prints a state; returns its offset. If it lacks the beginning of the stream, or ends before the requested position, an error follows the output.
+/// Prints a state; returns its offset. Says what a partial state lacks.
 pub(super) async fn read(
     client: &Client,
     stream: &Stream,
@@ -41,16 +44,16 @@ pub(super) async fn read(
     if let Some(skipped) = response.header("stream-fold-skipped") {
         say(&format!("refused events that the fold has skipped: {skipped}"));
     }
-    match shortfall(offset, response.header("stream-fold-start"), response.header("stream-fold-error")) {
-        Some(text) => Err(Failure::refused(text)),
-        None => Ok(offset.to_owned()),
+    if let Some(text) = shortfall(offset, response.header("stream-fold-start"), response.header("stream-fold-error")) {
+        say(&text);
     }
+    Ok(offset.to_owned())
 }
 
 /// What a state at this offset lacks.
 fn shortfall(offset: &str, start: Option<&str>, problem: Option<&str>) -> Option<String> {
     let begins = start.map(|start| format!("the state is incomplete: it lacks the trimmed events before {start}"));
-    // This error repeats `start` for earlier clients.
+    // This error repeats `start`.
     let stop = problem.filter(|problem| start.is_none() || !problem.starts_with("incomplete:"));
     let ends = stop.map(|problem| format!("the state ends at {offset}, because the fold stopped: {problem}"));
     [begins, ends].into_iter().flatten().reduce(|begins, ends| format!("{begins}; {ends}"))
@@ -59,8 +62,14 @@ fn shortfall(offset: &str, start: Option<&str>, problem: Option<&str>) -> Option
 /// The path and the query of the request for the stream with this path.
 fn target(stream: &str, wanted: &WantedFlags) -> String {
     let skip_refused = wanted.skip_refused.then(|| "true".to_owned());
-    let parameters =
-        [("offset", &wanted.offset), ("at", &wanted.at), ("fold", &wanted.fold), ("skip-refused", &skip_refused)];
+    let partial = wanted.partial.then(|| "true".to_owned());
+    let parameters = [
+        ("offset", &wanted.offset),
+        ("at", &wanted.at),
+        ("fold", &wanted.fold),
+        ("skip-refused", &skip_refused),
+        ("partial", &partial),
+    ];
 
     let resource = if wanted.fold.is_some() { "preview" } else { "state" };
     let mut target = resource_path(stream, resource);
