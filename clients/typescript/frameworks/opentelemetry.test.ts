@@ -38,7 +38,7 @@ for (const [encoding, Exporter] of Object.entries({ JSON: JsonExporter, protobuf
     const logs = new LoggerProvider({ processors: [new BatchLogRecordProcessor({ exporter })] })
     logs.getLogger("test").emit({ body: { said: ["hello"] }, context: one.context })
     await logs.shutdown()
-    const stream = ursula(server.url, { bigInts: true }).stream<any>(one.name)
+    const stream = ursula(server.url).stream<any>(one.name)
     const [first, second, root, log] = (await stream.read()).map(({ data }) => data)
     assert.deepEqual([first.name, second.parent_span_id, root.start_time_unix_nano], ["one", root.span_id, 1_700_000_000_123_456_789n])
     assert.deepEqual(root.attributes, { text: "ä\n😀", list: [], numbers: [1, 0.5], huge: 1e30, half: "\ufffd" })

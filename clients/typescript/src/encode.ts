@@ -56,6 +56,7 @@ export class Encoder {
     if (!this.joins) return encodeBytes(message)
     if (this.isJson) return checkLevels(toJson(message, this.bigInts))
     if (typeof message !== "string") throw new TypeError("a text stream stores strings")
+    if (/\p{Cs}/u.test(message)) throw new TypeError("UTF-8 cannot store half of a surrogate pair: append whole characters")
     return message
   }
 }

@@ -30,6 +30,7 @@ import type { Pool } from "./node-pools.js"
 import { Pacer } from "./pacer.js"
 import { Redirects } from "./redirects.js"
 import { Sender } from "./sender.js"
+import { headersOf } from "./settings.js"
 import { PREEMPTED, PREEMPTED_MS, watch } from "./sharing.js"
 import { Tokens } from "./tokens.js"
 
@@ -62,7 +63,7 @@ export interface ClientOptions {
   onRetry?: (error: UrsulaError, waitMs: number) => void
   /** Sends all requests, instead of the global `fetch` and of `node:http`. */
   fetch?: typeof globalThis.fetch
-  /** Reads integers beyond 2^53 - 1 as `bigint` instead of rounding them, and writes a `bigint` as a JSON number. */
+  /** Integers beyond 2^53 - 1 are read as `bigint`. With `false` they are rounded, and no `bigint` can be written. */
   bigInts?: boolean
 }
 
@@ -76,6 +77,8 @@ export interface Source<H = Requests> {
   path: string
   /** Replaces that of the client for conditional appends, attributes and timers. */
   patienceMs?: number
+  /** Replaces that of the client for reads of messages and snapshots. */
+  bigInts?: boolean
 }
 
 /** The source of each stream handle and each client, for `ursula-client/find`. The path of a client is empty. */
@@ -386,16 +389,6 @@ function explained(error: UrsulaError, path: string, { body = "" }: Request, tok
     return amended(error, { message })
   }
   return located(error, path.split("?")[0]!, Boolean(token), ifMissing)
-}
-
-/** `fetch` reports an invalid header like a lost connection, which would be retried. */
-function headersOf(headers: Record<string, string> = {}): Headers {
-  for (const [name, value] of Object.entries(headers)) {
-    if (/[\0\r\n\u0100-\uffff]/.test(value.trim())) {
-      throw new UrsulaError("invalid_header", `${JSON.stringify(value)} cannot be sent as ${name}: use ASCII on one line`)
-    }
-  }
-  return new Headers(headers)
 }
 
 /** The offset that each response about a stream has. */

@@ -3,6 +3,7 @@
 import { isOneOf } from "./errors.js"
 import { attributes, updateAttributes } from "./find/attributes.js"
 import type { StoredAttributes } from "./find/attributes.js"
+import { toJson } from "./json.js"
 import { ABANDONED } from "./keepalive.js"
 import { title } from "./runs.js"
 import type { Stream } from "./stream.js"
@@ -54,7 +55,7 @@ export function runLabel(own: object | undefined, run: string | null): Labels["m
 
 /** Whether the timer of this run has marked it as failed. */
 export function isAbandoned(present: Attributes, run: unknown): boolean {
-  const isSameRun = JSON.stringify(present["run"]) === JSON.stringify(run)
+  const isSameRun = toJson({ run: present["run"] }) === toJson({ run })
   return isSameRun && present["status"] === ABANDONED.status && present["error"] === ABANDONED.error
 }
 

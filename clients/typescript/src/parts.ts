@@ -5,6 +5,7 @@
 
 import { UrsulaError, isOneOf } from "./errors.js"
 import { pause } from "./http.js"
+import { toJson } from "./json.js"
 
 /** The texts of the parts 0 to `count - 1` are the JSON of the value. */
 export interface Part {
@@ -29,7 +30,7 @@ export function tooLarge(what: string, length: number): UrsulaError {
 
 /** @param what names the value in an error */
 export function split(what: string, value: unknown): Part[] {
-  const json = JSON.stringify(value)
+  const json = toJson(value, false)
   if (json.length > VALUE_LENGTH_MAX) throw tooLarge(what, json.length)
   const texts: string[] = []
   for (let start = 0, end: number; start < json.length; start = end) {

@@ -82,7 +82,7 @@ export async function* read<T, S>(
   patienceMs?: number,
   cursor?: Cursor,
 ): AsyncGenerator<Event<T, S>, End, void> {
-  const { http, path } = source
+  const { http, path, bigInts = http.options.bigInts } = source
   const { signal, limit = Infinity } = options
   if (!(limit >= 0) || Math.floor(limit) !== limit) throw new RangeError(`a limit is a whole number from 0, not ${limit}`)
   cursor ??= new Cursor(options.from)
@@ -109,7 +109,7 @@ export async function* read<T, S>(
         continue
       }
       const parts =
-        isOld && "offset" in at ? plain(http, connection, response, at.offset) : records(http, connection, response)
+        isOld && "offset" in at ? plain(connection, response, at.offset, bigInts) : records(connection, response, bigInts)
       let skip = skipped(at)
       for await (const part of parts) {
         for (const record of part) {
@@ -210,10 +210,10 @@ function isBefore(record: RecordJson, until: Place): boolean {
   return "at" in until ? !(Date.parse(record.time ?? "") > until.at) : record.offset < until.offset
 }
 
-async function* records(http: Requests, connection: Connection, response: Response): AsyncGenerator<RecordJson[], void> {
+async function* records(connection: Connection, response: Response, bigInts?: boolean): AsyncGenerator<RecordJson[], void> {
   const lines = new Lines()
   for await (const chunk of connection.body(response)) {
-    yield lines.push(chunk).map((line) => recordOf(line, http.options.bigInts))
+    yield lines.push(chunk).map((line) => recordOf(line, bigInts))
   }
 }
 
@@ -225,16 +225,16 @@ function needsRecords(headers: Headers, until: Place | undefined, next: string):
 
 /** A page of a server without `format=records`. Positions of messages are counted from its start. */
 async function* plain(
-  http: Requests,
   connection: Connection,
   response: Response,
   from: string,
+  bigInts?: boolean,
 ): AsyncGenerator<RecordJson[], void> {
   const { headers } = response
   const body = await connection.bytes(response)
   if (body.length === 0) return
   const type = headers.get("content-type") ?? ""
-  const data = content(type, body, http.options.bigInts)
+  const data = content(type, body, bigInts)
   const messages = isJson(type) ? data : [data]
   if (!Array.isArray(messages)) throw malformed("no array of messages")
   const start = from === "-1" ? START : from
@@ -291,7 +291,7 @@ interface Wait {
 }
 
 async function* followEvents<T, S>(source: Source, options: FollowOptions, wait: Wait): AsyncGenerator<Event<T, S>, void, void> {
-  const { http, path } = source
+  const { http, path, bigInts = http.options.bigInts } = source
   const { signal } = options
   const retries = http.retries(signal)
   retries.isLive = true
@@ -327,7 +327,7 @@ async function* followEvents<T, S>(source: Source, options: FollowOptions, wait:
           isWaiting = false
           const skip = skipped(cursor.at)
           if (event === "data") {
-            const record = parseRecord(data, http.options.bigInts)
+            const record = parseRecord(data, bigInts)
             isOld = record?.next !== id
             if (!record || isOld) break reading
             cursor.at = { offset: id, skip: Math.max(skip - 1, 0) }

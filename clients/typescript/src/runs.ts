@@ -3,7 +3,10 @@
 
 import { ursula } from "./client.js"
 import type { Ursula } from "./client.js"
+import { sources } from "./http.js"
+import type { StreamOptions } from "./settings.js"
 import { sha256 } from "./sha256.js"
+import type { Stream } from "./stream.js"
 
 /** The URL of a server or of a bucket, or a client. */
 export type Client = string | URL | Ursula
@@ -21,6 +24,13 @@ export function clientOf(client: Client): Ursula {
   if (typeof client === "string" || client instanceof URL) return ursula(client)
   if (typeof client?.stream !== "function") throw new TypeError("expected the URL of a server, or a client from `ursula()`")
   return client
+}
+
+/** The stream of a conversation. Frameworks pass their messages to `JSON.stringify`, so its readers return no `bigint`. */
+export function streamOf<T, S>(client: Ursula, name: string, options?: StreamOptions): Stream<T, S> {
+  const stream = client.stream<T, S>(name, options)
+  sources.get(stream)!.bigInts = false
+  return stream
 }
 
 /** The text of an id. Nothing for a value whose text other values have too, such as `null`, `{}` or a number that may be rounded. */

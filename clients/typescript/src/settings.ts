@@ -1,5 +1,6 @@
 // The settings of streams and buckets, and their headers.
 
+import { UrsulaError } from "./errors.js"
 import { toJson } from "./json.js"
 
 /** The settings with which a stream is created. They have no effect on a stream that exists. */
@@ -154,6 +155,16 @@ export function ignoredOption(options: BucketOptions, settings: BucketSettings):
 export function defined(headers: Record<string, string | number | boolean | undefined>): Record<string, string> {
   const given = Object.entries(headers).filter(([, value]) => value !== undefined)
   return Object.fromEntries(given.map(([name, value]) => [name, String(value)]))
+}
+
+/** `fetch` reports an invalid header like a lost connection, which would be retried. */
+export function headersOf(headers: Record<string, string> = {}): Headers {
+  for (const [name, value] of Object.entries(headers)) {
+    if (/[\0\r\n\u0100-\uffff]/.test(value.trim())) {
+      throw new UrsulaError("invalid_header", `${JSON.stringify(value)} cannot be sent as ${name}: use ASCII on one line`)
+    }
+  }
+  return new Headers(headers)
 }
 
 function entries<O extends object>(object: O): [keyof O, O[keyof O]][] {

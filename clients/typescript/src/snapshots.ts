@@ -3,7 +3,7 @@
 import { UrsulaError, foreign, isOneOf, malformed } from "./errors.js"
 import { content } from "./events.js"
 import type { Snapshot } from "./events.js"
-import type { Answer, Requests, Source } from "./http.js"
+import type { Answer, Source } from "./http.js"
 import { parseObject } from "./json.js"
 import type { Place } from "./position.js"
 
@@ -41,14 +41,14 @@ export interface FoldedState<S> extends Snapshot<S> {
 
 /** The newest snapshot, or the newest at or before a place. */
 export async function readSnapshot<S>(
-  { http, path }: Source,
+  source: Source,
   before?: Place,
   signal?: AbortSignal,
 ): Promise<StoredSnapshot<S> | undefined> {
   const query = !before ? "" : "at" in before ? `?at=${before.at}` : `?before=${encodeURIComponent(before.offset)}`
   try {
-    const answer = await http.send(`${path}/snapshot${query}`, { signal })
-    return { ...snapshotOf<S>(http, answer, "stream-snapshot-offset"), etag: answer.headers.get("etag") ?? "" }
+    const answer = await source.http.send(`${source.path}/snapshot${query}`, { signal })
+    return { ...snapshotOf<S>(source, answer, "stream-snapshot-offset"), etag: answer.headers.get("etag") ?? "" }
   } catch (error) {
     if (isOneOf(error, ["snapshot_not_found"])) return undefined
     throw error
@@ -68,13 +68,13 @@ export async function listSnapshots({ http, path }: Source, signal?: AbortSignal
   }))
 }
 
-export async function readState<S>({ http, path }: Source, signal?: AbortSignal): Promise<FoldedState<S> | undefined> {
+export async function readState<S>(source: Source, signal?: AbortSignal): Promise<FoldedState<S> | undefined> {
   try {
-    const answer = await http.send(`/__ds/state${path}`, { signal, extraMs: FOLD_MS })
+    const answer = await source.http.send(`/__ds/state${source.path}`, { signal, extraMs: FOLD_MS })
     const header = (name: string) => answer.headers.get(`stream-fold-${name}`) ?? undefined
     const [version, problem, start] = ["version", "error", "start"].map(header)
     const skipped = Number(header("skipped") ?? 0)
-    return { ...snapshotOf<S>(http, answer, "stream-next-offset"), version, problem, start, skipped }
+    return { ...snapshotOf<S>(source, answer, "stream-next-offset"), version, problem, start, skipped }
   } catch (error) {
     // Servers without folds answer 501.
     if (error instanceof UrsulaError && (error.code === "state_not_found" || error.status === 501)) return undefined
@@ -82,10 +82,10 @@ export async function readState<S>({ http, path }: Source, signal?: AbortSignal)
   }
 }
 
-function snapshotOf<S>(http: Requests, { status, headers, body }: Answer, offsetHeader: string): Snapshot<S> {
+function snapshotOf<S>({ http, bigInts }: Source, { status, headers, body }: Answer, offsetHeader: string): Snapshot<S> {
   const type = headers.get("content-type") ?? ""
   const offset = headers.get(offsetHeader)
   if (offset === null) throw foreign(status, headers)
-  const data = content(type, body, http.options.bigInts) as S
+  const data = content(type, body, bigInts ?? http.options.bigInts) as S
   return { kind: "snapshot", data, type, offset, next: offset, time: undefined }
 }

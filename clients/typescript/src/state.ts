@@ -3,7 +3,7 @@
 import { UrsulaError, isOneOf } from "./errors.js"
 import type { Event, Message } from "./events.js"
 import type { Source } from "./http.js"
-import { parseJson, toJson } from "./json.js"
+import { toJson } from "./json.js"
 import { START, begin, text } from "./position.js"
 import type { Place, Position } from "./position.js"
 import { read } from "./reader.js"
@@ -199,7 +199,7 @@ function trimmed(why: string): UrsulaError {
 }
 
 /** Throws if a value would be another one after a round trip through JSON. */
-function checkJson(state: unknown, bigInts = false): void {
+function checkJson(state: unknown, bigInts = true): void {
   JSON.stringify(state, function (this: { [key: string]: unknown }, key, value) {
     const original = this[key]
     // A member that is `undefined` reads the same when it is absent.
@@ -211,10 +211,10 @@ function checkJson(state: unknown, bigInts = false): void {
   })
 }
 
-/** Whether JSON keeps a value, apart from its members. With `bigInts`, the size of an integer decides its type. */
+/** Whether JSON keeps a value, apart from its members. A small `bigint` would return as a number. */
 function isKept(value: unknown, bigInts: boolean): boolean {
   if (typeof value === "bigint") return bigInts && !Number.isSafeInteger(Number(value))
-  if (typeof value === "number") return Number.isFinite(value) && typeof parseJson(`${value}`, bigInts) === "number"
+  if (typeof value === "number") return Number.isFinite(value)
   if (!isObject(value)) return value === null || typeof value === "string" || typeof value === "boolean"
   return Array.isArray(value) || [null, Object.prototype].includes(Object.getPrototypeOf(value))
 }

@@ -88,7 +88,7 @@ suite("find", () => {
   })
 
   test("keeps large integers", async () => {
-    const [client, id] = [clientOf(server, { bigInts: true }), 1234567890123456789n]
+    const [client, id] = [clientOf(server), 1234567890123456789n]
     const stream = client.stream(freshName("big"), { attributes: { id } })
     await stream.appendMany([{ id }, { id: id + 1n }])
     await updateAttributes(stream, { other: -id })

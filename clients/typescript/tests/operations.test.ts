@@ -111,29 +111,10 @@ suite("operations", () => {
     assert.deepEqual(await contents(u.stream(run.name)), [1])
   })
 
-  test("keeps large integers on request", async () => {
-    const exact = clientOf(server, { bigInts: true })
-    const run = exact.stream<unknown, unknown>(freshName())
-    const id = 1234567890123456789n
-    const message = { id, all: [-id, 2 ** 53 - 1, 0.1234567890123456, 1e300], text: `\\" ${id} \\` }
-    const next = await run.append(message)
-    await run.publish(next, id)
-    await run.close()
-    const many = exact.follow({ streams: [run.name], from: "start" })
-    for (const events of [run.read(), run.follow(), many]) {
-      assert.deepEqual((await events.next()).value?.data, message)
-      await events.return()
-    }
-    assert.equal((await run.snapshot())?.data, id)
-    const rounded = u.stream<any>(run.name)
-    assert.equal((await rounded.read())[0]?.data.id, Number(id))
-    await assert.rejects(rounded.append(id), /needs the option `bigInts`/)
-  })
-
   test("refuses a checkpoint that JSON would change", async () => {
-    const run = clientOf(server, { bigInts: true }).stream(freshName())
+    const run = u.stream(freshName())
     await run.append(1)
-    for (const state of [[undefined], { f: () => 1 }, { small: 1n }, { large: 1e20 }, new Date()]) {
+    for (const state of [[undefined], { f: () => 1 }, { small: 1n }, new Date()]) {
       const options = { checkpoint: "c", checkpointEvery: 1 }
       await assert.rejects(run.state<unknown>(() => state, null, options).now(), /a checkpoint must be JSON/)
     }

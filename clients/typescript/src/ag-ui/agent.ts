@@ -5,7 +5,7 @@ import type { AgentConfig, AgentStateMutation, BaseEvent, Message, RunAgentInput
 import { Observable, defaultIfEmpty, map, takeWhile } from "rxjs"
 
 import type { Ursula } from "../client.js"
-import { clientOf, idText, segment } from "../runs.js"
+import { clientOf, idText, segment, streamOf } from "../runs.js"
 import type { Client, Id } from "../runs.js"
 import type { Stream } from "../stream.js"
 import { clear } from "./clear.js"
@@ -188,7 +188,7 @@ export class UrsulaAgent extends AbstractAgent {
   }
 
   private streamOf<T, S>(threadId: string): Stream<T, S> {
-    return this.client.stream(this.options.prefix + segment(threadId))
+    return streamOf(this.client, this.options.prefix + segment(threadId))
   }
 
   private operate(

@@ -4,6 +4,7 @@ import type { BaseEvent } from "@ag-ui/client"
 
 import { REQUEST_BYTES_MAX, byteLength } from "../encode.js"
 import { UrsulaError, isOneOf } from "../errors.js"
+import { toJson } from "../json.js"
 import { BUFFER_BYTES, writerFull } from "../producer.js"
 import { heartbeat } from "./events.js"
 import { BEATS_PER_LEASE } from "./thread.js"
@@ -30,7 +31,7 @@ export class Recorder {
   push(...events: BaseEvent[]): void {
     if (this.failure.signal.aborted) return
     try {
-      const json = events.map((event) => JSON.stringify(event)).join()
+      const json = events.map((event) => toJson(event, false)).join()
       if (this.#length + json.length > BUFFER_BYTES) throw writerFull()
       this.#queue.push(json)
       this.#length += json.length

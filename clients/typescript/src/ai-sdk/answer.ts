@@ -4,6 +4,7 @@ import type { UIMessage, UIMessageChunk } from "ai"
 
 import { Encoder, REQUEST_BYTES_MAX, byteLength } from "../encode.js"
 import { follow } from "../find/readers.js"
+import { toJson } from "../json.js"
 import { JSON_TYPE } from "../settings.js"
 import { messagesOf } from "./assemble.js"
 import type { ChatRecord, Log, Turn } from "./log.js"
@@ -92,7 +93,7 @@ export class Answer {
       for (let { value: chunk, done } = await reader.read(); !done; { value: chunk, done } = await reader.read()) {
         if (typeof chunk?.type !== "string" || /^(chat|ursula)-/.test(chunk.type)) throw new TypeError("expected a chunk of a UI message")
         // The copy is what readers get, and the program cannot change it while it waits.
-        const json = JSON.stringify(chunk.type === "start" ? { ...chunk, messageId: this.messageId } : chunk)
+        const json = toJson(chunk.type === "start" ? { ...chunk, messageId: this.messageId } : chunk, false)
         if ((chars += json.length) > ANSWER_CHARS_MAX) throw new RangeError(`an answer has at most ${ANSWER_CHARS_MAX} characters`)
         if (chunk.type === "error") status = "failed"
         if (chunk.type === "abort" && status === "done") status = "stopped"

@@ -6,6 +6,7 @@ import type { Snapshot } from "../events.js"
 import { sources } from "../http.js"
 import type { Http } from "../http.js"
 import { START } from "../position.js"
+import { streamOf } from "../runs.js"
 import type { ChatStream, Saved } from "./log.js"
 import { isOfFold } from "./snapshots.js"
 
@@ -41,7 +42,7 @@ export async function inherited(
   try {
     for (let step = 0; step < SOURCES_MAX; step++) {
       if (!info.forkedFrom?.startsWith(bucket)) break
-      const source: ChatStream = client.stream(decodeURIComponent(info.forkedFrom.slice(bucket.length)))
+      const source: ChatStream = streamOf(client, decodeURIComponent(info.forkedFrom.slice(bucket.length)))
       const forkedAt = Number(info.createdAt)
       info = await source.info({ signal })
       // Another stream has taken the name.

@@ -11,7 +11,7 @@ import type { Event, Snapshot } from "../events.js"
 import { Joiner, isTooLarge, split } from "../parts.js"
 import type { Part } from "../parts.js"
 import { START } from "../position.js"
-import { segment, textOf } from "../runs.js"
+import { segment, streamOf, textOf } from "../runs.js"
 import type { Id, Status } from "../runs.js"
 import type { Stream } from "../stream.js"
 import { messagesOf } from "./assemble.js"
@@ -65,7 +65,7 @@ const SNAPSHOT_AFTER_CHARS = 16 << 10
 const SNAPSHOT_CHARS_MAX = 64 << 20
 
 export function chatStream(client: Ursula, id: Id, prefix = "chats/"): ChatStream {
-  return client.stream(prefix + segment(id))
+  return streamOf(client, prefix + segment(id))
 }
 
 export function firstQuestion(messages: UIMessage[]): string {

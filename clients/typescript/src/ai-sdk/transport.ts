@@ -3,6 +3,7 @@
 import type { ChatRequestOptions, ChatTransport, UIMessage, UIMessageChunk } from "ai"
 
 import type { Ursula } from "../client.js"
+import { toJson } from "../json.js"
 import { clientOf, idText } from "../runs.js"
 import type { Client, Id } from "../runs.js"
 import { chatStream } from "./log.js"
@@ -106,7 +107,7 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
     const headers = new Headers(await resolve(this.options.headers))
     new Headers(more.headers).forEach((value, name) => headers.set(name, value))
     headers.set("content-type", "application/json")
-    const body = JSON.stringify({ ...(await resolve(this.options.body)), ...more.body, ...request })
+    const body = toJson({ ...(await resolve(this.options.body)), ...more.body, ...request }, false)
     const response = await send(api, { method: "POST", headers, body, credentials })
     const text = await response.text()
     const result = parse(text)

@@ -5,7 +5,7 @@ import { UrsulaError, isOneOf } from "../errors.js"
 import { folders } from "../find/lists.js"
 import type { StreamDetails } from "../find/lists.js"
 import { defaultsOf } from "../labels.js"
-import { clientOf, idOf, idText, segment } from "../runs.js"
+import { clientOf, idOf, idText, segment, streamOf } from "../runs.js"
 import type { Client } from "../runs.js"
 import { loadFold } from "./sdk.js"
 import type { Entry, FoldSummary, SessionKey, Summary } from "./sdk.js"
@@ -85,7 +85,7 @@ export class UrsulaSessionStore {
     const work = async () => {
       for (const [sessionId, details] of children) {
         try {
-          const data = await summaryOf(this.#client.stream(details.name), keyOf({ projectKey, sessionId }), details, fold)
+          const data = await summaryOf(streamOf(this.#client, details.name), keyOf({ projectKey, sessionId }), details, fold)
           summaries.push({ sessionId, mtime: mtimeOf(details), data })
         } catch (error) {
           if (!isOneOf(error, MISSING_STREAM)) throw error
@@ -168,7 +168,7 @@ export class UrsulaSessionStore {
   #open(name: string, key: SessionKey, fold: FoldSummary): Transcript {
     const id = key.subpath ?? key.sessionId
     const maintained = { framework: FRAMEWORK, ...(segment(id).includes("~~") && { long_id: id }) }
-    const stream = this.#client.stream<Entry, unknown>(name, { attributes: { ...defaultsOf(this.#attributes), ...maintained } })
+    const stream = streamOf<Entry, unknown>(this.#client, name, { attributes: { ...defaultsOf(this.#attributes), ...maintained } })
     return new Transcript(stream, key, { maintained, own: this.#attributes }, fold)
   }
 

@@ -8,6 +8,7 @@
 import { REQUEST_BYTES_MAX, byteLength } from "../encode.js"
 import { UrsulaError, isOneOf } from "../errors.js"
 import type { StoredAttributes } from "../find/attributes.js"
+import { toJson } from "../json.js"
 import { defaultsOf, label, runLabel } from "../labels.js"
 import { VALUE_LENGTH_MAX, isTooLarge, split, tooLarge } from "../parts.js"
 import type { Stream } from "../stream.js"
@@ -160,7 +161,7 @@ export class Transcript {
     if (!inDoubt) return false
     try {
       const events = await this.stream.read({ from: inDoubt.condition, limit: inDoubt.entries.length })
-      return JSON.stringify(events.map((event) => event.data)) === JSON.stringify(inDoubt.entries)
+      return jsonOf(events.map((event) => event.data)) === jsonOf(inDoubt.entries)
     } catch (error) {
       if (isOneOf(error, [...MISSING_STREAM, ...STALE_OFFSET])) return false
       throw error
@@ -226,7 +227,7 @@ export class Transcript {
 /** `undefined` if the value has none. */
 export function jsonOf(value: unknown): string | undefined {
   try {
-    return JSON.stringify(value)
+    return toJson(value, false)
   } catch {
     return undefined
   }
@@ -240,7 +241,7 @@ function chunksOf(batch: Entry[]): Chunk[] {
     const json = isObject(entry) ? jsonOf(entry) : undefined
     const length = json?.length ?? 0
     if (json === undefined || length > VALUE_LENGTH_MAX) {
-      const invalid = "an entry cannot be stored: it must be an object, without a cycle or a bigint"
+      const invalid = "an entry cannot be stored: it must be an object that JSON keeps, without a cycle, a bigint, NaN or a Map"
       const error = json === undefined ? new UrsulaError("invalid_json", invalid) : tooLarge("an entry", length)
       return [...chunks, { entries: [{ type: "invalid" }], length: 0, error }]
     }

@@ -91,7 +91,8 @@ function equals(found: unknown, wanted: unknown): boolean {
   if (isObject(wanted)) {
     return isObject(found) && Object.keys(found).length === Object.keys(wanted).length && hasFields(found, wanted)
   }
-  // Small integers are read as numbers, also with `bigInts`.
+  // Small integers are read as numbers.
   if (typeof wanted === "bigint" && typeof found === "number") return found === Number(wanted)
+  if (typeof found === "bigint" && typeof wanted === "number") return Number.isInteger(wanted) && found === BigInt(wanted)
   return found === wanted
 }
