@@ -132,9 +132,9 @@ export class Appender {
   async #after(from: string, limit: number): Promise<string> {
     let [next, left] = [from, limit]
     try {
-      for await (const event of read<unknown, unknown>(this.#target, { from, limit })) {
-        if (event.kind === "snapshot") break
-        ;[next, left] = [event.next, left - 1]
+      for await (const event of read(this.#target, { from, limit })) {
+        next = event.next
+        left -= 1
       }
     } catch (error) {
       // The append is stored, so it must not fail.

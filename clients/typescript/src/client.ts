@@ -50,7 +50,7 @@ export class Ursula {
   }
 
   /** A subscription: its settings and its workers. */
-  subscription<T = unknown, S = never>(id: string): Subscription<T, S> {
+  subscription<T = unknown>(id: string): Subscription<T> {
     return new Subscription(this.#http, id)
   }
 

@@ -29,7 +29,7 @@ export interface Snapshot<S> {
   time: undefined
 }
 
-/** What a reader of one stream returns. `S` is the type of its snapshots, if the stream is trimmed. */
+/** What a reader with the option `snapshots` returns. `S` is the type of the snapshots. */
 export type Event<T, S = never> = Message<T> | ([S] extends [never] ? never : Snapshot<S>)
 
 /** A message as the server sends it with `format=records`. */

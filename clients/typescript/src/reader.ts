@@ -22,9 +22,14 @@ const RECONNECT_MAX_MS = 30_000
 export interface FollowOptions {
   /** Where to begin: at the start by default. Pass the last event, or its `next`, to continue after it. */
   from?: Position
+  /** If messages were trimmed, the newest snapshot replaces them, and all stored messages before its offset. */
+  snapshots?: boolean
   /** Ends the reader with the reason of this signal. */
   signal?: AbortSignal
 }
+
+/** Options with which a reader returns only messages. */
+export type WithoutSnapshots<O> = O & { snapshots?: false }
 
 export interface ReadOptions extends FollowOptions {
   /** Where to end: before the message at this offset, or after the last message of this time. At the tail by default. */
@@ -46,9 +51,11 @@ class Cursor {
   isAtStart: boolean
   /** Whether it has done so. */
   afterTrim = false
+  readonly takesSnapshots: boolean
 
-  constructor(from: Position = "start") {
+  constructor({ from = "start", snapshots = false }: FollowOptions) {
     this.at = begin(from)
+    this.takesSnapshots = snapshots
     this.isAtStart = this.isAt("-1")
   }
 
@@ -85,7 +92,7 @@ export async function* read<T, S>(
   const { http, path, bigInts = http.options.bigInts } = source
   const { signal, limit = Infinity } = options
   if (!(limit >= 0) || Math.floor(limit) !== limit) throw new RangeError(`a limit is a whole number from 0, not ${limit}`)
-  cursor ??= new Cursor(options.from)
+  cursor ??= new Cursor(options)
   let until = options.to === undefined ? undefined : end(options.to)
   const retries = http.retries(signal, patienceMs)
   let left = limit
@@ -246,8 +253,8 @@ async function* plain(
 }
 
 /**
- * Handles a failed request, and moves the cursor to where the next one begins. If the messages there were trimmed, the newest
- * snapshot takes their place. After other errors it waits.
+ * Handles a failed request, and moves the cursor to where the next one begins. If the messages there were trimmed, a reader
+ * that takes snapshots gets the newest one. After other errors it waits.
  */
 async function* recover<T, S>(
   source: Source,
@@ -261,7 +268,7 @@ async function* recover<T, S>(
   // An event has no headers.
   const { headers } = error.headers.has("stream-earliest-offset") ? error : await describe(source, signal)
   const earliest = headers.get("stream-earliest-offset") ?? START
-  const snapshot = await readSnapshot<S>(source, cursor.isAtStart ? until : undefined, signal)
+  const snapshot = cursor.takesSnapshots && (await readSnapshot<S>(source, cursor.isAtStart ? until : undefined, signal))
   if (snapshot && snapshot.next >= earliest && !cursor.isAt(snapshot.next)) {
     const { etag: _, ...event } = snapshot
     cursor.at = place(snapshot.next)
@@ -296,7 +303,7 @@ async function* followEvents<T, S>(source: Source, options: FollowOptions, wait:
   const retries = http.retries(signal)
   retries.isLive = true
   const heartbeats = new Heartbeats(http)
-  let cursor = new Cursor(options.from)
+  let cursor = new Cursor(options)
   // A reader may come before the writer that creates the stream.
   let isWaiting = "at" in cursor.at || cursor.isAt("-1") || cursor.isAt("now")
   for (;;) {
@@ -344,7 +351,7 @@ async function* followEvents<T, S>(source: Source, options: FollowOptions, wait:
       waitMs = reconnectMs(parser)
     } catch (error) {
       connection.end()
-      if (isNow && isOneOf(error, ["stream_not_found", "bucket_not_found"])) cursor = new Cursor()
+      if (isNow && isOneOf(error, ["stream_not_found", "bucket_not_found"])) cursor = new Cursor({ ...options, from: "start" })
       else yield* recover<T, S>(source, cursor, error, retries)
     } finally {
       connection.end()

@@ -98,7 +98,7 @@ export class State<S, T> {
   /** The first message after which `holds` is true for the state. */
   async first(holds: (state: S) => boolean): Promise<Message<T> | undefined> {
     const known = this.#initial()
-    for await (const event of read<T, S>(this.#source, { from: START })) {
+    for await (const event of read<T, S>(this.#source, { from: START, snapshots: true })) {
       const message = this.#take(known, event)
       if (!holds(known.state)) continue
       if (!message) throw trimmed("it became true before what is left")
@@ -128,7 +128,7 @@ export class State<S, T> {
 
   /** Folds the messages up to a position. */
   async #fold(known: Known<S>, to?: Place): Promise<void> {
-    const events = read<T, S>(this.#source, { from: known.next, to: to && text(to) })
+    const events = read<T, S>(this.#source, { from: known.next, to: to && text(to), snapshots: true })
     for (;;) {
       const { value, done } = await events.next()
       if (done) {

@@ -6,7 +6,7 @@ import type { AppendOptions } from "./appender.js"
 import { Encoder } from "./encode.js"
 import { UrsulaError, foreign, isOneOf } from "./errors.js"
 import { isText } from "./events.js"
-import type { Event } from "./events.js"
+import type { Event, Message } from "./events.js"
 import { nextOffset, sources } from "./http.js"
 import type { Http } from "./http.js"
 import { Content, Events } from "./iterable.js"
@@ -16,7 +16,7 @@ import { START, end } from "./position.js"
 import type { Place, Position } from "./position.js"
 import type { Target, WriterOptions } from "./producer.js"
 import { checkStream, checked, describe, follow, read } from "./reader.js"
-import type { FollowOptions, ReadOptions } from "./reader.js"
+import type { FollowOptions, ReadOptions, WithoutSnapshots } from "./reader.js"
 import { JSON_TYPE, defined, streamHeaders, streamInfo } from "./settings.js"
 import type { StreamInfo, StreamOptions } from "./settings.js"
 import { listSnapshots, readSnapshot, readState } from "./snapshots.js"
@@ -128,11 +128,15 @@ export class Stream<T = unknown, S = never> {
   }
 
   /** The messages up to the tail: an array if you await it, or one after the other in a `for await` loop. */
+  read(options?: WithoutSnapshots<ReadOptions>): Content<Message<T>>
+  read(options: ReadOptions): Content<Event<T, S>>
   read(options: ReadOptions = {}): Content<Event<T, S>> {
     return new Content(options.signal, (signal) => read<T, S>(this.#target, checked(options, signal)))
   }
 
   /** The messages as they are stored, until the stream is closed. Waits for a stream that does not exist yet. */
+  follow(options?: WithoutSnapshots<FollowOptions>): Events<Message<T>>
+  follow(options: FollowOptions): Events<Event<T, S>>
   follow(options: FollowOptions = {}): Events<Event<T, S>> {
     return new Events(options.signal, (signal) => follow<T, S>(this.#target, checked(options, signal)))
   }

@@ -15,8 +15,8 @@ import type { WorkOptions } from "./workers/worker.js"
 
 const WAKES_MAX_AGE_SECONDS = 3600
 
-/** One subscription. `T` is the type of its messages, `S` that of snapshots. Creating a handle sends nothing. */
-export class Subscription<T = unknown, S = never> {
+/** One subscription. `T` is the type of its messages. Creating a handle sends nothing. */
+export class Subscription<T = unknown> {
   readonly #http: Http
   readonly #path: string
 
@@ -37,7 +37,7 @@ export class Subscription<T = unknown, S = never> {
    *
    * Resolves when `signal` is aborted. A message whose handler fails comes again; without `retry`, the worker ends.
    */
-  async work(handler: LeasedHandler<T, S>, options: WorkOptions<T, S> = {}): Promise<void> {
+  async work(handler: LeasedHandler<T>, options: WorkOptions<T> = {}): Promise<void> {
     try {
       await new Worker(new Endpoint(this.#http, this.#path, this.id), handler, options).run()
     } catch (error) {

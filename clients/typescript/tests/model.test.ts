@@ -185,7 +185,8 @@ class World {
     const { trace, contains } = reader
     const consume = async () => {
       const last = trace.at(-1)
-      const options = { from: last === "restart" ? undefined : last, signal: (reader.stop = new AbortController()).signal }
+      reader.stop = new AbortController()
+      const options = { from: last === "restart" ? undefined : last, snapshots: this.#random(2) === 0, signal: reader.stop.signal }
       try {
         const stream = this.#stream
         const all = () => (isLive ? stream.follow(options) : stream.read({ ...options, limit }))

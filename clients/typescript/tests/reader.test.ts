@@ -145,14 +145,16 @@ suite("reader", () => {
     await assert.rejects(run.state((sum, n) => sum + n, 0).at(new Date()), { code: "unsupported" })
   })
 
-  test("continues with a snapshot if the messages were trimmed", async () => {
+  test("on request, continues with a snapshot if the messages were trimmed", async () => {
     const run = u.stream<{ add: number }, { sum: number }>(freshName())
     const offsets = await write(run, [{ add: 1 }, { add: 2 }, { add: 4 }, { add: 8 }])
     const [first] = await run.read()
     assert.ok(first)
     await run.publish(offsets[2] ?? "", { sum: 7 })
     await run.trim(offsets[2] ?? "")
-    for (const events of [run.read({ from: first }), run.follow({ from: first })]) {
+    await assert.rejects(async () => run.read({ from: first }), { code: "offset_gone" })
+    const options = { from: first, snapshots: true }
+    for (const events of [run.read(options), run.follow(options)]) {
       const { value: snapshot } = await events.next()
       assert.deepEqual(snapshot && [snapshot.kind, snapshot.data], ["snapshot", { sum: 7 }])
       const { value: message } = await events.next()

@@ -40,11 +40,11 @@ suite("starts", () => {
     return { run, offsets }
   }
 
-  for (const { name, snapshot, trimmed, from, events, error, state } of cases) {
+  for (const { name, snapshot, snapshots, trimmed, from, events, error, state } of cases) {
     test(name, async () => {
       const { run, offsets } = await prepare(trimmed, snapshot)
       const old = clientOfOldServer(server).stream<number, number>(run.name)
-      for (const options of from === "start" ? [{}, { from }] : [{ from: offsets[from]! }]) {
+      for (const options of from === "start" ? [{ snapshots }, { snapshots, from }] : [{ snapshots, from: offsets[from]! }]) {
         for (const reader of [run.read(options), run.follow(options), old.read(options), old.follow(options)]) {
           if (error) await assert.rejects(all(reader), { code: error })
           else assert.deepEqual(await all(reader), events)
@@ -58,7 +58,7 @@ suite("starts", () => {
 
   test("a snapshot after the end of a read replaces nothing", async () => {
     const { run, offsets } = await prepare(1, { data: 75, after: 3 })
-    assert.deepEqual(await all(run.read({ to: offsets[2]! })), [{ data: -30, after_trim: true }])
+    assert.deepEqual(await all(run.read({ to: offsets[2]!, snapshots: true })), [{ data: -30, after_trim: true }])
   })
 
   test("refuses a limit that is negative or no whole number", async () => {

@@ -77,11 +77,11 @@ suite("subscriptions", () => {
     for (const n of [1, 2, 3]) await stream.append(n)
     await stream.trim((await stream.read())[1]!.offset)
     const seen: unknown[] = []
-    await subscription.work((task) => seen.push(task.data, task.kind === "data" && task.afterTrim), { untilIdle: true })
+    await subscription.work((task) => seen.push(task.data, task.afterTrim), { untilIdle: true })
     assert.deepEqual(seen, [2, true, 3, undefined])
   })
 
-  test("nothing comes again after a snapshot that is newer than the claim", async () => {
+  test("a snapshot that is newer than the claim replaces no stored message", async () => {
     const { folder, subscription } = await prepare()
     await u.stream<number>(`${folder}/a`).append(0)
     const stream = u.stream<number, string>(`${folder}/b`)
@@ -96,7 +96,7 @@ suite("subscriptions", () => {
       await stream.append(3)
     }
     await subscription.work(handle, { untilIdle: true })
-    assert.deepEqual(seen, [0, "up to 2", 3])
+    assert.deepEqual(seen, [0, 2, 3])
   })
 
   test("a stream that is replaced repeats no message of another", async () => {

@@ -77,7 +77,6 @@ export class Thread {
   /** Returns false if records are missing. */
   async #readOn(signal?: AbortSignal): Promise<boolean> {
     for await (const record of this.stream.read({ from: this.next, signal })) {
-      if (record.kind === "snapshot") return false
       // `clear` trims all records before its own.
       if (record.afterTrim && !notesOf(record.data as BaseEvent).cleared) return false
       this.#add(record.data, record.next)
@@ -107,7 +106,7 @@ export class Thread {
     const isTrimmed = earliest !== undefined && earliest !== START
     const [first] = isTrimmed ? await this.stream.read({ from: earliest, limit: 1, signal }) : []
     this.reset(isTrimmed ? earliest : "start")
-    if ((!isTrimmed || (first?.kind === "data" && notesOf(first.data as BaseEvent).cleared)) && (await this.#readOn(signal))) return
+    if ((!isTrimmed || (first && notesOf(first.data as BaseEvent).cleared)) && (await this.#readOn(signal))) return
     throw new UrsulaError("offset_gone", `the start of ${this.stream.name} was trimmed, and the fold \`ag-ui\` does not have it`)
   }
 
@@ -148,7 +147,7 @@ export class Thread {
     const follow = async (): Promise<Watched> => {
       for await (const record of this.stream.follow({ from: this.next, signal: both })) {
         both.throwIfAborted()
-        if (record.kind === "snapshot" || record.afterTrim) return "lost"
+        if (record.afterTrim) return "lost"
         const events = this.#add(record.data, record.next)
         onEvents?.(events)
         if (until()) return "reached"

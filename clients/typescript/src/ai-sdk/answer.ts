@@ -71,8 +71,8 @@ export class Answer {
   /** Aborts a silent model at once when any process ends the turn. */
   async #watch(signal: AbortSignal): Promise<void> {
     const where = ["/type>=chat-", "/type<chat.", "/type!=chat-heartbeat"]
-    for await (const { kind, data } of follow(this.log.stream, { from: this.log.next, where, signal })) {
-      if (kind === "data" && (data.type === "chat-clear" || (data.type === "chat-end" && data.turn === this.turn.id))) {
+    for await (const { data } of follow(this.log.stream, { from: this.log.next, where, signal })) {
+      if (data.type === "chat-clear" || (data.type === "chat-end" && data.turn === this.turn.id)) {
         // The heartbeat conflicts, so the writer reads the end.
         return this.#push({ type: "chat-heartbeat" })
       }

@@ -76,7 +76,7 @@ export class Feed {
         // A new page cannot know of an earlier outage, which the backend may have waited out.
         this.#changed(log, Date.now() - storedAt - CLOCK_SKEW_MS - RUN_PATIENCE_MS)
         let isCut = false
-        for await (const event of this.stream.follow({ from: log.next, signal })) {
+        for await (const event of this.stream.follow({ from: log.next, snapshots: true, signal })) {
           // A stream that appears without its beginning can be a fork, whose history only a load finds.
           if ((isCut = event.kind === "data" && event.afterTrim === true)) break
           await log.take(event)

@@ -156,7 +156,7 @@ export class Log {
   }
 
   async catchUp(signal?: AbortSignal, onEvent?: OnEvent): Promise<void> {
-    for await (const event of this.stream.read({ from: this.next, signal })) {
+    for await (const event of this.stream.read({ from: this.next, snapshots: true, signal })) {
       await this.take(event)
       onEvent?.(event)
     }

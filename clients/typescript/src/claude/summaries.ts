@@ -57,5 +57,5 @@ function restore(digest: Digest, text: unknown): Digest {
 }
 
 async function foldRest(stream: Stream<Entry, unknown>, digest: Digest): Promise<void> {
-  for await (const event of stream.read({ from: digest.tail })) if (event.kind === "data") digest.add(event.data, event.next)
+  for await (const event of stream.read({ from: digest.tail })) digest.add(event.data, event.next)
 }

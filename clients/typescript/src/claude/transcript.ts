@@ -184,16 +184,10 @@ export class Transcript {
 
   async #read(entries: Entry[] | undefined): Promise<void> {
     for await (const event of this.stream.read({ from: this.digest.tail })) {
-      if (entries && (event.kind === "snapshot" || event.afterTrim)) {
-        this.#warnOnce(`${this.stream.name} was trimmed: the session continues without its beginning`)
-      }
-      if (event.kind === "data") {
-        const entry = this.digest.add(event.data, event.next)
-        if (entry !== undefined) entries?.push(entry)
-      } else {
-        this.#forget()
-        this.digest.tail = event.next
-      }
+      if (entries && event.afterTrim) this.#warnOnce(`${this.stream.name} was trimmed: the session continues without its beginning`)
+
+      const entry = this.digest.add(event.data, event.next)
+      if (entry !== undefined) entries?.push(entry)
     }
     // A stream that was trimmed completely has no event that tells its tail.
     if (this.digest.tail === "start") this.digest.tail = (await this.stream.info()).earliest ?? "start"

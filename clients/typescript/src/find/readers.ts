@@ -2,7 +2,7 @@
 
 import type { Ursula } from "../client.js"
 import { isOneOf } from "../errors.js"
-import type { Event } from "../events.js"
+import type { Event, Message } from "../events.js"
 import { sources } from "../http.js"
 import type { Requests, Source } from "../http.js"
 import { Content, Events } from "../iterable.js"
@@ -10,7 +10,7 @@ import { followMany } from "../many.js"
 import type { FollowManyOptions, StreamEvent, StreamMessage } from "../many.js"
 import type { Position } from "../position.js"
 import * as reader from "../reader.js"
-import type { FollowOptions, ReadOptions } from "../reader.js"
+import type { FollowOptions, ReadOptions, WithoutSnapshots } from "../reader.js"
 import type { Stream } from "../stream.js"
 import { filterQuery } from "./filter.js"
 import type { Filter } from "./filter.js"
@@ -42,13 +42,16 @@ export interface AttributesChange<A = Record<string, unknown>> {
 }
 
 /** The messages that match, up to the tail: an array if you await it, or one after the other in a `for await` loop. */
+export function read<T, S>(stream: Stream<T, S>, options?: WithoutSnapshots<FindReadOptions>): Content<Message<T>>
+export function read<T, S>(stream: Stream<T, S>, options: FindReadOptions): Content<Event<T, S>>
 export function read<T, S>(stream: Stream<T, S>, options: FindReadOptions = {}): Content<Event<T, S>> {
   const source = sourceFor(stream, "stream")
   return new Content(options.signal, (signal) => readMatches<T, S>(source, { ...options, signal }))
 }
 
 /** The messages that match as they are stored, until the stream is closed. Waits for a stream that does not exist yet. */
-export function follow<T, S>(stream: Stream<T, S>, options?: FindFollowOptions): Events<Event<T, S>>
+export function follow<T, S>(stream: Stream<T, S>, options?: WithoutSnapshots<FindFollowOptions>): Events<Message<T>>
+export function follow<T, S>(stream: Stream<T, S>, options: FindFollowOptions): Events<Event<T, S>>
 /** The messages of many streams that match as they are stored, on one connection. */
 export function follow<T = unknown>(
   client: Ursula,

@@ -20,13 +20,13 @@ export interface Delivery {
   watch: Watch | undefined
 }
 
-export class Attempt<T, S> {
+export class Attempt<T> {
   readonly #key: string
   readonly #timers: TaskTimers
   readonly #steps: Steps
 
   constructor(
-    private readonly task: Task<T, S>,
+    private readonly task: Task<T>,
     private readonly delivery: Delivery,
   ) {
     const { endpoint, outputs, lost, watch } = delivery
@@ -40,7 +40,7 @@ export class Attempt<T, S> {
   }
 
   /** Resolves when the message is done, and all its output is stored. */
-  async run(handler: LeasedHandler<T, S>, onInterrupt: LeasedHandler<T, S> | undefined): Promise<void> {
+  async run(handler: LeasedHandler<T>, onInterrupt: LeasedHandler<T> | undefined): Promise<void> {
     const { task } = this
     const { endpoint, outputs, lost, watch } = this.delivery
     if (!watch) return this.#call(handler, task, this.#timers)
@@ -61,7 +61,7 @@ export class Attempt<T, S> {
   }
 
   /** `ending` is the signal of a handler that can be interrupted. */
-  async #call(handler: LeasedHandler<T, S>, task: Task<T, S>, timers: TaskTimers, ending?: AbortSignal): Promise<void> {
+  async #call(handler: LeasedHandler<T>, task: Task<T>, timers: TaskTimers, ending?: AbortSignal): Promise<void> {
     const { outputs, lost } = this.delivery
     try {
       const result = await handler(this.#leased(task, timers, ending), ending ?? lost)
@@ -77,7 +77,7 @@ export class Attempt<T, S> {
     await timers.flush()
   }
 
-  #leased(task: Task<T, S>, timers: TaskTimers, ending: AbortSignal | undefined): LeasedTask<T, S> {
+  #leased(task: Task<T>, timers: TaskTimers, ending: AbortSignal | undefined): LeasedTask<T> {
     const { number, outputs } = this.delivery
     const getAttempt = () => {
       if (number === undefined) throw needsUpgrade("`attempt`")
@@ -95,7 +95,7 @@ export class Attempt<T, S> {
       setTimer: { value: timers.set.bind(timers) },
       cancelTimer: { value: timers.cancel.bind(timers) },
     }
-    return Object.defineProperties(task, members) as LeasedTask<T, S>
+    return Object.defineProperties(task, members) as LeasedTask<T>
   }
 }
 

@@ -28,7 +28,7 @@ export class Watch {
 
   constructor(
     scan: Scan,
-    task: Task<unknown, unknown>,
+    task: Task,
     private readonly lost: AbortSignal,
   ) {
     this.stream = task.stream
@@ -54,9 +54,7 @@ export class Watch {
     const scan = this.#scan
     while (!this.isInterrupted) {
       try {
-        for await (const { kind } of scan.matches(signal)) {
-          if (kind === "data") return this.interrupt()
-        }
+        for await (const _ of scan.matches(signal)) return this.interrupt()
         return
       } catch (error) {
         if (isOneOf(error, WITHOUT_INTERRUPTS)) return
@@ -86,7 +84,7 @@ export class Interrupts {
     private readonly fields: Fields,
   ) {}
 
-  watch(task: Task<unknown, unknown>, lost: AbortSignal): Watch {
+  watch(task: Task, lost: AbortSignal): Watch {
     const watch = new Watch(new Scan(this.endpoint.http, task, this.fields), task, lost)
     this.#watches.add(watch)
     this.#cover(task.stream)

@@ -15,12 +15,12 @@ import { reasonOf } from "./reasons.js"
 import type { LeasedHandler, Predicate, Task } from "./task.js"
 
 /** What the leases of a worker have in common. */
-export interface Assignment<T, S> {
+export interface Assignment<T> {
   endpoint: Endpoint
-  handler: LeasedHandler<T, S>
-  selects: Predicate<T, S>
+  handler: LeasedHandler<T>
+  selects: Predicate<T>
   interrupts: Interrupts | undefined
-  onInterrupt: LeasedHandler<T, S> | undefined
+  onInterrupt: LeasedHandler<T> | undefined
   retry: boolean
   /** The signal with which the program stops the worker. */
   signal: AbortSignal | undefined
@@ -31,7 +31,7 @@ export interface Assignment<T, S> {
 /** The messages were trimmed, or the stream was deleted. */
 const GONE = ["offset_gone", "stream_not_found", "stream_gone"]
 
-export class Runner<T, S> {
+export class Runner<T> {
   readonly #stop = new AbortController()
   readonly #reads = new Set<Connection>()
   /** Whether the server must know the progress before the next handler begins. */
@@ -41,7 +41,7 @@ export class Runner<T, S> {
   #needsBackoff = false
 
   constructor(
-    private readonly assignment: Assignment<T, S>,
+    private readonly assignment: Assignment<T>,
     private readonly lease: Lease,
   ) {}
 
@@ -95,7 +95,7 @@ export class Runner<T, S> {
     let hasGap = false
     for await (const task of this.#pending(link, signal)) {
       signal.throwIfAborted()
-      if (hasGap && task.kind === "data") task.afterTrim = true
+      if (hasGap) task.afterTrim = true
       const { next } = task
       let isSelected: boolean
       try {
@@ -111,7 +111,7 @@ export class Runner<T, S> {
       }
 
       lease.advance(link.path, next)
-      hasGap = !isSelected && (task.kind !== "data" || task.afterTrim === true)
+      hasGap = !isSelected && task.afterTrim === true
       if (!isSelected) this.#mustAcknowledge = true
       if (attempt !== undefined) attempt = 1
       // Handlers that never wait for I/O give the timer of the renewals no turn.
@@ -129,7 +129,7 @@ export class Runner<T, S> {
   }
 
   /** Resolves with whether the message is done. Throws if the stream cannot be read. */
-  async #handle(task: Task<T, S>, number: number | undefined, outputs: Outputs, signal: AbortSignal): Promise<boolean> {
+  async #handle(task: Task<T>, number: number | undefined, outputs: Outputs, signal: AbortSignal): Promise<boolean> {
     const { endpoint, interrupts } = this.assignment
     const lost = this.lease.lost(task.stream)
     const watch = interrupts?.watch(task, lost)
@@ -142,7 +142,7 @@ export class Runner<T, S> {
     }
   }
 
-  async #try(attempt: Attempt<T, S>, stream: string, number: number | undefined): Promise<boolean> {
+  async #try(attempt: Attempt<T>, stream: string, number: number | undefined): Promise<boolean> {
     try {
       await attempt.run(this.assignment.handler, this.assignment.onInterrupt)
     } catch (error) {
@@ -172,20 +172,18 @@ export class Runner<T, S> {
   }
 
   /** The pending messages of a stream. When all are done, the stream is done up to the tail. */
-  async *#pending(link: Link, signal: AbortSignal): AsyncGenerator<Task<T, S>, void> {
+  async *#pending(link: Link, signal: AbortSignal): AsyncGenerator<Task<T>, void> {
     const source = sourceOf(this.assignment.endpoint.http, link.path)
     let from = link.acked_offset
-    let to = link.tail_offset
+    const to = link.tail_offset
     let last: string | undefined
     let afterTrim = false
     while (from < to) {
       try {
-        for await (const event of read<T, S>(source, { from, to, signal })) {
-          if (afterTrim && event.kind === "data") event.afterTrim = true
+        for await (const event of read<T, never>(source, { from, to, signal })) {
+          if (afterTrim) event.afterTrim = true
           afterTrim = false
           last = event.next
-          // A snapshot can be newer than the claim.
-          if (last > to) to = last
           yield { ...event, stream: link.path }
         }
         break

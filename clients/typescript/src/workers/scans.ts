@@ -1,6 +1,6 @@
 // Searches the part of a stream that follows a message. The server filters, so tokens never reach the worker.
 
-import type { Event } from "../events.js"
+import type { Message } from "../events.js"
 import { filterQuery } from "../find/filter.js"
 import { adding } from "../find/requests.js"
 import type { Requests } from "../http.js"
@@ -23,17 +23,17 @@ export class Scan {
 
   constructor(
     private readonly http: Requests,
-    task: Task<unknown, unknown>,
+    task: Task,
     private readonly fields: Fields,
   ) {
     this.position = task.next
     this.#stream = task.stream
   }
 
-  /** The messages with the fields up to the tail, and a snapshot that replaces trimmed ones. */
-  async *matches(signal: AbortSignal): AsyncGenerator<Event<any, unknown>, void> {
+  /** The messages with the fields up to the tail. */
+  async *matches(signal: AbortSignal): AsyncGenerator<Message<any>, void> {
     const source = sourceOf(filtered(this.http, this.fields), this.#stream)
-    const events = read<unknown, unknown>(source, { from: this.position, signal })
+    const events = read<unknown, never>(source, { from: this.position, signal })
     try {
       for (;;) {
         const { done, value } = await events.next()
@@ -41,7 +41,7 @@ export class Scan {
           this.position = value.next
           return
         }
-        if (value.kind === "snapshot" || hasFields(value.data, this.fields)) yield value
+        if (hasFields(value.data, this.fields)) yield value
       }
     } finally {
       await events.return({ next: this.position, isClosed: false })

@@ -40,7 +40,7 @@ export class Steps {
 
   constructor(
     private readonly context: StepContext,
-    task: Task<unknown, unknown>,
+    task: Task,
     private readonly key: string,
   ) {
     this.#stream = task.stream
@@ -141,10 +141,7 @@ export class Steps {
   }
 
   async #read(): Promise<void> {
-    for await (const { kind, data } of this.#scan.matches(this.context.lost)) {
-      if (kind === "snapshot") throw new UrsulaError("offset_gone", "the records of the steps were trimmed")
-      this.#note(data)
-    }
+    for await (const { data } of this.#scan.matches(this.context.lost)) this.#note(data)
     this.hasRead = true
   }
 

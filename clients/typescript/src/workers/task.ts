@@ -1,15 +1,15 @@
 // What a handler gets, and which messages it gets. Sends nothing.
 
-import type { Event } from "../events.js"
+import type { Message } from "../events.js"
 import type { StreamOptions } from "../settings.js"
 import type { Timer } from "../timers.js"
 import type { Writer } from "../writer.js"
 
-/** A message, or the snapshot that replaces trimmed messages, with the name of its stream. */
-export type Task<T = unknown, S = never> = Event<T, S> & { stream: string }
+/** A message with the name of its stream. */
+export type Task<T = unknown> = Message<T> & { stream: string }
 
 /** A task as a worker passes it. The added members are not enumerable, so a copy is a plain `Task`. */
-export type LeasedTask<T = unknown, S = never> = Task<T, S> & {
+export type LeasedTask<T = unknown> = Task<T> & {
   /** Counts the attempts on this message, from 1. */
   readonly attempt: number
   /**
@@ -35,15 +35,15 @@ export type LeasedTask<T = unknown, S = never> = Task<T, S> & {
  * Handles one message, which is done when the promise resolves. `lost` is aborted when the lease has ended: another
  * worker may get the same message then. It is also aborted when the handler is interrupted.
  */
-export type LeasedHandler<T = unknown, S = never> = (task: LeasedTask<T, S>, lost: AbortSignal) => unknown
+export type LeasedHandler<T = unknown> = (task: LeasedTask<T>, lost: AbortSignal) => unknown
 
 /** A handler that needs no member of `LeasedTask`. */
-export type Handler<T = unknown, S = never> = (task: Task<T, S>, lost: AbortSignal) => unknown
+export type Handler<T = unknown> = (task: Task<T>, lost: AbortSignal) => unknown
 
-export type Predicate<T, S> = (task: Task<T, S>) => unknown
+export type Predicate<T> = (task: Task<T>) => unknown
 
 /** A predicate, or the values that fields of the data must have. */
-export type Where<T = unknown, S = never> = Predicate<T, S> | Readonly<Record<string, unknown>>
+export type Where<T = unknown> = Predicate<T> | Readonly<Record<string, unknown>>
 
 /** The values that fields of the data must have, as far as the server can look for them. */
 export type Fields = Readonly<Record<string, string | number | bigint | boolean | null>>
@@ -61,7 +61,7 @@ export function checkInterrupt(fields: Fields): void {
 }
 
 /** @throws TypeError for other forms, such as the conditions of `ursula-client/find` */
-export function predicateOf<T, S>(where: Where<T, S> | undefined): Predicate<T, S> {
+export function predicateOf<T>(where: Where<T> | undefined): Predicate<T> {
   if (where === undefined) return () => true
   if (typeof where === "function") return where
   if (!isObject(where) || !isJsonValue(where) || Object.keys(where).some((key) => key.startsWith("/"))) {

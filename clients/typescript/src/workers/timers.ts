@@ -1,6 +1,6 @@
 // Sets and cancels timers for a handler. Retries reuse the idempotency keys, so the server deduplicates them.
 
-import type { Event } from "../events.js"
+import type { Message } from "../events.js"
 import { cancelTimer, setTimer } from "../timers.js"
 import type { Timer } from "../timers.js"
 import { Watched } from "../unstored.js"
@@ -73,9 +73,8 @@ export class TaskTimers {
 }
 
 /** Names a message within its stream, in the keys of its timers and in the records of its steps. The same in all libraries. */
-export function keyOf(subscription: string, { kind, offset }: Event<unknown, unknown>): string {
+export function keyOf(subscription: string, { offset }: Message<unknown>): string {
   // A restore changes the first half of an offset.
   const position = offset.replace(/^.*_0*(?=\d)/, "")
-  // The message after a snapshot has the same offset.
-  return `${subscription}@${kind === "snapshot" ? "snapshot-" : ""}${position}`
+  return `${subscription}@${position}`
 }

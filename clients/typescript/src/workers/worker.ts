@@ -26,17 +26,17 @@ const WARNING_ATTEMPT = 8
 const WAIT_MS = 30_000
 const WAIT_GAP_MS = 250
 
-export interface WorkOptions<T = unknown, S = unknown> {
+export interface WorkOptions<T = unknown> {
   /** The name of this worker. Others see it while it holds a lease. Random by default. */
   worker?: string
   /** How many streams the worker handles at a time: 1 by default. The messages of a stream come one after the other. */
   concurrency?: number
   /** Selects the messages for the handler. The others are acknowledged. */
-  where?: Where<T, S>
+  where?: Where<T>
   /** The fields of a message that interrupts the handlers of all earlier messages of its stream. Those are then done. */
   interrupt?: Fields
   /** Takes the task of an interrupted handler after that has ended, for example to write the end of a turn. */
-  onInterrupt?: LeasedHandler<T, S>
+  onInterrupt?: LeasedHandler<T>
   /** The worker logs errors of the handler and goes on, and outlasts outages of the server. */
   retry?: boolean
   /** Ends the worker when nothing is left to do, instead of waiting for more. */
@@ -45,12 +45,12 @@ export interface WorkOptions<T = unknown, S = unknown> {
   signal?: AbortSignal
 }
 
-export class Worker<T, S> {
-  readonly #assignment: Assignment<T, S>
+export class Worker<T> {
+  readonly #assignment: Assignment<T>
   readonly #name: string
   readonly #untilIdle: boolean
   readonly #reporter: Reporter
-  readonly #runners = new Set<Runner<T, S>>()
+  readonly #runners = new Set<Runner<T>>()
   readonly #stopped = new AbortController()
   readonly #checks = new Checks()
   #overdueClaims = 0
@@ -66,7 +66,7 @@ export class Worker<T, S> {
   /** Makes `run` look at the state again. */
   #notify = () => {}
 
-  constructor(endpoint: Endpoint, handler: LeasedHandler<T, S>, options: WorkOptions<T, S>) {
+  constructor(endpoint: Endpoint, handler: LeasedHandler<T>, options: WorkOptions<T>) {
     const { worker = randomName(), concurrency = 1, where, retry = false, untilIdle = false, signal } = options
     if (typeof handler !== "function") throw new TypeError("the handler is no function")
     if (!Number.isInteger(concurrency) || concurrency < 1) {

@@ -38,7 +38,7 @@ export async function readFromStart(stream: DocumentStream, signal: AbortSignal)
 
 /** The messages after an offset. If some of them are gone, the result begins with the snapshot that replaces them. */
 export async function readAfter(stream: DocumentStream, from: string, signal: AbortSignal): Promise<Stored[]> {
-  const events = await stream.read({ from, signal })
+  const events = await stream.read({ from, snapshots: true, signal })
   const snapshot = events.findLastIndex(({ kind }) => kind === "snapshot")
   return snapshot > 0 ? events.slice(snapshot) : events
 }
