@@ -72,7 +72,7 @@ async function step(task, inbox, { id, name }) {
 async function obey(task, inbox) {
   for (;;) {
     const [command] = (await inbox.next()).value
-    if (command.do === "succeed") return command.result
+    if (command.do === "succeed") return command.is_nan ? NaN : command.result
     if (command.do === "fail") throw new Error(command.message ?? "scenario failure")
     if (command.do === "retry") throw new Retry({ afterMs: command.after_ms ?? undefined, reason: command.reason })
     if (command.do === "cancel") throw stop.signal.reason

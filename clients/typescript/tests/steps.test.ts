@@ -35,6 +35,30 @@ suite("steps, interrupts and reasons", () => {
     return { jobs, source, stored }
   }
 
+  test("without `where`, the records of a step are no work", async () => {
+    const { jobs } = await prepare()
+    let mails = 0
+    const send = () => assert.equal((mails += 1), 1)
+
+    for (const _ of [1, 2]) await jobs.work(({ step }) => step("send", send), { untilIdle: true })
+    assert.deepEqual([mails, (await jobs.info()).pending], [1, []])
+  })
+
+  test("a result that cannot be recorded never repeats its action", async () => {
+    for (const result of [new Map([[1, 2]]), "x".repeat(16 << 20)]) {
+      const { jobs } = await prepare()
+      let [actions, attempts] = [0, 0]
+      const send = () => (actions += 1) && result
+
+      await jobs.work(async ({ step, attempt }) => {
+        await assert.rejects(step("send", send), { code: "invalid_result", message: /Map|16 MiB/ })
+        attempts = attempt
+        if (attempt === 1) throw new Retry({ afterMs: 0 })
+      }, OPTIONS)
+      assert.deepEqual([actions, attempts], [1, 2])
+    }
+  })
+
   test("each attempt gets the same results, and undefined is one", async () => {
     const { jobs } = await prepare()
     const results: unknown[] = []

@@ -32,7 +32,8 @@ export class Attempt<T> {
     const { endpoint, outputs, lost, watch } = delivery
     this.#key = keyOf(endpoint.id, task)
     this.#timers = new TaskTimers(outputs, this.#key, watch?.signal)
-    this.#steps = new Steps({ http: endpoint.http, outputs, timers: this.#timers, lost, watch }, task, this.#key)
+    const context = { http: endpoint.http, subscription: endpoint.id, outputs, timers: this.#timers, lost, watch }
+    this.#steps = new Steps(context, task, this.#key)
   }
 
   get hasSteps(): boolean {

@@ -1,14 +1,17 @@
 // Runs the steps of a handler, and records them in the stream of its message.
 
+import { Encoder } from "../encode.js"
 import { UrsulaError } from "../errors.js"
 import type { Http } from "../http.js"
-import { parseJson, toJson } from "../json.js"
+import { parseJson } from "../json.js"
 import { sourceOf } from "../names.js"
 import { describe } from "../reader.js"
+import { JSON_TYPE } from "../settings.js"
 import type { Watch } from "./interrupts.js"
 import type { Outputs } from "./outputs.js"
 import { reasonOf } from "./reasons.js"
 import { Scan } from "./scans.js"
+import { subscriptionOfStep } from "./task.js"
 import type { Task } from "./task.js"
 import type { TaskTimers } from "./timers.js"
 
@@ -20,18 +23,26 @@ const NAME_LENGTH_MAX = 256
 /** What the steps of a message use of its lease. */
 export interface StepContext {
   http: Http
+  subscription: string
   outputs: Outputs
   timers: TaskTimers
   lost: AbortSignal
   watch: Watch | undefined
 }
 
+/** What the record of a finished step says: the result of its action, or why that could not be encoded. */
+interface Outcome {
+  result?: unknown
+  error?: unknown
+}
+
 /** Those of one attempt on one message. */
 export class Steps {
   hasRead = false
   readonly #stream: string
+  readonly #isOwnRecord: boolean
   readonly #scan: Scan
-  readonly #results = new Map<string, unknown>()
+  readonly #results = new Map<string, Outcome>()
   readonly #returned = new Set<string>()
   /** The step of the last record, unless that is its end. */
   #unfinished: string | undefined
@@ -44,6 +55,7 @@ export class Steps {
     private readonly key: string,
   ) {
     this.#stream = task.stream
+    this.#isOwnRecord = subscriptionOfStep(task.data) === context.subscription
     this.#scan = new Scan(context.http, task, { event: key })
   }
 
@@ -51,6 +63,9 @@ export class Steps {
     if (typeof name !== "string" || typeof action !== "function") throw new TypeError("a step has a name and a function")
     if (name === "" || [...name].length > NAME_LENGTH_MAX) {
       throw new RangeError(`the name of a step has 1 to ${NAME_LENGTH_MAX} characters`)
+    }
+    if (this.#isOwnRecord) {
+      throw new TypeError("a step on the record of a step would cause work without end: exclude these records with `where`")
     }
     if (this.#returned.has(name)) throw new RangeError(`this message has had a step ${name}: each needs a name of its own`)
     if (this.#running) throw new RangeError(`the step ${name} cannot begin while another step of its message runs`)
@@ -82,31 +97,44 @@ export class Steps {
   }
 
   async #runOnce(name: string, action: () => unknown): Promise<unknown> {
-    const { outputs, timers } = this.context
     await this.#begin(name)
     this.#check()
-    if (this.#results.has(name)) return this.#results.get(name)
 
-    const result = await this.#act(name, action)
+    const { result, error } = this.#results.get(name) ?? (await this.#complete(name, action))
+    if (error === undefined) return result
+    throw new UrsulaError("invalid_result", `the step ${name} has run, but its result cannot be recorded: ${error}`)
+  }
+
+  async #complete(name: string, action: () => unknown): Promise<Outcome> {
+    const { outputs, timers } = this.context
+    const outcome = this.#outcomeOf(name, await this.#act(name, action))
 
     // A later attempt skips the action, so its output must be stored first.
     await outputs.flush()
     await timers.flush()
-    await this.#append(FINISHED, name, { result })
-    return result
+    await this.#append(FINISHED, name, outcome)
+    this.#results.set(name, outcome)
+    return outcome
   }
 
-  /** Returns the result of the action as a later attempt will read it. */
   async #act(name: string, action: () => unknown): Promise<unknown> {
-    const { http, timers } = this.context
-    const { bigInts } = http.options
     try {
-      const returned = await timers.inStep(name, action)
-      return returned === undefined ? undefined : parseJson(toJson(returned, bigInts), bigInts)
+      return await this.context.timers.inStep(name, action)
     } catch (error) {
       // The handler must get this error and no other.
       await this.#fail(name, error).catch(() => {})
       throw error
+    }
+  }
+
+  /** The result of an action as a later attempt will read it. */
+  #outcomeOf(stepName: string, result: unknown): Outcome {
+    const { bigInts } = this.context.http.options
+    try {
+      const { content } = new Encoder(JSON_TYPE, bigInts).one({ type: FINISHED, stepName, event: this.key, result })
+      return { result: parseJson(content, bigInts).result }
+    } catch (error) {
+      return { error: reasonOf(error) ?? "Error" }
     }
   }
 
@@ -145,7 +173,7 @@ export class Steps {
     this.hasRead = true
   }
 
-  #note({ type, stepName, result, interrupted }: Record<string, unknown>): void {
+  #note({ type, stepName, result, error, interrupted }: Record<string, unknown>): void {
     if (typeof stepName !== "string") return
 
     if (type === STARTED) {
@@ -154,7 +182,7 @@ export class Steps {
       this.#unfinished = undefined
     } else if (type === FINISHED) {
       this.#unfinished = undefined
-      if (!interrupted) this.#results.set(stepName, result)
+      if (!interrupted) this.#results.set(stepName, { result, error })
     }
   }
 }

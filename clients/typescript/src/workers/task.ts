@@ -50,6 +50,7 @@ export type Fields = Readonly<Record<string, string | number | bigint | boolean 
 
 /** The most conditions of a filter. */
 const FIELDS_MAX = 16
+const STEP_TYPES: unknown[] = ["STEP_STARTED", "STEP_FINISHED", "STEP_FAILED"]
 
 /** @throws TypeError unless the server can look for these fields */
 export function checkInterrupt(fields: Fields): void {
@@ -62,12 +63,18 @@ export function checkInterrupt(fields: Fields): void {
 
 /** @throws TypeError for other forms, such as the conditions of `ursula-client/find` */
 export function predicateOf<T>(where: Where<T> | undefined): Predicate<T> {
-  if (where === undefined) return () => true
+  if (where === undefined) return ({ data }) => subscriptionOfStep(data) === undefined
   if (typeof where === "function") return where
   if (!isObject(where) || !isJsonValue(where) || Object.keys(where).some((key) => key.startsWith("/"))) {
     throw new TypeError('`where` of a worker takes a function, or fields with JSON values: { type: "question" }')
   }
   return ({ data }) => hasFields(data, where)
+}
+
+/** The subscription whose worker has appended this message, if it is the record of a step. */
+export function subscriptionOfStep(data: unknown): string | undefined {
+  if (!isObject(data) || !STEP_TYPES.includes(data["type"]) || typeof data["event"] !== "string") return undefined
+  return /^(.+)@\d+$/.exec(data["event"])?.[1]
 }
 
 function isObject(value: unknown): value is Record<string, unknown> {

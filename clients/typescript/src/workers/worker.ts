@@ -31,7 +31,7 @@ export interface WorkOptions<T = unknown> {
   worker?: string
   /** How many streams the worker handles at a time: 1 by default. The messages of a stream come one after the other. */
   concurrency?: number
-  /** Selects the messages for the handler. The others are acknowledged. */
+  /** Selects the messages for the handler. The others are acknowledged. By default, all but the records of steps. */
   where?: Where<T>
   /** The fields of a message that interrupts the handlers of all earlier messages of its stream. Those are then done. */
   interrupt?: Fields
