@@ -52,6 +52,11 @@ export class Appender {
     return this.#inTurn({ content: "", count: 0 }, true, async () => nextOffset(await http.send(path, request)))
   }
 
+  /** Deletes the stream after the earlier appends, which would create it again. */
+  delete(): Promise<void> {
+    return this.#inTurn({ content: "", count: 0 }, true, () => this.#target.http.remove(this.#target.path))
+  }
+
   get url(): string {
     return this.#target.url()
   }
@@ -61,7 +66,7 @@ export class Appender {
   }
 
   /** Begins `work` after that of earlier calls. If it `isAlone`, they have ended before, and later ones wait for its end. */
-  async #inTurn({ content, count }: Part, isAlone: boolean, work: () => Promise<string>): Promise<string> {
+  async #inTurn<R>({ content, count }: Part, isAlone: boolean, work: () => Promise<R>): Promise<R> {
     const queued = this.#queued
     if (queued.length > 0 && queued.length + content.length > BUFFER_BYTES) throw writerFull()
     const change = (sign: number) => {

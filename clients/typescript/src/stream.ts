@@ -301,10 +301,10 @@ export class Stream<T = unknown, S = never> {
     await this.#target.http.remove(`${this.#target.path}?before=${encodeURIComponent(offset)}`)
   }
 
-  /** Deletes the stream, if it exists. */
+  /** Deletes the stream after the earlier appends of this handle, if it exists. */
   async delete(): Promise<void> {
     try {
-      await this.#target.http.remove(this.#target.path)
+      await this.#appender.delete()
     } catch (error) {
       // An earlier attempt may have deleted it. A stream with forks is then `stream_gone`.
       const isDeleted = isOneOf(error, ["stream_gone"]) && error.mayBeApplied

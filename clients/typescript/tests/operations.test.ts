@@ -120,6 +120,15 @@ suite("operations", () => {
     }
   })
 
+  test("a delete comes after the earlier appends of its handle, and before later ones", async () => {
+    const chat = u.stream(freshName())
+    await Promise.all([chat.append(1), chat.append(2), chat.delete()])
+    assert.deepEqual(await u.list(chat.name), [])
+
+    await Promise.all([chat.append(3), chat.delete(), chat.append(4)])
+    assert.deepEqual(await contents(chat), [4])
+  })
+
   test("stores what an error says", async () => {
     const run = u.stream(freshName())
     await run.append(new Error("boom"))
