@@ -9,7 +9,7 @@ import { REQUEST_BYTES_MAX, byteLength } from "./encode.js"
 import type { Encoder, Part } from "./encode.js"
 import { UrsulaError, amended, malformed, withOutcome } from "./errors.js"
 import type { Http, Source } from "./http.js"
-import { Watched, hold, release, report } from "./unstored.js"
+import { Watched, acknowledge, hold, release, report } from "./unstored.js"
 
 const IN_FLIGHT_MAX = 4
 /** How long a message waits for others while a batch is in flight. */
@@ -252,6 +252,7 @@ export class Producer {
     for (let batch = this.#unsettled; batch; batch = batch.next) {
       count += batch.count
       isWatched ||= batch.promise.isWatched
+      batch.promise.onWatched = () => acknowledge(this)
     }
     const failure = this.#failure
     return { count: this.#isReported || (failure && isWatched) ? 0 : count, failure }
@@ -260,6 +261,7 @@ export class Producer {
   #throwFailure(): void {
     if (!this.#failure) return
     this.#isReported = true
+    acknowledge(this)
     throw this.#failure.error
   }
 

@@ -1,8 +1,9 @@
-// Reports messages that are not stored, if no caller learns of them. Never changes how a process ends.
+// Reports messages that are not stored, if no caller learns of them: with a warning, and with the exit code.
 
 /** A promise that knows whether a caller has awaited it, or given it a handler. */
 export class Watched<R> extends Promise<R> {
   isWatched = false
+  onWatched: (() => void) | undefined
 
   static override get [Symbol.species](): PromiseConstructor {
     return Promise
@@ -13,6 +14,7 @@ export class Watched<R> extends Promise<R> {
     onRejected?: ((reason: any) => B | PromiseLike<B>) | null,
   ): Promise<A | B> {
     this.isWatched = true
+    this.onWatched?.()
     return super.then(onFulfilled, onRejected)
   }
 
@@ -29,10 +31,18 @@ export interface Holder {
   unreported(): { count: number; failure?: { error: unknown } | undefined }
 }
 
+interface Process {
+  exitCode?: number
+  on?(event: string, listener: (code: number) => void): void
+}
+
 /** Only holders that have messages now, so the set keeps nothing else alive. */
 const holders = new Set<Holder>()
+/** Holders whose loss only a warning has reported. They are counted apart, so that they can be garbage collected. */
+const warned = new WeakSet<Holder>()
+let warnedCount = 0
 let isListening = false
-const ENDED = "the program ended first; await `append` or `flush`"
+const ENDED = "the program ended first; await `flush`, or each `append`"
 
 /** Notes that a holder has messages, until `release`. */
 export function hold(holder: Holder): void {
@@ -43,12 +53,20 @@ export function hold(holder: Holder): void {
 export function reportAtExit(): void {
   if (isListening) return
   isListening = true
-  const { process } = globalThis as { process?: { on?(event: string, listener: () => void): void } }
-  process?.on?.("exit", () => holders.forEach((holder) => report(holder, ENDED)))
+  const { process } = globalThis as { process?: Process }
+  process?.on?.("exit", (code) => {
+    for (const holder of holders) report(holder, ENDED)
+    if (warnedCount > 0 && !code && !process.exitCode) process.exitCode = 1
+  })
 }
 
 export function release(holder: Holder): void {
   holders.delete(holder)
+}
+
+/** Notes that a caller has got the failure, also after the warning. */
+export function acknowledge(holder: Holder): void {
+  if (warned.delete(holder)) warnedCount -= 1
 }
 
 /** Warns of the messages that no caller knows to be lost, once. */
@@ -56,6 +74,10 @@ export function report(holder: Holder, otherwise?: string): void {
   if (!holders.delete(holder)) return
   const { count, failure } = holder.unreported()
   if (count === 0) return
+
+  if (!warned.has(holder)) warnedCount += 1
+  warned.add(holder)
+
   const why = failure ? String(failure.error) : otherwise
   console.warn(`ursula: not stored, or not confirmed: ${count} message${count === 1 ? "" : "s"} for ${holder.url}: ${why}`)
 }

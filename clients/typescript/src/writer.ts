@@ -38,7 +38,7 @@ export class Writer<T> {
   /**
    * Appends a message. Await the result to know that the message is stored; it is an offset after the message. Programs that
    * write many messages only await `ready` before each, and `flush` or `finish` at the end. A failure that no caller looks at
-   * becomes a warning.
+   * becomes a warning, and the exit code 1.
    * @throws if the message cannot be stored, or an earlier one was not
    */
   append(message: T): Promise<string> {

@@ -7,6 +7,7 @@ import type { StreamDetails } from "../find/lists.js"
 import { defaultsOf } from "../labels.js"
 import { clientOf, idOf, idText, segment, streamOf } from "../runs.js"
 import type { Client } from "../runs.js"
+import { acknowledge, release, report } from "../unstored.js"
 import { loadFold } from "./sdk.js"
 import type { Entry, FoldSummary, SessionKey, Summary } from "./sdk.js"
 import { summaryOf } from "./summaries.js"
@@ -38,6 +39,8 @@ export class UrsulaSessionStore {
   readonly #attributes: object
   /** By the name of the stream, the least recently used first. */
   readonly #transcripts = new Map<string, Transcript>()
+  /** The transcripts whose backlog was dropped since the last `flush`, and the latest error. */
+  readonly #dropped = new Set<Transcript>()
   #loss: UrsulaError | undefined
 
   /** @param client the URL of a server or of a bucket, or a client */
@@ -56,7 +59,7 @@ export class UrsulaSessionStore {
       transcript.drain().catch((error) => {
         if (transcript.backlog.length === 0) throw error
         transcript.failedBatch = jsonOf(entries)
-        const count = transcript.backlog.reduce((sum, chunk) => sum + chunk.entries.length, 0)
+        const { count } = transcript.unreported()
         const waiting = `${count} entries of ${transcript.stream.name} are not stored, and wait for the next append or flush()`
         if (isNew) console.error(`ursula: ${waiting}: ${error}`)
         this.#limitBacklog(transcript)
@@ -123,7 +126,12 @@ export class UrsulaSessionStore {
     await Promise.all(working.map((transcript) => transcript.exclusively(() => transcript.liveness.leave())))
     const error = this.#loss ?? results.find((result) => result.status === "rejected")?.reason
     this.#loss = undefined
-    if (error) throw error
+    if (!error) return
+
+    waiting.forEach(release)
+    this.#dropped.forEach(acknowledge)
+    this.#dropped.clear()
+    throw error
   }
 
   /** The name of the stream of a key. */
@@ -142,6 +150,8 @@ export class UrsulaSessionStore {
     if (chunks.reduce((sum, chunk) => sum + chunk.length, 0) <= BACKLOG_LENGTH_MAX) return
     const message = `entries of ${failed.stream.name} are lost, because too many wait for the server: resume the session`
     this.#loss = failed.loss = new UrsulaError("writer_full", message)
+    report(failed, "too many wait for the server")
+    this.#dropped.add(failed)
     failed.backlog = []
     failed.failedBatch = undefined
     console.error(`ursula: ${message}`)

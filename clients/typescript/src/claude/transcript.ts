@@ -12,6 +12,7 @@ import { toJson } from "../json.js"
 import { defaultsOf, label, runLabel } from "../labels.js"
 import { VALUE_LENGTH_MAX, isTooLarge, split, tooLarge } from "../parts.js"
 import type { Stream } from "../stream.js"
+import { hold, release } from "../unstored.js"
 import { Digest, PART, isMessage, isObject } from "./digest.js"
 import { Liveness } from "./liveness.js"
 import type { Entry, FoldSummary, SessionKey } from "./sdk.js"
@@ -54,6 +55,15 @@ export class Transcript {
     this.liveness = new Liveness(stream, this)
   }
 
+  get url(): string {
+    return this.stream.url
+  }
+
+  /** The SDK drops the errors of `append`, so only `flush` tells the program. */
+  unreported(): { count: number } {
+    return { count: this.backlog.reduce((sum, chunk) => sum + chunk.entries.length, 0) }
+  }
+
   /** Runs work after the work of earlier calls. */
   exclusively<T>(work: () => Promise<T>): Promise<T> {
     this.users++
@@ -68,6 +78,7 @@ export class Transcript {
     const isNew = this.failedBatch === undefined || this.failedBatch !== jsonOf(batch)
     if (isNew) this.backlog.push(...chunksOf(batch))
     this.failedBatch = undefined
+    hold(this)
     return isNew
   }
 
@@ -79,6 +90,8 @@ export class Transcript {
       await this.#store(chunk)
       hasMessage ||= chunk.entries.some(isMessage)
     }
+    release(this)
+
     await this.#label(hasMessage)
     this.#updateTimer(hasMessage)
   }
@@ -109,6 +122,7 @@ export class Transcript {
     await this.stream.delete()
     this.liveness.stop()
     this.backlog = this.backlog.filter((chunk) => !earlier.includes(chunk))
+    if (this.backlog.length === 0) release(this)
     this.failedBatch = this.loss = undefined
     this.#forget()
   }

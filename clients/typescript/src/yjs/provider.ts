@@ -9,6 +9,8 @@ import type * as Y from "yjs"
 
 import type { Ursula } from "../client.js"
 import { UrsulaError } from "../errors.js"
+import { hold, release } from "../unstored.js"
+import type { Holder } from "../unstored.js"
 import { Compactor } from "./compactor.js"
 import { Emitter } from "./emitter.js"
 import type { Listener, YjsConnection, YjsEvents } from "./emitter.js"
@@ -61,6 +63,8 @@ export class YjsProvider {
   readonly #outbox: Outbox
   readonly #replica: Replica
   readonly #disown: () => void
+  /** Stands for the edits until they are stored, or the program has got the failure. */
+  readonly #unsaved: Holder
   readonly #reading = new AbortController()
   readonly #writing = new AbortController()
   readonly #emitter = new Emitter()
@@ -91,6 +95,7 @@ export class YjsProvider {
     const [reading, writing] = [this.#reading.signal, this.#writing.signal]
     this.#client = client
     this.#stream = client.stream(name, { trimsAtSnapshot: options.keepsHistory === false })
+    this.#unsaved = { url: this.#stream.url, unreported: () => ({ count: this.#outbox.edits.length || 1, failure: this.#failure }) }
     this.#presence = new Presence(doc, options.awareness, this, () => this.#isLoaded && this.#outbox.announce())
     this.awareness = this.#presence.awareness
     this.#outbox = new Outbox(
@@ -185,8 +190,13 @@ export class YjsProvider {
   async flush(): Promise<void> {
     if (this.#isStopped) throw stopped()
     // An observer may call this before Yjs has reported its edit.
-    await this.loaded
-    await this.#until(() => !this.#failure && this.#isSaved())
+    try {
+      await this.loaded
+      await this.#until(() => !this.#failure && this.#isSaved())
+    } catch (error) {
+      release(this.#unsaved)
+      throw error
+    }
   }
 
   /** Stores the last edits and stops. Rejects if they are not known to be stored after five seconds. */
@@ -368,6 +378,9 @@ export class YjsProvider {
   #report(): void {
     const { status } = this
     this.#reported = status
+    if (status === "unsaved") hold(this.#unsaved)
+    else if (status !== "failed" || this.options.onStatus) release(this.#unsaved)
+
     try {
       this.options.onStatus?.(status, status === "failed" ? this.#failure?.error : undefined)
     } catch (error) {
