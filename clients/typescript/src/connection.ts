@@ -53,10 +53,10 @@ export class Connection {
     }
   }
 
-  /** The body as it arrives. */
+  /** The body as it arrives, or at once if `fetch` has no stream for it. */
   async *body(response: Response): AsyncGenerator<Uint8Array, void> {
-    const reader = response.body?.getReader()
-    if (!reader) return
+    const reader = response.body?.getReader?.()
+    if (!reader) return yield new Uint8Array(await this.within(SILENCE_MS, response.arrayBuffer()))
     for (;;) {
       const { value, done } = await this.within(SILENCE_MS, reader.read())
       if (done) return

@@ -21,11 +21,12 @@ export class Heartbeats {
 
   constructor(private readonly http: Requests) {}
 
-  /** Opens an event stream. `target` has a query. */
+  /** Opens an event stream. `target` has a query. @throws BUFFERED */
   async open(target: string, connection: Connection): Promise<Response> {
     const wanted = this.#intervalMs <= ACTIVE_INTERVAL_MAX_MS ? "active" : "idle"
     const request = { isLive: true, silentSince: this.#silentSince }
-    const response = await this.http.open(`${target}&heartbeat=${wanted}`, request, connection)
+    const send = () => this.http.open(`${target}&heartbeat=${wanted}`, request, connection)
+    const response = await this.http.streaming.open(send, connection)
     this.#silentSince = undefined
     return response
   }

@@ -32,6 +32,7 @@ import { Redirects } from "./redirects.js"
 import { Sender } from "./sender.js"
 import { headersOf } from "./settings.js"
 import { PREEMPTED, PREEMPTED_MS, watch } from "./sharing.js"
+import { Streaming } from "./streaming.js"
 import { Tokens } from "./tokens.js"
 
 const PATIENCE_MS = 300_000
@@ -68,7 +69,7 @@ export interface ClientOptions {
 }
 
 /** What readers need of a client. They ask for messages with `open`, and for everything else with `send`. */
-export type Requests = Pick<Http, "options" | "policy" | "send" | "open" | "retries" | "forget" | "hintAtBucket">
+export type Requests = Pick<Http, "options" | "policy" | "streaming" | "send" | "open" | "retries" | "forget" | "hintAtBucket">
 
 /** Where a stream is. */
 export interface Source<H = Requests> {
@@ -142,6 +143,7 @@ export class Http {
     timers: new Pacer(),
   }
   readonly policy: HedgePolicy = new HedgePolicy()
+  readonly streaming: Streaming = new Streaming((signal) => this.attempt("", { isBucket: true, isHedged: false, signal }))
   readonly #tokens: Tokens
   readonly #node: NodeHttp | undefined
   readonly #redirects = new Redirects()
@@ -311,6 +313,7 @@ export class Http {
     const onResponse = watch(origin, connection, isLive)
     const check = async (response: Response) => {
       onResponse()
+      this.streaming.note(response, method)
       this.#hasResponded = true
       if (response.ok) return response
       const text = await response.text()

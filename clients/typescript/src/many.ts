@@ -13,6 +13,7 @@ import { pages } from "./pages.js"
 import { place } from "./position.js"
 import { isEventStream, read, reconnectMs, reported } from "./reader.js"
 import { Received } from "./received.js"
+import { BUFFERED } from "./streaming.js"
 
 export interface FollowManyOptions {
   /** Only streams whose names begin with this text, also among `streams`. */
@@ -54,7 +55,7 @@ export type StreamEvent<T> = StreamMessage<T> | StreamChange
 /** The most names and prefixes of a request, and their size. A server takes 64 KiB for the URL and the headers together. */
 const SELECTED_MAX = 4096
 const SELECTION_BYTES_MAX = 60 << 10
-/** How often streams are read on a server that cannot follow many of them. */
+/** How often streams are read without an event stream. */
 const POLL_MS = 1000
 
 /** @param isFiltered whether `http` adds a filter to each request */
@@ -129,9 +130,14 @@ export async function* followMany<T>(
       }
       waitMs = reconnectMs(parser)
     } catch (error) {
+      const hasId = /^&after=(?!start$)/.test(after)
+      if (error === BUFFERED) {
+        if (hasId || options.changes) throw needsStreams()
+        break
+      }
+
       // Some nodes of the cluster have an earlier version.
       const isUpgrade = isOneOf(error, ["upgrade_pending"])
-      const hasId = /^&after=(?!start$)/.test(after)
       isSupported = !isUpgrade || hasId
       if (isSupported) await retries.after(error)
     } finally {
@@ -140,6 +146,11 @@ export async function* followMany<T>(
     await pause(waitMs, signal)
   }
   yield* poll<T>(http, { ...options, streams }, start)
+}
+
+function needsStreams(): UrsulaError {
+  const advice = "pass one as the option `fetch`, such as that of `expo/fetch`, or follow each stream by itself"
+  return new UrsulaError("buffered_fetch", `changes and positions of many streams need a \`fetch\` with \`response.body\`: ${advice}`)
 }
 
 /** The parameters that select these streams. If they do not fit into a request, long names are cut to prefixes. */

@@ -12,12 +12,16 @@ import { EventParser, Lines } from "./lines.js"
 import { START, begin, end, place, plus, query, text } from "./position.js"
 import type { Place, Position } from "./position.js"
 import { readSnapshot } from "./snapshots.js"
+import { BUFFERED } from "./streaming.js"
 
 /** Messages of one response. A server without `format=records` takes this for a number of bytes. */
 const PAGE = 1_000_000
 /** The longest pause after a planned end, unless the server names another. */
 const RECONNECT_MS = 150
 const RECONNECT_MAX_MS = 30_000
+/** How often a reader without event streams looks for a missing stream. */
+const MISSING_POLL_MS = 1000
+const MISSING = ["stream_not_found", "bucket_not_found"]
 
 export interface FollowOptions {
   /** Where to begin: at the start by default. Pass the last event, or its `next`, to continue after it. */
@@ -61,6 +65,11 @@ class Cursor {
 
   isAt(offset: string): boolean {
     return "offset" in this.at && this.at.offset === offset
+  }
+
+  rewind(): void {
+    this.at = place("start")
+    this.isAtStart = true
   }
 
   /** The event for the next message. */
@@ -303,13 +312,13 @@ async function* followEvents<T, S>(source: Source, options: FollowOptions, wait:
   const retries = http.retries(signal)
   retries.isLive = true
   const heartbeats = new Heartbeats(http)
-  let cursor = new Cursor(options)
+  const cursor = new Cursor(options)
   // A reader may come before the writer that creates the stream.
   let isWaiting = "at" in cursor.at || cursor.isAt("-1") || cursor.isAt("now")
   for (;;) {
     const connection = retries.connect()
     let waitMs = 0
-    let isOld = false
+    let mustPoll = false
     // Only a stream that exists has a "now". All messages of one that is missing are new.
     const isNow = cursor.isAt("now")
     try {
@@ -335,8 +344,8 @@ async function* followEvents<T, S>(source: Source, options: FollowOptions, wait:
           const skip = skipped(cursor.at)
           if (event === "data") {
             const record = parseRecord(data, bigInts)
-            isOld = record?.next !== id
-            if (!record || isOld) break reading
+            mustPoll = record?.next !== id
+            if (!record || mustPoll) break reading
             cursor.at = { offset: id, skip: Math.max(skip - 1, 0) }
             if (skip === 0) yield cursor.take<T, S>(record)
           } else if (event === "control") {
@@ -351,12 +360,13 @@ async function* followEvents<T, S>(source: Source, options: FollowOptions, wait:
       waitMs = reconnectMs(parser)
     } catch (error) {
       connection.end()
-      if (isNow && isOneOf(error, ["stream_not_found", "bucket_not_found"])) cursor = new Cursor({ ...options, from: "start" })
+      if (error === BUFFERED) mustPoll = true
+      else if (isNow && isOneOf(error, MISSING)) cursor.rewind()
       else yield* recover<T, S>(source, cursor, error, retries)
     } finally {
       connection.end()
     }
-    if (isOld) return yield* poll<T, S>(source, cursor, signal)
+    if (mustPoll) return yield* poll<T, S>(source, cursor, isWaiting, signal)
     if (waitMs) await pause(waitMs, signal)
   }
 }
@@ -377,13 +387,38 @@ export function reconnectMs({ retryMs = RECONNECT_MS }: EventParser): number {
   return Math.random() * Math.min(retryMs, RECONNECT_MAX_MS)
 }
 
-/** Follows a stream of a server without `format=records`. */
-async function* poll<T, S>(source: Source, cursor: Cursor, signal?: AbortSignal): AsyncGenerator<Event<T, S>, void> {
+/**
+ * Follows a stream with long polls, if `fetch` has no streams or the server lacks `format=records`.
+ * @param isWaiting whether the stream need not exist yet
+ */
+async function* poll<T, S>(source: Source, cursor: Cursor, isWaiting: boolean, signal?: AbortSignal): AsyncGenerator<Event<T, S>, void> {
+  if (isWaiting) await awaitStream(source, cursor, signal)
+
   const { http, path } = source
   for (;;) {
     const { next, isClosed } = yield* read<T, S>(source, { signal }, Infinity, cursor)
     if (isClosed) return
-    const target = `${path}?offset=${encodeURIComponent(next)}&live=long-poll`
-    await http.send(target, { signal, isLive: true, isLongPoll: true, patienceMs: Infinity })
+
+    // The response only tells that there is more. The next read also recovers from a trim.
+    const target = `${path}?offset=${encodeURIComponent(next)}&live=long-poll&limit=1`
+    await http.send(target, { signal, isLive: true, isLongPoll: true, patienceMs: Infinity }).catch((error) => {
+      if (!isOneOf(error, ["offset_gone"])) throw error
+    })
+  }
+}
+
+/** Resolves when the stream exists. All messages of a stream that was missing are new. */
+async function awaitStream({ http, path }: Source, cursor: Cursor, signal?: AbortSignal): Promise<void> {
+  for (;;) {
+    try {
+      const offset = checkStream(await http.send(`${path}?offset=now`, { signal, patienceMs: Infinity }))
+      if (cursor.isAt("now")) cursor.at = place(offset)
+      return
+    } catch (error) {
+      if (!isOneOf(error, MISSING)) throw error
+    }
+
+    if (cursor.isAt("now")) cursor.rewind()
+    await pause(MISSING_POLL_MS, signal)
   }
 }

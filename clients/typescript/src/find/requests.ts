@@ -59,6 +59,7 @@ export function adding(http: Requests, parameters: string): Requests {
   return {
     options: http.options,
     policy: http.policy,
+    streaming: http.streaming,
     send: http.send.bind(http),
     retries: http.retries.bind(http),
     forget: http.forget.bind(http),

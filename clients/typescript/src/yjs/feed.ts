@@ -1,7 +1,7 @@
 // The live connection that all documents of a client share. It only passes events on: each document finds and fills its own gaps.
 
 import type { Ursula } from "../client.js"
-import { UrsulaError, pauseMs } from "../errors.js"
+import { UrsulaError, isOneOf, pauseMs } from "../errors.js"
 import { pause } from "../http.js"
 import type { StreamEvent } from "../many.js"
 import type { Content } from "./messages.js"
@@ -27,6 +27,33 @@ const shared = new WeakMap<Ursula, Feed>()
 export function follow(client: Ursula, follower: Follower, signal: AbortSignal): void {
   if (!shared.has(client)) shared.set(client, new Feed(client))
   shared.get(client)?.add(follower, signal)
+}
+
+/** Follows one document with long polls. Rejects when `signal` ends that. */
+async function followAlone(client: Ursula, follower: Follower, signal: AbortSignal): Promise<void> {
+  const stream = client.stream<Content>(follower.name)
+  const names = { stream: stream.name, resume: "" }
+  for (let failures = 0; ; failures += 1) {
+    try {
+      const { next } = await stream.info({ signal }).catch((error) => {
+        if (!isOneOf(error, ["stream_not_found"])) throw error
+        return { next: "start" }
+      })
+      follower.catchUp()
+
+      for await (const message of stream.follow({ from: next, signal })) {
+        failures = 0
+        follower.receive({ ...message, ...names })
+      }
+      return follower.receive({ kind: "closed", offset: "", ...names })
+    } catch (error) {
+      signal.throwIfAborted()
+      // The document finds out by itself what a trim or a deletion means for it.
+      const isGap = isOneOf(error, ["offset_gone", "stream_not_found"])
+      if (!(error instanceof UrsulaError) || (error.retry === "no" && !isGap)) return follower.fail(error)
+      await pause(pauseMs(failures, error), signal)
+    }
+  }
 }
 
 class Feed {
@@ -101,7 +128,8 @@ class Feed {
     const followers = [...this.#followers]
     this.#followers.clear()
     for (const [follower, signal] of followers) {
-      if (followers.length === 1) follower.fail(error)
+      if (isOneOf(error, ["buffered_fetch"])) followAlone(this.client, follower, signal).catch(() => {})
+      else if (followers.length === 1) follower.fail(error)
       else new Feed(this.client, true).add(follower, signal)
     }
   }
