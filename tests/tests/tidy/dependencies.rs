@@ -180,7 +180,8 @@ fn crates_have_only_allowed_dependencies() {
 /// Otherwise Cargo compiles shared dependencies, and everything that uses them, once for `cargo run` and once for tests. The
 /// remedy is a normal dependency of `ursula-tests` with these features.
 #[test]
-fn programs_and_tests_share_compiled_dependencies() {
+#[ignore = "downloads the packages of the whole workspace"]
+fn online_programs_and_tests_share_compiled_dependencies() {
     let programs = packages(&["--edges", "no-dev"]);
     let tests = packages(&["--workspace", "--edges", "normal,build,dev"]);
 
@@ -191,7 +192,7 @@ fn programs_and_tests_share_compiled_dependencies() {
 /// The packages that Cargo builds with these flags, each with its version and its features.
 fn packages(flags: &[&str]) -> BTreeSet<String> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["tree", "--offline", "--prefix", "none", "--format", "{p} {f}"]).args(flags);
+    cargo.args(["tree", "--locked", "--prefix", "none", "--format", "{p} {f}"]).args(flags);
     let output = cargo.current_dir(root()).output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 
