@@ -53,7 +53,7 @@ test-upstream: build
 
 # A rolling upgrade from the last release under load, the way back, and the rise of the feature level
 test-upgrade:
-    cargo test --workspace --test cluster -- --ignored --nocapture nightly_upgrades
+    cargo test --workspace --test cluster --test it -- --ignored --nocapture nightly_upgrades nightly_the_steps_of_the_changelog
 
 # The official suites against every deployment
 conformance:

@@ -373,9 +373,11 @@ impl Cluster {
     /// # Panics
     /// If a gateway does not become ready in time.
     pub fn wait_until_ready(&self) {
-        for gateway in self.gateways().into_iter().flatten() {
-            eventually(&format!("the gateway at {gateway} to be ready"), || {
-                let response = Http::connect(&format!("http://{gateway}")).request("GET", "/ready", &[], "");
+        // The operations address has no TLS, and tells the same.
+        let gateways = self.members().into_iter().filter(|member| matches!(member, Member::Gateway(_)));
+        for url in gateways.filter_map(|gateway| self.metrics_url(gateway)) {
+            eventually(&format!("the gateway with {url} to be ready"), || {
+                let response = Http::connect(url).request("GET", "/ready", &[], "");
                 (response.status == 200).then_some(())
             });
         }

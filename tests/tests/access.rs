@@ -22,13 +22,23 @@ const NEVER: u64 = 4_102_444_800;
 
 /// The header `Authorization` with a token that has these claims, and confirms its wide grants.
 fn bearer(mut claims: Value) -> String {
-    claims["aud"] = json!("ursula");
     claims["whole_buckets"] = json!(["*", "default", "first", "second", "shop"]);
     claims["open_ended"] = json!(true);
+
+    format!("Bearer {}", sign(claims))
+}
+
+/// A token for the key of [`key_set`].
+pub(crate) fn sign(mut claims: Value) -> String {
+    claims["aud"] = json!("ursula");
     claims["exp"] = claims.get("exp").cloned().unwrap_or(json!(NEVER));
     let signed = [json!({ "alg": "HS256" }), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, SECRET), signed.as_bytes());
-    format!("Bearer {signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+    format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+}
+
+pub(crate) fn key_set() -> String {
+    json!({ "keys": [{ "kty": "oct", "k": URL_SAFE_NO_PAD.encode(SECRET) }] }).to_string()
 }
 
 fn admin() -> String {
@@ -46,8 +56,7 @@ impl Guarded {
     fn start(settings: &str) -> Guarded {
         let folder = TempDir::new().expect("a folder");
         let (keys, config) = (folder.path().join("keys.json"), folder.path().join("dev.toml"));
-        let set = json!({ "keys": [{ "kty": "oct", "k": URL_SAFE_NO_PAD.encode(SECRET) }] });
-        std::fs::write(&keys, set.to_string()).expect("a file");
+        std::fs::write(&keys, key_set()).expect("a file");
         std::fs::write(&config, format!("[gateway]\ntoken_keys = [{keys:?}]\n{settings}")).expect("a file");
         Guarded { server: Server::dev_with(&["--config", config.to_str().expect("text")]), _folder: folder }
     }

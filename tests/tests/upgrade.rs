@@ -1,5 +1,6 @@
 //! This build reads data directories of earlier builds.
 
+mod changelog;
 mod releases;
 mod stores;
 mod subscriptions;

@@ -77,7 +77,7 @@ fn nightly_upgrades_from_the_last_release_and_back_without_a_failed_append() {
     let earlier = Some(old_release(None));
     let (s3, options) = (S3::start(), options(&[Kind::Upgrade], 1, 5000));
     // The level of the last release keeps the way back open.
-    let flags = ["--feature-level-max", "3", "--offload-interval-ms", "1000", "--checkpoint-bytes", "262144"];
+    let flags = ["--feature-level-max", "4", "--offload-interval-ms", "1000", "--checkpoint-bytes", "262144"];
     let node_flags = [s3.flags("upgrade"), flags.map(str::to_owned).into()].concat();
     let cluster = Options { earlier, node_flags, node_env: S3::env(), ..options.cluster.clone() };
     good(RunOptions { cluster, load: LoadOptions { rate: Some(200.0), ..options.load.clone() }, ..options });

@@ -5,8 +5,10 @@ use ursula_tests::{Cluster, Http, Member, Options, Process, Release, eventually,
 
 use super::{JSON, TEXT};
 
-/// The commits of the releases, oldest first. The last one is the floor.
-pub(super) const RELEASES: [&str; 5] = ["480765f", "d08a7f4", "8e8f8869", "4f88abdd", "347a938e"];
+/// The commits of the releases, oldest first.
+pub(super) const RELEASES: [&str; 6] = ["480765f", "d08a7f4", "8e8f8869", "4f88abdd", "347a938e", "bccc6c04"];
+/// The newest release below the floor.
+const BELOW_FLOOR: &str = RELEASES[3];
 const STREAMS: usize = 100;
 const PRODUCER: [(&str, &str); 4] = [TEXT, ("Producer-Id", "p"), ("Producer-Epoch", "3"), ("Producer-Seq", "0")];
 
@@ -84,7 +86,7 @@ fn has_highest_level(cluster: &Cluster) -> bool {
 }
 
 #[test]
-#[ignore = "builds five releases"]
+#[ignore = "builds all releases"]
 fn nightly_stopped_servers_of_all_releases_keep_their_data_and_reach_the_highest_level() {
     for commit in RELEASES {
         for nodes in [3, 0] {
@@ -109,7 +111,7 @@ fn nightly_stopped_servers_of_all_releases_keep_their_data_and_reach_the_highest
 #[test]
 #[ignore = "builds a release"]
 fn nightly_running_nodes_below_the_floor_are_refused_with_the_steps() {
-    let earlier = Some(old_release(Some(RELEASES[RELEASES.len() - 2])));
+    let earlier = Some(old_release(Some(BELOW_FLOOR)));
     let mut cluster = Cluster::start(Options { gateways: 1, earlier, ..Options::default() });
     let steps = "upgrade all servers to 0.4.0 first";
 

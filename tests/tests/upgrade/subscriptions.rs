@@ -76,13 +76,13 @@ impl Worker {
 }
 
 #[test]
-#[ignore = "builds four releases"]
+#[ignore = "builds five releases"]
 fn nightly_subscriptions_of_all_releases_continue_with_their_cursors() {
     // The first release has no subscriptions.
     for commit in &RELEASES[1..] {
         println!("{commit}");
         let is_last = Some(commit) == RELEASES.last();
-        let node_flags = if is_last { ["--feature-level-max", "3"].map(str::to_owned).into() } else { Vec::new() };
+        let node_flags = if is_last { ["--feature-level-max", "4"].map(str::to_owned).into() } else { Vec::new() };
         let earlier = Some(old_release(Some(commit)));
         let mut cluster = Cluster::start(Options { nodes: 1, gateways: 1, earlier, node_flags, ..Options::default() });
 
