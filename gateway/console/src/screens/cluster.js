@@ -35,8 +35,8 @@ export function clusterScreen({ server, signal }) {
     const read = async () => {
       const sections = (await server.send({ path: "console/runbook.md" }, closed)).text.split(/^(?=## )/m)
       const text = sections.find((section) => section.toLowerCase().startsWith(`## ${entry}\n`)) ?? sections.join("")
-      // Lines are wrapped, and links lead to other pages of the manual.
-      show(prose(text.replace(/\[([^\]]+)\]\(([^)]+)\)/g, "$1 (`$2`)").replace(/(?<!^#.*)\n *(?=[^-\n ])/gm, " ")))
+      // Lines are wrapped, except the rows of tables, and links lead to other pages of the manual.
+      show(prose(text.replace(/\[([^\]]+)\]\(([^)]+)\)/g, "$1 (`$2`)").replace(/(?<!^#.*)\n *(?=[^-|\n ])/gm, " ")))
     }
     detach(read(), (error) => show(failure(error)))
   }
