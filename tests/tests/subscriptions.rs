@@ -1,5 +1,6 @@
 //! Subscriptions of real servers: what workers see, also when processes are killed.
 
+mod creation;
 mod dead_letters;
 mod faults;
 mod large;

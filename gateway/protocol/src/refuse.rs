@@ -78,6 +78,9 @@ impl From<SubscriptionError> for Refusal {
     fn from(error: SubscriptionError) -> Refusal {
         match error {
             SubscriptionError::Unreadable => ProtocolError::Forbidden { permission: "read" }.into(),
+            SubscriptionError::Unlinkable(_) => {
+                Refusal::from(ProtocolError::Forbidden { permission: "read" }).with_message(error.to_string())
+            }
             error => ProtocolError::Subscription(error).into(),
         }
     }

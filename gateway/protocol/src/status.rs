@@ -181,9 +181,10 @@ pub(crate) fn refused(refusal: &SubscriptionError) -> StatusCode {
     match refusal {
         SubscriptionError::Invalid(_) | SubscriptionError::UrlRejected(_) => StatusCode::BAD_REQUEST,
         SubscriptionError::TokenInvalid => StatusCode::UNAUTHORIZED,
-        SubscriptionError::Unreadable => StatusCode::FORBIDDEN,
+        SubscriptionError::Unreadable | SubscriptionError::Unlinkable(_) => StatusCode::FORBIDDEN,
         SubscriptionError::NotFound => StatusCode::NOT_FOUND,
         SubscriptionError::Exists
+        | SubscriptionError::StartRequired
         | SubscriptionError::Fenced
         | SubscriptionError::Erasing
         | SubscriptionError::InvalidOffset { .. }

@@ -10,7 +10,7 @@
 //! | `dead_letters`, `replay`, `erasure` | the count and the replay of dead letters; what an erasure removes |
 //! | `election` | which gateway wakes workers |
 //! | `scheduler`, `waker`, `feeds`, `registry`, `check` | which subscription is checked when |
-//! | `delivery`, `webhooks`, `keys` | what subscriptions send |
+//! | `delivery`, `targets`, `webhooks`, `keys` | what subscriptions send, and where |
 
 mod check;
 mod dead_letters;
@@ -27,6 +27,7 @@ mod registry;
 mod replay;
 mod scheduler;
 mod store;
+mod targets;
 mod tracker;
 mod waiters;
 mod waker;
@@ -41,7 +42,7 @@ use bytes::Bytes;
 use tokio::time::timeout;
 use ursula_common::backoff::Temporary;
 use ursula_common::limits::LIST_ITEMS_MAX;
-use ursula_common::{BucketName, Clock, Error, FeatureLevel, Millis, StreamKey};
+use ursula_common::{BucketName, Clock, Error, FeatureLevel, Millis};
 use ursula_protocol::in_seconds;
 use ursula_subscriptions::{
     AddBody, Config, Kind, Linked, Listed, Patch, ReplayBody, Replayed, Sizes, State, SubscriptionError,
@@ -55,6 +56,7 @@ use election::Election;
 use list_entry::ListEntry;
 pub(crate) use store::{Cleanup, SubscriptionKey};
 use store::{Decided, KIND, Needs, Store};
+use targets::Target;
 use waiters::Waiters;
 use waker::Waker;
 pub(crate) use webhooks::{SignedWebhooks, Webhooks, WebhooksOff};
@@ -90,9 +92,24 @@ fn check_readable(may_read: MayRead<'_>, linked: &Linked) -> Result<(), Subscrip
 }
 
 /// Dead letters are copies of messages, and would still be made after the bucket has become private.
-fn check_linkable(may_read: MayRead<'_>, linked: &Linked, config: &Config) -> Result<(), SubscriptionError> {
-    let needed = if config.dead_letter.is_some() { ReadAccess::Granted } else { ReadAccess::WhilePublic };
-    if may_read(linked) >= needed { Ok(()) } else { Err(SubscriptionError::Unreadable) }
+fn access_for_links(config: &Config) -> ReadAccess {
+    if config.dead_letter.is_some() { ReadAccess::Granted } else { ReadAccess::WhilePublic }
+}
+
+/// The refusal names what the token lacks, so the client must know these links already.
+fn check_linkable(may_read: MayRead<'_>, linked: &Linked, needed: ReadAccess) -> Result<(), SubscriptionError> {
+    if may_read(linked) >= needed {
+        return Ok(());
+    }
+
+    let (names, prefixes): (Vec<_>, Vec<_>) = linked.exact_parts().partition(|part| part.is_name);
+    let name = names.iter().find(|name| may_read(&Linked::of_names(&[name.text.as_str().into()])) < needed);
+
+    Err(SubscriptionError::Unlinkable(match (name, prefixes.first()) {
+        (Some(name), _) => format!("the stream {}", name.text),
+        (None, Some(prefix)) if !prefix.text.is_empty() => format!("the prefix {}", prefix.text),
+        (None, _) => "the whole bucket".to_owned(),
+    }))
 }
 
 /// Why a request failed.
@@ -192,7 +209,7 @@ impl Subscriptions {
         config: Config,
         may_read: MayRead<'_>,
     ) -> Result<(bool, View), RequestError> {
-        check_linkable(may_read, &config.linked(), &config)?;
+        check_linkable(may_read, &config.linked(), access_for_links(&config))?;
         let check = |state: &State| check_readable(may_read, &state.linked());
         loop {
             match self.store.decide(key, Needs::Tails, check, |transition| transition.confirm(&config)).await {
@@ -202,7 +219,15 @@ impl Subscriptions {
             }
             self.cluster.describe_bucket(&key.bucket).await?;
             self.check_targets(&key.bucket, &config, None).await?;
-            let (state, tails) = Box::pin(self.store.first_state(&key.bucket, &config)).await?;
+            let (state, tails) = match Box::pin(self.store.first_state(&key.bucket, &config)).await {
+                // Another worker may have created the subscription before those events came.
+                Err(RequestError::Refused(SubscriptionError::StartRequired))
+                    if self.store.load(key).await?.is_some() =>
+                {
+                    continue;
+                }
+                first => first?,
+            };
             // First, so that the gateway that wakes workers looks for the subscription.
             registry::add(&self.cluster, &key.bucket).await?;
             self.election.announce().await?;
@@ -224,7 +249,7 @@ impl Subscriptions {
     ) -> Result<View, RequestError> {
         let check = |state: &State| {
             check_readable(may_read, &state.linked())?;
-            check_linkable(may_read, &state.linked(), &patch.apply(&state.config)?)
+            check_linkable(may_read, &state.linked(), access_for_links(&patch.apply(&state.config)?))
         };
         let known = self.store.load(key).await?.ok_or(SubscriptionError::NotFound)?;
         check(&known.state)?;
@@ -261,26 +286,14 @@ impl Subscriptions {
         match &config.kind {
             kind if before.is_some_and(|before| before.kind == *kind) => {}
             Kind::Webhook(url) => self.webhooks.check(url).await.map_err(SubscriptionError::UrlRejected)?,
-            Kind::PullWake(stream) => self.check_target(bucket, "wake_stream", stream).await?,
+            Kind::PullWake(stream) => targets::check(&self.cluster, bucket, Target::Wakes, stream).await?,
         }
         if let Some(dead_letter) = &config.dead_letter
             && before.is_none_or(|before| before.dead_letter != config.dead_letter)
         {
-            self.check_target(bucket, "dead_letter.stream", &dead_letter.stream).await?;
+            targets::check(&self.cluster, bucket, Target::DeadLetters, &dead_letter.stream).await?;
         }
         Ok(())
-    }
-
-    /// Events can only be appended to an open JSON stream. One that does not exist may come later.
-    async fn check_target(&self, bucket: &BucketName, field: &str, name: &str) -> Result<(), RequestError> {
-        let key = StreamKey::parse(bucket.as_str(), name).map_err(|_| Error::Malformed)?;
-        let problem = match self.cluster.describe(&key).await {
-            Ok(info) if !info.content_type.is_json() => "has another type than application/json",
-            Ok(info) if info.closed => "is closed",
-            Ok(_) | Err(Error::StreamNotFound | Error::StreamGone) => return Ok(()),
-            Err(error) => return Err(error.into()),
-        };
-        Err(SubscriptionError::Invalid(format!("the {field} {name} {problem}: use another stream")).into())
     }
 
     /// A subscription with all its streams, or only those with work; or with only one stream.
@@ -379,8 +392,8 @@ impl Subscriptions {
         may_read: MayRead<'_>,
     ) -> Result<(), RequestError> {
         let added = Linked::of_names(&add.0);
-        check_readable(may_read, &added)?;
-        let check = |state: &State| check_linkable(may_read, &added, &state.config);
+        check_linkable(may_read, &added, ReadAccess::WhilePublic)?;
+        let check = |state: &State| check_linkable(may_read, &added, access_for_links(&state.config));
         self.store
             .decide(key, Needs::TailsWith(&add.0), check, |transition| transition.link(add.clone()))
             .await

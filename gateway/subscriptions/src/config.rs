@@ -85,6 +85,9 @@ pub struct Config {
     /// Whether a request that finds the subscription leaves its pauses alone.
     #[serde(skip)]
     pub keep_pauses: bool,
+    /// Whether the request leaves the start open. It then fits any start, but creates no subscription for streams with events.
+    #[serde(skip)]
+    pub asks_for_start: bool,
 }
 
 /// Where work begins in the streams that exist when a subscription is created.
@@ -101,6 +104,27 @@ pub enum Start {
 impl Start {
     pub(crate) fn is_default(&self) -> bool {
         *self == Start::default()
+    }
+}
+
+/// The field `from` of a request.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum StartField {
+    #[default]
+    Now,
+    Start,
+    Ask,
+}
+
+impl StartField {
+    /// `None` if the client has not chosen.
+    pub(crate) fn chosen(self) -> Option<Start> {
+        match self {
+            StartField::Now => Some(Start::Now),
+            StartField::Start => Some(Start::Start),
+            StartField::Ask => None,
+        }
     }
 }
 
@@ -183,7 +207,7 @@ struct CreateBody {
     dead_letter: Option<DeadLetterConfig>,
     pending_only: Option<bool>,
     leases: Option<Leases>,
-    from: Option<Start>,
+    from: Option<StartField>,
     keep_pauses: Option<bool>,
 }
 
@@ -216,6 +240,7 @@ impl Config {
         }
         let pattern = body.pattern.map(|text| Pattern::parse(&text).map_err(invalid)).transpose()?;
         let streams: BTreeSet<_> = paths(&body.streams.map(|list| list.0).unwrap_or_default())?.into_iter().collect();
+        let start = body.from.unwrap_or_default().chosen();
         let config = Config {
             kind,
             authorization,
@@ -225,9 +250,10 @@ impl Config {
             description: body.description,
             dead_letter: body.dead_letter,
             leases: body.leases.unwrap_or_default(),
-            from: body.from.unwrap_or_default(),
+            from: start.unwrap_or(Start::Start),
             pending_only: body.pending_only.unwrap_or_default(),
             keep_pauses: body.keep_pauses.unwrap_or_default(),
+            asks_for_start: start.is_none(),
         };
         config.checked()
     }
@@ -255,7 +281,7 @@ impl Config {
 
     /// Without the fields that only concern the request.
     pub(crate) fn stored(self) -> Config {
-        Config { pending_only: false, keep_pauses: false, ..self }
+        Config { pending_only: false, keep_pauses: false, asks_for_start: false, ..self }
     }
 
     /// The stream that receives an event for each wake.

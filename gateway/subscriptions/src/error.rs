@@ -16,6 +16,11 @@ pub enum SubscriptionError {
         "a subscription with this id and another configuration exists: change it with `ursula subscription update` or PATCH, which keeps its pending work, or choose another id"
     )]
     Exists,
+    /// Streams of a new subscription have events, and the client has not chosen what becomes of them.
+    #[error(
+        "streams of this subscription have events already, so nothing was created: send \"from\":\"start\" to handle them, or \"from\":\"now\" to skip them for good"
+    )]
+    StartRequired,
     /// No subscription has this id.
     #[error("the subscription does not exist: create it with PUT")]
     NotFound,
@@ -25,6 +30,9 @@ pub enum SubscriptionError {
     /// The client may not read all streams of the subscription.
     #[error("the token does not permit to read all streams of the subscription")]
     Unreadable,
+    /// The client may not read these streams, which its own request wants to link.
+    #[error("the token does not permit to link these streams: it needs the permission read on {0}")]
+    Unlinkable(String),
     /// The wake has ended, and another one may be under way.
     #[error("this wake has ended and another worker may have its streams: nothing was changed, stop working on them")]
     Fenced,
@@ -73,9 +81,10 @@ impl SubscriptionError {
             SubscriptionError::Invalid(_) => "INVALID_REQUEST",
             SubscriptionError::UrlRejected(_) => "WEBHOOK_URL_REJECTED",
             SubscriptionError::Exists => "SUBSCRIPTION_ALREADY_EXISTS",
+            SubscriptionError::StartRequired => "START_REQUIRED",
             SubscriptionError::NotFound => "SUBSCRIPTION_NOT_FOUND",
             SubscriptionError::TokenInvalid => "TOKEN_INVALID",
-            SubscriptionError::Unreadable => "forbidden",
+            SubscriptionError::Unreadable | SubscriptionError::Unlinkable(_) => "forbidden",
             SubscriptionError::Fenced => "FENCED",
             SubscriptionError::InvalidOffset { .. } => "INVALID_OFFSET",
             SubscriptionError::AlreadyClaimed { .. } => "ALREADY_CLAIMED",

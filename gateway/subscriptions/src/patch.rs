@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Deserializer};
 
 use crate::authorization::Authorization;
-use crate::config::{self, Config, DEFAULT_LEASE_MS, DeadLetterConfig, Kind, Leases, Start};
+use crate::config::{self, Config, DEFAULT_LEASE_MS, DeadLetterConfig, Kind, Leases, StartField};
 use crate::error::{SubscriptionError, invalid};
 use crate::input::{self, List};
 use crate::pattern::Pattern;
@@ -26,7 +26,7 @@ pub struct Patch {
     pattern: Field<String>,
     streams: Field<List<String>>,
     wake_stream: Field<String>,
-    from: Field<Start>,
+    from: Field<StartField>,
 }
 
 #[derive(Default, Deserialize)]
@@ -144,7 +144,8 @@ impl Patch {
                 return Ok(Some("wake_stream"));
             }
         }
-        Ok(matches!(self.from, Field::Given(from) if from.unwrap_or_default() != before.from).then_some("from"))
+        let Field::Given(from) = self.from else { return Ok(None) };
+        Ok(from.unwrap_or_default().chosen().filter(|start| *start != before.from).map(|_| "from"))
     }
 }
 

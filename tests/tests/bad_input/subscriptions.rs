@@ -45,6 +45,13 @@ pub(crate) fn rows() -> Vec<Row> {
             409,
             "SUBSCRIPTION_ALREADY_EXISTS",
         ),
+        row(
+            "a subscription without a start, of a stream with events",
+            ask("PUT", format!("{IDLE}-new"))
+                .body(r#"{"type":"pull-wake","wake_stream":"w","streams":["a"],"from":"ask"}"#),
+            409,
+            "START_REQUIRED",
+        ),
         row("too many links", many, 409, "TOO_MANY_STREAMS"),
         row(
             "a webhook without a setting for it",

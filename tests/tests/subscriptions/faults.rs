@@ -77,7 +77,7 @@ impl Client<'_> {
 
     /// Repeats a request until the cluster answers it. `None` when the test is over.
     fn ask(&mut self, method: &str, path: &str, token: &str, body: &str) -> Option<Response> {
-        let head = format!("{method} {ROOT}/{path} HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\n");
+        let head = format!("{method} {ROOT}/{path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n");
         let request = format!("{head}Authorization: Bearer {token}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
         while !self.shared.is_over.load(Ordering::Relaxed) {
             match self.attempt(&request) {

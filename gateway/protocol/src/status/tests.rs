@@ -179,10 +179,12 @@ fn refusals() -> impl Iterator<Item = SubscriptionError> {
         Some(match refusal {
             SubscriptionError::Invalid(_) => SubscriptionError::UrlRejected(String::new()),
             SubscriptionError::UrlRejected(_) => SubscriptionError::Exists,
-            SubscriptionError::Exists => SubscriptionError::NotFound,
+            SubscriptionError::Exists => SubscriptionError::StartRequired,
+            SubscriptionError::StartRequired => SubscriptionError::NotFound,
             SubscriptionError::NotFound => SubscriptionError::TokenInvalid,
             SubscriptionError::TokenInvalid => SubscriptionError::Unreadable,
-            SubscriptionError::Unreadable => SubscriptionError::Fenced,
+            SubscriptionError::Unreadable => SubscriptionError::Unlinkable(String::new()),
+            SubscriptionError::Unlinkable(_) => SubscriptionError::Fenced,
             SubscriptionError::Fenced => {
                 SubscriptionError::InvalidOffset { stream: String::new(), problem: "is wrong" }
             }

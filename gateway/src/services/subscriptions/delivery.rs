@@ -20,6 +20,7 @@ use super::check::DueDelivery;
 use super::dead_letters::{Letter, LetterEraser};
 use super::lister::record_at;
 use super::store::{Needs, Store, SubscriptionKey};
+use super::targets::{self, Target};
 use super::webhooks::Webhooks;
 use super::{RequestError, registry};
 use crate::cluster::Cluster;
@@ -125,9 +126,14 @@ impl Deliverer {
     /// Returns the offset after the message, or why it stays.
     async fn move_message(&self, key: &SubscriptionKey, letter: &DeadLetter) -> Result<Offset, String> {
         let DeadLetter { target, stream, .. } = letter;
-        let failure =
-            |error| format!("a message of {stream} cannot be moved to the dead-letter stream {target}: {error}");
-        let next = self.copy(key, letter).await.map_err(failure)?;
+        let copy = async {
+            // The stream may have been created after the subscription.
+            targets::check(&self.cluster, &key.bucket, Target::DeadLetters, target).await?;
+            Ok(self.copy(key, letter).await?)
+        };
+        let next = copy.await.map_err(|error: RequestError| {
+            format!("a message of {stream} cannot be moved to the dead-letter stream {target}: {error}")
+        })?;
 
         if let Err(error) = Box::pin(self.withdraw_if_gone(key, letter)).await {
             warn!(bucket = %key.bucket, subscription = %key.id, %error, "a dead letter may be of a stream that was just erased");

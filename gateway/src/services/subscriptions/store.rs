@@ -16,7 +16,9 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use ursula_common::resources::Resources;
 use ursula_common::{BucketName, Clock, Error, FeatureLevel, InternalKind, Millis};
-use ursula_subscriptions::{Config, Event, LeaseAges, Sizes, Start, State, SubscriptionId, Tails, encode};
+use ursula_subscriptions::{
+    Config, Event, LeaseAges, Sizes, Start, State, SubscriptionError, SubscriptionId, Tails, encode,
+};
 
 use super::RequestError;
 use super::lister::Lister;
@@ -164,6 +166,10 @@ impl Store {
             }
 
             tracker = Tracker::new(self.sizes());
+        }
+
+        if config.asks_for_start && tracker.tails.iter().any(|(name, tail)| state.has_work(name, tail)) {
+            return Err(SubscriptionError::StartRequired.into());
         }
 
         if config.from == Start::Now {

@@ -18,7 +18,8 @@ impl Transition<'_> {
     /// # Errors
     /// [`SubscriptionError::Exists`].
     pub fn confirm(&mut self, config: &Config) -> Result<(), SubscriptionError> {
-        if *self.state.config != config.clone().stored() {
+        let from = if config.asks_for_start { self.state.config.from } else { config.from };
+        if *self.state.config != (Config { from, ..config.clone().stored() }) {
             return Err(SubscriptionError::Exists);
         }
         if config.keep_pauses {

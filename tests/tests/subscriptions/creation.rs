@@ -1,0 +1,81 @@
+//! Subscriptions that are refused because they would lose work.
+
+use serde_json::{Value, json};
+use ursula_tests::{Server, eventually};
+
+use super::{JSON, ROOT, Subscription, put};
+
+fn settings(pattern: &str, from: &str) -> Value {
+    json!({ "type": "pull-wake", "wake_stream": "wakes", "pattern": pattern, "from": from })
+}
+
+fn put_expiring(server: &Server, name: &str) {
+    assert_eq!(server.request("PUT", &format!("{ROOT}/{name}"), &[JSON, ("Stream-TTL", "600")], "").status, 201);
+}
+
+#[test]
+fn earlier_events_need_a_choice_of_the_start() {
+    let server = Server::dev();
+    put(&server, "wakes", "");
+    put(&server, "mail/a", "[1]");
+    let mut mail = Subscription::at(&server, "mail");
+
+    let refused = mail.ask("PUT", "", &settings("mail/*", "ask"));
+    assert!(refused.status == 409 && refused.has_code("START_REQUIRED"), "{}", refused.text());
+    assert_eq!(server.request("GET", &mail.path, &[], "").status, 404);
+
+    assert_eq!(mail.ask("PUT", "", &settings("mail/*", "now")).status, 201);
+    assert_eq!(mail.ask("PUT", "", &settings("mail/*", "ask")).status, 200);
+    assert_eq!(mail.ask("PATCH", "", &json!({ "from": "ask" })).status, 200);
+    assert!(mail.ask("PUT", "", &settings("other/*", "ask")).has_code("SUBSCRIPTION_ALREADY_EXISTS"));
+    assert_eq!(mail.claim(), Err("NO_PENDING_WORK".to_owned()));
+}
+
+#[test]
+fn streams_without_events_need_no_choice() {
+    let server = Server::dev();
+    put(&server, "wakes", "");
+    put(&server, "mail/empty", "");
+    put(&server, "other/a", "[1]");
+    let mut mail = Subscription::at(&server, "mail");
+
+    assert_eq!(mail.ask("PUT", "", &settings("mail/*", "ask")).status, 201);
+    assert_eq!(mail.shown()["from"], "start");
+
+    put(&server, "mail/a", "[1]");
+    assert_eq!(mail.ask("PUT", "", &settings("mail/*", "ask")).status, 200);
+    assert!(mail.claim().is_ok());
+}
+
+#[test]
+fn a_dead_letter_stream_that_expires_is_refused() {
+    let server = Server::dev();
+    put_expiring(&server, "dead");
+    let mut mail = Subscription::create(&server, "mail", json!({ "pattern": "mail/*" }));
+
+    let mut body = settings("mail/*", "now");
+    body["dead_letter"] = json!({ "stream": "dead" });
+    let created = Subscription::at(&server, "other").ask("PUT", "", &body);
+    let changed = mail.ask("PATCH", "", &json!({ "dead_letter": { "stream": "dead" } }));
+
+    for refused in [created, changed] {
+        assert!(refused.status == 400 && refused.text().contains("Stream-TTL: none"), "{}", refused.text());
+    }
+}
+
+#[test]
+fn an_event_stays_while_its_dead_letter_would_expire() {
+    let server = Server::dev();
+    let dead_letter = json!({ "stream": "dead", "max_attempts": 1 });
+    let links = json!({ "pattern": "mail/*", "leases": "stream", "dead_letter": dead_letter });
+    let mut mail = Subscription::create(&server, "mail", links);
+    put_expiring(&server, "dead");
+
+    put(&server, "mail/a", "[1]");
+    let claims = mail.claim_streams(1);
+    mail.end_leases(&claims, Some(0));
+
+    let failure = eventually("the failure", || mail.shown()["failure"].as_str().map(str::to_owned));
+    assert!(failure.contains("dead expires"), "{failure}");
+    assert_eq!(server.request("GET", &format!("{ROOT}/dead"), &[], "").text(), "[]");
+}
