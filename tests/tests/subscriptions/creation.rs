@@ -1,7 +1,7 @@
 //! Subscriptions that are refused because they would lose work.
 
 use serde_json::{Value, json};
-use ursula_tests::{Server, eventually};
+use ursula_tests::{Server, eventually, run};
 
 use super::{JSON, ROOT, Subscription, put};
 
@@ -78,4 +78,26 @@ fn an_event_stays_while_its_dead_letter_would_expire() {
     let failure = eventually("the failure", || mail.shown()["failure"].as_str().map(str::to_owned));
     assert!(failure.contains("dead expires"), "{failure}");
     assert_eq!(server.request("GET", &format!("{ROOT}/dead"), &[], "").text(), "[]");
+}
+
+#[test]
+fn the_command_asks_for_the_start_and_creates_streams_that_stay() {
+    let server = Server::dev();
+    assert_eq!(server.request("PUT", "/runs", &[("Bucket-Default-TTL", "600")], "").status, 201);
+    assert_eq!(server.request("PUT", "/runs/jobs/1", &[JSON], "[1]").status, 201);
+    let create = |more: &str| {
+        let words = "subscription create jobs --bucket runs --pattern jobs/* --wake-stream wakes --dead-letter dead";
+        let words = Vec::from_iter(words.split(' ').chain(more.split_whitespace()));
+        run("ursula", &words, &[("URSULA_URL", &server.base_url)])
+    };
+
+    let refused = create("");
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(refused.status.code() == Some(1) && said.contains("--from start"), "{said}");
+    assert_eq!(["--from start", ""].map(|more| create(more).status.code()), [Some(0); 2]);
+
+    for name in ["wakes", "dead"] {
+        let stream = server.request("HEAD", &format!("/runs/{name}"), &[], "");
+        assert_eq!((stream.status, stream.header("stream-ttl")), (200, None), "{name}");
+    }
 }

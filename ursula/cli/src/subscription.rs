@@ -11,8 +11,8 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use ursula_client::Client;
 use ursula_client::request::{Repeat, Request, Response, encoded};
+use ursula_client::{Client, Settings as StreamSettings};
 
 use crate::advice::Advice;
 use crate::failure::{End, Failure};
@@ -23,6 +23,8 @@ use settings::{Changes, Settings};
 
 /// Pause of a replay while the subscription has no room for more dead letters.
 const REPLAY_PAUSE: Duration = Duration::from_millis(200);
+/// The retention of a new wake stream.
+const WAKE_MAX_AGE: Duration = Duration::from_secs(3600);
 /// How many failing streams, and how many of all streams, `show` prints on a terminal.
 const TERMINAL_STREAMS_MAX: usize = 20;
 
@@ -53,7 +55,7 @@ enum SubscriptionCommand {
         #[arg(long)]
         pending_only: bool,
     },
-    /// Create a subscription, unless it exists with the same settings.
+    /// Create a subscription, unless it exists with the same settings, and its wake stream and dead-letter stream.
     Create {
         /// Id of the subscription.
         id: String,
@@ -114,20 +116,16 @@ async fn dispatch(arguments: &SubscriptionArguments, client: &Client, output: &O
             let streams_max = if stdout().is_terminal() { TERMINAL_STREAMS_MAX } else { usize::MAX };
             output.result(&show::about(&found, &replay, streams_max), &found);
         }
-        SubscriptionCommand::Create { id, settings } => {
-            let created = create(client, &path(id), settings, output).await?;
-            warn_of_missing_streams(client, &created, &arguments.server, output).await;
-        }
+        SubscriptionCommand::Create { id, settings } => create(client, &path(id), settings, output).await?,
         SubscriptionCommand::Update { id, changes } => {
             let changes = changes.to_json();
             if changes == json!({}) {
                 return Err(Failure::refused("name a setting to change: see --help"));
             }
-            check_gateway(client, &path(id), "change a subscription").await?;
+
+            create_missing_streams(client, &changes).await?;
             let updated = client.send(&with_body(Method::PATCH, &path(id), &changes)).await?;
-            let updated = object(&updated)?;
-            output.result("updated", &updated);
-            warn_of_missing_streams(client, &updated, &arguments.server, output).await;
+            output.result("updated", &object(&updated)?);
         }
         SubscriptionCommand::Replay { id } => replay(client, &path(id), output).await?,
         SubscriptionCommand::Delete { id } => {
@@ -143,47 +141,52 @@ async fn dispatch(arguments: &SubscriptionArguments, client: &Client, output: &O
     Ok(())
 }
 
-async fn create(client: &Client, path: &str, settings: &Settings, output: &Output) -> Result<Value, Failure> {
+async fn create(client: &Client, path: &str, settings: &Settings, output: &Output) -> Result<(), Failure> {
     let wanted = settings.to_json();
-    if wanted["from"] == "start" {
-        check_gateway(client, path, "begin a subscription at the start").await?;
-    }
-    let response = client.send(&with_body(Method::PUT, path, &wanted)).await?;
-    let created = object(&response)?;
-    for (field, value) in [("leases", "stream"), ("from", "start")] {
-        if wanted[field] == value && created[field] != value {
-            let advice = "the subscription was created without it; delete it, and upgrade all gateways";
-            return Err(Failure::refused(format!("this gateway ignores --{field}: {advice}")));
+    create_missing_streams(client, &wanted).await?;
+
+    let response = match client.send(&with_body(Method::PUT, path, &wanted)).await {
+        Err(error) if error.code() == Some("START_REQUIRED") => {
+            let advice = "add --from start to handle them, or --from now to skip them for good";
+            let text = format!("streams of this subscription have events already, so it was not created: {advice}");
+            return Err(Failure { text, server_message: None, ..error.into() });
         }
-    }
+        response => response?,
+    };
+
     // A repeated request finds what the first one has created.
     let text = if response.status == 201 { "created" } else { "exists already with these settings" };
-    output.result(text, &created);
-    Ok(created)
+    output.result(text, &object(&response)?);
+    Ok(())
 }
 
-/// The server appends wake-ups and dead letters to streams that it does not create.
-async fn warn_of_missing_streams(client: &Client, subscription: &Value, server: &ServerFlags, output: &Output) {
-    // A stream outside of a token has the same error as a missing one.
-    if server.has_token() {
-        return;
-    }
+/// Creates the streams for wakes and dead letters that a request names. They do not expire.
+async fn create_missing_streams(client: &Client, request: &Value) -> Result<(), Failure> {
+    for (pointer, max_age) in [("/wake_stream", Some(WAKE_MAX_AGE)), ("/dead_letter/stream", None)] {
+        let Some(name) = request.pointer(pointer).and_then(Value::as_str) else { continue };
+        let stream = client.stream(name.trim_matches('/'));
 
-    for (pointer, content) in [("/wake_stream", "wake-ups"), ("/dead_letter/stream", "dead letters")] {
-        let Some(name) = subscription.pointer(pointer).and_then(Value::as_str) else { continue };
-        let Err(error) = client.stream(name).info().await else { continue };
+        let ttl = client.bucket_settings().await?.default_ttl.map(|_| StreamSettings::NO_TTL);
+        let content_type = Some("application/json".to_owned());
+        let settings = StreamSettings { content_type, ttl, max_age, ..StreamSettings::default() };
+        let Err(refusal) = stream.create(&settings).await else { continue };
 
-        if error.code() == Some("stream_not_found") {
-            let create = Advice::new("stream create").operand(name).flag("--content-type", "application/json");
-            let create = server.in_bucket(create);
-            output.warning(&format!("the stream for {content} does not exist yet: create it with `{create}`"));
+        let is_needed = match refusal.code() {
+            Some("stream_exists") => false,
+            // A subscriber needs only the permission to append to a stream that exists.
+            Some("forbidden") => stream.info().await.is_err_and(|error| error.code() == Some("stream_not_found")),
+            _ => true,
+        };
+        if is_needed {
+            return Err(refusal.into());
         }
     }
+
+    Ok(())
 }
 
 /// Replays up to where the dead-letter stream ends now, so that messages that fail again do not keep it going.
 async fn replay(client: &Client, path: &str, output: &Output) -> Result<(), Failure> {
-    check_gateway(client, path, "replay dead letters").await?;
     let mut body = json!({});
     let mut replayed = 0;
     let mut missing = 0;
@@ -209,17 +212,6 @@ async fn replay(client: &Client, path: &str, output: &Output) -> Result<(), Fail
         ));
     }
     Ok(())
-}
-
-/// Fails at a gateway of version 0.3.0 or earlier, which has no `PATCH`. An empty patch changes nothing.
-async fn check_gateway(client: &Client, path: &str, task: &str) -> Result<(), Failure> {
-    match client.send(&with_body(Method::PATCH, path, &json!({}))).await {
-        Err(error) if error.code() == Some("method_not_allowed") => Err(Failure::refused(format!(
-            "this gateway is too old to {task}, and nothing was changed: upgrade all gateways"
-        ))),
-        Err(error) if error.code() != Some("SUBSCRIPTION_NOT_FOUND") => Err(error.into()),
-        Ok(_) | Err(_) => Ok(()),
-    }
 }
 
 fn with_body(method: Method, path: &str, body: &Value) -> Request {

@@ -19,7 +19,7 @@ pub(super) struct Settings {
     /// Wake workers with an event in this JSON stream.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["all_streams", "authorization"])]
     wake_stream: Option<String>,
-    /// Where work begins in the streams that exist already. The default of the server is now.
+    /// Where work begins in the streams that exist already. Required if any of them has events.
     #[arg(long, value_name = "WHERE", value_parser = ["now", "start"])]
     from: Option<String>,
     #[command(flatten)]
@@ -83,7 +83,7 @@ impl Settings {
         set(&mut fields, "pattern", self.pattern.as_deref());
         set(&mut fields, "streams", Some(self.stream.clone()).filter(|names| !names.is_empty()));
         set(&mut fields, "wake_stream", self.wake_stream.as_deref());
-        set(&mut fields, "from", self.from.as_deref());
+        set(&mut fields, "from", self.from.as_deref().or(Some("ask")));
         set(&mut fields, "pending_only", (is_webhook && !self.changeable.all_streams).then_some(true));
         Value::Object(fields)
     }

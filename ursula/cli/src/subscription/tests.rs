@@ -24,15 +24,17 @@ fn about(found: &Value) -> String {
 #[test]
 fn flags_become_fields() {
     let flags = ["--pattern", "orders/*", "--wake-stream", "wakes", "--lease", "5000"];
-    let expected = json!({ "type": "pull-wake", "pattern": "orders/*", "wake_stream": "wakes", "lease_ttl_ms": 5000 });
+    let expected = json!({ "type": "pull-wake", "pattern": "orders/*", "wake_stream": "wakes", "lease_ttl_ms": 5000, "from": "ask" });
     assert_eq!(parsed(&flags), Some(expected));
     let flags = ["--stream", "a", "--stream", "b", "--webhook", "https://example.com/", "--description", "c"];
     let webhook = json!({ "url": "https://example.com/" });
-    let expected = json!({ "type": "webhook", "streams": ["a", "b"], "webhook": webhook, "description": "c", "pending_only": true });
+    let expected = json!({ "type": "webhook", "streams": ["a", "b"], "webhook": webhook, "description": "c", "pending_only": true, "from": "ask" });
     assert_eq!(parsed(&flags), Some(expected));
     let flags = ["--pattern", "a", "--webhook", "u", "--all-streams", "--dead-letter", "dead", "--max-attempts", "3"];
+    let flags = [&flags[..], &["--from", "now"]].concat();
     let dead = json!({ "stream": "dead", "max_attempts": 3 });
-    let expected = json!({ "type": "webhook", "pattern": "a", "webhook": { "url": "u" }, "dead_letter": dead });
+    let expected =
+        json!({ "type": "webhook", "pattern": "a", "webhook": { "url": "u" }, "dead_letter": dead, "from": "now" });
     assert_eq!(parsed(&flags), Some(expected));
 }
 
