@@ -8,6 +8,7 @@
 //! | `store`, `tracker`, `lister`, `locator`, `lookout` | states, tails and positions in memory; each decision |
 //! | `workers`, `waiters` | the requests of workers, and their line |
 //! | `dead_letters`, `replay`, `erasure` | the count and the replay of dead letters; what an erasure removes |
+//! | `failed_run` | the status of a run with a dead letter |
 //! | `election` | which gateway wakes workers |
 //! | `scheduler`, `waker`, `feeds`, `registry`, `check` | which subscription is checked when |
 //! | `delivery`, `targets`, `webhooks`, `keys` | what subscriptions send, and where |
@@ -17,6 +18,7 @@ mod dead_letters;
 mod delivery;
 mod election;
 mod erasure;
+mod failed_run;
 mod feeds;
 mod keys;
 mod list_entry;

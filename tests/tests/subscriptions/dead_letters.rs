@@ -174,3 +174,27 @@ fn an_erasure_that_cannot_copy_the_letters_fails_and_holds_up_replays() {
     put(&server, "dead", "");
     assert_eq!(mail.replay(), [] as [&str; 0]);
 }
+
+#[test]
+fn a_dead_letter_ends_a_running_run_as_failed() {
+    let server = Server::dev();
+    let mut mail = subscribe(&server, "mail");
+    let full = "x".repeat(4096 - r#"{"note":"","status":"running"}"#.len());
+
+    let cases = [
+        (json!({ "status": "running" }), json!({ "status": "failed", "error": "no <database>" })),
+        (json!({ "status": "running", "note": full }), json!({ "status": "failed", "note": full })),
+        (json!({ "status": "done" }), json!({ "status": "done" })),
+        (json!({ "user": "ada" }), json!({ "user": "ada" })),
+    ];
+    for (number, (before, after)) in cases.into_iter().enumerate() {
+        let name = format!("mail/{number}");
+        let attributes = format!("{ROOT}/__ds/attributes/{name}");
+        put(&server, &name, "[1]");
+        assert!(server.request("PATCH", &attributes, &[], before.to_string()).status < 300);
+
+        mail.fail(&server, &name);
+        let found: Value = serde_json::from_slice(&server.request("GET", &attributes, &[], "").body).expect("JSON");
+        assert_eq!(found, after);
+    }
+}

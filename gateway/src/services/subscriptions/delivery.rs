@@ -22,7 +22,7 @@ use super::lister::record_at;
 use super::store::{Needs, Store, SubscriptionKey};
 use super::targets::{self, Target};
 use super::webhooks::Webhooks;
-use super::{RequestError, registry};
+use super::{RequestError, failed_run, registry};
 use crate::cluster::Cluster;
 
 /// How long the result of a delivery is offered to the log. Otherwise the delivery is repeated.
@@ -129,7 +129,9 @@ impl Deliverer {
         let copy = async {
             // The stream may have been created after the subscription.
             targets::check(&self.cluster, &key.bucket, Target::DeadLetters, target).await?;
-            Ok(self.copy(key, letter).await?)
+            let next = self.copy(key, letter).await?;
+            failed_run::mark(&self.cluster, &key.bucket, letter).await?;
+            Ok(next)
         };
         let next = copy.await.map_err(|error: RequestError| {
             format!("a message of {stream} cannot be moved to the dead-letter stream {target}: {error}")
