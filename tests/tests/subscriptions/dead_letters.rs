@@ -98,7 +98,9 @@ fn erasures_remove_their_letters_and_each_other_letter_is_replayed_once() {
     for name in ["mail/eve", "mail/deleted"] {
         assert_eq!(server.request("DELETE", &format!("{ROOT}/{name}"), &[], "").status, 204);
     }
-    for (query, left) in [("stream=mail/ada", 7), ("prefix=mail/e", 6), ("matching=true&where=/user=bob", 4)] {
+    for (query, left) in
+        [("stream=mail/ada", 7), ("prefix=mail/e&open-ended=true", 6), ("matching=true&where=/user=bob", 4)]
+    {
         assert!(erase(&server, query) < 300, "{query}");
         assert_eq!(letters(&server).len(), left, "{query}");
     }
