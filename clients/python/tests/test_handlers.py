@@ -161,13 +161,13 @@ class Handlers(ServerTest):
         self.source.append_many(["id", None, {"id": id}, {"id": id, "on": [1]}, {"id": id, "on": [True]}])
         self.assertEqual(self.drain(where={"id": id, "on": (True,)}), [({"id": str(id), "on": [True]}, 1)])
 
-    def test_a_snapshot_passes_where(self) -> None:
+    def test_where_selects_among_the_messages_behind_a_snapshot(self) -> None:
         self.source.append(1)
-        self.source.append(2)
+        self.source.append({"type": "question"})
         (last,) = self.source.last(1)
         self.source.publish("both", last)
         self.source.trim(last)
-        self.assertEqual(self.drain(where={"type": "question"}), [("both", 1)])
+        self.assertEqual(self.drain(where={"type": "question"}), [({"type": "question"}, 1)])
 
     def test_an_exception_of_the_predicate_fails_only_its_message(self) -> None:
         self.source.append_many([{"on": False}, {}])

@@ -169,7 +169,7 @@ class Run:
 
     async def observe(self) -> list[Event]:
         with suppress(NotFoundError):
-            events = [event async for event in self.direct.read(snapshots=False)]
+            events = [event async for event in self.direct.read()]
             self.model.streams[-1].update((event.offset, event) for event in events)
             return events
         return []
@@ -212,7 +212,8 @@ class Run:
         self.model.readers.append(received)
 
         async def part(stream: AsyncStream, start: str, count: int) -> None:
-            async with aclosing(stream.follow(start) if is_live else stream.read(start, limit=count)) as events:
+            reader = stream.follow(start, snapshots=True) if is_live else stream.read(start, limit=count, snapshots=True)
+            async with aclosing(reader) as events:
                 async for event in events:
                     received.append(event)
                     if (count := count - 1) == 0:

@@ -162,12 +162,12 @@ class Readers(ServerTest):
         self.assertEqual(
             [snapshot and snapshot.data for snapshot in (stream.snapshot(events[8]), stream.snapshot("now"))], [{"sum": 21}] * 2
         )
-        found = list(stream.read(events[0]))
+        found = list(stream.read(events[0], snapshots=True))
         self.assertEqual([(event.kind, event.data) for event in found[:2]], [("snapshot", {"sum": 21}), ("data", 7)])
         self.assertEqual([event.data for event in found[1:]], [7, 8, 9])
-        self.assertRaises(TrimmedError, lambda: list(stream.read(events[0], snapshots=False)))
+        self.assertRaises(TrimmedError, lambda: list(stream.read(events[0])))
         stream.finish()
-        self.assertEqual([event.data for event in stream.follow(events[0])], [{"sum": 21}, 7, 8, 9])
+        self.assertEqual([event.data for event in stream.follow(events[0], snapshots=True)], [{"sum": 21}, 7, 8, 9])
 
     def test_reports_a_stream_that_is_missing_or_deleted(self) -> None:
         stream = self.stream()

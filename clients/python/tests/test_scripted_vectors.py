@@ -158,7 +158,8 @@ class Starts(ServerTest):
                     stream.trim(offsets[case["trimmed"]])
                 stream.close()
                 start = "start" if case["from"] == "start" else offsets[case["from"]]
-                for events in (stream.read(start), stream.follow(start)):
+                options: dict[str, Any] = {"snapshots": True} if case.get("snapshots") else {}
+                for events in (stream.read(start, **options), stream.follow(start, **options)):
                     if "error" in case:
                         self.assertRaisesRegex(TrimmedError, case["error"], list, events)
                     else:

@@ -112,9 +112,10 @@ class Values(ServerTest):
 
         async def read() -> list[Any]:
             async with AsyncUrsula(self.server.url) as client:
-                return [event.data async for event in client.stream(orders.name, decode=lambda data: data["id"]).follow()]
+                ids = client.stream(orders.name, decode=lambda data: data["id"])
+                return [event.data async for event in ids.follow(snapshots=True)]
 
-        self.assertEqual((data_of(orders.read()), asyncio.run(read())), (["first", Order(2, NOON)], ["first", 2]))
+        self.assertEqual((data_of(orders.read(snapshots=True)), asyncio.run(read())), (["first", Order(2, NOON)], ["first", 2]))
         if TYPE_CHECKING:
             assert_type(orders, Stream[Order])
 

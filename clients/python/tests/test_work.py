@@ -48,7 +48,7 @@ class Workers(ServerTest):
             subscription.work(seen.append, until_idle=True)
             self.assertEqual([event.data for event in seen], [number])
 
-    def test_nothing_comes_again_after_a_snapshot_that_is_newer_than_the_claim(self) -> None:
+    def test_a_snapshot_that_is_newer_than_the_claim_replaces_nothing(self) -> None:
         subscription = self.prepare()
         self.client.stream(f"{subscription.name}/a").append("first")
         stream = self.client.stream(f"{subscription.name}/b")
@@ -65,7 +65,7 @@ class Workers(ServerTest):
                 stream.append(3)
 
         subscription.work(handle, until_idle=True)
-        self.assertEqual(seen, ["first", "up to 2", 3])
+        self.assertEqual(seen, ["first", 2, 3])
 
     def test_a_worker_handles_as_many_streams_at_a_time_as_it_may(self) -> None:
         for leases in ("stream", "subscription"):

@@ -298,7 +298,7 @@ class AsyncUrsula:
         position = start.token if isinstance(start, Event) else start
         async with aclosing(many.follow(self._session, self._bucket_path(), selection, position, self._names)) as batches:
             async for batch in batches:
-                if found := [event for event in batch if selection.has_changes or event.kind in ("data", "snapshot", "attributes")]:
+                if found := [event for event in batch if selection.has_changes or event.kind in ("data", "attributes")]:
                     yield found
 
     def _filter(self, options: Mapping[str, Any]) -> str:

@@ -136,22 +136,22 @@ class AsyncStream(Generic[T]):
         stop: Position | None = None,
         *,
         limit: int | None = None,
-        snapshots: bool = True,
+        snapshots: bool = False,
         last: int | None = None,
         until: Position | None = None,
         **filter: Unpack[Filter],
     ) -> AsyncGenerator[Event[T], None]:
         """The events from `start`, or the `last` ones, to `stop` or the tail. `until` is another name of `stop`.
 
-        If `start` was trimmed, the newest snapshot comes first, as an event of the kind `snapshot`. Without a snapshot, or with
-        `snapshots=False`, an offset is an error, and `start` is the earliest message, which has `after_trim` set.
+        A trimmed offset is an error, and `start` is the earliest message, which has `after_trim` set after a trim. With `snapshots`,
+        the newest snapshot replaces a trimmed beginning, as an event of the kind `snapshot`.
         With a filter, `last` and `limit` count matches.
         """
         end, query = one_end("stop", stop, until), self._filter(filter)
         return flatten(self._read(start, end, checked_limit(limit), snapshots, checked_last(last, start), query), self._convert)
 
     def follow(
-        self, start: Position = "start", *, snapshots: bool = True, last: int | None = None, **filter: Unpack[Filter]
+        self, start: Position = "start", *, snapshots: bool = False, last: int | None = None, **filter: Unpack[Filter]
     ) -> AsyncGenerator[Event[T], None]:
         """The events from `start`, or the `last` ones, and all that are stored later, until the stream is closed.
 

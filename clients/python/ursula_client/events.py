@@ -49,7 +49,7 @@ class Event(Generic[T]):
     stream: str = ""
     """The name of the stream."""
     kind: Kind = "data"
-    """`snapshot`: `data` is the state that replaces all events before, because they were trimmed. Only readers of several streams receive
+    """`snapshot`, only on request: `data` is the state that replaces all events before. Only readers of several streams receive
     the others, of which only `attributes` has data. `skipped` has no stream: deletions and trims before it are unknown."""
     _place: Place | None = field(default=None, repr=False, compare=False)
     """Where the event is among those of several streams."""

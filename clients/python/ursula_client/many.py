@@ -239,7 +239,7 @@ class Readers:
             if name not in self._offsets:
                 head = await self._session.ask("HEAD", path, expected=["stream_not_found"]) if start == NOW else None
                 self._offsets[name] = head.headers.get("stream-next-offset", ZERO) if head else ZERO
-            self._tasks[name] = asyncio.create_task(self._read(name, Reader(self._session, path, name, self._offsets[name], True)))
+            self._tasks[name] = asyncio.create_task(self._read(name, Reader(self._session, path, name, self._offsets[name], False)))
 
     async def _read(self, name: str, reader: Reader) -> None:
         try:

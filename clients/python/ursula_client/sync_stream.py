@@ -113,15 +113,15 @@ class Stream(Generic[T]):
         stop: Position | None = None,
         *,
         limit: int | None = None,
-        snapshots: bool = True,
+        snapshots: bool = False,
         last: int | None = None,
         until: Position | None = None,
         **filter: Unpack[Filter],
     ) -> Generator[Event[T], None, None]:
         """The events from `start`, or the `last` ones, to `stop` or the tail. `until` is another name of `stop`.
 
-        If `start` was trimmed, the newest snapshot comes first, as an event of the kind `snapshot`. Without a snapshot, or with
-        `snapshots=False`, an offset is an error, and `start` is the earliest message, which has `after_trim` set.
+        A trimmed offset is an error, and `start` is the earliest message, which has `after_trim` set after a trim. With `snapshots`,
+        the newest snapshot replaces a trimmed beginning, as an event of the kind `snapshot`.
         With a filter, `last` and `limit` count matches.
         """
         end, query = one_end("stop", stop, until), self._stream._filter(filter)
@@ -130,7 +130,7 @@ class Stream(Generic[T]):
         )
 
     def follow(
-        self, start: Position = "start", *, snapshots: bool = True, last: int | None = None, **filter: Unpack[Filter]
+        self, start: Position = "start", *, snapshots: bool = False, last: int | None = None, **filter: Unpack[Filter]
     ) -> Generator[Event[T], None, None]:
         """The events from `start`, or the `last` ones, and all that are stored later, until the stream is closed.
 

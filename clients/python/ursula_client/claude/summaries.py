@@ -60,5 +60,5 @@ def _cached(key: SessionKey, text: Any) -> Digest:
 
 
 async def _fold(stream: AsyncStream[Any], digest: Digest) -> None:
-    async for event in stream.read(digest.tail, snapshots=False):
+    async for event in stream.read(digest.tail):
         digest.add(event.data, event.next)

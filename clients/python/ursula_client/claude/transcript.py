@@ -156,7 +156,7 @@ class Transcript:
 
     async def _has_landed(self, offset: str, entries: list[Entry]) -> bool:
         try:
-            return [event.data async for event in self.stream.read(offset, limit=len(entries), snapshots=False)] == entries
+            return [event.data async for event in self.stream.read(offset, limit=len(entries))] == entries
         except UrsulaError as error:
             if error.code in MISSING_STREAM + STALE_OFFSET:
                 return False
@@ -177,7 +177,7 @@ class Transcript:
                     return None
 
     async def _read(self, entries: list[Entry] | None) -> None:
-        async for event in self.stream.read(self.digest.tail, snapshots=False):
+        async for event in self.stream.read(self.digest.tail):
             if event.after_trim and entries is not None:
                 self._warn_once("%s was trimmed: the session continues without its beginning")
             added = self.digest.add(event.data, event.next)

@@ -131,7 +131,7 @@ class Thread:
         """Applies the new records. False if the stream is another one."""
 
         async def fetch(start: str) -> list[Event]:
-            async with aclosing(self._stream.read(start, snapshots=False)) as events:
+            async with aclosing(self._stream.read(start)) as events:
                 return [event async for event in events]
 
         events = self._connection.call(fetch(self._last[0] if self._last else self._tail))

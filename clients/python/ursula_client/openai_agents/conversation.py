@@ -89,7 +89,7 @@ class Conversation:
             await stream.append({"type": "part", "key": key, **piece})
         try:
             while True:
-                async with aclosing(self._stream.read(offset, snapshots=False)) as events:
+                async with aclosing(self._stream.read(offset)) as events:
                     async for event in events:
                         record, offset = event.data if isinstance(event.data, dict) else {}, event.next
                         if record.get("type") in voided_by:

@@ -99,7 +99,7 @@ class History:
             return False
         try:
             # Forks of one source share offsets, so only the last known record shows that the name still has the same stream.
-            async with aclosing(self._stream.read(known.offset, snapshots=False)) as events:
+            async with aclosing(self._stream.read(known.offset)) as events:
                 first = await anext(events, None)
                 if first is None or (first.next, first.time, first.data) != (known.next, known.time, known.data):
                     return False

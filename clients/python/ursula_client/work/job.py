@@ -150,7 +150,7 @@ class Job:
                     self._attempt = 1
                 if link.done < link.tail and not self._may_go_on:
                     return
-        # A snapshot can be newer than the claim.
+        # The last claimed events can be trimmed.
         link.done = max(link.done, link.tail)
         link.is_finished = True
 
@@ -184,8 +184,7 @@ class Job:
 
     async def _select(self, event: Event) -> Outcome:
         where = self._worker.options.where
-        # A snapshot stands for events that may have matched.
-        if where is None or event.kind == "snapshot":
+        if where is None:
             return Outcome(True)
         if callable(where):
             return await self._worker.runner.call(partial(call_predicate, where, event))
@@ -316,7 +315,7 @@ def is_fatal(error: BaseException | None) -> bool:
 
 
 async def pending(source: Source, link: Link) -> AsyncGenerator[Event, None]:
-    """The claimed events of a stream. After a trim they continue with a snapshot, or else with the earliest one.
+    """The claimed events of a stream. After a trim they continue with the earliest one.
 
     They also continue after events whose loss an operator has accepted.
     """
@@ -324,11 +323,11 @@ async def pending(source: Source, link: Link) -> AsyncGenerator[Event, None]:
     start = link.acked
     after_trim = False
     while start < link.tail:
-        reader = Reader(source.session, path, link.stream, start, True)
+        reader = Reader(source.session, path, link.stream, start, False)
         try:
             async with aclosing(reader.read(link.tail, None)) as batches:
                 async for batch in batches:
-                    batch[0].after_trim |= after_trim and batch[0].kind == "data"
+                    batch[0].after_trim |= after_trim
                     after_trim = False
                     for event in batch:
                         yield event

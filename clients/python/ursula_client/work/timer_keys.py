@@ -12,9 +12,7 @@ def event_key(subscription: str, event: Event) -> str:
     """Names an event within its stream, in the keys of its timers and in the records of its steps."""
     # A restore changes the first half of an offset.
     position = int(event.offset.rpartition("_")[2])
-    # A snapshot has the offset of the message after it.
-    kind = "snapshot-" if event.kind == "snapshot" else ""
-    return f"{subscription}@{kind}{position}"
+    return f"{subscription}@{position}"
 
 
 class TimerKeys:
