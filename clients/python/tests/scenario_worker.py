@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
+import math
 import os
 import queue
 import sys
@@ -112,7 +113,7 @@ def end_handler(command: Fields) -> object:
         raise RuntimeError(command.get("message", "scenario failure"))
     if command["do"] == "retry":
         raise Retry(after=command["after_ms"] / 1000, reason=command.get("reason"))
-    return command.get("result")
+    return math.nan if command.get("is_nan") else command.get("result")
 
 
 def commands_of(inbox: queue.Queue[Fields], event: WorkEvent, id: int) -> Iterator[Fields]:

@@ -10,7 +10,7 @@ from typing import Any
 from unittest import mock
 from uuid import uuid4
 
-from ursula_client import AsyncUrsula, AsyncWorkEvent, FencedError, Retry, WorkEvent, Writer
+from ursula_client import AsyncUrsula, AsyncWorkEvent, FencedError, Retry, UrsulaError, WorkEvent, Writer
 from ursula_client.work import reasons
 
 from .support import PATIENCE_SECONDS, ServerTest, data_of
@@ -41,6 +41,21 @@ class Steps(ServerTest):
 
         def handle(event: WorkEvent) -> None:
             event.step("send", lambda: calls.append(event.attempt))
+            if event.attempt == 1:
+                raise Retry(after=0)
+
+        self.work(handle)
+        self.assertEqual(calls, [1])
+
+    def test_a_result_above_the_limit_of_an_append_does_not_repeat_its_action(self) -> None:
+        calls = []
+
+        def render(event: WorkEvent) -> str:
+            calls.append(event.attempt)
+            return "x" * (16 << 20)
+
+        def handle(event: WorkEvent) -> None:
+            self.assertRaisesRegex(UrsulaError, "16 MiB.*invalid_result", event.step, "render", lambda: render(event))
             if event.attempt == 1:
                 raise Retry(after=0)
 

@@ -313,6 +313,7 @@ class Subscription:
             concurrency: how many streams it handles at a time: in tasks with asyncio, and otherwise in threads.
             retry: an exception of the handler or an outage of the server is logged, and does not end the worker.
             where: selects the messages for the handler: a function of the event, or fields that the data must have.
+                By default it gets all messages but the records of steps.
             stop: a `threading.Event` or an `asyncio.Event`. Once it is set, the worker ends after its current messages.
             interrupt: fields of a message that cancels the handlers of all earlier messages of its stream. Those are then done.
             on_interrupt: takes the event of an interrupted handler after that has ended, for example to write the end of a turn.

@@ -22,7 +22,7 @@ from ..sync_stream import Stream, Writer
 from ..timers import Request, TimerOptions, cancellation
 from .interrupts import Watch
 from .options import Flag, discard
-from .steps import Steps
+from .steps import Steps, check_has_run
 from .timer_keys import TimerKeys
 from .writers import Writers
 
@@ -125,13 +125,12 @@ class WorkEvent(LeasedEvent[T]):
                 if inspect.isawaitable(result):
                     discard(result)
                     raise TypeError("the action of a step cannot be async in the client for threads: use AsyncUrsula")
-                result = steps.encode(result)
+                check_has_run(result)
             except Exception as error:
                 portal.call(steps.fail(name, error))
                 raise
 
-            portal.call(steps.finish(name, result))
-            return result
+            return portal.call(steps.finish(name, steps.encode(name, result)))
 
     def set_timer(self, id: str, **options: Unpack[TimerOptions]) -> None:
         """Sets a timer on the stream of the event, unless an earlier attempt on the event has made this call."""
@@ -172,13 +171,12 @@ class AsyncWorkEvent(LeasedEvent[T]):
                 result = action()
                 if inspect.isawaitable(result):
                     result = await result
-                result = steps.encode(result)
+                check_has_run(result)
             except Exception as error:
                 await steps.fail(name, error)
                 raise
 
-            await steps.finish(name, result)
-            return result
+            return await steps.finish(name, steps.encode(name, result))
 
     async def set_timer(self, id: str, **options: Unpack[TimerOptions]) -> None:
         """Sets a timer on the stream of the event, unless an earlier attempt on the event has made this call."""

@@ -23,7 +23,7 @@ from .lease import Lease, Link
 from .options import Options, Retry, UnusableFunctionError, call_handler, call_predicate, has_fields
 from .reasons import reason_of
 from .reporter import Reporter
-from .steps import Steps
+from .steps import Steps, subscription_of_record
 from .timer_keys import TimerKeys, event_key
 from .writers import Writers
 
@@ -185,7 +185,7 @@ class Job:
     async def _select(self, event: Event) -> Outcome:
         where = self._worker.options.where
         if where is None:
-            return Outcome(True)
+            return Outcome(subscription_of_record(event.data) is None)
         if callable(where):
             return await self._worker.runner.call(partial(call_predicate, where, event))
         return Outcome(has_fields(event.data, where))
