@@ -271,7 +271,7 @@ class Delivery(TracingTest):
         proxy.script(refused, unshared, {"fault": "delay", "delay_ms": 100, "times": 99})
         file.write_text(EXITS, encoding="utf-8")
         program = self.child(str(file), proxy.url, self.prefix)
-        program.finish()
+        program.finish(120)
         for id in ("parent", "child", "last"):
             self.assertEqual((len(self.records(id)), self.attributes(id)["status"]), (4, "done"))
         self.assertIn("up to 4 records are not stored", program.errors())

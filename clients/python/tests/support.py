@@ -25,7 +25,7 @@ from typing import Any, TypeVar
 from unittest import mock
 from urllib.parse import urlsplit
 
-from ursula_client import Event, Stream, Ursula, UrsulaError
+from ursula_client import Event, Stream, Ursula, UrsulaError, losses
 from ursula_client.hedging import policy
 from ursula_client.session import Token
 
@@ -36,6 +36,9 @@ PROXY = Path(__file__).parents[2] / "testing" / "faulty_proxy.py"
 PATIENCE_SECONDS = 60.0
 
 LOG_LINES = 40
+
+# Some tests lose messages on purpose.
+atexit.unregister(losses.fail_exit)
 
 numbers = itertools.count()
 running: list[Program] = []

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import threading
+from pathlib import Path
 from types import FrameType
 from unittest import mock
 
@@ -102,15 +103,39 @@ writer.append(1)
 sys.setprofile(interrupt)
 writer.flush()
 """
+LOSING = """
+import atexit, contextlib, multiprocessing, sys
+atexit.register(print, "handler")
+from ursula_client import ClosedError, Ursula
+
+def write(url, name, ending):
+    client = Ursula(url)
+    writer = client.stream(name).writer()
+    writer.append(1)
+    with contextlib.suppress(ClosedError):
+        {"flush": writer.flush, "close": client.close, "nothing": lambda: None}[ending]()
+
+if __name__ == "__main__":
+    url, name, ending, *rest = sys.argv[1:]
+    if rest[0] == "main":
+        file = open(rest[1], "w")
+        file.write("buffered")
+        write(url, name, ending)
+        sys.exit(0)
+    child = multiprocessing.get_context(rest[0]).Process(target=write, args=(url, name, ending))
+    child.start()
+    child.join()
+    sys.exit(child.exitcode)
+"""
 AWAY = {**refusal(503, "unavailable", "later"), "times": 10_000}
 # A time that no test waits for.
 FOREVER = 100_000
 
 
 class Ending(ServerTest):
-    def ended(self, process: subprocess.Popen[str]) -> str:
+    def ended(self, process: subprocess.Popen[str], status: int = 0) -> str:
         _, errors = self.output_of(process)
-        self.assertEqual(process.returncode, 0, errors)
+        self.assertEqual(process.returncode, status, errors)
         return errors
 
     def prolong_the_last_attempt(self) -> None:
@@ -128,6 +153,26 @@ class Ending(ServerTest):
         errors = self.ended(self.python(CHILDREN, self.server.url, prefix))
         names = ["parent", "thread", *(pool + method for pool in ("", "pool-") for method in ("fork", "forkserver", "spawn"))]
         self.assertEqual(self.stored(prefix), {name: list(range(100)) for name in names}, errors)
+
+    def test_a_loss_that_no_call_has_raised_fails_the_program_after_its_cleanup(self) -> None:
+        stream = self.stream()
+        stream.close()
+        file = Path(self.folder()) / "report"
+
+        for last_call, status in (("nothing", 120), ("flush", 0), ("close", 0)):
+            with self.subTest(last_call):
+                program = self.python(LOSING, self.server.url, stream.name, last_call, "main", str(file))
+                output, errors = self.output_of(program)
+                self.assertEqual((program.returncode, output, file.read_text()), (status, "handler\n", "buffered"), errors)
+
+    def test_a_loss_fails_a_child_process(self) -> None:
+        stream = self.stream()
+        stream.close()
+
+        for method in ("fork", "forkserver", "spawn"):
+            with self.subTest(method):
+                errors = self.ended(self.python(LOSING, self.server.url, stream.name, "nothing", method), 120)
+                self.assertIn("1 not stored", errors)
 
     def test_the_end_of_a_forked_child_leaves_the_connections_of_its_parent_alone(self) -> None:
         program = """
@@ -349,7 +394,7 @@ class Ending(ServerTest):
         """
         proxy, name = self.proxy(), self.name()
         proxy.script(AWAY)
-        self.assertRegex(self.ended(self.python(program, proxy.url, name)), f"{name}: (1 not stored|0 not stored, 1 possibly)")
+        self.assertRegex(self.ended(self.python(program, proxy.url, name), 120), f"{name}: (1 not stored|0 not stored, 1 possibly)")
 
     def test_ctrl_c_cancels_a_call_that_has_just_reached_the_event_loop(self) -> None:
         for waits_for_start in (False, True):

@@ -8,7 +8,7 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable
 
-from . import generation
+from . import generation, losses
 from .outbox import LAST_ATTEMPT_SECONDS, Outbox, busy, reports
 from .session import Session
 
@@ -103,6 +103,8 @@ def guard_child_process() -> None:
         while others := [t for t in threading.enumerate() if t.is_alive() and not t.daemon and t.name != GUARD]:
             others[0].join()
         at_exit()
+        if sys.modules["multiprocessing"].get_start_method() != "spawn":
+            losses.fail_forked_child()
 
     try:
         threading.Thread(target=guard, name=GUARD, daemon=False).start()

@@ -21,6 +21,7 @@ from .cohort import Cohort, start_sender, uncancel
 from .encoding import body_of
 from .errors import UnavailableError, UrsulaError, log
 from .events import is_json, is_text
+from .losses import Loss
 from .producer import Fence, Producer, Target
 from .sender import Outcome
 from .session import Attempts
@@ -113,6 +114,7 @@ class Outbox:
         self._cohort: Cohort | None = None
         """Set while the sender is the task of a cohort."""
         self._error: UrsulaError | None = None
+        self._loss: Loss | None = None
         self._unlogged: str | None = None
         """The line for the log about messages that are lost."""
         self._waiters: list[Waiter] = []
@@ -217,7 +219,7 @@ class Outbox:
         if self.is_inherited:
             raise ValueError("this writer belongs to the parent process: open another one in each process")
         if self._error:
-            self.session.unnoticed.pop(self, None)
+            self._note_reported()
             raise self._error.again()
 
     def _watch(self, reports: bool) -> Future[str] | None:
@@ -236,9 +238,14 @@ class Outbox:
     def _leave(self, future: Future[str], error: BaseException) -> None:
         """A caller has stopped waiting."""
         if isinstance(error, UrsulaError):
-            self.session.unnoticed.pop(self, None)
+            self._note_reported()
         elif not future.cancel():
             self._log()
+
+    def _note_reported(self) -> None:
+        self.session.unnoticed.pop(self, None)
+        if self._loss:
+            self._loss.note_reported()
 
     def _has_room(self, entry: Entry) -> bool:
         return not self._bytes or self._bytes + len(entry.body) <= self._buffer_bytes
@@ -418,6 +425,7 @@ class Outbox:
             self._error = error
             # A worker reports the errors of the writers of its leases.
             if self._is_writer and not self._fence:
+                self._loss = Loss()
                 self.session.remember_unnoticed(self)
             owners = [entry.stored for entry in entries if entry.stored]
             callers = [waiter.future for waiter in self._waiters if waiter.reports] + [future for _, future in self._blocked]

@@ -17,6 +17,7 @@ from .. import ending, generation, parts, runs
 from ..aio_stream import AsyncStream
 from ..errors import UnavailableError, UrsulaError, log
 from ..keepalive import runs as keepalive
+from ..losses import Loss
 from ..outbox import BATCH_BYTES, Outbox
 
 # Streams with something to store, and how many of them have a request in flight.
@@ -149,6 +150,9 @@ class Spool:
         except UrsulaError as error:
             # The SDK catches the error, and by default logs it without its text.
             log.error("%s", error)
+            if not threading.main_thread().is_alive():
+                # The program has ended, so the error reaches none of its calls.
+                Loss()
             raise
 
     def _unfinished(self) -> list[Batch]:
