@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from datetime import datetime, timezone
 from functools import partial
 
@@ -46,6 +46,31 @@ def is_missing(stream: Stream) -> bool:
 
 
 class Appends(ServerTest):
+    def test_a_removal_does_not_overtake_earlier_appends(self) -> None:
+        proxy = self.proxy()
+        proxy.script({"method": "POST", "path": "/(s|__ds/append)", "fault": "delay", "delay_ms": 100, "times": 1000})
+
+        async def write_and_remove(writing: str, removal: str) -> list[str]:
+            async with AsyncUrsula(proxy.url) as client:
+                stream = client.stream(self.name())
+                writer = stream.writer(buffer_bytes=1)
+                calls: dict[str, Callable[[], list[Awaitable[object]]]] = {
+                    "append": lambda: [stream.append(number) for number in range(3)],
+                    "condition": lambda: [stream.append(1, if_match="start")],
+                    "writer": lambda: [writer.append(number) for number in range(3)],
+                }
+                appends = asyncio.gather(*calls[writing]())
+
+                await (stream.delete() if removal == "delete" else client.erase(stream.name))
+                await appends
+                await writer.flush()
+                return [name async for name in client.list(stream.name)]
+
+        for writing in ("append", "condition", "writer"):
+            for removal in ("delete", "erase"):
+                with self.subTest(writing=writing, removal=removal):
+                    self.assertEqual(asyncio.run(write_and_remove(writing, removal)), [])
+
     def test_creates_a_stream_that_was_deleted_or_replaced(self) -> None:
         stream, source = self.stream(), self.stream()
         source.append("inherited")

@@ -209,6 +209,8 @@ class AsyncUrsula:
         repeated call erases the rest.
         """
         selector = deletion.selector_of(stream, prefix, all, forks, conditions, self._shared.encoder)
+        await self._wait_for_appends(stream, prefix or conditions.get("within", ""))
+
         piece = None
         while True:
             piece = await deletion.erase_piece(self._session, self._bucket_path(), selector, piece)
@@ -273,6 +275,12 @@ class AsyncUrsula:
         for outbox in [] if kind else [*unnoticed]:
             if not outbox.is_inherited:
                 outbox.raise_error()
+
+    async def _wait_for_appends(self, stream: str | None, prefix: str) -> None:
+        def selects(name: str) -> bool:
+            return name.startswith(prefix) if stream is None else name == stream
+
+        await self._shared.appends.wait_for_earlier(self._session, self._bucket_path(), selects)
 
     def _bucket_path(self, name: str | None = None) -> str:
         name = self._other_bucket if name is None else name

@@ -125,7 +125,8 @@ class AsyncStream(Generic[T]):
         return answer.header("stream-earliest-offset")
 
     async def delete(self) -> None:
-        """Deletes the stream with its snapshots."""
+        """Deletes the stream with its snapshots, after the earlier appends of this client."""
+        await self._shared.appends.wait_for_earlier(self._session, self._target.bucket, lambda name: name == self.name)
         await self._session.delete(self._path)
 
     # Reading

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
+from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import aclosing, suppress
 
-from . import generation
+from . import ending, generation
 from .encoding import body_of
 from .errors import ConflictError, UrsulaError
 from .events import ZERO, is_json
 from .outbox import BUFFER_BYTES, Entry, Outbox, busy
 from .producer import Target, error_of, random_id, send
 from .reader import Reader, are_comparable
-from .session import Attempts
+from .session import Attempts, Session
 from .wire import Append, Refused, Stamp
 
 # Idle outboxes that a client keeps, so that `append` needs no new producer for each message.
@@ -34,6 +36,8 @@ class Appends:
         self._outboxes: dict[Target, Outbox] = {}
         self._idle_ids: list[tuple[str, int]] = []
         """Each with its next epoch."""
+        self._conditional: dict[Future[None], Target] = {}
+        """The end of each conditional append in flight."""
 
     def _locked(self) -> threading.Lock:
         # With the ids of its parent, the appends of a child process would count as repeats.
@@ -56,9 +60,30 @@ class Appends:
             outbox.write(entry)
         return outbox, stored
 
+    async def wait_for_earlier(self, session: Session, bucket: str, selects: Callable[[str], bool]) -> None:
+        """Waits for the appends and writers of some streams. After a removal, their messages would create the streams again."""
+
+        def is_selected(target: Target) -> bool:
+            return target.bucket == bucket and selects(target.name)
+
+        # Tasks that the caller has just created come first.
+        await asyncio.sleep(0)
+        with self._locked():
+            conditional = [ended for ended, target in self._conditional.items() if is_selected(target)]
+
+        for outbox in ending.unfinished(session):
+            if is_selected(outbox.target):
+                await outbox.wait_for_earlier()
+        for ended in conditional:
+            await asyncio.wrap_future(ended)
+
     async def store_if(self, target: Target, entry: Entry, offset: str) -> str:
         """Stores an entry if the stream ends at an offset. Returns the offset after it."""
+        ended: Future[None] = Future()
+        # A waiter that is cancelled must not cancel this future.
+        ended.set_running_or_notify_cancel()
         with self._locked():
+            self._conditional[ended] = target
             outbox = self._outboxes.get(target)
             name, epoch = self._idle_ids.pop() if self._idle_ids else (random_id(), 0)
         append = Append(body_of(is_json(target.content_type), [entry.body]), entry.settings, condition=offset)
@@ -69,7 +94,9 @@ class Appends:
                 await outbox.wait(earlier)
             result = await send(target, append, stamp, attempts, creates=offset == ZERO)
         finally:
+            ended.set_result(None)
             with self._locked():
+                self._conditional.pop(ended, None)
                 if len(self._idle_ids) < IDLE_IDS_MAX:
                     self._idle_ids.append((name, epoch + 1))
         if isinstance(result, Refused):

@@ -88,7 +88,7 @@ class Outbox:
     ) -> None:
         self.session = target.session
         self.stream = target.name
-        self._target, self._buffer_bytes, self._is_writer = target, buffer_bytes, is_writer
+        self.target, self._buffer_bytes, self._is_writer = target, buffer_bytes, is_writer
         self.producer = Producer(target, name, outlives_stream=not is_writer, fence=fence)
         self._fence = fence
         self._on_write = on_write
@@ -164,6 +164,18 @@ class Outbox:
         except BaseException as error:
             self._leave(future, error)
             raise
+
+    async def wait_for_earlier(self) -> None:
+        """Returns when all entries so far are stored or have failed, also those that wait for room."""
+        with self._lock:
+            blocked = [future for _, future in self._blocked]
+
+        is_last = False
+        while not is_last:
+            is_last = all(future.done() for future in blocked)
+            if not (settled := self.settled()):
+                return
+            await self.wait(settled)
 
     def block(self, future: Future[str]) -> str:
         """The same for a thread."""
@@ -307,7 +319,7 @@ class Outbox:
         if self.session.start_in_own_loop:
             self.session.start(self._send(None, is_cancelled=False))
             return
-        self._cohort = self.session.cohort(self._target.bucket)
+        self._cohort = self.session.cohort(self.target.bucket)
         self._cohort.join(self)
         self._sender = self._cohort.task
 
@@ -421,7 +433,7 @@ class Outbox:
             entries = [*self._in_flight, *self._waiting]
             unknown = sum(entry.count for entry in self._in_flight) if error.may_be_applied else 0
             lost = sum(entry.count for entry in entries) - unknown
-            self._unlogged = f"messages for {self._target.name}: {lost} not stored, {unknown} possibly stored: {error}"
+            self._unlogged = f"messages for {self.target.name}: {lost} not stored, {unknown} possibly stored: {error}"
             self._error = error
             # A worker reports the errors of the writers of its leases.
             if self._is_writer and not self._fence:

@@ -201,6 +201,8 @@ class Ursula:
         repeated call erases the rest.
         """
         selector = deletion.selector_of(stream, prefix, all, forks, conditions, self._client._shared.encoder)
+        portal.call(self._client._wait_for_appends(stream, prefix or conditions.get("within", "")))
+
         piece = None
         while True:
             piece = portal.call(deletion.erase_piece(self._client._session, self._client._bucket_path(), selector, piece))

@@ -102,7 +102,7 @@ class Stream(Generic[T]):
         return portal.call(self._stream.trim(before))
 
     def delete(self) -> None:
-        """Deletes the stream with its snapshots."""
+        """Deletes the stream with its snapshots, after the earlier appends of this client."""
         portal.call(self._stream.delete())
 
     # Reading
