@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import importlib
 import importlib.util
+import math
 import unittest
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
@@ -74,6 +75,26 @@ class Values(ServerTest):
         self.assertEqual(data_of(stream.read()), [expected for _, expected in pairs])
         for unknown in (b"bytes", Order, ValueError("boom")):
             self.assertRaisesRegex(TypeError, "json_default", stream.append, unknown)
+
+    def test_a_key_that_json_would_change_is_refused(self) -> None:
+        stream = self.stream()
+        kept = {"200": 1, "true": [{"null": '"1":'}]}
+        stream.append(kept)
+
+        changed: list[Any] = [{200: 1}, {1: "a", "1": "b"}, {-1e300: 1}, {"a": ({None: 1},)}, MappingProxyType({True: 1})]
+        for value in changed:
+            self.assertRaisesRegex(TypeError, "would change the key", stream.append, value)
+            self.assertRaisesRegex(TypeError, "would change the key", stream.update_attributes, value)
+        self.assertEqual(data_of(stream.read()), [kept])
+
+    @unittest.skipUnless(importlib.util.find_spec("pydantic"), "needs the packages of tests/py/requirements.txt")
+    def test_nan_in_a_model_of_pydantic_is_refused(self) -> None:
+        model = importlib.import_module("pydantic").create_model("Measurement", value=(Any, ...))
+        stream = self.stream()
+        self.assertRaises(ValueError, stream.append, model(value=[math.nan]))
+
+        stream.append(model(value=None))
+        self.assertEqual(data_of(stream.read()), [{"value": None}])
 
     def test_a_hook_comes_before_the_built_in_conversions(self) -> None:
         def hook(value: Any) -> Any:

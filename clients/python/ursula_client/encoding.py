@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import math
+import re
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Set
 from datetime import date, time, timedelta
@@ -18,6 +20,8 @@ from .errors import TooLargeError
 
 JSON = "application/json"
 APPEND_BYTES_MAX = 16 << 20
+# What `json` makes of a key that is a number, a bool or None.
+CONVERTED_KEY = re.compile(r'"(?:-?[0-9][0-9.e+-]*|true|false|null)":')
 
 JsonDefault = Callable[[Any], Any] | None
 Serializer = Callable[[Any, int], Iterable[str]]
@@ -39,7 +43,24 @@ class Encoder:
             serializer = new_serializer(self._default)
         text = "".join(serializer(value, 0))
         self._idle.append(serializer)
+
+        # The search is several times faster than a walk through each message.
+        if CONVERTED_KEY.search(text):
+            self._check_keys(value)
         return text
+
+    def _check_keys(self, value: Any) -> None:
+        """The serializer has refused cycles."""
+        if isinstance(value, dict):
+            for key, member in value.items():
+                if not isinstance(key, str):
+                    raise TypeError(f"JSON would change the key {key!r} into a text, and readers would not find it: use str(key)")
+                self._check_keys(member)
+        elif isinstance(value, (list, tuple)):
+            for element in value:
+                self._check_keys(element)
+        elif value is not None and not isinstance(value, (str, int, float)):
+            self._check_keys(self._default(value))
 
     def _default(self, value: Any) -> Any:
         if self._hook is None:
@@ -64,7 +85,7 @@ class Encoder:
         """Attributes or a patch of them, in ASCII, so that a header can have them."""
         if not isinstance(attributes, Mapping):
             raise TypeError(f"attributes are a mapping, not {type(attributes).__name__}")
-        return json.dumps(attributes, allow_nan=False, separators=(",", ":"), default=self._default)
+        return json.dumps(json.loads(self.to_json(attributes)), separators=(",", ":"))
 
     def encode_all(self, content_type: str, messages: Iterable[Any]) -> list[bytes]:
         """The messages of one append."""
@@ -126,7 +147,11 @@ def json_value(value: Any) -> Any:
         return str(value)
     # Models of Pydantic 2 and 1. They are validated by the aliases of their fields, so they are written with those.
     if hasattr(kind, "model_dump"):
-        return value.model_dump(mode="json", by_alias=True)
+        dumped = value.model_dump(mode="json", by_alias=True)
+        # Pydantic turns some floats that are not finite into None.
+        if has_leaf(dumped, lambda leaf: leaf is None) and has_leaf(value.model_dump(), is_not_finite):
+            raise ValueError(f"a {kind.__name__} has NaN or an infinity, which JSON does not have")
+        return dumped
     if hasattr(kind, "__fields__") and hasattr(kind, "dict"):
         return value.dict(by_alias=True)
     if dataclasses.is_dataclass(kind):
@@ -136,6 +161,18 @@ def json_value(value: Any) -> Any:
     if isinstance(value, (Set, deque)):
         return list(value)
     raise TypeError(f"JSON has no {kind.__name__}: convert the value, or give the client a function as json_default")
+
+
+def has_leaf(value: Any, matches: Callable[[object], bool]) -> bool:
+    if isinstance(value, dict):
+        return any(has_leaf(member, matches) for member in value.values())
+    if isinstance(value, (list, tuple, set, frozenset, deque)):
+        return any(has_leaf(element, matches) for element in value)
+    return matches(value)
+
+
+def is_not_finite(value: object) -> bool:
+    return isinstance(value, float) and not math.isfinite(value)
 
 
 def exact_json(state: Any) -> bytes:
