@@ -54,6 +54,14 @@ class Vectors(unittest.TestCase):
             waits = [retries.backoff_ms(case["retries"], random) for random in (0.0, 1.0)]
             self.assertEqual(waits, [case["min_ms"], case["max_ms"]])
 
+    def test_a_time_without_a_zone_is_local_also_after_a_change_of_the_clocks(self) -> None:
+        self.addCleanup(time.tzset)
+        with mock.patch.dict(os.environ, TZ="CET-1CEST,M3.5.0,M10.5.0/3"):
+            time.tzset()
+            first_summer_morning = events.parse_time("2030-03-31T08:00:00Z")
+            for local in ("14:32", "2030-03-30T14:32:00"):
+                self.assertEqual(events.parse_position(local, first_summer_morning), events.parse_time("2030-03-30T13:32:00Z"))
+
     def test_orders_offsets_and_reads_positions(self) -> None:
         found = vectors("offsets")
         self.assertEqual(sorted(found["order"], reverse=True), found["order"][::-1])

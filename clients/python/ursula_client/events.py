@@ -115,8 +115,10 @@ def parse_position(value: str | datetime, now: datetime | None = None) -> str | 
     if TIME_OF_DAY.fullmatch(value):
         now = (now or datetime.now()).astimezone()
         hours, minutes, *seconds = map(int, value.split(":"))
-        last = now.replace(hour=hours, minute=minutes, second=seconds[0] if seconds else 0, microsecond=0)
-        return (last if last <= now else last - timedelta(days=1)).astimezone(timezone.utc)
+        # Without a zone, because the offset from UTC may have changed since then.
+        clock = now.replace(hour=hours, minute=minutes, second=seconds[0] if seconds else 0, microsecond=0, tzinfo=None)
+        is_today = clock.astimezone() <= now
+        return (clock if is_today else clock - timedelta(days=1)).astimezone(timezone.utc)
     return value
 
 
