@@ -53,13 +53,24 @@ class Settings(ServerTest):
         self.assertEqual(info.streams, paused)
 
     def test_create_with_update_refuses_what_cannot_change(self) -> None:
-        self.jobs.create(pattern="a/*", streams=["b"])
+        self.jobs.create(pattern="a/*", streams=["b"], start="now")
 
         create = partial(self.jobs.create, lease_ttl=90, update=True)
         self.assertRaisesRegex(UrsulaError, "pattern cannot be changed", create, streams=["b"])
         self.assertRaisesRegex(UrsulaError, "streams cannot be changed", create, pattern="a/*")
         self.assertRaisesRegex(UrsulaError, "from cannot be changed", create, pattern="a/*", streams=["b"], start="start")
         self.assertEqual(self.jobs.info().lease_ttl, 30)
+
+    def test_existing_events_need_a_start_and_later_calls_need_none(self) -> None:
+        source = self.stream()
+        source.append(1)
+        create = partial(self.jobs.create, streams=[source.name], update=True)
+        self.assertRaisesRegex(UrsulaError, 'start="start".*start="now"', create)
+
+        self.assertTrue(create(start="start"))
+        self.assertFalse(create(lease_ttl=90))
+        info = self.jobs.info()
+        self.assertEqual((info.start, info.lease_ttl), ("start", 90))
 
     def test_a_webhook_needs_no_wake_stream(self) -> None:
         config = Path(self.folder()) / "ursula.toml"

@@ -21,6 +21,13 @@ WAKE_STREAM_HEADERS = {**JSON_HEADERS, "stream-retention-max-age": "3600"}
 # The settings that an older gateway may ignore, with the values that a description leaves out.
 ECHOED = {"from": "now", "leases": "subscription", "lease_ttl_ms": None, "dead_letter": None, "description": "", "pending_only": False}
 ALREADY_EXISTS = "SUBSCRIPTION_ALREADY_EXISTS"
+# The server words its advice for HTTP.
+ADVICE = {
+    ALREADY_EXISTS: "the subscription exists with other settings: pass update=True to change them, which keeps its pending work",
+    "START_REQUIRED": 'the streams have events already: pass start="start" to handle them, or start="now" to skip them',
+}
+# The start of a program that has chosen none.
+ASK = "ask"
 
 Leases = Literal["subscription", "stream"]
 Start = Literal["now", "start"]
@@ -127,12 +134,14 @@ def fields_of(settings: Mapping[str, Any]) -> dict[str, Any]:
     return fields
 
 
-def definition_of(pattern: str | None, streams: object, wake_stream: str, start: Start, settings: Mapping[str, Any]) -> dict[str, Any]:
+def definition_of(
+    pattern: str | None, streams: object, wake_stream: str, start: Start | None, settings: Mapping[str, Any]
+) -> dict[str, Any]:
     """The body that creates a subscription."""
     names = texts("streams", streams)
     if pattern is None and not names:
         raise ValueError("a subscription needs a pattern or streams")
-    if start not in ("now", "start"):
+    if start not in (None, "now", "start"):
         raise ValueError(f'a subscription begins "now" or at the "start", not at {start!r}')
     fields = without_none(fields_of({"dead_letter": None, **settings}))
     if fields.get("webhook"):
@@ -151,8 +160,7 @@ def definition_of(pattern: str | None, streams: object, wake_stream: str, start:
         fields["pattern"] = pattern
     if names:
         fields["streams"] = names
-    if start == "start":
-        fields["from"] = start
+    fields["from"] = start or ASK
     # Programs create their subscription at each start, which must not use up the attempts of failing events.
     fields["keep_pauses"] = True
     return fields
@@ -170,13 +178,15 @@ def changes_of(definition: Mapping[str, Any], settings: Mapping[str, Any]) -> di
     if "dead_letter" not in settings:
         changes.pop("dead_letter", None)
 
-    fixed = {name: definition.get(name) for name in ("type", "pattern", "streams", "wake_stream", "from")}
+    fixed = {name: definition.get(name) for name in ("type", "pattern", "streams", "wake_stream")}
+    if definition["from"] != ASK:
+        fixed["from"] = definition["from"]
     return {**changes, **fixed}
 
 
 async def create(session: Session, bucket: str, path: str, fields: Mapping[str, Any], changes: Mapping[str, Any] | None) -> bool:
     """Applies `changes` if the subscription exists with other settings. Without them, that is an error."""
-    if "from" in fields:
+    if fields["from"] == "start":
         # An older gateway would create a subscription that skips the existing events.
         await patch(session, path, {}, 'start="start"', ("SUBSCRIPTION_NOT_FOUND",))
     await create_streams(session, bucket, fields)
@@ -184,10 +194,9 @@ async def create(session: Session, bucket: str, path: str, fields: Mapping[str, 
     try:
         answer = await session.ask("PUT", path, JSON_HEADERS, json.dumps(fields).encode(), expected=[ALREADY_EXISTS] if changes else [])
     except UrsulaError as error:
-        if error.code != ALREADY_EXISTS:
+        if error.code not in ADVICE:
             raise
-        advice = "pass update=True to change them, which keeps its pending work"
-        raise error.again(f"the subscription exists with other settings: {advice} ({ALREADY_EXISTS})") from None
+        raise error.again(f"{ADVICE[error.code]} ({error.code})") from None
 
     is_new = answer.status == 201
     # A repeated PUT neither compares nor changes `pending_only`.
@@ -247,6 +256,8 @@ def check_echo(fields: Mapping[str, Any], answer: Answer) -> None:
         if "id" not in described:
             raise ValueError("it has no id")
         for name, wanted in without_none(fields).items():
+            if (name, wanted) == ("from", ASK):
+                continue
             if name in ECHOED and not confirms(described.get(name, ECHOED[name]), wanted):
                 message = f"the subscription exists, but the gateway has not applied {name}: upgrade the gateway, or call update"
                 raise UnsupportedError(message, may_be_applied=True)

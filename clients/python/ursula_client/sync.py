@@ -258,7 +258,7 @@ class Subscription:
         pattern: str | None = None,
         streams: Iterable[str] | None = None,
         wake_stream: str = WAKE_STREAM,
-        start: Start = "now",
+        start: Start | None = None,
         update: bool = False,
         **settings: Unpack[SubscriptionOptions],
     ) -> bool:
@@ -270,7 +270,8 @@ class Subscription:
             pattern: links all streams that match, such as `chats/*`.
             streams: links these streams.
             wake_stream: receives an event for each wake-up, unless there is a `webhook`.
-            start: with `start`, the events that the streams have already are delivered, too.
+            start: `start` also delivers the events that the streams have already, and `now` skips them.
+                A new subscription needs this choice if there are such events.
             update: if the subscription exists with other values of the `settings`, changes them instead of failing.
         """
         names = texts("streams", streams)
