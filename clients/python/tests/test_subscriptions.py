@@ -10,7 +10,7 @@ from uuid import uuid4
 
 from ursula_client import DeadLetters, NotFoundError, Retry, UnsupportedError, UrsulaError, WorkEvent
 
-from .support import ServerTest, refusal
+from .support import ServerTest, eventually, refusal
 
 
 class Settings(ServerTest):
@@ -141,3 +141,17 @@ class Settings(ServerTest):
     def test_dead_letters_that_were_not_counted_are_unknown(self) -> None:
         self.jobs.create(pattern="a/*")
         self.assertIsNone(self.jobs.info().dead_letters)
+
+    def test_work_that_expires_is_counted_until_it_is_cleared(self) -> None:
+        source = self.client.stream(self.name(), ttl=1)
+        self.jobs.create(streams=[source.name])
+        source.append("job")
+        eventually(lambda: self.jobs.info().missed)
+
+        self.jobs.update(description="mail")
+        info = self.jobs.info()
+        self.assertEqual((info.missed, info.status), (1, "failed"))
+
+        self.jobs.update(clear_missed=True)
+        info = self.jobs.info()
+        self.assertEqual((info.missed, info.status), (0, "active"))

@@ -356,9 +356,13 @@ class AsyncSubscription:
         changes = subscriptions.changes_of(fields, settings) if update else None
         return await subscriptions.create(self._session, self._client._bucket_path(), self._path, fields, changes)
 
-    async def update(self, **settings: Unpack[SubscriptionOptions]) -> None:
-        """Changes these settings, and keeps the others and all pending work. Creates a missing dead-letter stream."""
-        await subscriptions.update(self._session, self._client._bucket_path(), self._path, subscriptions.fields_of(settings))
+    async def update(self, *, clear_missed: bool = False, **settings: Unpack[SubscriptionOptions]) -> None:
+        """Changes these settings, and keeps the others and all pending work. Creates a missing dead-letter stream.
+
+        `clear_missed` accepts the loss of the work that was `missed`, which ends the status `failed`.
+        """
+        fields = subscriptions.fields_of(settings)
+        await subscriptions.update(self._session, self._client._bucket_path(), self._path, fields, clear_missed)
 
     async def info(self, *, pending_only: bool = False) -> SubscriptionInfo:
         """The settings, the status and the streams of the subscription. With `pending_only`, only those with work."""

@@ -108,6 +108,8 @@ class SubscriptionInfo:
     """The reason of the stream with the most attempts."""
     dead_letters: DeadLetters | None = None
     """None if the gateway has not counted them."""
+    missed: int = 0
+    """How often work has expired or was trimmed before it was handled."""
 
 
 def fields_of(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -207,7 +209,9 @@ async def create(session: Session, bucket: str, path: str, fields: Mapping[str, 
     return is_new
 
 
-async def update(session: Session, bucket: str, path: str, fields: Mapping[str, Any]) -> None:
+async def update(session: Session, bucket: str, path: str, fields: Mapping[str, Any], clear_missed: bool) -> None:
+    if clear_missed:
+        fields = {**fields, "missed": None}
     if fields.get("dead_letter"):
         # No stream is created for a change that cannot be made.
         await patch(session, path, {}, "update")
@@ -299,6 +303,7 @@ def info_of(answer: Answer) -> SubscriptionInfo:
             replaying=described.get("replaying", 0),
             retry_reason=described.get("retry_reason"),
             dead_letters=dead_letters_of(described["dead_letters"]) if "dead_letters" in described else None,
+            missed=described.get("missed", {}).get("count", 0),
         )
 
 

@@ -278,9 +278,12 @@ class Subscription:
         call = self._subscription.create(pattern=pattern, streams=names, wake_stream=wake_stream, start=start, update=update, **settings)
         return portal.call(call)
 
-    def update(self, **settings: Unpack[SubscriptionOptions]) -> None:
-        """Changes these settings, and keeps the others and all pending work. Creates a missing dead-letter stream."""
-        portal.call(self._subscription.update(**settings))
+    def update(self, *, clear_missed: bool = False, **settings: Unpack[SubscriptionOptions]) -> None:
+        """Changes these settings, and keeps the others and all pending work. Creates a missing dead-letter stream.
+
+        `clear_missed` accepts the loss of the work that was `missed`, which ends the status `failed`.
+        """
+        portal.call(self._subscription.update(clear_missed=clear_missed, **settings))
 
     def info(self, *, pending_only: bool = False) -> SubscriptionInfo:
         """The settings, the status and the streams of the subscription. With `pending_only`, only those with work."""
