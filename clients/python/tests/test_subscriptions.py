@@ -155,3 +155,9 @@ class Settings(ServerTest):
         self.jobs.update(clear_missed=True)
         info = self.jobs.info()
         self.assertEqual((info.missed, info.status), (0, "active"))
+
+    def test_dead_letters_do_not_get_the_lifetime_of_the_bucket(self) -> None:
+        self.client.bucket = uuid4().hex
+        self.client.create_bucket(default_ttl=60)
+        self.jobs.create(pattern="a/*", dead_letter="failed")
+        self.assertEqual([self.client.stream(name).info().ttl for name in ("failed", "wakes")], [None, None])

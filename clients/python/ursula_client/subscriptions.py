@@ -238,9 +238,8 @@ async def create_streams(session: Session, bucket: str, fields: Mapping[str, Any
 
 async def create_missing(session: Session, bucket: str, name: str, headers: Mapping[str, str]) -> None:
     path = stream_path(bucket, name)
-    # The stream must never expire. An older server has no default, and refuses "none".
-    if "bucket-default-ttl" in (await session.ask("GET", bucket)).headers:
-        headers = {**headers, "stream-ttl": "none"}
+    # The default lifetime of the bucket must not apply.
+    headers = {**headers, "stream-ttl": "none"}
     try:
         await session.ask("PUT", path, headers, expected=["stream_exists"])
     except UrsulaError as error:
