@@ -99,7 +99,7 @@ class Deletion(ServerTest):
         self.assertEqual([raised.exception.forks, raised.exception.again().forks], [["kept/fork"]] * 2)
         erasure = self.client.erase(ODD, forks=True)
         self.assertEqual((erasure.streams, erasure.is_done, erasure.deadline - erasure.requested_at), (2, False, timedelta(days=1)))
-        self.assertEqual(self.client.erase(prefix=ODD).streams, 2)
+        self.assertEqual(self.client.erase(prefix=f"{ODD}/").streams, 2)
         self.assertEqual(list(self.client.list()), ["other"])
         self.assertEqual(self.client.erase(all=True).streams, 1)
         done = replace(erasure, is_done=True, streams=None)
@@ -115,6 +115,19 @@ class Deletion(ServerTest):
         self.assertRaises(ValueError, self.client.erase, prefix="")
         self.assertRaises(ValueError, self.client.erase, "")
         self.assertEqual(list(self.client.list()), ["a"])
+
+    def test_a_prefix_that_ends_no_folder_needs_an_option(self) -> None:
+        names = ["user/1/a", "user/10/a"]
+        for name in names:
+            self.client.stream(name, attributes={"old": True}).append(1)
+
+        self.assertRaisesRegex(ValueError, "open_ended=True", self.client.erase, prefix="user/1")
+        self.assertRaisesRegex(ValueError, "open_ended=True", self.client.erase, within="user/1", where={"/old": True})
+        self.assertRaises(TypeError, self.client.erase, prefix="user/1", open_ended="no")
+        self.assertEqual([stream.name for stream in self.client.preview_erasure(prefix="user/1")], names)
+
+        self.assertEqual(self.client.erase(within="user/10", where={"/old": True}, open_ended=True).streams, 1)
+        self.assertEqual(self.client.erase(prefix="user/1", open_ended=True).streams, 1)
 
     def test_previews_and_erases_by_attributes_and_age(self) -> None:
         for name, user in (("a/1", ODD), ("a/2", "alan"), ("b", ODD)):

@@ -199,6 +199,7 @@ class AsyncUrsula:
         prefix: str | None = None,
         all: bool = False,
         forks: bool = False,
+        open_ended: bool = False,
         on_progress: Callable[[int], object] | None = None,
         **conditions: Unpack[EraseConditions],
     ) -> Erasure:
@@ -206,9 +207,9 @@ class AsyncUrsula:
 
         Returns when they are gone for all clients. With `forks` their forks are erased, too; otherwise a fork is a `HasForksError`.
         Many streams take several requests, between which `on_progress` gets the count so far. After a failure, a
-        repeated call erases the rest.
+        repeated call erases the rest. A prefix that does not end with `/` needs `open_ended`, because `user/1` selects `user/10`, too.
         """
-        selector = deletion.selector_of(stream, prefix, all, forks, conditions, self._shared.encoder)
+        selector = deletion.selector_of(stream, prefix, all, forks, open_ended, conditions, self._shared.encoder)
         await self._wait_for_appends(stream, prefix or conditions.get("within", ""))
 
         piece = None
@@ -226,10 +227,11 @@ class AsyncUrsula:
         prefix: str | None = None,
         all: bool = False,
         forks: bool = False,
+        open_ended: bool = False,
         **conditions: Unpack[EraseConditions],
     ) -> AsyncGenerator[SelectedStream, None]:
-        """The streams that `erase` would select now. Erases nothing, but needs the same permission."""
-        selector = deletion.selector_of(stream, prefix, all, forks, conditions, self._shared.encoder)
+        """The streams that `erase` would select now. Erases nothing, and ignores `open_ended`, but needs the same permission."""
+        selector = deletion.selector_of(stream, prefix, all, forks, True, conditions, self._shared.encoder)
         return flatten(deletion.preview(self._session, self._bucket_path(), selector))
 
     async def erasure(self, id: str) -> Erasure:

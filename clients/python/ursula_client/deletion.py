@@ -110,12 +110,12 @@ async def undelete(session: Session, bucket: str, name: str, id: str | None, as_
 
 
 def selector_of(
-    stream: str | None, prefix: str | None, all: bool, forks: bool, conditions: Mapping[str, Any], encoder: Encoder
+    stream: str | None, prefix: str | None, all: bool, forks: bool, open_ended: bool, conditions: Mapping[str, Any], encoder: Encoder
 ) -> str:
     """The parameters that say what to erase."""
     # A text such as "false" would count as true.
-    if not isinstance(all, bool) or not isinstance(forks, bool):
-        raise TypeError("all and forks must be True or False")
+    if any(not isinstance(flag, bool) for flag in (all, forks, open_ended)):
+        raise TypeError("all, forks and open_ended must be True or False")
     for name in conditions.keys() - EraseConditions.__annotations__.keys():
         raise TypeError(f"an erasure has no option {name!r}")
     if [stream is not None, prefix is not None, all, bool(conditions)].count(True) != 1:
@@ -127,7 +127,18 @@ def selector_of(
         selector = MATCHING + conditions_query(conditions, encoder)
     else:
         selector = query(stream=stream, prefix=prefix, all="true" if all else None)
+
+    selector += open_end_query(prefix or conditions.get("within"), open_ended)
     return f"{selector}&forks=true" if forks else selector
+
+
+def open_end_query(prefix: str | None, is_allowed: bool) -> str:
+    if prefix is None or prefix.endswith("/"):
+        return ""
+    if not is_allowed:
+        danger = f"{prefix!r} also selects names such as {prefix + '0'!r}, so nothing was erased"
+        raise ValueError(f"{danger}: use {prefix + '/'!r} for the folder, or pass open_ended=True")
+    return "&open-ended=true"
 
 
 def conditions_query(conditions: Mapping[str, Any], encoder: Encoder) -> str:

@@ -191,6 +191,7 @@ class Ursula:
         prefix: str | None = None,
         all: bool = False,
         forks: bool = False,
+        open_ended: bool = False,
         on_progress: Callable[[int], object] | None = None,
         **conditions: Unpack[EraseConditions],
     ) -> Erasure:
@@ -198,9 +199,9 @@ class Ursula:
 
         Returns when they are gone for all clients. With `forks` their forks are erased, too; otherwise a fork is a `HasForksError`.
         Many streams take several requests, between which `on_progress` gets the count so far. After a failure, a
-        repeated call erases the rest.
+        repeated call erases the rest. A prefix that does not end with `/` needs `open_ended`, because `user/1` selects `user/10`, too.
         """
-        selector = deletion.selector_of(stream, prefix, all, forks, conditions, self._client._shared.encoder)
+        selector = deletion.selector_of(stream, prefix, all, forks, open_ended, conditions, self._client._shared.encoder)
         portal.call(self._client._wait_for_appends(stream, prefix or conditions.get("within", "")))
 
         piece = None
@@ -218,10 +219,11 @@ class Ursula:
         prefix: str | None = None,
         all: bool = False,
         forks: bool = False,
+        open_ended: bool = False,
         **conditions: Unpack[EraseConditions],
     ) -> Generator[SelectedStream, None, None]:
-        """The streams that `erase` would select now. Erases nothing, but needs the same permission."""
-        selector = deletion.selector_of(stream, prefix, all, forks, conditions, self._client._shared.encoder)
+        """The streams that `erase` would select now. Erases nothing, and ignores `open_ended`, but needs the same permission."""
+        selector = deletion.selector_of(stream, prefix, all, forks, True, conditions, self._client._shared.encoder)
         return portal.iterate(deletion.preview(self._client._session, self._client._bucket_path(), selector))
 
     def erasure(self, id: str) -> Erasure:
