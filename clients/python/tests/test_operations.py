@@ -110,6 +110,19 @@ class Operations(ServerTest):
         self.assertEqual((now.data, now.next, now.fold, now.version, now.error), (7, last.next, "sums", "sum /n", None))
         self.assertEqual([stream.folded(at).data for at in (first, first.next, "start", last.time or "")], [3, 3, 0, 7])
 
+    def test_a_stopped_fold_gives_its_state_and_loses_it_only_on_request(self) -> None:
+        stream = self.stream()
+        self.assertEqual(ask(self.server, "PUT", f"/default/__ds/folds/stops?prefix={stream.name}", "sum /n"), 201)
+        for number in (40, "2", 1000):
+            tail = stream.append({"n": number})
+
+        self.assertRaisesRegex(UrsulaError, "partial=True.*state_incomplete", stream.folded)
+        state = stream.folded(partial=True)
+        self.assertEqual((state.data, bool(state.error)), (40, True))
+
+        self.assertRaisesRegex(UrsulaError, "state_not_saved", stream.trim, tail)
+        self.assertEqual(stream.trim(tail, lose_state=True), tail)
+
     def test_manages_buckets(self) -> None:
         with Ursula(self.server.url, bucket="managed") as client:
             self.assertRaises(NotFoundError, client.bucket_settings)

@@ -118,10 +118,14 @@ class AsyncStream(Generic[T]):
         """
         return await self._fork(name, before, self._entry_of_many(messages), closed, self._headers(settings))
 
-    async def trim(self, before: Position) -> str:
-        """Removes the events before an event, offset or time. Returns where the stream begins now."""
+    async def trim(self, before: Position, *, lose_state: bool = False) -> str:
+        """Removes the events before an event, offset or time. Returns where the stream begins now.
+
+        If the state of a fold of the server cannot be saved first, that is an error, except with `lose_state`.
+        """
         offset = await self._cut(before)
-        answer = await self._session.ask("DELETE", f"{self._path}?before={quote(offset)}")
+        query = f"before={quote(offset)}" + ("&lose-state=true" if lose_state else "")
+        answer = await self._session.ask("DELETE", f"{self._path}?{query}")
         return answer.header("stream-earliest-offset")
 
     async def delete(self) -> None:
@@ -213,10 +217,14 @@ class AsyncStream(Generic[T]):
         """
         return AsyncState(Folding(StreamSource(self), fold, initial, checkpoint, self._convert))
 
-    async def folded(self, at: Position = "now") -> Folded:
-        """The state that a fold of the server computes: now, after an event, at an offset, or at a time."""
+    async def folded(self, at: Position = "now", *, partial: bool = False) -> Folded:
+        """The state that a fold of the server computes: now, after an event, at an offset, or at a time.
+
+        If the fold has stopped, or lacks trimmed events, that is an error. With `partial` it returns that state, with an `error`.
+        """
         position = at.next if isinstance(at, Event) else events.parse_position(at)
         query = f"at={events.to_ms(position)}" if isinstance(position, datetime) else f"offset={quote(position, safe='')}"
+        query += "&partial=true" if partial else ""
         return descriptions.folded(await self._session.ask("GET", f"{self._target.bucket}/__ds/state/{quote(self.name)}?{query}"))
 
     async def publish(self, data: Any, position: Event | str, content_type: str = JSON, *, if_match: str | None = None) -> str:

@@ -175,7 +175,10 @@ def of_server(error: Mapping[str, Any], status: int, headers: Mapping[str, str],
 
 
 def with_own_option(code: str, message: str) -> str:
-    """The server advises the header `Content-Type`, which programs set with an option."""
+    """The server advises headers and parameters, which programs set with options."""
+    if code == "state_incomplete":
+        return f"{message}; folded(partial=True) returns that state"
+
     found = TYPE_IN_MESSAGE.search(message)
     if not found:
         return message

@@ -97,9 +97,12 @@ class Stream(Generic[T]):
         first = self._stream._entry_of_many(messages)
         return Stream(portal.call(self._stream._fork(name, before, first, closed, self._stream._headers(settings))))
 
-    def trim(self, before: Position) -> str:
-        """Removes the events before an event, offset or time. Returns where the stream begins now."""
-        return portal.call(self._stream.trim(before))
+    def trim(self, before: Position, *, lose_state: bool = False) -> str:
+        """Removes the events before an event, offset or time. Returns where the stream begins now.
+
+        If the state of a fold of the server cannot be saved first, that is an error, except with `lose_state`.
+        """
+        return portal.call(self._stream.trim(before, lose_state=lose_state))
 
     def delete(self) -> None:
         """Deletes the stream with its snapshots, after the earlier appends of this client."""
@@ -195,9 +198,12 @@ class Stream(Generic[T]):
         """
         return State(Folding(Blocking(self._stream), fold, initial, checkpoint, self._stream._convert))
 
-    def folded(self, at: Position = "now") -> Folded:
-        """The state that a fold of the server computes: now, after an event, at an offset, or at a time."""
-        return portal.call(self._stream.folded(at))
+    def folded(self, at: Position = "now", *, partial: bool = False) -> Folded:
+        """The state that a fold of the server computes: now, after an event, at an offset, or at a time.
+
+        If the fold has stopped, or lacks trimmed events, that is an error. With `partial` it returns that state, with an `error`.
+        """
+        return portal.call(self._stream.folded(at, partial=partial))
 
     def publish(self, data: Any, position: Event | str, content_type: str = JSON, *, if_match: str | None = None) -> str:
         """Publishes the state after an event, or at an offset. Returns its `etag`. `if_match` is the `etag` of a snapshot to replace."""

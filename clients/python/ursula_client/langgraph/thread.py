@@ -284,7 +284,7 @@ class Thread:
     async def _free(self, offset: str) -> None:
         # Another process may have deleted or pruned the thread since.
         with suppress(NotFoundError, TrimmedError):
-            await self._stream.trim(offset)
+            await self._stream.trim(offset, lose_state=True)
             for snapshot in await self._stream.snapshots():
                 if snapshot.offset <= offset:
                     await self._stream.delete_snapshot(snapshot)

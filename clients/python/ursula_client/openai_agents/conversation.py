@@ -132,7 +132,7 @@ class Conversation:
             if is_stored and begins_anew:
                 # The items are replaced, so this must not fail the run.
                 try:
-                    await self._stream.trim(tail)
+                    await self._stream.trim(tail, lose_state=True)
                 except UrsulaError as error:
                     log.warning("the session %s is compacted, but its earlier items still take space: %s", self.name, error)
             return is_stored
@@ -156,7 +156,7 @@ class Conversation:
                     pass
                 # The stream may have been replaced since.
                 with suppress(TrimmedError):
-                    await self._stream.trim(tail)
+                    await self._stream.trim(tail, lose_state=True)
                 self._cleared_title = (await self._stream.attributes()).data.get("title")
                 await self._stream.update_attributes({"title": self._attributes.get("title")})
             except NotFoundError as error:
