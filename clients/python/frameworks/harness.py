@@ -128,8 +128,9 @@ class FrameworkTest(ServerTest):
 
         return proxy.url, restart
 
-    def server_with_tokens(self) -> Callable[[str], Ursula]:
+    def server_with_tokens(self, prefix: str | None = None) -> Callable[[str], Ursula]:
         """Starts a server that requires tokens. The function returns a client with exactly some permissions, such as `read,append`."""
+        scope = ["--bucket", "default", *(["--prefix", prefix] if prefix else [])]
         folder = self.folder()
 
         def token(*arguments: str) -> str:
@@ -138,7 +139,7 @@ class FrameworkTest(ServerTest):
 
         token("key", "key")
         url = self.own_server("--token-keys", f"{folder}/key.json").url
-        return lambda allow: self.connect(url, token=token("create", "--key", "key.pem", "--bucket", "default", "--allow", allow))
+        return lambda allow: self.connect(url, token=token("create", "--key", "key.pem", *scope, "--allow", allow))
 
     def conversation(self, stream: str, server: str | None = None) -> list[dict[str, Any]]:
         """The turns that the console shows for a stream, each with `kind`, `title`, `text` and `result`."""

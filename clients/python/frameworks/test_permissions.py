@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Any
 from unittest import mock
 
@@ -89,3 +90,29 @@ class Permissions(FrameworkTest):
         self.assertEqual([one["session_id"] for one in run(reading.list_session_summaries("p"))], ["s"])
         run(UrsulaSessionStore(self.allowing("read,delete")).delete(key))
         self.assertEqual(list(self.reader.list()), [])
+
+
+class Scope(FrameworkTest):
+    def test_a_conversation_outside_the_token_is_neither_empty_nor_deleted(self) -> None:
+        client = self.server_with_tokens("other/")("read,append,create,delete,snapshot")
+        saver = UrsulaSaver(client)
+        session = UrsulaSession(client, "s")
+        store = UrsulaSessionStore(client)
+        key: SessionKey = {"project_key": "p", "session_id": "s"}
+
+        calls: dict[str, Callable[[], object]] = {
+            "get_tuple": lambda: saver.get_tuple(thread()),
+            "list": lambda: list(saver.list(thread())),
+            "prune": lambda: saver.prune(["t"]),
+            "delete_thread": lambda: saver.delete_thread("t"),
+            "delete_for_runs": lambda: saver.delete_for_runs(["r"]),
+            "get_items": lambda: run(session.get_items()),
+            "pop_item": lambda: run(session.pop_item()),
+            "clear_session": lambda: run(session.clear_session()),
+            "load": lambda: run(store.load(key)),
+            "list_sessions": lambda: run(store.list_sessions("p")),
+            "delete": lambda: run(store.delete(key)),
+        }
+        for name, call in calls.items():
+            with self.subTest(name):
+                self.assertRaisesRegex(UrsulaError, "forbidden", call)

@@ -257,11 +257,11 @@ class Readers(ServerTest):
         stream.finish(2)
         self.assertEqual(follow(), [1, 2])
 
-    def test_a_stream_outside_the_prefix_of_a_token_is_named_with_a_hint(self) -> None:
+    def test_a_stream_outside_the_prefix_of_a_token_is_forbidden_and_not_missing(self) -> None:
         server = self.own_server("--token-keys", str(keys(Path(self.folder()))))
         stream = self.connect(server.url, token=token(3600, prefix="chats/ann/")).stream("chats/bob/1")
-        for call in (lambda: stream.append(1), stream.create, stream.info, stream.attributes, lambda: list(stream.read())):
-            self.assertRaisesRegex(NotFoundError, r"^(?=.*chats/bob/1)(?=.*token)(?=.*prefix)(?!.*PUT)", call)
+        for call in (lambda: stream.append(1), stream.create, stream.delete, stream.info, stream.attributes, lambda: list(stream.read())):
+            self.assertEqual(error_of(call), "forbidden")
         without_token = r"/no/zoë does not exist; the client looked in the bucket default, [^;]* \(stream_not_found\)$"
         self.assertRaisesRegex(NotFoundError, without_token, self.client.stream("no/zoë").info)
 
@@ -317,7 +317,10 @@ def keys(folder: Path) -> Path:
 def token(seconds: float, **scope: str) -> str:
     """A token that ends after so many seconds."""
     claims = {"aud": "ursula", "exp": time.time() + seconds, "bucket": "default", "permissions": ["create", "append", "read"]}
-    signed = ".".join(base64url(json.dumps(part).encode()) for part in ({"alg": "HS256", "kid": "a"}, claims | scope))
+    claims |= scope
+    if not scope:
+        claims["whole_buckets"] = ["default"]
+    signed = ".".join(base64url(json.dumps(part).encode()) for part in ({"alg": "HS256", "kid": "a"}, claims))
     return f"{signed}.{base64url(hmac.digest(SECRET, signed.encode(), hashlib.sha256))}"
 
 

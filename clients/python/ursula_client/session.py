@@ -349,7 +349,7 @@ class Session:
                     self.http.fail_over(transfer)
                 if failure.code == "stream_not_found":
                     in_server = target.removeprefix(self.address.root)
-                    failure.message = missing_stream(method, self.address, in_server, "authorization" in headers)
+                    failure.message = missing_stream(method, self.address, in_server)
                 return failure
         except Unreachable as error:
             return retries.unreachable(f"cannot connect to {self.base_url} ({error})")
@@ -410,7 +410,7 @@ class Session:
 
     def explain_missing(self, target: str) -> str:
         """The message for an append that has found no stream."""
-        return missing_stream("POST", self.address, self.address.in_server(target), self.tokens.has_token)
+        return missing_stream("POST", self.address, self.address.in_server(target))
 
     async def delete(self, target: str, headers: Mapping[str, str] | None = None) -> None:
         """Deletes something. It counts as deleted if it is missing after an attempt whose response was lost."""
@@ -424,17 +424,14 @@ class Session:
             raise foreign(answer.status)
 
 
-def missing_stream(method: str, address: Address, target: str, has_token: bool) -> str:
-    """The server advises a PUT, which this client sends by itself. A stream outside the token has the same code."""
+def missing_stream(method: str, address: Address, target: str) -> str:
+    """The server advises a PUT, which this client sends by itself."""
     path = unquote(target.partition("?")[0])
     advice = ""
     if method == "GET" and path.startswith("/default/") and not address.has_chosen_bucket:
         advice = "; the client looked in the bucket default, and its option bucket= chooses another"
 
-    if not has_token:
-        return f"the stream at {path} does not exist{advice} (stream_not_found)"
-    reason = "cannot be created, probably because" if method == "PUT" and "/snapshot/" not in path else "does not exist, or"
-    return f"the stream at {path} {reason} the token does not cover it: check the token's bucket and prefix{advice} (stream_not_found)"
+    return f"the stream at {path} does not exist{advice} (stream_not_found)"
 
 
 def is_foreign(method: str, target: str, response: Response) -> bool:

@@ -48,10 +48,6 @@ class Tokens:
     def can_renew(self) -> bool:
         return self._function is not None
 
-    @property
-    def has_token(self) -> bool:
-        return bool(self._token)
-
     def for_other_loop(self) -> Tokens:
         other = copy.copy(self)
         other._fetching = SingleFlight()
