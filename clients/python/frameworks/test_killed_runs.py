@@ -10,7 +10,7 @@ from typing import Any
 from unittest import mock
 
 from agents import set_trace_processors, trace
-from harness import FrameworkTest, eventually, in_background, refusal
+from harness import FrameworkTest, eventually, refusal
 from waiting_agents import AGENTS, CALL, KEY, PROMPT
 
 from tests.test_timers import HOUR, TIMERS, await_renewal, ids
@@ -21,6 +21,18 @@ from ursula_client.keepalive import runs as keepalive
 from ursula_client.openai_agents import UrsulaTracingProcessor
 
 ABANDONED = ("failed", "abandoned")
+TEXT: Any = {"type": "assistant", "message": {"content": [{"type": "text", "text": "Fine."}]}}
+COSTS: Any = {"type": "cost-state"}
+UNFINISHED = """
+    import sys
+    from agents import set_trace_processors, trace
+    from ursula_client.openai_agents import UrsulaTracingProcessor
+
+    set_trace_processors([UrsulaTracingProcessor(sys.argv[1], prefix=sys.argv[2])])
+    unfinished = trace("unfinished")
+    unfinished.start()
+    input()
+"""
 LEAVING = """
     import asyncio, sys
     from ursula_client.claude import UrsulaSessionStore
@@ -107,25 +119,53 @@ class KilledRuns(FrameworkTest):
             self.run_all(proxy.url, lambda: eventually(lambda: self.prefix in str(requests())))
             self.assertEqual(len(requests()) - before, len(AGENTS))
 
-    def test_a_trace_whose_end_is_lost_is_not_marked(self) -> None:
-        processor = UrsulaTracingProcessor(self.client, prefix=self.prefix)
-        set_trace_processors([processor])
-        with trace("replaced"):
-            # A connection that is opened in the context of the trace would refer to it.
-            in_background(self.await_timer)()
-            set_trace_processors([])
-        gc.collect()
-        self.assert_has_ended("running")
+    def test_a_trace_that_is_never_finished_fails(self) -> None:
+        set_trace_processors([UrsulaTracingProcessor(self.client, prefix=self.prefix)])
+        self.addCleanup(set_trace_processors, [])
+        with mock.patch.object(keepalive, "IDLE_SECONDS", 0.5), mock.patch.object(renewal, "RENEWALS", 10):
+            dropped = trace("dropped")
+            dropped.start()
+            self.await_timer()
+            del dropped
+            gc.collect()
 
-    def test_a_turn_that_ends_without_a_result_is_not_marked(self) -> None:
+            eventually(lambda: not any(target.name.startswith(self.prefix) for target in keepalive._runs.copy()))
+            eventually(lambda: self.status() == ABANDONED)
+
+    def test_the_end_of_the_program_leaves_the_timer_of_an_unfinished_trace(self) -> None:
+        process = self.python(UNFINISHED, self.server.url, self.prefix)
+        self.await_timer()
+        self.assertEqual(self.output_of(process, "\n"), ("", ""))
+        self.assertEqual([timer.attributes for timer in self.recorded().timers().timers], [renewal.ABANDONED])
+
+    def test_the_timer_sets_a_final_status_that_was_refused(self) -> None:
+        proxy = self.proxy()
+        store = UrsulaSessionStore(proxy.url, prefix=self.prefix)
+        asyncio.run(store.append(KEY, [PROMPT, CALL]))
+        self.await_timer()
+
+        proxy.script({**refusal(400, "invalid_json"), "method": "PATCH", "times": 100})
+        with self.assertLogs("ursula_client", "WARNING"):
+            asyncio.run(store.append(KEY, [COSTS]))
+        self.assert_has_ended("stopped")
+
+    def test_a_turn_that_ends_without_a_result_gets_a_final_status(self) -> None:
         store = UrsulaSessionStore(self.client, prefix=self.prefix)
-        answer = {"type": "assistant", "message": {"content": [{"type": "text", "text": "Fine."}]}}
         hook = {"type": "attachment", "attachment": {"type": "hook_stopped_continuation"}}
-        for last, status in list[Any]([(answer, "running"), (hook, "stopped"), ({"type": "cost-state"}, "stopped")]):
+        for last, status in list[Any]([([TEXT, COSTS], "done"), ([hook], "stopped"), ([COSTS], "stopped")]):
             asyncio.run(store.append(KEY, [PROMPT, CALL]))
             self.await_timer()
-            asyncio.run(store.append(KEY, [last]))
+            asyncio.run(store.append(KEY, last))
             self.assert_has_ended(status)
+
+    def test_a_turn_that_is_aborted_after_a_text_stops(self) -> None:
+        store = UrsulaSessionStore(self.client, prefix=self.prefix)
+        asyncio.run(store.append(KEY, [PROMPT, TEXT]))
+        self.await_timer()
+
+        with mock.patch.object(keepalive, "IDLE_SECONDS", 0.1):
+            asyncio.run(store.flush())
+        eventually(lambda: self.status() == ("stopped", None))
 
     def test_an_aborted_turn_stops_after_a_flush_unless_it_goes_on(self) -> None:
         store = UrsulaSessionStore(self.client, prefix=self.prefix)

@@ -65,8 +65,8 @@ class Digest:
             if prompt := prompt_of(entry):
                 self.title, self.prompts = self.title or runs.title(prompt), self.prompts + 1
             if ends_turn(entry):
-                if self.expects_more:
-                    self.status = "stopped"
+                if self.status == "running":
+                    self.status = "stopped" if self.expects_more else "done"
                 self.expects_more = False
             elif "tool_result" in _block_types(entry):
                 self.expects_more = self.status == "running"

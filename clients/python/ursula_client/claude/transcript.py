@@ -207,13 +207,13 @@ class Transcript:
         else:
             self._note_labelled()
         finally:
-            if not self.digest.expects_more:
-                keepalive.cancel(self.stream)
+            if self.digest.status not in (None, "running"):
+                keepalive.conclude(self.stream, patch)
 
     def _note_labelled(self) -> None:
         if self.digest.status != "running":
             keepalive.stop(self.stream)
-        elif self.digest.expects_more and self._has_new_message:
+        elif self._has_new_message:
             run = self._attributes.get("run", self.digest.run)
             keepalive.begin(self.stream, run, self._store_ref, stops_with_owner=True)
         self._has_new_message = False

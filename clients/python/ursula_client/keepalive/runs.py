@@ -32,9 +32,9 @@ _runs: dict[Target, RunKeepalive] = {}
 
 
 def begin(stream: AsyncStream, run: object, owner: weakref.ref[Any], stops_with_owner: bool = False) -> None:
-    """Covers a run whose `status` and `run` are stored. It has ended in order if its owner is garbage collected.
+    """Covers a run whose `status` and `run` are stored, until its owner leaves it or is garbage collected.
 
-    With `stops_with_owner`, a run that its owner leaves becomes `stopped`, unless it appends again within the idle time.
+    The run then becomes `failed`, or with `stops_with_owner` `stopped`, unless it appends again within the idle time.
     """
     earlier = _runs.get(stream._target)
     if earlier and earlier.covers(run):
@@ -51,18 +51,18 @@ def stop(stream: AsyncStream) -> None:
         keepalive.stop()
 
 
-def cancel(stream: AsyncStream) -> None:
-    """For a run that has ended in order, although its status says `running`."""
+def conclude(stream: AsyncStream, outcome: Mapping[str, Any]) -> None:
+    """Lets the timer set the final status, unless `stop` has said that it is stored."""
     if keepalive := _runs.get(stream._target):
-        keepalive.cancel()
+        keepalive.end_with({"after": 0, "attributes": {key: outcome.get(key) for key in ("status", "error")}})
 
 
 async def cancel_owned(owner: object | None) -> None:
-    """The same for the runs of an owner, or for all. Waits briefly, and then goes on in the background."""
+    """Leaves the runs of an owner, or all. Waits briefly, and then goes on in the background."""
     owned = [keepalive for keepalive in _runs.values() if owner is None or keepalive.owner() is owner]
     for keepalive in owned:
         keepalive.leave()
-    cancelled = [keepalive for keepalive in owned if keepalive.is_cancelled]
+    cancelled = [keepalive for keepalive in owned if keepalive.ending]
     if cancelled:
         has_timers = any(keepalive.is_confirmed for keepalive in cancelled)
         seconds = LAST_ATTEMPT_SECONDS if has_timers else UNCONFIRMED_SECONDS
@@ -93,9 +93,8 @@ class RunKeepalive(Keepalive):
         self._is_refused = False
         """Whether the server or the token does not allow the timer."""
         self._stops_with_owner = stops_with_owner
-        self._ending: Mapping[str, Any] = {"after": 0, "attributes": {"status": "running"}}
-        """The timer that replaces this one at an orderly end. By default it fires at once, and changes nothing."""
-        self.is_cancelled = False
+        self.ending: Mapping[str, Any] = {}
+        """The timer that replaces this one at an orderly end."""
         self.is_confirmed = False
         self.task = asyncio.create_task(self._cover(earlier))
 
@@ -105,16 +104,16 @@ class RunKeepalive(Keepalive):
     def stop(self) -> None:
         self._stopped.set()
 
-    def cancel(self) -> None:
+    def end_with(self, ending: Mapping[str, Any]) -> None:
         if not self._stopped.is_set():
-            self.is_cancelled = True
+            self.ending = ending
         self.stop()
 
     def leave(self) -> None:
         """The owner no longer watches the run. The run may still work, as after a flush for another session."""
-        if self._stops_with_owner and not self._stopped.is_set():
-            self._ending = {"idle": IDLE_SECONDS, "attributes": {"status": "stopped"}}
-        self.cancel()
+        if self._stops_with_owner:
+            self.end_with({"idle": IDLE_SECONDS, "attributes": {"status": "stopped"}})
+        self.stop()
 
     def _is_needed(self) -> bool:
         return self.owner() is not None
@@ -128,7 +127,7 @@ class RunKeepalive(Keepalive):
             await self._keep()
             # Unless it was stopped, its owner is gone.
             self.leave()
-            if self.is_cancelled and not self._is_refused:
+            if self.ending and not self._is_refused:
                 await self._replace()
         finally:
             if _runs.get(self._target) is self:
@@ -181,7 +180,7 @@ class RunKeepalive(Keepalive):
 
     async def _replace(self) -> None:
         """Unlike a cancellation, a timer has a condition, and so spares a later run."""
-        options = {**self._ending, "while_": {"status": "running", "run": self._run}}
+        options = {**self.ending, "while_": {"status": "running", "run": self._run}}
         request = timers.setting(ID, timers.definition(options, Encoder(None)))
 
         while True:

@@ -236,8 +236,7 @@ class Spool:
             if batch.owner:
                 keepalive.begin(stream, batch.attributes.get("run"), batch.owner)
             else:
-                # This has an effect only if the final status is lost.
-                keepalive.cancel(stream)
+                keepalive.conclude(stream, batch.attributes)
 
 
 _spools: weakref.WeakSet[Spool] = weakref.WeakSet()
