@@ -14,6 +14,7 @@ from .. import runs
 from ..descriptions import StreamDetails
 from ..errors import UnavailableError, UrsulaError
 from ..keepalive import runs as keepalive
+from ..losses import Loss
 from .summaries import summary_of
 from .transcript import FRAMEWORK, MISSING_STREAM, Transcript, log
 
@@ -42,6 +43,8 @@ class UrsulaSessionStore(SessionStore):
         self._transcripts: dict[str, Transcript] = {}
         """By the name of the stream, the least recently used first."""
         self._loss: UrsulaError | None = None
+        self._unreported: Loss | None = None
+        """Set from a failed append until its entries are stored, or `flush` has raised."""
 
     async def append(self, key: SessionKey, entries: list[SessionStoreEntry]) -> None:
         """Returns when the entries are stored, except those with a `uuid` that the transcript has."""
@@ -102,6 +105,7 @@ class UrsulaSessionStore(SessionStore):
                 # That includes the cancellation with which the SDK ends a slow append.
                 if transcript.backlog:
                     transcript.failed_batch = batch
+                    self._unreported = self._unreported or Loss()
                     if not is_retry:
                         reason = str(error) or type(error).__name__
                         message = "%d entries of %s are not stored, and wait for the next append or flush(): %s"
@@ -175,7 +179,13 @@ class UrsulaSessionStore(SessionStore):
         await keepalive.cancel_owned(self)
         loss, self._loss = self._loss, None
         if error := loss or next(filter(None, results), None):
+            self._note_reported()
             raise error
+
+    def _note_reported(self) -> None:
+        if self._unreported:
+            self._unreported.note_reported()
+        self._unreported = None
 
     @asynccontextmanager
     async def _locked(self, key: SessionKey) -> AsyncIterator[Transcript]:
@@ -194,6 +204,8 @@ class UrsulaSessionStore(SessionStore):
         finally:
             self._evict()
             transcript.users -= 1
+            if self._unreported and not self._loss and not any(one.backlog for one in self._transcripts.values()):
+                self._note_reported()
 
     def _open(self, name: str, key: SessionKey) -> Transcript:
         id = key.get("subpath", key["session_id"])
