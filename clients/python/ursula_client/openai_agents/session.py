@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from dataclasses import dataclass
+from collections.abc import Coroutine, Mapping
 from typing import Any, TypeVar
 
 from agents import TResponseInputItem
 from agents.memory import SessionABC, SessionSettings, coerce_session_settings, resolve_session_limit
-from agents.memory.session import await_session_mutation
+from agents.memory.session import _CompactionSnapshot, await_session_mutation
 
 from .. import runs
 from ..errors import TrimmedError, log
@@ -18,16 +17,6 @@ from .conversation import Conversation, Expired
 T = TypeVar("T")
 
 METHODS = ("get_items", "add_items", "pop_item", "clear_session")
-
-
-@dataclass(frozen=True)
-class Suffix:
-    """The newest items of a session, as the SDK's compaction takes them."""
-
-    items: list[TResponseInputItem]
-    complete: bool
-    replace_suffix: Callable[[int, list[TResponseInputItem]], Awaitable[bool]]
-    """Replaces the items from an index on, unless the session has changed."""
 
 
 class UrsulaSession(SessionABC):
@@ -93,7 +82,7 @@ class UrsulaSession(SessionABC):
         """Removes all items, and frees their space. The session can be continued."""
         await self._change(self._conversation.clear())
 
-    async def _get_compaction_snapshot(self, limit: int, *, prune_prefix: Expired = None) -> Suffix | None:
+    async def _get_compaction_snapshot(self, limit: int, *, prune_prefix: Expired = None) -> _CompactionSnapshot | None:
         """Without this, the SDK's automatic compaction clears and adds, which loses what another process adds meanwhile."""
         # A subclass that changes how items are stored must see every change.
         if any(getattr(type(self), method) is not getattr(UrsulaSession, method) for method in METHODS):
@@ -107,7 +96,7 @@ class UrsulaSession(SessionABC):
         async def replace(start: int, output: list[TResponseInputItem]) -> bool:
             return start < len(items) and await self._change(conversation.replace(tail, len(items) - start, list(output), prune_prefix))
 
-        return Suffix([*items], is_complete, replace)
+        return _CompactionSnapshot([*items], is_complete, replace)
 
     async def _change(self, work: Coroutine[Any, Any, T]) -> T:
         """The SDK expects that a change has ended when a cancellation reaches its caller."""
