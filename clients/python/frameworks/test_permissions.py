@@ -45,7 +45,7 @@ class Permissions(FrameworkTest):
         self.assertEqual(texts(agent(UrsulaSaver(self.reader)).get_state(thread()).values), ["one", "re: one"])
         saver.delete_for_runs(["r"])
         self.assertEqual((list(UrsulaSaver(self.reader).list(thread())), stream.snapshots()), ([], []))
-        UrsulaSaver(self.allowing("delete")).delete_thread("t")
+        UrsulaSaver(self.allowing("read,delete")).delete_thread("t")
         self.assertEqual(list(self.reader.list()), [])
 
     def test_langgraph_warns_once_without_the_permission_for_snapshots(self) -> None:

@@ -18,8 +18,9 @@ from langgraph.pregel import Pregel
 from langgraph.types import Command
 
 from .. import runs
-from . import messages
+from . import messages, recordings
 from .events import Translator
+from .history import digest
 from .listener import Listener
 from .run import Run
 from .saver import UrsulaSaver
@@ -42,7 +43,7 @@ class RecordedGraph(Pregel[Any, Any, Any, Any]):
         graph: Pregel[Any, Any, Any, Any],
         client: runs.Client = "http://127.0.0.1:4437",
         *,
-        prefix: str = "langgraph-runs/",
+        prefix: str = recordings.DEFAULT_PREFIX,
         attributes: Mapping[str, Any] | None = None,
         plain_text: bool = False,
     ) -> None:
@@ -108,10 +109,18 @@ class RecordedGraph(Pregel[Any, Any, Any, Any]):
         thread_id = text_of(next((id for id in ids if id is not None), run_id))
         given = messages.messages_in(input.update if isinstance(input, Command) else input)
         saver = self.graph.checkpointer
-        parent = {"parent": saver.stream_name(thread_id)} if isinstance(saver, UrsulaSaver) else {}
-        own = {"run": runs.segment(run_id), **parent, **self._attributes}
-        attributes = runs.attributes(messages.FRAMEWORK, own, text=messages.first_question(given), status="running")
-        return Run(self._connection, self.stream_name(thread_id, run_id), attributes, Translator(thread_id, run_id)), given
+
+        own: dict[str, Any] = {"run": runs.segment(run_id)}
+        if isinstance(saver, UrsulaSaver):
+            own["parent"] = saver.stream_name(thread_id)
+            named = ((source.get(part) or {}).get("run_id") for source in sources for part in ("metadata", "configurable"))
+            own[recordings.CHECKPOINT_RUN] = next((digest(str(id)) for id in named if id is not None), None)
+        attributes = runs.attributes(messages.FRAMEWORK, own | self._attributes, text=messages.first_question(given), status="running")
+
+        run = Run(self._connection, self._prefix, self.stream_name(thread_id, run_id), attributes, Translator(thread_id, run_id))
+        if isinstance(saver, UrsulaSaver):
+            saver._recorded[own["parent"]] = run
+        return run, given
 
     def _check_serializer(self) -> None:
         saver = self.graph.checkpointer

@@ -28,7 +28,8 @@ STOP_SECONDS = 3
 class Run:
     """Its callbacks never wait for the server. The caller of the graph does, between two chunks."""
 
-    def __init__(self, connection: runs.Connection, name: str, attributes: Json, translator: Translator) -> None:
+    def __init__(self, connection: runs.Connection, prefix: str, name: str, attributes: Json, translator: Translator) -> None:
+        self.prefix = prefix
         self.listener = Listener(translator, self._write)
         self._connection, self._attributes, self._translator = connection, attributes, translator
         self._stream = connection.client.stream(name, attributes=attributes)
@@ -39,6 +40,11 @@ class Run:
         """Done when the buffer has taken all events so far."""
         self._failure: Exception | None = None
         self._ended: concurrent.futures.Future[None] | None = None
+
+    @property
+    def bucket(self) -> str:
+        """Known once the run has begun."""
+        return self._connection.client.bucket
 
     async def begin(self, given: Sequence[BaseMessage]) -> None:
         """Runs in the library's event loop."""

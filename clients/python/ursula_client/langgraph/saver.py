@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import random
+import weakref
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import wait
 from functools import partial
@@ -24,10 +25,12 @@ from langgraph.checkpoint.base import (
 from langgraph.checkpoint.serde.base import SerializerProtocol
 
 from .. import runs
-from . import messages
+from ..descriptions import StreamDetails
+from . import messages, recordings
 from .compaction import compact, early_writes
 from .group import LINGER_SECONDS
 from .history import History, Place, digest, place_of
+from .run import Run
 from .thread import Thread
 from .threads import Threads, in_worker, text_of
 from .values import Codec, Json
@@ -57,7 +60,11 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
     ) -> None:
         super().__init__(serde=serde)
         self._attributes = dict(attributes or {})
-        self._threads = Threads(runs.Connection(client), prefix, cache_bytes)
+        self._connection = runs.Connection(client)
+        self._prefix = prefix
+        self._threads = Threads(self._connection, prefix, cache_bytes)
+        self._recorded: weakref.WeakValueDictionary[str, Run] = weakref.WeakValueDictionary()
+        """The run that is being recorded for the stream of a thread."""
         self._warned: set[str | None] = set()
 
     @property
@@ -169,6 +176,8 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
             attributes = thread.labelled or self._described()
             if is_shown and (thread.labelled is None or "title" not in attributes):
                 attributes = self._described(messages.question_in(values))
+            if run := self._recorded.get(thread.name):
+                attributes = {**attributes, recordings.MARK + run.prefix: run.bucket}
             with thread.group.take(build) as together:
                 thread.append(together, attributes)
             thread.label(attributes, self._warned)
@@ -226,7 +235,13 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
 
     def delete_thread(self, thread_id: str) -> None:
         with self._threads.use(self.stream_name(thread_id), self._codec, thread_id) as thread:
+            # The thread goes last, because it says where its runs are.
+            self._delete_recorded(thread, lambda _: True)
             thread.delete()
+
+    def _delete_recorded(self, thread: Thread, selects: Callable[[StreamDetails], bool]) -> None:
+        segment = thread.name.removeprefix(self._prefix)
+        self._connection.call(recordings.delete(self._connection.client, thread.name, segment, selects))
 
     def prune(self, thread_ids: Sequence[str], *, strategy: str = "keep_latest") -> None:
         if strategy not in STRATEGIES:
@@ -240,10 +255,19 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
                 self._keep(thread, lambda history, record: history.latest[record["ns"]] == record["id"])
 
     def delete_for_runs(self, run_ids: Sequence[str]) -> None:
-        digests = {digest(run_id) for run_id in checked_ids(run_ids)}
+        ids = checked_ids(run_ids)
+        digests = set(map(digest, ids))
+        segments = set(map(runs.segment, ids))
+
+        def is_selected(run: StreamDetails) -> bool:
+            return run.attributes.get(recordings.CHECKPOINT_RUN) in digests or run.name.rpartition("/")[2] in segments
+
         for name in self._threads.containing(digests):
             with self._threads.use(name, self._codec) as thread:
                 before, records = thread.read(lambda history: (history, history.visible()), needs_all=True)
+                thread.check_may_free()
+                # After the checkpoints are gone, a repeated call would not find the thread.
+                self._delete_recorded(thread, is_selected)
                 rest = self._keep(thread, lambda _, record: record.get("run") not in digests)
                 # The title can be a message of a deleted run. One that a user has chosen stays.
                 if rest is not None and messages.is_plain(self.serde):

@@ -261,8 +261,7 @@ class Thread:
         """Replaces the thread with a batch that is computed from all of it, and frees the space of the rest. Returns the batch."""
         batch: Json | None = None
         self._refresh(needs_all=True)
-        if self.history.checkpoints:
-            self._connection.call(self._check_may_free())
+        self.check_may_free()
 
         def replacement(history: History) -> Json | None:
             nonlocal batch
@@ -274,8 +273,12 @@ class Thread:
             self._connection.call(self._free(offset))
         return batch
 
-    async def _check_may_free(self) -> None:
+    def check_may_free(self) -> None:
         """Needs the permissions of `_free` and removes no record, so that a refusal comes before the change."""
+        if self.history.checkpoints:
+            self._connection.call(self._check_may_free())
+
+    async def _check_may_free(self) -> None:
         with suppress(NotFoundError):
             await self._stream.trim(ZERO)
             if await self._stream.snapshots():

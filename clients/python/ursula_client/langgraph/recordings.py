@@ -1,0 +1,55 @@
+"""Finds and deletes the recorded runs of a thread, which have its messages, too.
+
+A thread has the attribute `runs:PREFIX` with a bucket for each place of its runs, so a process without the recorder finds them.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable
+from contextlib import suppress
+
+from ..aio import AsyncUrsula
+from ..descriptions import StreamDetails
+from ..errors import NotFoundError, UrsulaError
+
+DEFAULT_PREFIX = "langgraph-runs/"
+MARK = "runs:"
+# The attribute of a run with the digest of the id that its checkpoints have.
+CHECKPOINT_RUN = "checkpoint_run"
+
+
+async def delete(client: AsyncUrsula, thread: str, segment: str, selects: Callable[[StreamDetails], bool]) -> None:
+    """Deletes selected runs of the stream `thread`, whose id has this segment."""
+    places = await places_of(client, thread)
+    found = []
+    for prefix, bucket in {DEFAULT_PREFIX: client.bucket, **places}.items():
+        in_bucket = copy.copy(client)
+        in_bucket.bucket = bucket
+        runs = await runs_in(in_bucket, f"{prefix}{segment}/", thread, is_marked=prefix in places)
+        found += [in_bucket.stream(run.name) for run in runs if selects(run)]
+
+    for stream in found:
+        with suppress(NotFoundError):
+            await stream.delete()
+
+
+async def places_of(client: AsyncUrsula, thread: str) -> dict[str, str]:
+    """The bucket for each prefix."""
+    try:
+        attributes = await client.stream(thread).attributes()
+    except NotFoundError:
+        return {}
+
+    return {key.removeprefix(MARK): str(bucket) for key, bucket in attributes.data.items() if key.startswith(MARK)}
+
+
+async def runs_in(client: AsyncUrsula, folder: str, thread: str, is_marked: bool) -> list[StreamDetails]:
+    """Savers with other prefixes can have a thread with the same id, so a run must name its parent."""
+    try:
+        return [run async for run in client.streams(folder, where={"/parent": thread})]
+    except UrsulaError as error:
+        # A program that records no runs needs no permission for them.
+        if error.code == "bucket_not_found" or (error.code == "forbidden" and not is_marked):
+            return []
+        raise
