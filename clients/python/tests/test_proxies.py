@@ -114,6 +114,7 @@ class Proxies(ServerTest):
             self.assertEqual([proxies.choose("http", HOST, 80, None), proxies.choose("https", HOST, 443, "")], [None, None])
         with environment(HTTPS_PROXY="proxy.test:3128", no_proxy="*"):
             self.assertIsNone(proxies.choose("https", HOST, 443, None))
-        with environment(HTTPS_PROXY="socks5://proxy.test"), self.assertLogs("ursula_client", "WARNING"):
-            self.assertIsNone(proxies.choose("https", HOST, 443, None))
+        with environment(HTTPS_PROXY="socks5://proxy.test"):
+            self.assertRaisesRegex(ValueError, 'proxy=""', proxies.choose, "https", HOST, 443, None)
+            self.assertIsNone(proxies.choose("https", HOST, 443, ""))
         self.assertRaisesRegex(ValueError, "a proxy looks like", Ursula, proxy="socks5://proxy.test")

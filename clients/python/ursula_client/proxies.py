@@ -8,8 +8,6 @@ import os
 from dataclasses import dataclass, field
 from urllib.parse import unquote, urlsplit
 
-from .errors import log
-
 
 @dataclass(slots=True)
 class Proxy:
@@ -29,9 +27,8 @@ def choose(scheme: str, host: str, port: int, option: str | None) -> Proxy | Non
     try:
         return parse(url)
     except ValueError as error:
-        # The variable is also for other programs, which may know more kinds of proxies.
-        log.warning("%s_PROXY is not used: %s", scheme.upper(), error)
-        return None
+        advice = 'pass proxy="" to connect without it'
+        raise ValueError(f"{scheme.upper()}_PROXY cannot be used, because {error}: {advice}") from None
 
 
 def variable(name: str) -> str:
