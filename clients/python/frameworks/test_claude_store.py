@@ -12,7 +12,7 @@ from claude_agent_sdk import SessionKey, SessionStore, fold_session_summary
 from claude_agent_sdk.testing import run_session_store_conformance
 from harness import FrameworkTest, Proxy, data_of, refusal, seeds
 
-from ursula_client import UnavailableError, UrsulaError, parts
+from ursula_client import TrimmedError, UnavailableError, UrsulaError, parts
 from ursula_client.claude import UrsulaSessionStore
 
 KEY: SessionKey = {"project_key": "p", "session_id": "s"}
@@ -212,23 +212,24 @@ class Store(FrameworkTest):
             run(store.append(KEY, entries("a", "b")))
         self.assertEqual(data_of(self.main.read()), entries("a", "b"))
 
-    def test_continues_a_trimmed_stream_with_a_warning(self) -> None:
+    def test_loads_a_trimmed_session_only_on_request(self) -> None:
         run(self.store().append(KEY, entries("a")))
         self.main.trim("now")
+        self.assertRaisesRegex(TrimmedError, "partial=True", run, self.store().load(KEY))
+
         run(self.store().append(KEY, entries("b")))
-        with self.assertLogs("ursula_client", "WARNING"):
-            self.assertEqual(run(self.store().load(KEY)), entries("b"))
+        self.assertRaisesRegex(TrimmedError, "partial=True", run, self.store().load(KEY))
+        self.assertEqual(run(self.store(partial=True).load(KEY)), entries("b"))
 
     def test_a_warning_is_not_repeated_for_each_turn(self) -> None:
         store = self.store(proxy := self.proxy())
         run(store.append(KEY, entries("a")))
-        self.main.trim("now")
         proxy.script({**REFUSED, "method": "PATCH", "times": 100})
         with self.assertLogs("ursula_client", "WARNING") as logs:
             for uuid in "bcd":
                 run(store.append(KEY, entries(uuid)))
                 run(store.load(KEY))
-        self.assertEqual([("attributes" in line, "trimmed" in line) for line in logs.output], [(True, False), (False, True)])
+        self.assertEqual(["attributes" in line for line in logs.output], [True])
 
     def test_a_deleted_session_keeps_its_name_until_its_fork_is_deleted(self) -> None:
         store = self.store()

@@ -35,9 +35,13 @@ class UrsulaSessionStore(SessionStore):
         client: the URL of a server or of a bucket, or a client.
         prefix: what the names of the streams begin with.
         attributes: further attributes of each stream.
+        partial: loads a trimmed session without its beginning, instead of failing.
     """
 
-    def __init__(self, client: runs.Client, *, prefix: str = "claude/", attributes: Mapping[str, Any] | None = None) -> None:
+    def __init__(
+        self, client: runs.Client, *, prefix: str = "claude/", attributes: Mapping[str, Any] | None = None, partial: bool = False
+    ) -> None:
+        self._partial = partial
         self._connection = runs.Connection(client)
         self._prefix, self._attributes = prefix, dict(attributes or {})
         self._transcripts: dict[str, Transcript] = {}
@@ -124,7 +128,7 @@ class UrsulaSessionStore(SessionStore):
 
     async def _load(self, key: SessionKey) -> list[SessionStoreEntry] | None:
         async with self._locked(key) as transcript:
-            return await transcript.load()
+            return await transcript.load(self._partial)
 
     async def _children(self, folder: str) -> list[tuple[str, StreamDetails]]:
         """The streams directly in a folder, each with the id that its name stands for."""

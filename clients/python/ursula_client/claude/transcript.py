@@ -23,7 +23,7 @@ from claude_agent_sdk import SessionKey
 from .. import parts, runs
 from ..aio import AsyncStream
 from ..encoding import JSON
-from ..errors import ConflictError, UrsulaError
+from ..errors import ConflictError, TrimmedError, UrsulaError
 from ..keepalive import runs as keepalive
 from ..outbox import BATCH_BYTES
 from . import summaries
@@ -71,6 +71,8 @@ class Transcript:
         """Whether this process has stored a message since it has written the status."""
         self._labelled: int | None = None
         """The number of prompts when all attributes were last checked."""
+        self._is_cut = False
+        """Whether a trim has removed the beginning of what the digest has."""
         self._warned: set[str] = set()
 
     def enqueue(self, batch: list[Entry]) -> None:
@@ -90,12 +92,16 @@ class Transcript:
                 self._has_new_message |= any(map(is_message, stored.entries))
             await self._label()
 
-    async def load(self) -> list[Entry] | None:
+    async def load(self, partial: bool) -> list[Entry] | None:
         self.loss = None
         await self.drain()
         self._forget()
         entries: list[Entry] = []
         await self._catch_up(entries)
+
+        if self._is_cut and not partial:
+            advice = "give the store partial=True to resume without its beginning"
+            raise TrimmedError(f"the session {self.stream.name} was trimmed: {advice} (offset_gone)", code="offset_gone")
         return entries or None
 
     async def delete(self, earlier: list[Chunk]) -> None:
@@ -112,6 +118,7 @@ class Transcript:
 
     def _forget(self) -> None:
         self.digest, self._labelled = Digest(self.key), None
+        self._is_cut = False
 
     async def _store(self, chunk: Chunk) -> None:
         if chunk.error:
@@ -178,14 +185,14 @@ class Transcript:
 
     async def _read(self, entries: list[Entry] | None) -> None:
         async for event in self.stream.read(self.digest.tail):
-            if event.after_trim and entries is not None:
-                self._warn_once("%s was trimmed: the session continues without its beginning")
+            self._is_cut |= event.after_trim
             added = self.digest.add(event.data, event.next)
             if entries is not None:
                 entries += added
         if self.digest.tail == "start":
             # A stream that was trimmed completely has no event that tells its tail.
             self.digest.tail = (await self.stream.info()).earliest
+            self._is_cut = int(self.digest.tail.rpartition("_")[2]) > 0
 
     async def _label(self) -> None:
         """Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again."""
