@@ -1,6 +1,6 @@
-//! Times in flags: dates, times of the day, and distances from now such as `10m`.
+//! Times in flags: dates, times of the day, and distances from now such as `10m`. A time needs a zone, because a person means
+//! the local one and a server has another.
 
-use std::convert::Infallible;
 use std::time::{Duration, UNIX_EPOCH};
 
 use time::OffsetDateTime;
@@ -16,6 +16,7 @@ const LAST_MS: u64 = 253_402_300_799_999;
 
 /// A time in the past, in any notation.
 pub fn past(text: &str) -> Result<Millis, String> {
+    check_zone(text)?;
     if let Some(time) = recent(text, SystemClock.now()) {
         return Ok(time);
     }
@@ -23,19 +24,21 @@ pub fn past(text: &str) -> Result<Millis, String> {
         return Err("a number means milliseconds since 1970, and this one looks like seconds".to_owned());
     }
     let date = || OffsetDateTime::parse(text, &Rfc3339).ok().map(|date| date.unix_timestamp_nanos() / 1_000_000);
-    let known = "use a time such as 2030-01-31T12:00:00Z, 14:32 (UTC), 10m (ago), or milliseconds since 1970";
+    let known = "use a time such as 2030-01-31T12:00:00Z, 14:32Z, 10m (ago), or milliseconds since 1970";
     let millis = number(text).map(i128::from).or_else(date).ok_or(known)?;
     let millis = u64::try_from(millis).ok().filter(|millis| *millis <= LAST_MS);
     millis.map(Millis).ok_or_else(|| "the time must be after 1970 and before the year 10000".to_owned())
 }
 
 /// A time in the past for a parameter. The server checks dates, numbers and offsets.
-pub(crate) fn for_server(text: &str) -> Result<String, Infallible> {
+pub(crate) fn for_server(text: &str) -> Result<String, String> {
+    check_zone(text)?;
     Ok(recent(text, SystemClock.now()).map_or_else(|| text.to_owned(), |time| time.0.to_string()))
 }
 
 /// A time in the future for a header. The server checks dates.
-pub(crate) fn future(text: &str) -> Result<String, Infallible> {
+pub(crate) fn future(text: &str) -> Result<String, String> {
+    check_zone(text)?;
     Ok(upcoming(text, SystemClock.now()).map_or_else(|| text.to_owned(), |time| rfc3339(date_of(time))))
 }
 
@@ -64,13 +67,13 @@ pub(crate) fn rfc3339(time: impl Into<OffsetDateTime>) -> String {
     format!("{}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", time.date())
 }
 
-/// `10m` before `now`, or the last time at which it was `14:32`. `None` for any other notation.
+/// `10m` before `now`, or the last time at which it was `14:32Z`. `None` for any other notation.
 fn recent(text: &str, now: Millis) -> Option<Millis> {
     let since = |of_day| (now.0 + DAY_MS - of_day) % DAY_MS;
     distance(text).or_else(|| time_of_day(text).map(since)).map(|ago| Millis(now.0.saturating_sub(ago)))
 }
 
-/// `10m` after `now`, or the next time at which it is `14:32`. `None` for any other notation.
+/// `10m` after `now`, or the next time at which it is `14:32Z`. `None` for any other notation.
 fn upcoming(text: &str, now: Millis) -> Option<Millis> {
     let until = |of_day| DAY_MS - (now.0 + DAY_MS - of_day) % DAY_MS;
     distance(text).or_else(|| time_of_day(text).map(until)).map(|wait| Millis(now.0.saturating_add(wait)))
@@ -82,8 +85,27 @@ fn distance(text: &str) -> Option<u64> {
     Some(u64::try_from(millis).unwrap_or(u64::MAX))
 }
 
-/// The milliseconds from midnight to `14:32`, `9:05` or `14:32:05`.
+/// Refuses a time that lacks nothing but its zone.
+fn check_zone(text: &str) -> Result<(), String> {
+    if clock_time(text).is_none() && with_zone(&format!("{text}Z")).is_err() {
+        return Ok(());
+    }
+    Err(format!(
+        "the time has no zone, so it may be off by hours: write {text}Z for UTC, or add an offset as in {text}+09:00"
+    ))
+}
+
+/// The milliseconds from midnight in UTC to `14:32Z` or `14:32+09:00`.
 fn time_of_day(text: &str) -> Option<u64> {
+    let (clock, zone) = text.split_at(text.find(['Z', 'z', '+', '-'])?);
+    let ahead_seconds = with_zone(&format!("2000-01-01T00:00:00{zone}")).ok()?.offset().whole_seconds();
+
+    let millis = clock_time(clock)?.cast_signed() - i64::from(ahead_seconds) * 1000;
+    Some(millis.rem_euclid(DAY_MS.cast_signed()).cast_unsigned())
+}
+
+/// The milliseconds from midnight to `14:32`, `9:05` or `14:32:05`.
+fn clock_time(text: &str) -> Option<u64> {
     let (hours, rest) = text.split_once(':')?;
     let (minutes, seconds) = rest.split_once(':').unwrap_or((rest, "00"));
     let has_form = hours.len() <= 2 && minutes.len() == 2 && seconds.len() == 2;

@@ -224,7 +224,7 @@ pub(super) struct Settings {
     /// Delete the stream when it was not used for this time. With `none` it stays, whatever the default of its bucket.
     #[arg(long, value_name = "SECONDS", value_parser = ttl_of)]
     ttl: Option<Duration>,
-    /// Delete the stream at this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC) or 10m (from now).
+    /// Delete the stream at this time, such as 2030-01-31T12:00:00Z, 14:32Z or 10m (from now).
     #[arg(long, value_name = "TIME", conflicts_with = "ttl", value_parser = time_flag::future)]
     expires_at: Option<String>,
     /// Delete records that are older.

@@ -46,7 +46,7 @@ pub(super) struct GrepFlags {
     /// Only JSON messages that match this condition, such as /type=error or '/ms>500'. Repeatable.
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<String>,
-    /// Only messages of this time or later, such as 2030-01-31T12:00:00Z, 14:32 (UTC) or 10m (ago).
+    /// Only messages of this time or later, such as 2030-01-31T12:00:00Z, 14:32Z or 10m (ago).
     #[arg(long, value_name = "TIME", value_parser = time_flag::past)]
     at: Option<Millis>,
     /// Only messages before this time.

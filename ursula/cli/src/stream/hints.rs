@@ -43,7 +43,7 @@ pub(super) async fn for_stream_command(failure: Failure, server: &ServerFlags, c
             Some(format!("`{}` previews a built-in fold", advised("stream state").flag("--fold", "count")))
         }
         ("invalid_query", _) if command.times().into_iter().any(is_unknown_position) => {
-            Some("flags also take 14:32 (UTC) and 10m (ago)".to_owned())
+            Some("flags also take 14:32Z and 10m (ago)".to_owned())
         }
         _ => None,
     };

@@ -43,7 +43,7 @@ pub(super) struct ListFlags {
     /// Only streams whose name or attributes have this text, in any case. Repeatable.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     contains: Vec<String>,
-    /// Only streams whose last append is of this time or later, such as 2030-01-31T12:00:00Z, 14:32 (UTC) or 1h (ago).
+    /// Only streams whose last append is of this time or later, such as 2030-01-31T12:00:00Z, 14:32Z or 1h (ago).
     #[arg(long, value_name = "TIME", value_parser = time_flag::past)]
     at: Option<Millis>,
     /// Only streams whose last append is before this time.

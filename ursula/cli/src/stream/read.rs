@@ -32,7 +32,7 @@ const PRINT_PATIENCE: Duration = Duration::from_secs(5);
 /// What `ursula stream read` and `tail` print.
 #[derive(Debug, Args)]
 pub(super) struct SelectionFlags {
-    /// Begin with the first record of this time or later, such as 2030-01-31T12:00:00Z, 14:32 (UTC), 10m (ago), or milliseconds
+    /// Begin with the first record of this time or later, such as 2030-01-31T12:00:00Z, 14:32Z, 10m (ago), or milliseconds
     /// since 1970.
     #[arg(long, value_name = "TIME", conflicts_with = "offset", value_parser = time_flag::for_server)]
     pub(super) at: Option<String>,

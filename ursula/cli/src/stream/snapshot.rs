@@ -42,7 +42,7 @@ pub(super) struct WantedFlags {
     /// The newest snapshot at or before this offset.
     #[arg(long, value_name = "OFFSET")]
     before: Option<String>,
-    /// The newest snapshot until this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC), 10m (ago), or milliseconds since 1970.
+    /// The newest snapshot until this time, such as 2030-01-31T12:00:00Z, 14:32Z, 10m (ago), or milliseconds since 1970.
     #[arg(long, value_name = "TIME", value_parser = time_flag::for_server)]
     pub(super) at: Option<String>,
 }

@@ -23,7 +23,7 @@ pub(in crate::stream) struct ExportFlags {
     /// Only streams whose name or attributes have this text, in any case. Repeatable.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     contains: Vec<String>,
-    /// Only streams whose last append is of this time or later, such as 2030-01-31T12:00:00Z, 14:32 (UTC) or 7d (ago).
+    /// Only streams whose last append is of this time or later, such as 2030-01-31T12:00:00Z, 14:32Z or 7d (ago).
     #[arg(long, value_name = "TIME", value_parser = limit_of)]
     at: Option<TimeLimit>,
     /// Only streams whose last append is before this time.
