@@ -18,7 +18,7 @@ pub(crate) async fn for_any_command(failure: Failure, server: &ServerFlags) -> F
         _ => None,
     };
 
-    with_hint(without_request(failure, server), hint)
+    with_hint(without_request(failure), hint)
 }
 
 /// Adds the advice for a command of `ursula stream`.
@@ -29,7 +29,7 @@ pub(super) async fn for_stream_command(failure: Failure, server: &ServerFlags, c
     let hint = match (failure.code.as_deref().unwrap_or_default(), command) {
         ("stream_not_found", _) => match other_buckets::find_stream(server, name).await {
             Some(elsewhere) => Some(elsewhere),
-            None => Some(creation(server, &advised("stream create"))),
+            None => Some(format!("create it with `{}`", advised("stream create"))),
         },
         ("stream_exists", StreamCommand::Create { .. }) => {
             Some(format!("`{}` shows its settings, such as the type for --content-type", advised("stream head")))
@@ -51,18 +51,15 @@ pub(super) async fn for_stream_command(failure: Failure, server: &ServerFlags, c
     with_hint(failure, hint)
 }
 
-/// Replaces the message for a missing stream or bucket, in which the server advises a request. With a token it stays, because
-/// it may say that the token is the cause.
-fn without_request(mut failure: Failure, server: &ServerFlags) -> Failure {
+/// Replaces the message for a missing stream or bucket, in which the server advises a request.
+fn without_request(mut failure: Failure) -> Failure {
     let own_message = match failure.code.as_deref() {
         Some("stream_not_found") => "the stream does not exist (stream_not_found)",
         Some("bucket_not_found") => "the bucket does not exist (bucket_not_found)",
         _ => return failure,
     };
 
-    if !server.has_token()
-        && let Some(server_message) = failure.server_message.take()
-    {
+    if let Some(server_message) = failure.server_message.take() {
         failure.text = failure.text.replacen(&server_message, own_message, 1);
     }
     failure
@@ -74,16 +71,7 @@ async fn missing_bucket(server: &ServerFlags) -> Option<String> {
     let (url, bucket) = client.server_and_bucket().await.ok()?;
 
     let create = server.at_url(Advice::new("bucket create").operand(bucket), &url);
-    Some(creation(server, &create))
-}
-
-/// What a token permits nothing on has the same error code as what is missing.
-fn creation(server: &ServerFlags, create: &Advice) -> String {
-    if server.has_token() {
-        return format!("if the token is meant for it, create it with `{create}`");
-    }
-
-    format!("create it with `{create}`")
+    Some(format!("create it with `{create}`"))
 }
 
 /// Whether the value of a flag is neither a time nor an offset.
