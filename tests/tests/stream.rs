@@ -2,6 +2,7 @@
 //! codes are those of docs/reference/cli.md.
 
 mod copies;
+mod defaults;
 mod export;
 mod finding;
 mod inputs;

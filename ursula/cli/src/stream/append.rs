@@ -23,8 +23,8 @@ const RETRIES_MAX: u32 = 10;
 
 #[derive(Debug, Args)]
 pub(super) struct AppendFlags {
-    /// The record. The default is standard input.
-    #[arg(conflicts_with = "file", allow_hyphen_values = true)]
+    /// The record. The default, and `-`, is standard input. Text that begins with a dash follows `--`.
+    #[arg(conflicts_with = "file", allow_negative_numbers = true)]
     data: Option<String>,
     /// File with the record; `-` is standard input.
     #[arg(long, value_name = "FILE")]
@@ -61,7 +61,7 @@ pub(super) async fn append(
         .encoding
         .as_deref()
         .map_or_else(|| (flags.lines || is_text(&content_type)).then(Decoder::default), Decoder::named);
-    let input = match &flags.data {
+    let input = match flags.data.as_ref().filter(|data| *data != "-") {
         Some(data) => Input::new(std::io::Cursor::new(data.clone()), None),
         None => Input::open(flags.file.as_deref(), decoder).await?,
     };

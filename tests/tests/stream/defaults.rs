@@ -1,0 +1,26 @@
+//! A command without further flags does its job, or fails.
+
+use super::export::import;
+use super::finding::fill;
+use super::*;
+
+const JSON: (&str, &str) = ("Content-Type", "application/json");
+
+fn with_input(url: &str, args: &[&str], input: &str) -> (i32, String, String) {
+    let mut shell = Shell::start(url, args);
+    shell.type_in(input.as_bytes());
+    shell.end()
+}
+
+#[test]
+fn a_mistyped_flag_is_no_record() {
+    let server = Server::dev();
+    let url = &server.base_url;
+    done(url, &["create", "log", "--content-type", "text/plain"]);
+
+    fails(url, &["append", "log", "--line"], 2, &["--lines"]);
+    done(url, &["append", "log", "--", "--text "]);
+    done(url, &["append", "log", "-1.5"]);
+    assert_eq!(with_input(url, &["append", "log", "-"], " input").0, 0);
+    assert_eq!(done(url, &["read", "log"]), "--text -1.5 input");
+}
