@@ -72,7 +72,7 @@ fn an_export_resumes_after_a_cut_at_any_byte() {
         random = random * 48_271 % 0x7fff_ffff;
         cuts.push(random % whole.len());
     }
-    for cut in cuts {
+    for cut in cuts.into_iter().filter(|cut| *cut < whole.len()) {
         let file = Partial::new(&whole.as_bytes()[..cut]);
         assert_eq!(done(url, &file.command(&[])), "");
         assert!(file.text().starts_with(r#"{"kind":"export","version":2,"prefix":"","#), "cut at {cut}");
@@ -113,6 +113,7 @@ fn an_export_refuses_another_file_and_leaves_it_unchanged() {
         refused(&part, &[flag], "another selection");
     }
     refused(&part, &["--bucket=other"], "does not have its streams");
+    refused(&whole, &[], "complete export");
     refused("my notes", &[], "uncompressed export");
     refused(&whole.replace('\n', "\r"), &[], "uncompressed export");
     refused(&format!("{whole}more"), &[], "out of place");

@@ -46,10 +46,6 @@ pub(super) async fn export(client: &Client, server: &ServerFlags, flags: &Export
         Some(file) => file.checkpoint(client, &source, flags, &mut progress).await?,
         None => Checkpoint::default(),
     };
-    if checkpoint.is_complete {
-        progress.say(&format!("the export is complete already: {}", checkpoint.totals.text()));
-        return Ok(());
-    }
     let read_ahead = ReadAhead::new(server.client_without_retries()?);
     let printer = Printer::new(file, progress, &checkpoint);
     let exporter = Exporter { client, read_ahead, printer };

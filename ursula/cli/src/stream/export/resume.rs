@@ -34,7 +34,6 @@ pub(super) struct Checkpoint {
     pub(super) totals: Totals,
     /// The name of the last stream, or empty.
     pub(super) after: String,
-    pub(super) is_complete: bool,
 }
 
 /// A locked file.
@@ -87,6 +86,14 @@ impl ExportFile {
             // A signal must be able to stop this loop.
             tokio::task::coop::consume_budget().await;
         }
+        if scan.is_complete {
+            let time = begun.exported_at.as_deref().unwrap_or("an earlier time");
+            let why = format!(
+                "it has the complete export of {time}, and lacks what came later: name a new file, or remove it"
+            );
+            return Err(failure("resume", &self.path, why));
+        }
+
         // All streams of the file may have expired since.
         let has_same_source = begun.source.as_deref() == Some(source);
         if !has_same_source && !scan.is_of(client).await? {
@@ -139,6 +146,7 @@ struct Scan {
     checkpoint: Checkpoint,
     bytes: u64,
     totals: Totals,
+    is_complete: bool,
     current: Option<Current>,
     /// The streams number 1, 2, 4, 8 and so on before the checkpoint.
     samples: Vec<Description>,
@@ -165,7 +173,7 @@ struct Place<'a> {
 impl Scan {
     /// `None` for a line that an export would not have written here.
     fn take(&mut self, line: &[u8]) -> Option<()> {
-        if self.checkpoint.is_complete || line.len() as u64 == LINE_BYTES_MAX {
+        if self.is_complete || line.len() as u64 == LINE_BYTES_MAX {
             return None;
         }
         if !line.ends_with(b"\n") {
@@ -184,7 +192,7 @@ impl Scan {
             }
             "end" if serde_json::from_slice(line).ok() == Some(self.totals) => {
                 self.end_stream()?;
-                self.checkpoint.is_complete = true;
+                self.is_complete = true;
             }
             _ => return None,
         }
