@@ -8,7 +8,6 @@ mod restore;
 mod stream;
 mod unfinished_dir;
 
-use std::io::Write;
 use std::os::unix::process::parent_id;
 use std::process::ExitCode;
 
@@ -79,7 +78,11 @@ fn main() -> ExitCode {
     if end_with.is_some_and(|parent| !exit_with_parent(parent)) {
         return ExitCode::FAILURE;
     }
-    match command.unwrap_or_else(|| Command::Dev(dev::DevFlags::default())) {
+    ursula_cli::output::exit_code(run(command.unwrap_or_else(|| Command::Dev(dev::DevFlags::default()))))
+}
+
+fn run(command: Command) -> ExitCode {
+    match command {
         Command::Demo(flags) => demo::run(&flags),
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Stream(arguments) => stream::run(&arguments),
@@ -118,8 +121,7 @@ fn run_bench(bench: ursula_bench::Bench<ursula_bench::Load>) -> ExitCode {
 fn print_completions(shell: clap_complete::Shell) -> ExitCode {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command_line::complete(Arguments::command()), "ursula", &mut script);
-    // The reader may have closed the pipe.
-    let _ = std::io::stdout().write_all(&script);
+    ursula_cli::output::print(&script);
     ExitCode::SUCCESS
 }
 

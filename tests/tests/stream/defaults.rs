@@ -24,3 +24,17 @@ fn a_mistyped_flag_is_no_record() {
     assert_eq!(with_input(url, &["append", "log", "-"], " input").0, 0);
     assert_eq!(done(url, &["read", "log"]), "--text -1.5 input");
 }
+
+#[test]
+fn a_result_that_cannot_be_written_fails_its_command() {
+    let server = Server::dev();
+    fill(&server, "a", &[JSON], &["1"]);
+    for args in [&["stream", "head", "a"][..], &["stream", "ls"], &["bucket", "ls"], &["completions", "bash"]] {
+        let full_disk = std::fs::File::create("/dev/full").expect("a device");
+        let mut command = Command::new(program("ursula"));
+        command.args(args).env("URSULA_URL", &server.base_url).stdout(full_disk);
+
+        let (code, _, err) = result(command.output().expect("it ends"));
+        assert!(code == 1 && err.contains("standard output"), "{args:?}: {code} {err}");
+    }
+}

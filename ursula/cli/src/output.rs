@@ -1,13 +1,17 @@
 //! The output of a command: progress line by line, and a result as text or as one JSON object.
 
 use std::cell::RefCell;
-use std::io::{IsTerminal, Write};
+use std::io::{ErrorKind, IsTerminal, Write};
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
 use serde_json::{Value, json};
 
 use crate::failure::{End, Failure};
 use crate::format::Format;
+
+/// Why a result did not reach standard output.
+static WRITE_ERROR: OnceLock<std::io::Error> = OnceLock::new();
 
 /// Prints progress, results and failures in the requested format.
 pub struct Output {
@@ -34,18 +38,12 @@ impl Output {
 
     /// Prints the result.
     pub fn result(&self, text: &str, value: &Value) {
-        let _ = if self.json {
-            writeln!(std::io::stdout(), "{value}")
-        } else {
-            writeln!(std::io::stdout(), "{}", text.trim_end())
-        };
+        self.line(text.trim_end(), value);
     }
 
-    /// Prints one of several results. False if the reader has closed the pipe.
+    /// Prints one of several results. False if nothing more can be printed.
     pub fn line(&self, text: &str, value: &Value) -> bool {
-        let mut out = std::io::stdout();
-        let written = if self.json { writeln!(out, "{value}") } else { writeln!(out, "{text}") };
-        written.is_ok()
+        print(if self.json { format!("{value}\n") } else { format!("{text}\n") }.as_bytes())
     }
 
     /// Prints a warning about a command that has succeeded.
@@ -67,15 +65,12 @@ impl Output {
         }
     }
 
-    /// Prints a new status; on a terminal it replaces the previous one. False if the reader has closed the pipe.
+    /// Prints a new status; on a terminal it replaces the previous one. False if nothing more can be printed.
     pub fn refresh(&self, text: &str, value: &Value) -> bool {
-        let mut out = std::io::stdout();
-        let written = match (self.json, out.is_terminal()) {
-            (true, _) => writeln!(out, "{value}"),
-            (false, true) => write!(out, "\x1b[H\x1b[2J{text}"),
-            (false, false) => writeln!(out, "{text}"),
-        };
-        written.and_then(|()| out.flush()).is_ok()
+        if !self.json && std::io::stdout().is_terminal() {
+            return print(format!("\x1b[H\x1b[2J{text}").as_bytes());
+        }
+        self.line(text, value)
     }
 
     /// Prints why the command failed, and returns its exit code.
@@ -91,6 +86,28 @@ impl Output {
             End::Refused | End::Late | End::Unknown => drop(writeln!(std::io::stderr(), "error: {}", failure.text)),
         }
         ExitCode::from(failure.exit_code())
+    }
+}
+
+/// Writes a result to standard output. False if that fails, which [`exit_code`] reports unless the reader has closed the pipe.
+pub fn print(result: &[u8]) -> bool {
+    let mut out = std::io::stdout();
+    let Err(error) = out.write_all(result).and_then(|()| out.flush()) else { return true };
+
+    if error.kind() != ErrorKind::BrokenPipe {
+        WRITE_ERROR.get_or_init(|| error);
+    }
+    false
+}
+
+/// The exit code of a command, which is no success if its result was lost, as on a full disk.
+pub fn exit_code(of_command: ExitCode) -> ExitCode {
+    match WRITE_ERROR.get().filter(|_| of_command == ExitCode::SUCCESS) {
+        Some(error) => {
+            let text = format!("the command has run, but cannot write its result to standard output: {error}");
+            Output::new(false).failed(&Failure::refused(text))
+        }
+        None => of_command,
     }
 }
 
