@@ -38,3 +38,15 @@ fn a_result_that_cannot_be_written_fails_its_command() {
         assert!(code == 1 && err.contains("standard output"), "{args:?}: {code} {err}");
     }
 }
+
+#[test]
+fn an_array_on_one_line_is_a_message_only_on_request() {
+    let server = Server::dev();
+    let url = &server.base_url;
+    done(url, &["create", "orders", "--content-type", "application/json"]);
+
+    let (code, _, err) = with_input(url, &["append", "orders", "--lines"], "[1,2]\n");
+    assert!(code == 1 && err.contains("omit --lines") && err.contains("--keep-arrays"), "{err}");
+    assert_eq!(with_input(url, &["append", "orders", "--lines", "--keep-arrays"], "[3,4]\n").0, 0);
+    assert_eq!(done(url, &["read", "orders"]), "[3,4]\n");
+}

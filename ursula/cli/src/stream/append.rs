@@ -33,6 +33,9 @@ pub(super) struct AppendFlags {
     /// array as a message.
     #[arg(long)]
     lines: bool,
+    /// With --lines, take each line for one message, also an array that is the only line.
+    #[arg(long, requires = "lines")]
+    keep_arrays: bool,
     /// Encoding of the input, such as windows-1252. The text is stored as UTF-8. Byte order marks and UTF-16 are recognized
     /// without this flag.
     #[arg(long, value_name = "NAME", conflicts_with = "data", value_parser = encoding_of)]
@@ -75,7 +78,8 @@ pub(super) async fn append(
         None => options,
     };
     if flags.lines {
-        let appended = lines::append(stream.writer_with(options), &content_type, input, progress).await;
+        let appended =
+            lines::append(stream.writer_with(options), &content_type, input, flags.keep_arrays, progress).await;
         return appended.map_err(|failure| Failure { text: progress.after(&failure.text), ..failure });
     }
     let mut record = input.whole(APPEND_BYTES_MAX).await?;

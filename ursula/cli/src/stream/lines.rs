@@ -73,12 +73,14 @@ pub(super) async fn append(
     writer: Writer,
     content_type: &str,
     input: Input,
+    keeps_arrays: bool,
     progress: &Progress,
 ) -> Result<Stored, Failure> {
-    let messages = (ContentKind::of(content_type) == ContentKind::Json).then(Messages::default);
+    let messages = if keeps_arrays { Messages::of_lines() } else { Messages::default() };
+    let messages = (ContentKind::of(content_type) == ContentKind::Json).then_some(messages);
     let mut records = Records { input, messages, lines: 0, is_text: is_text(content_type) };
     let writer = progress.writer.get_or_init(|| writer);
-    let (mut appended, mut has_array) = (0, false);
+    let mut appended = 0;
     let read = loop {
         let next = tokio::select! {
             biased;
@@ -92,7 +94,6 @@ pub(super) async fn append(
         };
         progress.has_messages.set(!records.are_lines());
         progress.at(appended, records.line());
-        has_array |= records.messages.is_some() && record.starts_with(b"[");
         if let Err(error) = writer.append_bytes(record).await {
             break Err(error.into());
         }
@@ -100,9 +101,6 @@ pub(super) async fn append(
     };
     let stored = writer.flush().await?;
     read?;
-    if has_array && stored.messages == 1 {
-        say("the only line is an array and was appended as one message: without --lines, its elements are messages");
-    }
     Ok(Stored { records: stored.messages, next: stored.next.map(|next| next.to_string()) })
 }
 

@@ -14,6 +14,9 @@ use crate::failure::Failure;
 /// The largest message. An append puts it into brackets.
 pub(super) const MESSAGE_BYTES_MAX: usize = APPEND_BYTES_MAX - 2;
 
+const SINGLE_ARRAY: &str = "the only line is an array, which may be one message or many: omit --lines to append its \
+                            elements, or add --keep-arrays to append it as one message";
+
 /// Splits an input into messages.
 #[derive(Debug, Default)]
 pub(super) struct Messages {
@@ -29,7 +32,7 @@ pub(super) struct Messages {
 pub(super) enum Shape {
     #[default]
     Unknown,
-    /// Each line is a message, even if it is an array.
+    /// Each line is a message, even if it is an array. A single line with an array is refused: it may be a file of messages.
     Lines,
     /// Values over several lines. Each value is a message; of an array, each element.
     Values,
@@ -54,6 +57,11 @@ pub(super) enum Found {
 }
 
 impl Messages {
+    /// For an input in which each line is a message, whatever the first one is.
+    pub(super) fn of_lines() -> Messages {
+        Messages { shape: Shape::Lines, ..Messages::default() }
+    }
+
     /// Number of lines up to the end of the last message.
     pub(super) fn lines(&self) -> u64 {
         self.lines
@@ -114,6 +122,12 @@ impl Messages {
         if message.len() > MESSAGE_BYTES_MAX {
             return Err(self.too_long());
         }
+        // Only a second line tells that an array is one message.
+        if self.shape == Shape::Unknown && line[message.start] == b'[' && bytes[end..].trim_ascii().is_empty() {
+            let may_continue = !is_all && bytes.len() - end <= MESSAGE_BYTES_MAX;
+            return if may_continue { Ok(Some(Found::Part)) } else { Err(Failure::refused(SINGLE_ARRAY)) };
+        }
+
         self.shape = Shape::Lines;
         let line = self.skip(bytes, end);
         Ok(Some(Found::Message(line.slice(message))))

@@ -35,7 +35,7 @@ fn splits_lines() {
         "{\"a\": 1}\n\n[1, [2]]\r\n  \"x\\ny\"  \n12\nnull",
         &["{\"a\": 1}", "[1, [2]]", "\"x\\ny\"", "12", "null"],
     );
-    assert_found("[1, 2]\n", &["[1, 2]"]);
+    assert_found("[1, 2]\n\n[3]", &["[1, 2]", "[3]"]);
     assert_found("\r\n \n", &[]);
 }
 
@@ -52,6 +52,8 @@ fn errors_name_the_line() {
     for (input, words) in [
         ("8\n9\n{\"cut\":", "line 3 is not JSON: EOF while parsing a value at column 7; each line must be"),
         ("8\n9\n{\"cut\":\n10\n", "line 3 is not JSON"),
+        ("[1, 2]", "the only line is an array"),
+        ("\n []\n\n", "the only line is an array"),
         ("1\n2 3\n", "line 2 is not JSON: trailing characters at column 3"),
         ("a,b\n1,2\n", "line 1 is not JSON: expected value at column 1"),
         ("{\"cut\":\n1", "line 2 is not JSON"),
