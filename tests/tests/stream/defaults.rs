@@ -50,3 +50,20 @@ fn an_array_on_one_line_is_a_message_only_on_request() {
     assert_eq!(with_input(url, &["append", "orders", "--lines", "--keep-arrays"], "[3,4]\n").0, 0);
     assert_eq!(done(url, &["read", "orders"]), "[3,4]\n");
 }
+
+#[test]
+fn an_import_refuses_an_endless_input_before_its_end() {
+    let server = Server::dev();
+    let first_line = done(&server.base_url, &["export"]).lines().next().expect("a line").to_owned() + "\n";
+    for (begin, repeated, why) in
+        [("", "y\n", "line 1: "), (&first_line, "y\n", "line 2: "), ("", "        \n", "empty lines")]
+    {
+        let mut shell = Shell::start(&server.base_url, &["import"]);
+        shell.type_in(begin.as_bytes());
+        let input = shell.child.stdin.as_mut().expect("a pipe");
+        let is_refused = input.write_all(repeated.repeat(4 * LONG_BYTES / repeated.len()).as_bytes()).is_err();
+
+        let (code, _, err) = shell.end();
+        assert!(is_refused && code == 1 && err.contains(why), "{is_refused} {err}");
+    }
+}

@@ -71,7 +71,7 @@ pub(super) async fn import(
 ) -> Result<(String, Value), Failure> {
     let meter = &mut Meter::new(true);
     let unchanged = |failure| ending(failure, "nothing was imported");
-    let source = Source::open(flags.file.as_deref(), meter).await.map_err(unchanged)?;
+    let source = Source::open(flags.file.as_deref()).await.map_err(unchanged)?;
     let parser = &mut Parser::new(source, flags.new_prefix.clone(), !flags.no_settings);
     let mut run = Run { client, parser, meter, total: None, counts: Counts::default(), unlimited_ttl: None };
     run.items(Pass::Check).await.map_err(unchanged)?;
@@ -117,7 +117,7 @@ impl Run<'_> {
     async fn items(&mut self, pass: Pass) -> Result<(), Failure> {
         let (counts, mut current) = (&mut self.counts, None::<Target<'_>>);
         loop {
-            let item = self.parser.next()?;
+            let item = self.parser.next().await?;
             if let Some(target) = current.take_if(|_| matches!(item, None | Some(Item::Stream(_)))) {
                 let name = target.name().to_owned();
                 target.finish().await.map_err(|failure| about(&name, failure))?;

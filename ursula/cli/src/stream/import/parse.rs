@@ -30,6 +30,8 @@ use crate::time_flag::date_of;
 
 const NO_EXPORT: &str = "the input is no export: `ursula stream export` begins with a line of the kind \"export\"";
 const CUT_OFF: &str = "the export is cut off";
+/// The most white space between two items. Without a limit, an endless input could fill the temporary file.
+const BLANK_BYTES_MAX: usize = 1 << 20;
 
 /// What an export contains.
 pub(super) enum Item {
@@ -128,10 +130,11 @@ impl Parser {
     }
 
     /// The next item; `None` after the last line of a complete export.
-    pub(super) fn next(&mut self) -> Result<Option<Item>, Failure> {
+    pub(super) async fn next(&mut self) -> Result<Option<Item>, Failure> {
+        let mut blank_bytes = 0;
         while !(self.reads_one && self.has_ended) {
             let place = self.source.place();
-            let line = match self.source.value()? {
+            let line = match self.source.value().await? {
                 Some(line) => line,
                 None if self.has_ended => break,
                 None if self.prefix.is_none() => return Err(Failure::refused("the input is empty")),
@@ -142,6 +145,11 @@ impl Parser {
                 }
             };
             self.place = place;
+            blank_bytes += if line.trim_ascii().is_empty() { line.len() } else { 0 };
+            if blank_bytes > BLANK_BYTES_MAX {
+                return Err(Failure::refused(format!("line {}: the input goes on with empty lines", place.line)));
+            }
+
             let item = self.item(&line).map_err(|why| Failure::refused(format!("line {}: {why}", place.line)))?;
             if item.is_some() {
                 return Ok(item);

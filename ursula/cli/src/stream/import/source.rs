@@ -1,24 +1,32 @@
 //! The input of an import as JSON values that can be read again from any place: decompresses and decodes it, and accepts every kind
-//! of line end and indented values.
+//! of line end and indented values. Takes no more of a pipe than the parser has asked for, so invalid input is refused as it arrives.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Seek, Write};
+use std::io::{self, BufRead, BufReader, Cursor, Read, Seek};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
 use ursula_common::encoding::{self, Decoder, Malformed};
 use ursula_common::json;
 use ursula_common::limits::APPEND_BYTES_MAX;
 
 use crate::cluster::paint::size;
 use crate::failure::Failure;
-use crate::stream::terminal::Meter;
 
 /// Size of one read.
 const READ_BYTES: usize = 64 << 10;
+/// The reads that wait for the parser.
+const READS_AHEAD: usize = 4;
+/// The beginning of the input, which shows how it is packed and encoded.
+const HEAD_BYTES: u64 = 512;
 /// The longest value: a record with an escape of JSON for each byte, and its other fields.
 const VALUE_BYTES_MAX: usize = 7 * APPEND_BYTES_MAX;
+
+/// The next part of the text in UTF-8, or why there is none.
+type Part = Result<Vec<u8>, Failure>;
 
 /// The place of a line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,25 +40,38 @@ pub(super) struct Place {
 pub(super) struct Source {
     reader: BufReader<File>,
     next: Place,
+    /// The text that a temporary file lacks so far.
+    rest: Option<mpsc::Receiver<Part>>,
 }
 
 impl Source {
     /// Opens a file or standard input. A pipe, and text that must be converted, go to a temporary file, which has no name and so is
     /// never left behind.
-    pub(super) async fn open(path: Option<&Path>, meter: &mut Meter) -> Result<Source, Failure> {
-        let mut file = seekable(path, meter).await?;
-        let mut head = Vec::new();
-        file.rewind().and_then(|()| (&file).take(512).read_to_end(&mut head)).map_err(unreadable)?;
-        file.rewind().map_err(unreadable)?;
-        let is_plain = Decoder::default().decode(&head, false).is_ok_and(|text| *text == *head);
-        let mut file = match encoding::packing(&head) {
-            Some("gzip") => decoded(MultiGzDecoder::new(file), damaged, meter).await?,
-            Some(packing) => return Err(unreadable(Malformed::Packed(packing))),
-            None if is_plain => file,
-            None => decoded(file, unreadable, meter).await?,
-        };
-        file.rewind().map_err(unreadable)?;
-        Ok(Source { reader: BufReader::with_capacity(READ_BYTES, file), next: Place { byte: 0, line: 1 } })
+    pub(super) async fn open(path: Option<&Path>) -> Result<Source, Failure> {
+        let Some(path) = path.filter(|path| *path != Path::new("-")) else { return Source::copy_of(io::stdin()) };
+        let failed = |error| Failure::refused(format!("cannot read {}: {error}", path.display()));
+        let file = tokio::fs::File::open(path).await.map_err(failed)?.into_std().await;
+
+        if file.metadata().map_err(failed)?.is_file() && is_plain(&file).map_err(failed)? {
+            return Ok(Source::new(file, None));
+        }
+        Source::copy_of(file)
+    }
+
+    fn copy_of(input: impl Read + Send + 'static) -> Result<Source, Failure> {
+        let copy = tempfile::tempfile().map_err(no_room)?;
+        let (parts, rest) = mpsc::channel(READS_AHEAD);
+        spawn_blocking(move || {
+            if let Err(failure) = send_text(input, &parts) {
+                // The import may have failed already.
+                let _ = parts.blocking_send(Err(failure));
+            }
+        });
+        Ok(Source::new(copy, Some(rest)))
+    }
+
+    fn new(file: File, rest: Option<mpsc::Receiver<Part>>) -> Source {
+        Source { reader: BufReader::with_capacity(READ_BYTES, file), next: Place { byte: 0, line: 1 }, rest }
     }
 
     /// The place of the next value.
@@ -66,22 +87,22 @@ impl Source {
 
     /// The next line, or all lines of an indented object. Each ends with a line feed, unless the input ends within it. `None` at
     /// the end of the input.
-    pub(super) fn value(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+    pub(super) async fn value(&mut self) -> Result<Option<Vec<u8>>, Failure> {
         let (mut value, first) = (Vec::new(), self.next.line);
-        self.line(&mut value, first)?;
+        self.line(&mut value, first).await?;
         let mut depth = i64::from(value.trim_ascii() == b"{");
         while depth > 0 && value.ends_with(b"\n") {
             let length = value.len();
-            self.line(&mut value, first)?;
+            self.line(&mut value, first).await?;
             depth = if value.len() == length { 0 } else { depth + nesting(&value[length..]) };
         }
         Ok((!value.is_empty()).then_some(value))
     }
 
     /// Adds a line to the value that begins in the line `first`.
-    fn line(&mut self, value: &mut Vec<u8>, first: u64) -> Result<(), Failure> {
+    async fn line(&mut self, value: &mut Vec<u8>, first: u64) -> Result<(), Failure> {
         loop {
-            let bytes = self.reader.fill_buf().map_err(unreadable)?;
+            let bytes = self.next_bytes().await?;
             let length = bytes.iter().position(|byte| matches!(byte, b'\n' | b'\r')).unwrap_or(bytes.len());
             let end = bytes.get(length).copied();
             value.extend_from_slice(&bytes[..length]);
@@ -91,7 +112,7 @@ impl Source {
             }
             if let Some(end) = end {
                 self.consume(1);
-                let is_pair = end == b'\r' && self.reader.fill_buf().map_err(unreadable)?.starts_with(b"\n");
+                let is_pair = end == b'\r' && self.next_bytes().await?.starts_with(b"\n");
                 self.consume(usize::from(is_pair));
                 value.push(b'\n');
                 self.next.line += 1;
@@ -100,6 +121,20 @@ impl Source {
                 return Ok(());
             }
         }
+    }
+
+    /// The bytes at the next place; empty at the end of the input.
+    async fn next_bytes(&mut self) -> Result<&[u8], Failure> {
+        while self.reader.fill_buf().map_err(unreadable)?.is_empty()
+            && let Some(rest) = &mut self.rest
+        {
+            match rest.recv().await {
+                // The reader is at the end of the file, and this write does not move it.
+                Some(part) => self.reader.get_ref().write_all_at(&part?, self.next.byte).map_err(no_room)?,
+                None => self.rest = None,
+            }
+        }
+        Ok(self.reader.buffer())
     }
 
     fn consume(&mut self, length: usize) {
@@ -113,45 +148,45 @@ fn nesting(line: &[u8]) -> i64 {
     json::outside_strings(line, 0).map(|(_, byte)| json::nesting(byte) as i64).sum()
 }
 
-/// The file itself, or the copy of a pipe.
-async fn seekable(path: Option<&Path>, meter: &mut Meter) -> Result<File, Failure> {
-    let mut pipe: Box<dyn AsyncRead + Unpin> = match path.filter(|path| *path != Path::new("-")) {
-        None => Box::new(tokio::io::stdin()),
-        Some(path) => {
-            let failed = |error| Failure::refused(format!("cannot read {}: {error}", path.display()));
-            let file = tokio::fs::File::open(path).await.map_err(failed)?;
-            if file.metadata().await.map_err(failed)?.is_file() {
-                return Ok(file.into_std().await);
-            }
-            Box::new(file)
-        }
-    };
-    let (mut copy, mut buffer, mut bytes) = (tempfile::tempfile().map_err(no_room)?, vec![0; READ_BYTES], 0);
-    loop {
-        let length = pipe.read(&mut buffer).await.map_err(unreadable)?;
-        if length == 0 {
-            return Ok(copy);
-        }
-        copy.write_all(&buffer[..length]).map_err(no_room)?;
-        bytes += length as u64;
-        meter.show(|| format!("reading: {}", size(bytes)));
+/// Whether a file is UTF-8 without a byte order mark, and not packed.
+fn is_plain(mut file: &File) -> io::Result<bool> {
+    let head = head_of(&mut file)?;
+    file.rewind()?;
+    Ok(encoding::packing(&head).is_none() && Decoder::default().decode(&head, false).is_ok_and(|text| *text == *head))
+}
+
+fn head_of(input: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut head = Vec::new();
+    input.take(HEAD_BYTES).read_to_end(&mut head)?;
+    Ok(head)
+}
+
+/// Unpacks and decodes the input, until it ends or the import does. Blocks.
+fn send_text(mut input: impl Read, parts: &mpsc::Sender<Part>) -> Result<(), Failure> {
+    let head = head_of(&mut input).map_err(unreadable)?;
+    let packing = encoding::packing(&head);
+    let input = Cursor::new(head).chain(input);
+
+    match packing {
+        Some("gzip") => send_decoded(MultiGzDecoder::new(input), damaged, parts),
+        Some(packing) => Err(unreadable(Malformed::Packed(packing))),
+        None => send_decoded(input, unreadable, parts),
     }
 }
 
-/// A temporary file with the text in UTF-8.
-async fn decoded(mut text: impl Read, failed: fn(io::Error) -> Failure, meter: &mut Meter) -> Result<File, Failure> {
-    let (mut copy, mut buffer) = (tempfile::tempfile().map_err(no_room)?, vec![0; READ_BYTES]);
-    let (mut decoder, mut bytes) = (Decoder::default(), 0);
+fn send_decoded(
+    mut text: impl Read,
+    failed: fn(io::Error) -> Failure,
+    parts: &mpsc::Sender<Part>,
+) -> Result<(), Failure> {
+    let (mut decoder, mut buffer) = (Decoder::default(), vec![0; READ_BYTES]);
     loop {
         let length = text.read(&mut buffer).map_err(failed)?;
-        copy.write_all(&decoder.decode(&buffer[..length], length == 0).map_err(unreadable)?).map_err(no_room)?;
-        if length == 0 {
-            return Ok(copy);
+        let part = decoder.decode(&buffer[..length], length == 0).map_err(unreadable)?.to_vec();
+
+        if parts.blocking_send(Ok(part)).is_err() || length == 0 {
+            return Ok(());
         }
-        bytes += length as u64;
-        meter.show(|| format!("unpacking: {}", size(bytes)));
-        // Lets Ctrl-C through.
-        tokio::task::yield_now().await;
     }
 }
 
