@@ -54,7 +54,7 @@ pub use offset::{Offset, Position};
 pub use reader::{Content, ContentKind, Contents, Events};
 pub use snapshot::{Snapshot, SnapshotInfo};
 pub use state::{Difference, PathPart, State};
-pub use stream::{CreateOptions, Created, Folded, Info, Properties, Settings, Stream};
+pub use stream::{CreateOptions, Created, Folded, Info, Properties, Settings, Stream, TrimOptions};
 pub use subscription::{
     DeadLetter, DeadLetters, EndOnError, ErrorPolicy, LastDeadLetter, Leases, LinkedStream, RetryOnError, Subscription,
     SubscriptionInfo, SubscriptionOptions,

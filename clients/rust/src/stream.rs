@@ -35,6 +35,20 @@ pub struct Stream {
     settings: Arc<Settings>,
 }
 
+/// How a stream is trimmed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[must_use]
+pub struct TrimOptions {
+    loses_state: bool,
+}
+
+impl TrimOptions {
+    /// Whether to trim also if the state of the stream's fold cannot be saved, and so becomes incomplete.
+    pub fn lose_state(self, loses_state: bool) -> TrimOptions {
+        TrimOptions { loses_state }
+    }
+}
+
 impl Stream {
     pub(crate) fn new(client: Client, name: Arc<str>) -> Stream {
         Stream { client, name, settings: Arc::default() }
@@ -124,9 +138,18 @@ impl Stream {
     /// Deletes the messages before an offset. Returns where the stream begins now: whole records are deleted.
     ///
     /// # Errors
-    /// The stream is missing, or the token does not permit it.
+    /// The stream is missing, the token does not permit it, or the state of its fold cannot be saved first (`state_not_saved`).
     pub async fn trim(&self, before: &Offset) -> Result<Offset, Error> {
-        let path = format!("{}?before={}", self.own_path()?, encoded(before.known()));
+        self.trim_with(before, &TrimOptions::default()).await
+    }
+
+    /// [`Stream::trim`] with options.
+    ///
+    /// # Errors
+    /// Those of [`Stream::trim`].
+    pub async fn trim_with(&self, before: &Offset, options: &TrimOptions) -> Result<Offset, Error> {
+        let consent = if options.loses_state { "&lose-state=true" } else { "" };
+        let path = format!("{}?before={}{consent}", self.own_path()?, encoded(before.known()));
         let response =
             self.transport().send(&Request::new(Method::DELETE, path, Repeat::Idempotent)).await?.deleted()?;
         Ok(response.header("stream-earliest-offset").map_or_else(|| before.clone(), Offset::from))

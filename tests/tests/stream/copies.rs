@@ -58,7 +58,7 @@ fn is_state(snapshot: &Value) -> bool {
 
 /// The state at an offset, and whether it is complete.
 fn state(http: &mut Http, name: &str, offset: &str) -> (u16, Vec<u8>, bool) {
-    let state = get(http, &format!("__ds/state/{name}?offset={offset}"));
+    let state = get(http, &format!("__ds/state/{name}?offset={offset}&partial=true"));
     (state.status, state.body.clone(), state.header("stream-fold-start").is_none())
 }
 

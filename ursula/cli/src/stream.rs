@@ -34,7 +34,7 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 use ursula_client::request::Repeat;
-use ursula_client::{Client, Offset, Properties, Stream};
+use ursula_client::{Client, Offset, Properties, Stream, TrimOptions};
 use ursula_common::cli;
 
 use self::command::Settings;
@@ -195,8 +195,9 @@ async fn dispatch(
         StreamCommand::Erase { flags, .. } if flags.dry_run => return erase::list(client, flags, output).await,
         StreamCommand::Erase { flags, .. } => erase::erase(client, server, flags, output).await?,
         StreamCommand::Erasure { id, wait, .. } => erase::show(client, server, id, wait, output).await?,
-        StreamCommand::Trim { name, before, .. } => {
-            let earliest = client.stream(name).trim(&Offset::from(&**before)).await?;
+        StreamCommand::Trim { name, before, lose_state, .. } => {
+            let options = TrimOptions::default().lose_state(*lose_state);
+            let earliest = client.stream(name).trim_with(&Offset::from(&**before), &options).await?;
             (format!("the stream now begins at {earliest}"), json!({ "earliest_offset": earliest }))
         }
     };

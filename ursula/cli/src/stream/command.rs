@@ -201,6 +201,9 @@ pub enum StreamCommand {
         /// First offset to keep.
         #[arg(long, value_name = "OFFSET")]
         before: String,
+        /// Trim also if the state of the stream's fold cannot be saved first, and so becomes incomplete.
+        #[arg(long)]
+        lose_state: bool,
         #[command(flatten)]
         report: Report,
     },
