@@ -86,6 +86,12 @@ impl Client {
         Client { bucket: Some(name.into()), ..self.clone() }
     }
 
+    /// A client whose reads do not renew the `ttl` of streams, as for a report. Appends and followers at the tail still do.
+    #[must_use]
+    pub fn without_renewal(&self) -> Client {
+        Client { transport: self.transport.without_renewal(), ..self.clone() }
+    }
+
     /// A stream, which may not exist yet.
     pub fn stream(&self, name: &str) -> Stream {
         Stream::new(self.clone(), name.into())

@@ -60,6 +60,7 @@ pub(crate) struct Transport {
     retries: bool,
     patience: Duration,
     awaits_upgrade: bool,
+    renews_ttl: bool,
     shared: Arc<Shared>,
 }
 
@@ -111,6 +112,7 @@ impl Transport {
             retries: true,
             patience,
             awaits_upgrade: true,
+            renews_ttl: true,
             shared: Arc::new(shared),
         }
     }
@@ -146,6 +148,11 @@ impl Transport {
     /// A transport for which `upgrade_pending` is a final answer.
     pub(crate) fn without_awaiting_upgrade(self) -> Transport {
         Transport { awaits_upgrade: false, ..self }
+    }
+
+    /// A transport whose reads do not renew the time to live of streams.
+    pub(crate) fn without_renewal(&self) -> Transport {
+        Transport { renews_ttl: false, ..self.clone() }
     }
 
     /// A transport whose caller retries. It still replaces a refused token.
@@ -371,6 +378,9 @@ impl Transport {
         for (name, value) in &ask.headers {
             let invalid = |_| AttemptError::Invalid(format!("the header {name} contains a control character"));
             request = request.header(*name, HeaderValue::from_str(value).map_err(invalid)?);
+        }
+        if !self.renews_ttl {
+            request = request.header("stream-renew", "false");
         }
         if let Some(token) = token.filter(|_| !ask.has_own_token()) {
             request = request.header("authorization", format!("Bearer {token}"));

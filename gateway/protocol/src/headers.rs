@@ -43,6 +43,7 @@ names! {
         STREAM_FORKED_FROM = "stream-forked-from";
         STREAM_FORK_OFFSET = "stream-fork-offset";
         STREAM_FORK_SUB_OFFSET = "stream-fork-sub-offset";
+        STREAM_RENEW = "stream-renew";
         STREAM_SEQ = "stream-seq";
         TRACEPARENT = "traceparent";
         TRANSFER_ENCODING = "transfer-encoding";
@@ -167,6 +168,11 @@ pub(crate) fn invalid(name: HeaderName, problem: &'static str) -> ProtocolError 
 /// Whether `Stream-Closed` is `true`, in any case. Other values are ignored.
 pub(crate) fn closed(headers: &HeaderMap) -> Result<bool, ProtocolError> {
     Ok(single(headers, STREAM_CLOSED)?.is_some_and(|text| text.eq_ignore_ascii_case("true")))
+}
+
+/// Whether a read renews the time to live of its stream: unless `Stream-Renew` is `false`, in any case.
+pub fn renews_ttl(headers: &HeaderMap) -> bool {
+    !headers.get(STREAM_RENEW).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"false"))
 }
 
 /// Parses a `u64` that has only digits.

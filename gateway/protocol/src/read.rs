@@ -37,6 +37,8 @@ pub struct ReadParts {
     pub heartbeat: Option<sse::Heartbeat>,
     /// Whether the response waits until the stream exists.
     pub waits_for_stream: bool,
+    /// Whether the read renews the time to live. A reader that waits at the tail does that in any case.
+    pub renews_ttl: bool,
     /// The cursor of the client's last response.
     pub cursor: Option<u64>,
     /// The versions that the client has.
@@ -172,6 +174,7 @@ impl ReadParts {
             reconnect,
             heartbeat: if live == Live::Sse { sse::Heartbeat::parse(text)? } else { None },
             waits_for_stream,
+            renews_ttl: crate::headers::renews_ttl(headers),
             cursor: client_cursor,
             if_none_match: IfNoneMatch::from_headers(headers),
         })

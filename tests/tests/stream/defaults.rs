@@ -67,3 +67,26 @@ fn an_import_refuses_an_endless_input_before_its_end() {
         assert!(is_refused && code == 1 && err.contains(why), "{is_refused} {err}");
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn streams_expire_although_they_are_exported_and_searched() {
+    let server = Server::dev();
+    let url = &server.base_url;
+    assert_eq!(server.request("PUT", "/default/__ds/folds/count?prefix=folded", &[], "count").status, 201);
+    let ttl = ("Stream-TTL", "4");
+    let ends = fill(&server, "folded", &[JSON, ttl], &["1", "2"]);
+    done(url, &["trim", "folded", "--before", &ends[0]]);
+    let fork = [("Stream-Forked-From", "/v1/stream/folded"), ("Stream-Fold", "count"), ttl];
+    assert_eq!(server.request("PUT", "/v1/stream/fork", &fork, "").status, 201);
+    let ends = fill(&server, "plain", &[JSON, ttl], &["1"]);
+    assert_eq!(server.request("PUT", &format!("/v1/stream/plain/snapshot/{}", ends[0]), &[JSON], "1").status, 201);
+
+    eventually("the expiry of all streams", || {
+        // Each command fails if a stream expires while it is read.
+        for args in [&["export"][..], &["grep", "1", "-C", "1"], &["grep", "1", "--stream", "plain"]] {
+            stream(url, args);
+        }
+        done(url, &["ls"]).is_empty().then_some(())
+    });
+}

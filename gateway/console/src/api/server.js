@@ -217,6 +217,8 @@ export class Server extends EventTarget {
     while (this.#connections >= CONNECTIONS_MAX) await nextEvent(this, "released", signal)
     signal.throwIfAborted()
     const headers = new Headers(request.headers)
+    // Lists and comparisons read many streams, which must not keep those alive.
+    if (!isChange(request)) headers.set("Stream-Renew", "false")
     if (this.hasToken) headers.set("Authorization", `Bearer ${this.#token}`)
     const exchange = new AbortController()
     const abort = () => exchange.abort()

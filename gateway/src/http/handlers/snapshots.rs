@@ -15,6 +15,7 @@ use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::task::spawn;
 use ursula_common::verb::{Op, RemoveSnapshot, Reply};
 use ursula_common::{Error, StreamKey};
+use ursula_protocol::headers::renews_ttl;
 use ursula_protocol::{ProtocolError, PublishParts, SnapshotParts, WantedSnapshot, respond};
 
 use super::answer::{Answer, HandlerError, location};
@@ -112,15 +113,16 @@ pub(super) async fn list(gateway: &App, key: &StreamKey) -> Answer {
 }
 
 pub(super) async fn read(gateway: &Arc<App>, parts: &SnapshotParts, head: &Parts) -> Answer<Body> {
+    let touch = renews_ttl(&head.headers);
     if !parts.if_none_match.is_empty() {
-        let (_, found) = content::find(gateway, &parts.key, parts.wanted, true, &[]).await?;
+        let (_, found) = content::find(gateway, &parts.key, parts.wanted, touch, &[]).await?;
         let info = found.ok_or(Error::SnapshotNotFound)?;
         if parts.if_none_match.has_snapshot(&info) {
             let location = chosen_location(gateway, parts, head);
             return Ok(respond::snapshot(&info, &parts.if_none_match, location.as_ref()).map(|()| Body::empty()));
         }
     }
-    let (_, opened) = content::open(gateway, &parts.key, parts.wanted).await?;
+    let (_, opened) = content::open(gateway, &parts.key, parts.wanted, touch).await?;
     let (info, content) = opened.ok_or(Error::SnapshotNotFound)?;
     let response = respond::snapshot(&info, &parts.if_none_match, chosen_location(gateway, parts, head).as_ref());
     let is_wanted = !parts.if_none_match.has_snapshot(&info);

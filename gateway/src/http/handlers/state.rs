@@ -12,6 +12,7 @@ use ursula_common::backoff::{Backoff, Temporary};
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, StreamKey, StreamName};
 use ursula_protocol::fold::{PreviewParts, StateId, StateParts, events};
+use ursula_protocol::headers::renews_ttl;
 use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{self as protocol, Format, IfNoneMatch, ProtocolError, Reconnect, Request, Route, respond};
 
@@ -75,7 +76,7 @@ pub(super) async fn read(gateway: &Arc<App>, parts: StateParts, caller: &Caller,
     if parts.is_live && head.method == Method::GET {
         return follow(gateway, parts, caller).await;
     }
-    let read = gateway.folds.read(&parts.key, parts.at, true).await?;
+    let read = gateway.folds.read(&parts.key, parts.at, renews_ttl(&head.headers)).await?;
     response(&read, parts.accepts_partial, &parts.if_none_match)
 }
 

@@ -39,6 +39,8 @@ trait Target {
 
 /// Prints the selected streams.
 pub(super) async fn export(client: &Client, server: &ServerFlags, flags: &ExportFlags) -> Result<(), Failure> {
+    // Otherwise regular exports would keep every stream alive.
+    let client = &client.without_renewal();
     let mut progress = Progress::new(flags.resume.is_some());
     let file = flags.resume.as_deref().map(ExportFile::open).transpose()?;
     let source = format!("{}/{}", client.url(), server.bucket().unwrap_or_default());
@@ -46,7 +48,7 @@ pub(super) async fn export(client: &Client, server: &ServerFlags, flags: &Export
         Some(file) => file.checkpoint(client, &source, flags, &mut progress).await?,
         None => Checkpoint::default(),
     };
-    let read_ahead = ReadAhead::new(server.client_without_retries()?);
+    let read_ahead = ReadAhead::new(server.client_without_retries()?.without_renewal());
     let printer = Printer::new(file, progress, &checkpoint);
     let exporter = Exporter { client, read_ahead, printer };
     let exported = LocalSet::new().run_until(Box::pin(exporter.run(flags, source, checkpoint))).await;

@@ -94,6 +94,8 @@ struct Printer<'a> {
 
 /// Prints a line for each match.
 pub(super) async fn grep(client: &Client, flags: &GrepFlags, format: Format) -> Result<(), Failure> {
+    // As in a search of the server, also for one stream and for the context.
+    let client = &client.without_renewal();
     let printed = RefCell::default();
     let work = Box::pin(print_matches(client, flags, format, &printed));
     let outcome = until_stopped(work, async || "interrupted".to_owned()).await;
@@ -119,7 +121,6 @@ async fn print_matches(
     let mut matches = match &flags.stream {
         Some(name) => {
             let end = flags.until.map_or(Position::Now, |until| position(Millis(until.0.saturating_sub(1))));
-            // A read from a time returns no snapshot in place of a trimmed beginning.
             let events = client.stream(name).read(position(flags.at.unwrap_or(Millis(0)))).to(end);
             let limit = if flags.shown.names_only { Some(1) } else { flags.limit };
             limit.into_iter().fold(events.matching(flags.filter()), ursula_client::Events::limit).left_stream()

@@ -69,6 +69,8 @@ pub(super) async fn import(
     server: &ServerFlags,
     flags: &ImportFlags,
 ) -> Result<(String, Value), Failure> {
+    // The comparison with existing copies is no use of them.
+    let client = &client.without_renewal();
     let meter = &mut Meter::new(true);
     let unchanged = |failure| ending(failure, "nothing was imported");
     let source = Source::open(flags.file.as_deref()).await.map_err(unchanged)?;

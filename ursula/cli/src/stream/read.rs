@@ -185,8 +185,7 @@ impl Reader<'_> {
     async fn matches_in(&self, page: &Page) -> Result<u64, Failure> {
         let from = match (&*self.next(), &self.selection.at) {
             ("", Some(time)) => position_of(time)?,
-            // A read from a time returns no snapshot in place of a trimmed beginning.
-            ("-1", _) => position_of("0")?,
+            ("-1", _) => Position::Start,
             (next, _) => Offset::from(next).into(),
         };
         let events = self.stream.read(from).to(Offset::from(&*page.next)).matching(self.filter.clone());

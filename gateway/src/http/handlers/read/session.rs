@@ -85,7 +85,12 @@ impl ReadSession {
         !self.parts.filter.is_empty() || (self.parts.last.is_some() && self.parts.live != Live::Sse)
     }
 
-    /// Reads the next batch. Only the first counts as an access.
+    /// Whether the next batch counts as an access. Only the first can.
+    fn is_access(&self) -> bool {
+        self.parts.renews_ttl && self.stream.is_none()
+    }
+
+    /// Reads the next batch.
     pub(super) async fn read(&mut self) -> Result<Batch, SpanError> {
         let ReadParts { key, from, last, until, .. } = &self.parts;
         // Boxed, because most reads are plain ones, and their future would be larger.
@@ -93,7 +98,7 @@ impl ReadSession {
             Box::pin(self.read_span()).await?
         } else {
             let from = self.stream.map_or(*from, |_| ReadFrom::At(self.position));
-            Batch::Page(self.gateway.pages.read_within(key, from, self.stream.is_none(), self.extent()).await?, None)
+            Batch::Page(self.gateway.pages.read_within(key, from, self.is_access(), self.extent()).await?, None)
         };
         if *self.stream.get_or_insert(batch.stream()) != batch.stream() {
             return Err(Error::StreamNotFound.into());
@@ -116,7 +121,7 @@ impl ReadSession {
             None => (self.parts.from, self.parts.last, self.parts.until),
             Some(_) => (ReadFrom::At(self.position), None, self.end.map(|end| Until::Offset("until", end))),
         };
-        let mut span = pages.span(key, from, until, self.stream.is_none()).await?;
+        let mut span = pages.span(key, from, until, self.is_access()).await?;
         if !filter.applies_to(span.kind()) {
             return Err(SpanError::Refused(ProtocolError::NotJson));
         }

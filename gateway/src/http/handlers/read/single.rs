@@ -1,7 +1,8 @@
 //! Reads with one response: plain ones, and long polls.
 
 use axum::body::Body;
-use http::Response;
+use http::header::CACHE_CONTROL;
+use http::{HeaderValue, Response};
 use tokio::time::{Instant, sleep_until};
 use ursula_protocol::respond::{self, PageHead};
 use ursula_protocol::{Format, Live};
@@ -20,10 +21,16 @@ pub(super) async fn serve(mut session: ReadSession, caller: &Caller) -> Answer<B
     if session.parts.live == Live::LongPoll && session.parts.until.is_none() {
         return long_poll(&mut session, caller).await;
     }
-    Ok(match session.read().await? {
+    let mut response = match session.read().await? {
         Batch::Page(page, _) => pages_to_end(&session, page),
         Batch::Matches(span, matches) => scanned(&session, &span, matches),
-    })
+    };
+
+    // A cache may keep a page for half of the time to live, which only a renewal guarantees.
+    if !session.parts.renews_ttl {
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    }
+    Ok(response)
 }
 
 async fn long_poll(session: &mut ReadSession, caller: &Caller) -> Answer<Body> {
@@ -99,7 +106,7 @@ fn pages_to_end(session: &ReadSession, page: Page) -> Response<Body> {
     let mut response = if is_short && !is_limited {
         let head = page.whole_head(parts.from, end);
         let body = |is_wanted| match is_wanted {
-            true => whole::body_until(gateway.clone(), parts.key.clone(), page, end),
+            true => whole::body_until(gateway.clone(), parts.key.clone(), page, end, parts.renews_ttl),
             false => Body::empty(),
         };
         respond::page_head(&head, &parts.if_none_match, gateway.clock.now()).map(body)
@@ -118,7 +125,7 @@ fn page_alone(ReadSession { gateway, parts, .. }: &ReadSession, head: &PageHead,
     let now = gateway.clock.now();
     if page.format == Format::Records {
         let body = |is_wanted| match is_wanted {
-            true => whole::lines(gateway.clone(), parts.key.clone(), page, head.next),
+            true => whole::lines(gateway.clone(), parts.key.clone(), page, head.next, parts.renews_ttl),
             false => Body::empty(),
         };
         return respond::page_head(head, &parts.if_none_match, now).map(body);

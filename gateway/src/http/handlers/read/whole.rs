@@ -35,6 +35,8 @@ struct RemainingPages {
     stream: StreamId,
     content_type: ContentType,
     format: Format,
+    /// Whether each page counts as an access.
+    touch: bool,
     page: Box<dyn Iterator<Item = Bytes> + Send>,
     reserved: Option<Reservation>,
     pace: Pace,
@@ -45,28 +47,34 @@ struct RemainingPages {
 /// A body that begins with `page` and ends at the tail that `page` reports.
 pub(in crate::http::handlers) fn body(gateway: Arc<App>, key: StreamKey, page: Page) -> Body {
     let end = page.tail_at_least();
-    body_until(gateway, key, page, end)
+    body_until(gateway, key, page, end, true)
 }
 
 /// A body that begins with `page` and ends at `end`.
-pub(super) fn body_until(gateway: Arc<App>, key: StreamKey, page: Page, end: Offset) -> Body {
+pub(super) fn body_until(gateway: Arc<App>, key: StreamKey, page: Page, end: Offset, touch: bool) -> Body {
     if page.format == Format::Records {
-        return lines(gateway, key, page, end);
+        return lines(gateway, key, page, end, touch);
     }
     let left = respond::response_bytes(page.info.content_type(), end.0 - page.start.0);
-    let mut rest = RemainingPages::new(gateway, key, &page, end);
+    let mut rest = RemainingPages::new(gateway, key, &page, end, touch);
     rest.take(page, true);
     Body::new(SizedBody { pieces: rest.pieces(), left })
 }
 
 /// A body with one line for each message or record from the start of `page` to `end`.
-pub(in crate::http::handlers) fn lines(gateway: Arc<App>, key: StreamKey, mut page: Page, end: Offset) -> Body {
+pub(in crate::http::handlers) fn lines(
+    gateway: Arc<App>,
+    key: StreamKey,
+    mut page: Page,
+    end: Offset,
+    touch: bool,
+) -> Body {
     let mut lines = page.take_lines();
     let first = lines.next().unwrap_or_default();
     if page.next >= end && lines.is_done() {
         return first.into();
     }
-    let mut rest = RemainingPages::new(gateway, key, &page, end);
+    let mut rest = RemainingPages::new(gateway, key, &page, end, touch);
     rest.page = Box::new(iter::once(first).chain(lines));
     (rest.next, rest.reserved) = (page.next, Some(page.reserved));
     Body::from_stream(rest.pieces())
@@ -74,13 +82,14 @@ pub(in crate::http::handlers) fn lines(gateway: Arc<App>, key: StreamKey, mut pa
 
 impl RemainingPages {
     /// Everything from the start of `page` to `end`.
-    fn new(gateway: Arc<App>, key: StreamKey, page: &Page, end: Offset) -> RemainingPages {
+    fn new(gateway: Arc<App>, key: StreamKey, page: &Page, end: Offset, touch: bool) -> RemainingPages {
         RemainingPages {
             gateway,
             key,
             stream: page.info.id(),
             content_type: page.info.content_type().clone(),
             format: page.format,
+            touch,
             page: Box::new(iter::empty()),
             reserved: None,
             pace: Pace::of(page),
@@ -128,9 +137,9 @@ impl RemainingPages {
 
     async fn fetch(&mut self) -> Result<(), Error> {
         let extent = Extent { until: Some(self.end), ..Extent::of(self.format).at_pace(self.pace) };
-        let (pages, key, stream, next) = (&self.gateway.pages, &self.key, self.stream, self.next);
+        let (pages, key, stream, next, touch) = (&self.gateway.pages, &self.key, self.stream, self.next, self.touch);
         let read = || async move {
-            match pages.read_within(key, ReadFrom::At(next), true, extent).await? {
+            match pages.read_within(key, ReadFrom::At(next), touch, extent).await? {
                 page if page.info.id() != stream => Err(Error::StreamNotFound),
                 page if page.start == next && page.next > next => Ok(page),
                 _ => Err(Error::Unavailable),

@@ -46,7 +46,7 @@ struct Bootstrap {
 impl Bootstrap {
     /// Reads the first bytes, so that errors until then get a status of their own.
     async fn begin(gateway: Arc<App>, key: StreamKey, form: BootstrapForm) -> Result<Bootstrap, Error> {
-        let (stream, opened) = content::open(&gateway, &key, WantedSnapshot::Newest).await?;
+        let (stream, opened) = content::open(&gateway, &key, WantedSnapshot::Newest, true).await?;
         let mut bootstrap = Bootstrap {
             gateway,
             key,

@@ -66,10 +66,11 @@ pub(super) async fn open(
     gateway: &Arc<App>,
     key: &StreamKey,
     wanted: WantedSnapshot,
+    touch: bool,
 ) -> Result<(StreamId, Option<(Box<SnapshotInfo>, Content)>), Error> {
     let mut missing = Vec::new();
     loop {
-        let (stream, found) = find(gateway, key, wanted, true, &missing).await?;
+        let (stream, found) = find(gateway, key, wanted, touch, &missing).await?;
         let Some(info) = found else { return Ok((stream, None)) };
         let mut content = Content::new(gateway.clone(), key, &info);
         match content.fetch().await {
