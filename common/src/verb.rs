@@ -312,6 +312,8 @@ pub struct Create {
     /// Whether the offsets of the stream begin with a number of its incarnation. Ops of older versions do not set this,
     /// and must have the same result whenever they are applied again.
     pub numbered: bool,
+    /// The stream begins as if this many bytes had been appended and trimmed. Excludes a body and a fork.
+    pub trimmed_bytes: u64,
     /// The first attributes. An existing stream keeps its own, and a fork inherits none.
     pub attributes: Option<Attributes>,
 }

@@ -167,7 +167,13 @@ message! {
         numbered: bool = 7 (bool),
         retention: Option<Retention> = 8 (message, optional),
         attributes: Option<String> = 9 (string, optional),
-    } if |create| create.body.len() <= APPEND_BYTES_MAX && !(create.fork.is_some() && create.key.name.is_companion())
+        trimmed_bytes: u64 = 10 (uint64),
+    } if |create| {
+        let may_be_trimmed = create.body.is_empty() && create.fork.is_none() && !create.key.name.is_companion();
+        create.body.len() <= APPEND_BYTES_MAX
+            && !(create.fork.is_some() && create.key.name.is_companion())
+            && (create.trimmed_bytes == 0 || may_be_trimmed)
+    }
 }
 
 message! {

@@ -19,8 +19,9 @@ pub struct Op {
     /// Present in every valid op.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 32, 33, 34, 35, 36, 37, 38, 64, \
-                65, 66, 67, 68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96, 97, 98, 99, 100, 101"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 32, 33, 34, 35, 36, 37, 38, \
+                64, 65, 66, 67, 68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96, 97, 98, 99, \
+                100, 101"
     )]
     pub kind: Option<Kind>,
 }
@@ -47,6 +48,9 @@ pub enum Kind {
     /// A [`Create`] with attributes, which earlier versions would ignore.
     #[prost(message, tag = 9)]
     CreateWithAttributes(Create),
+    /// A [`Create`] with `trimmed_bytes`, which earlier versions would ignore.
+    #[prost(message, tag = 10)]
+    CreateTrimmed(Create),
     #[prost(string, tag = 13)]
     CreateBucket(String),
     #[prost(string, tag = 14)]
@@ -151,6 +155,7 @@ impl From<verb::Op> for Op {
             verb::Op::ConfigureBucket(configure) => Kind::ConfigureBucket(configure.into_wire()),
             verb::Op::DeleteBucket(name) => Kind::DeleteBucket(name.into_wire()),
             verb::Op::PatchAttributes(patch) => Kind::PatchAttributes(patch.into_wire()),
+            verb::Op::Create(create) if create.trimmed_bytes > 0 => Kind::CreateTrimmed(create.into_wire()),
             verb::Op::Create(create) if create.attributes.is_some() => Kind::CreateWithAttributes(create.into_wire()),
             verb::Op::Create(create) if create.retention.max_snapshots.is_some() => {
                 Kind::CreateWithSnapshots(create.into_wire())
@@ -218,6 +223,11 @@ impl TryFrom<Op> for verb::Op {
             }
             Kind::ConfigureBucket(configure) => verb::Op::ConfigureBucket(Field::from_wire(configure)?),
             Kind::DeleteBucket(name) => verb::Op::DeleteBucket(BucketName::from_wire(name)?),
+            Kind::CreateTrimmed(Create { trimmed_bytes: 0, .. })
+            | Kind::Create(Create { trimmed_bytes: 1.., .. })
+            | Kind::CreateWithSnapshots(Create { trimmed_bytes: 1.., .. })
+            | Kind::CreateWithAttributes(Create { trimmed_bytes: 1.., .. }) => return Err(Error::Malformed),
+            Kind::CreateTrimmed(create) => verb::Op::Create(Field::from_wire(create)?),
             Kind::Create(create) => verb::Op::Create(with_snapshots(create, false)?),
             Kind::CreateWithSnapshots(create) => verb::Op::Create(with_snapshots(create, true)?),
             Kind::CreateWithAttributes(Create { attributes: None, .. }) => return Err(Error::Malformed),

@@ -49,6 +49,7 @@ fn create() -> Create {
         body: Bytes::from_static(b"abc"),
         fork: Some(ForkFrom { source: key("s"), offset: Some(Offset(7)), sub_offset: 2 }),
         numbered: false,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     }

@@ -13,7 +13,7 @@ use crate::fold_name::{FoldName, stored_type};
 use crate::headers::{
     self, CONTENT_TYPE, LOCATION, STREAM_EXPIRES_AT, STREAM_FOLD, STREAM_FORK_OFFSET, STREAM_FORK_SUB_OFFSET,
     STREAM_FORKED_FROM, STREAM_RETENTION_MAX_AGE, STREAM_RETENTION_MAX_BYTES, STREAM_RETENTION_MAX_SNAPSHOTS,
-    STREAM_RETENTION_SNAPSHOT, STREAM_TTL,
+    STREAM_RETENTION_SNAPSHOT, STREAM_TRIMMED_BYTES, STREAM_TTL,
 };
 use crate::response::{self, content_type, position};
 use crate::{ProtocolError, Route, at, attributes, route, status};
@@ -31,6 +31,7 @@ pub struct CreateParts {
     closed: bool,
     fork: Option<ForkFrom>,
     attributes: Option<Attributes>,
+    trimmed_bytes: u64,
 }
 
 impl CreateParts {
@@ -45,7 +46,11 @@ impl CreateParts {
         }
         let fold = headers::single(headers, STREAM_FOLD)?.map(FoldName::parse).transpose()?;
         let attributes = attributes::in_header(headers)?;
-        Ok(CreateParts { key, fold, content_type, lifetime, retention, closed, fork, attributes })
+        let trimmed_bytes = trimmed_bytes(headers)?;
+        if trimmed_bytes > 0 && fork.is_some() {
+            return Err(headers::invalid(STREAM_TRIMMED_BYTES, "cannot be combined with Stream-Forked-From"));
+        }
+        Ok(CreateParts { key, fold, content_type, lifetime, retention, closed, fork, attributes, trimmed_bytes })
     }
 
     /// The attributes of the new stream.
@@ -102,10 +107,13 @@ impl CreateParts {
     /// Checks the body, which may be empty, and converts it to its stored form.
     ///
     /// # Errors
-    /// [`ProtocolError::InvalidJson`] or [`ProtocolError::BodyTooLarge`].
+    /// [`ProtocolError::InvalidJson`], [`ProtocolError::BodyTooLarge`], or a stream that begins trimmed has a body.
     pub fn store(&self, body: Bytes) -> Result<StoredBody, ProtocolError> {
         match &self.content_type {
             _ if body.is_empty() => Ok(StoredBody::EMPTY),
+            _ if self.trimmed_bytes > 0 => {
+                Err(headers::invalid(STREAM_TRIMMED_BYTES, "cannot be combined with a body"))
+            }
             Some(content_type) => StoredBody::new(content_type, body),
             None => StoredBody::new(&ContentType::default(), body),
         }
@@ -122,6 +130,7 @@ impl CreateParts {
             body: body.into_bytes(),
             fork: self.fork,
             numbered: true,
+            trimmed_bytes: self.trimmed_bytes,
             attributes: self.attributes,
         })
     }
@@ -170,6 +179,13 @@ fn retention(headers: &HeaderMap) -> Result<Retention, ProtocolError> {
         },
         max_snapshots: max_snapshots.and_then(|snapshots| snapshots.try_into().ok()),
     })
+}
+
+fn trimmed_bytes(headers: &HeaderMap) -> Result<u64, ProtocolError> {
+    let Some(text) = headers::single(headers, STREAM_TRIMMED_BYTES)? else { return Ok(0) };
+    let problem = "must be a whole number of bytes without leading zeros, below 2^32";
+    let bytes = headers::canonical_digits(text).filter(|bytes| u32::try_from(*bytes).is_ok());
+    bytes.ok_or_else(|| headers::invalid(STREAM_TRIMMED_BYTES, problem))
 }
 
 fn point_in_time(text: &str) -> Option<Millis> {

@@ -45,6 +45,7 @@ names! {
         STREAM_FORK_SUB_OFFSET = "stream-fork-sub-offset";
         STREAM_RENEW = "stream-renew";
         STREAM_SEQ = "stream-seq";
+        STREAM_TRIMMED_BYTES = "stream-trimmed-bytes";
         TRACEPARENT = "traceparent";
         TRANSFER_ENCODING = "transfer-encoding";
         X_FORWARDED_FOR = "x-forwarded-for";

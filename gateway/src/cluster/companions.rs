@@ -38,6 +38,7 @@ pub(crate) async fn add(
             body: piece,
             fork: None,
             numbered: true,
+            trimmed_bytes: 0,
             attributes: None,
         }),
         Some(_) => Op::Append(Append {

@@ -70,6 +70,7 @@ async fn routes_ops_to_the_group_of_their_stream_or_to_the_meta_group() {
         body: Bytes::new(),
         fork: None,
         numbered: true,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     });

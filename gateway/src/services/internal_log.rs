@@ -75,6 +75,7 @@ impl InternalLog {
             body: stored.into(),
             fork: None,
             numbered: true,
+            trimmed_bytes: 0,
             attributes: None,
         };
         match self.cluster.submit(&Op::Create(create)).await? {

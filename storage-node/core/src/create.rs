@@ -25,16 +25,20 @@ pub(crate) fn create(state: &mut State, create: Create, caller: Caller, effects:
         return Answer::Done(Err(error));
     }
     let first = if create.numbered { state.first_offset() } else { Offset::ZERO };
+    let Some(begin) = first.checked_add(create.trimmed_bytes) else { return Answer::Done(Err(Error::StreamFull)) };
     let id = state.new_stream_id();
     let default_ttl = default_ttl(state, &create);
     let mut stream = Stream::new(id, create.content_type.unwrap_or_default(), create.lifetime, state.now);
     if let Some(seconds) = default_ttl {
         stream.life = Life::DefaultTtl(Seconds::new(seconds));
     }
-    stream.tail = first;
-    stream.keep(first, create.retention);
+    stream.tail = begin;
+    stream.keep(begin, create.retention);
     stream.set_attributes(create.attributes);
     let added = add(state, &create.key, stream, create.body, create.closed, effects);
+    if begin > first {
+        effects.extend(Effect::event(&create.key, id, StreamEvent::Trimmed(begin)));
+    }
     Answer::Done(added.map(Reply::Created))
 }
 
@@ -104,7 +108,8 @@ fn same_configuration(stream: &Stream, create: &Create, default_ttl: Option<u64>
         || stream.has_lifetime(&create.lifetime)
         || default_ttl.is_some_and(|seconds| stream.has_lifetime(&Lifetime::Ttl(seconds)));
     let same_retention = is_fork && create.retention == Retention::default() || stream.retention() == create.retention;
-    same_fork && same_type && same_lifetime && same_retention && stream.closed == create.closed
+    let is_trimmed_enough = stream.begins().bytes() >= create.trimmed_bytes;
+    same_fork && same_type && same_lifetime && same_retention && is_trimmed_enough && stream.closed == create.closed
 }
 
 fn start_fork(state: &mut State, create: Create, caller: Caller, effects: &mut Vec<Effect>) -> Answer {

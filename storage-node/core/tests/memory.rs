@@ -54,6 +54,7 @@ fn create(n: usize, lifetime: Lifetime) -> Op {
         body: Bytes::new(),
         fork: None,
         numbered: true,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     })

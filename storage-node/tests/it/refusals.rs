@@ -87,6 +87,7 @@ async fn invalid_ops_end_the_lane() {
         body: Bytes::new(),
         fork: None,
         numbered: true,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     });

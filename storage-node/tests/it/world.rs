@@ -386,6 +386,7 @@ pub(crate) fn create(key: &StreamKey, content_type: &str) -> Op {
         body: Bytes::new(),
         fork: None,
         numbered: false,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     })
@@ -402,6 +403,7 @@ pub(crate) fn fork(key: &StreamKey, source: &StreamKey, offset: Option<u64>, sub
         body: Bytes::new(),
         fork,
         numbered: false,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     })

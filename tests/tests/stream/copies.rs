@@ -159,7 +159,7 @@ fn an_import_of_trimmed_streams_can_be_repeated_after_any_change() {
     trimmed_streams(&server);
     let export = copy(&server.base_url, "whole/");
     let (url, _proxy) = faulty(&server, &json!([]));
-    for (method, requests) in [("PUT", 6), ("POST", 4), ("DELETE", 6)] {
+    for (method, requests) in [("PUT", 4), ("POST", 2)] {
         for skip in 0..requests {
             script(&url, &json!([{ "method": method, "fault": "drop-after", "skip": skip }]));
             let prefix = format!("{method}-{skip}/");
@@ -169,14 +169,6 @@ fn an_import_of_trimmed_streams_can_be_repeated_after_any_change() {
             assert_eq!(code, 0, "{prefix} {err}");
             assert_copied(&server, &prefix);
         }
-    }
-
-    // A state that a reader gets of the placeholder must not become that of the copy.
-    script(&url, &json!([{ "method": "POST", "fault": "drop-after" }]));
-    assert_eq!(import(&url, &["--as", "read/", "--patience", "0"], &export).0, 3);
-    assert_eq!(state(&mut server.connect(), "read/state", "now").0, 200);
-    for _ in 0..2 {
-        assert!(import(&server.base_url, &["--as", "read/"], &export).2.contains("its state was read before"));
     }
 }
 

@@ -90,3 +90,39 @@ fn streams_expire_although_they_are_exported_and_searched() {
         done(url, &["ls"]).is_empty().then_some(())
     });
 }
+
+#[test]
+fn a_follower_gets_only_the_events_of_an_import() {
+    let server = Server::dev();
+    let url = &server.base_url;
+    for number in 0..10 {
+        let ends = fill(&server, &format!("old/{number}"), &[JSON], &["1", "2"]);
+        done(url, &["trim", &format!("old/{number}"), "--before", &ends[0]]);
+    }
+    fill(&server, "new/first", &[JSON], &["2"]);
+
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let client = ursula_client::Client::new(url).expect("a client");
+        let mut events = client.follow(ursula_client::Follow::prefix("new/").from(ursula_client::Position::Start));
+        events.next().await.expect("an event").expect("the follower is connected");
+        assert_eq!(import(url, &["--as", "new/"], done(url, &["export", "--prefix", "old/"])).0, 0);
+
+        for _ in 0..10 {
+            let event = events.next().await.expect("an event").expect("no error");
+            assert_eq!((event.json::<Value>().expect("JSON"), event.after_trim), (2.into(), true), "{event:?}");
+        }
+    });
+}
+
+#[test]
+fn a_stream_that_begins_trimmed_has_no_body_and_no_source() {
+    let server = Server::dev();
+    fill(&server, "source", &[JSON], &["1"]);
+    let (trimmed, fork) = (("Stream-Trimmed-Bytes", "7"), ("Stream-Forked-From", "/v1/stream/source"));
+    for (headers, body) in [([trimmed, JSON], "1"), ([trimmed, fork], ""), ([("Stream-Trimmed-Bytes", "-1"), JSON], "")]
+    {
+        let refused = server.request("PUT", "/v1/stream/copy", &headers, body);
+        assert!(refused.status == 400 && refused.text().contains("invalid_header"), "{}", refused.text());
+    }
+    assert_eq!(done(&server.base_url, &["ls"]), "source\n");
+}

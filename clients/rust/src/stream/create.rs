@@ -45,6 +45,7 @@ pub struct CreateOptions {
     closed: bool,
     /// The value of their header.
     attributes: Option<String>,
+    trimmed_bytes: u32,
 }
 
 impl CreateOptions {
@@ -73,6 +74,11 @@ impl CreateOptions {
     /// They are no JSON object.
     pub fn attributes<T: Serialize + ?Sized>(self, attributes: &T) -> Result<CreateOptions, Error> {
         Ok(CreateOptions { attributes: Some(attributes::in_ascii(&attributes::object(attributes)?)), ..self })
+    }
+
+    /// Lets the stream begin as if this many bytes had been trimmed, as the copy of a trimmed stream must. Excludes content.
+    pub fn trimmed_bytes(self, trimmed_bytes: u32) -> CreateOptions {
+        CreateOptions { trimmed_bytes, ..self }
     }
 
     /// Whether the stream is created closed.
@@ -109,6 +115,9 @@ impl Stream {
         request.headers = options.settings.headers(self.client.bucket_name().await?.as_deref());
         request.headers.extend(options.closed.then(|| ("stream-closed", "true".to_owned())));
         request.headers.extend(options.attributes.clone().map(|attributes| ("stream-attributes", attributes)));
+        if options.trimmed_bytes > 0 {
+            request.headers.push(("stream-trimmed-bytes", options.trimmed_bytes.to_string()));
+        }
         request.body = options.body.clone();
         // The source of a fork can grow between the original and a copy.
         let is_hedged = options.body.is_empty() && options.settings.fork_of.is_none();

@@ -33,6 +33,7 @@ fn parses_a_create_without_headers() {
         body: Bytes::new(),
         fork: None,
         numbered: true,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     };

@@ -19,6 +19,7 @@ fn create() -> Create {
         body: bytes::Bytes::new(),
         fork: None,
         numbered: true,
+        trimmed_bytes: 0,
         attributes: None,
     }
 }

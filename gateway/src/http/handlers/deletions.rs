@@ -77,6 +77,7 @@ async fn undelete_as(gateway: &App, stream: &Incarnation, target: &StreamKey) ->
         body: Bytes::new(),
         fork: Some(ForkFrom { source: source.clone(), offset: None, sub_offset: 0 }),
         numbered: true,
+        trimmed_bytes: 0,
         attributes: kept.info.attributes,
     };
     let created = created(gateway.cluster.submit(&Op::Create(create)).await.map_err(as_undelete)?)?;

@@ -43,6 +43,7 @@ impl Modules {
             body: module,
             fork: None,
             numbered: true,
+            trimmed_bytes: 0,
             attributes: None,
         };
         self.cluster.submit(&Op::Create(create)).await.map(|_| name)

@@ -242,6 +242,7 @@ async fn a_fork_gets_a_fold_that_the_cache_lacks() {
         body: Bytes::new(),
         fork: Some(ForkFrom { source: world.key.clone(), offset: None, sub_offset: 0 }),
         numbered: true,
+        trimmed_bytes: 0,
         attributes: None,
     };
     assert!(folds.before_fork(&create).await.expect("a table").is_some());

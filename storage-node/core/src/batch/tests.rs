@@ -28,6 +28,7 @@ fn commands() -> Vec<Command> {
         body: Bytes::from_static(b"first"),
         fork: Some(verb::ForkFrom { source: key(), offset: Some(Offset(7)), sub_offset: 2 }),
         numbered: false,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     };

@@ -33,6 +33,7 @@ fn create(name: &str) -> Create {
         body: Bytes::from_static(b"first"),
         fork: None,
         numbered: false,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     }

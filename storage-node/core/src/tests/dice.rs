@@ -112,6 +112,7 @@ impl Dice {
                     body: self.body(),
                     fork: None,
                     numbered: self.chance(70),
+                    trimmed_bytes: 0,
                     attributes: None,
                     retention: Retention { snapshot: self.chance(5), ..Retention::default() },
                 })
@@ -191,6 +192,7 @@ impl Dice {
                     body,
                     fork,
                     numbered: self.chance(70),
+                    trimmed_bytes: 0,
                     attributes: None,
                     retention: self.retention(),
                 })

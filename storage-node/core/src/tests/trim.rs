@@ -43,6 +43,19 @@ fn a_stream_begins_where_it_was_trimmed() {
 }
 
 #[test]
+fn a_stream_can_begin_trimmed_without_a_record() {
+    let mut world = world_with("a-whole");
+    let copy = |name| Create { trimmed_bytes: 7, ..create(name) };
+    assert_eq!(world.run(copy("a")), created(true, 7));
+    assert!(!world.effects.iter().any(|effect| matches!(effect, Effect::Appended { .. })));
+    assert_eq!(earliest(&world, "a"), 7);
+
+    assert_eq!(world.run(append("a", "two.")), appended(11));
+    assert_eq!(world.run(copy("a")), created(false, 11));
+    assert!(matches!(world.run(copy("a-whole")), Err(Error::StreamExists { .. })));
+}
+
+#[test]
 fn trims_at_the_beginning_of_a_record() {
     let mut world = world_with("a");
     let mut ask = |to, cut: Option<(u64, u64)>| {

@@ -262,6 +262,7 @@ pub(super) fn create(name: &str) -> Create {
         body: Bytes::new(),
         fork: None,
         numbered: false,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     }

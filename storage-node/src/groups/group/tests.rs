@@ -137,6 +137,7 @@ fn create(lifetime: Lifetime) -> Op {
         body,
         fork: None,
         numbered: true,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     })

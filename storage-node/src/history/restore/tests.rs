@@ -98,6 +98,7 @@ impl Old {
             body: Bytes::new(),
             fork: source.map(|source| ForkFrom { source: key(source), offset: None, sub_offset: 0 }),
             numbered: true,
+            trimmed_bytes: 0,
             attributes: None,
         };
         self.apply(self.slots.group_of(&key(name)), Op::Create(create));
@@ -142,6 +143,7 @@ impl Old {
             body: text(body),
             fork: None,
             numbered: true,
+            trimmed_bytes: 0,
             attributes: None,
         };
         self.apply(self.slots.group_of(&key(name)), Op::Create(create));

@@ -64,6 +64,7 @@ fn state(node: &Node, streams: &[Vec<Record>]) -> State {
             body: Bytes::new(),
             fork: None,
             numbered: true,
+            trimmed_bytes: 0,
             attributes: None,
             retention: Retention::default(),
         };

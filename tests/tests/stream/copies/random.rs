@@ -45,7 +45,7 @@ impl Changes {
         }
     }
 
-    /// A message with an update of Yjs that inserts a text. A long one takes a trim beyond the longest placeholder.
+    /// A message with an update of Yjs that inserts a text. A long one takes a trim beyond the latest start of a copy.
     fn edit(&mut self) -> Value {
         self.edits += 1;
         let editor = [(self.edits % 128) as u8 | 0x80, (self.edits / 128 + 1) as u8];

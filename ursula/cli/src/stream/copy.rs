@@ -16,8 +16,8 @@ use super::terminal::counted;
 use crate::advice::Advice;
 use crate::failure::Failure;
 
-/// The length of a placeholder is the trimmed length modulo this number.
-const PLACEHOLDER_BYTES: u64 = 4096;
+/// A copy begins at the trimmed length of its source, modulo this number. Existing copies depend on that.
+const START_MODULUS: u64 = 4096;
 /// How often a snapshot is published while a fold publishes its own.
 const PUBLISH_ATTEMPTS: u32 = 5;
 const CHANGED: &str = "another client has changed the copy";
@@ -63,8 +63,8 @@ impl<'a> Copier<'a> {
         // Copies of different trims of one stream differ in their start, so an import can tell them apart.
         let start = match source_start {
             0 => 0,
-            1..=PLACEHOLDER_BYTES => source_start.max(if content_type.is_json() { 2 } else { 1 }),
-            _ => PLACEHOLDER_BYTES + source_start % PLACEHOLDER_BYTES,
+            1..=START_MODULUS => source_start.max(if content_type.is_json() { 2 } else { 1 }),
+            _ => START_MODULUS + source_start % START_MODULUS,
         };
         let producer = format!("ursula-stream-copy-{:032x}", rand::random::<u128>());
         let (stream, tail) = (client.stream(name), Offset::ZERO);
@@ -86,11 +86,12 @@ impl<'a> Copier<'a> {
         self.tail.bytes()
     }
 
-    /// Creates the stream. False if it existed with content.
+    /// Creates the stream, trimmed if its source is. False if it existed with content.
     pub async fn create(&mut self, options: &CreateOptions) -> Result<bool, Error> {
+        let options = options.clone().trimmed_bytes(self.start as u32);
         // A repeated request finds the stream that it has created, and that is empty.
-        let tail = self.stream.create_with(options).await?.next.to_string().parse::<Offset>();
-        Ok(tail.ok().filter(|tail| tail.bytes() == 0).map(|tail| self.tail = tail).is_some())
+        let tail = self.stream.create_with(&options).await?.next.to_string().parse::<Offset>();
+        Ok(tail.ok().filter(|tail| tail.bytes() == self.start).map(|tail| self.tail = tail).is_some())
     }
 
     /// Continues a stream that exists, and begins at the position `earliest`.
@@ -100,38 +101,6 @@ impl<'a> Copier<'a> {
             self.start = earliest;
         }
         self.tail = parsed(tail)?;
-        Ok(())
-    }
-
-    /// The record that stands for what the source has lost, in its stored form.
-    pub(super) fn placeholder(&self) -> Vec<u8> {
-        match (self.content_type.is_json(), self.start as usize) {
-            (true, length @ 3..) => [b"\"", &*b" ".repeat(length - 3), b"\","].concat(),
-            (true, _) => b"0,".to_vec(),
-            (false, length) => b"\n".repeat(length),
-        }
-    }
-
-    /// Lets the copy of a trimmed stream begin like its source: appends the placeholder and trims it. Continues after any of its
-    /// steps.
-    pub async fn trim(&mut self) -> Result<(), Failure> {
-        let needs = |error: Error| match error.code() {
-            Some("forbidden") => {
-                let why = "the copy of a trimmed stream needs the permissions `delete` and `snapshot`";
-                reworded(&error, format!("{}; {why}", error.message()))
-            }
-            _ => changed(error),
-        };
-        let first = self.offset(0);
-        if self.end() == 0 {
-            // Removes nothing, but a missing permission shows before readers can get the placeholder.
-            self.stream.trim(&first).await.map_err(needs)?;
-            // A fold would publish its state before the trim, with the placeholder in it, unless a client has a snapshot.
-            self.stream.publish(&first, ContentType::DEFAULT, "placeholder").await.map_err(needs)?;
-            self.append(self.placeholder()).await?;
-        }
-        self.stream.trim(&self.offset(self.start)).await.map_err(needs)?;
-        self.stream.delete_snapshot(&first).await.map_err(needs)?;
         Ok(())
     }
 

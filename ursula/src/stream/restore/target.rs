@@ -131,9 +131,6 @@ impl<'a> Target<'a> {
             return Err(taken(self.name()));
         }
         self.is_created = true;
-        if self.copier.start() > 0 {
-            self.copier.trim().await?;
-        }
         self.publish(spool).await
     }
 

@@ -358,6 +358,7 @@ fn forked() -> Create {
         body: Bytes::new(),
         fork: Some(ForkFrom { source: key("source"), offset: None, sub_offset: 0 }),
         numbered: true,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     }

@@ -41,6 +41,7 @@ fn create(key: StreamKey) -> Op {
         body: Bytes::from_static(b"bytes"),
         fork: None,
         numbered: true,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     })

@@ -28,6 +28,7 @@ pub(super) fn fork() -> Op {
         body: Default::default(),
         fork: Some(ForkFrom { source: key("source"), offset: None, sub_offset: 0 }),
         numbered: true,
+        trimmed_bytes: 0,
         attributes: None,
         retention: Retention::default(),
     })

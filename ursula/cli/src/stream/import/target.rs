@@ -146,10 +146,10 @@ impl<'a> Target<'a> {
             }
             _ => error.into(),
         })?;
-        match self.has_moved {
-            false => Err(Failure::refused("another client has created the stream during the import")),
-            true if self.copier.start() > 0 => self.copier.trim().await,
-            true => Ok(()),
+        if self.has_moved {
+            Ok(())
+        } else {
+            Err(Failure::refused("another client has created the stream during the import"))
         }
     }
 
@@ -163,7 +163,7 @@ impl<'a> Target<'a> {
         let earliest = beginning(info.earliest_offset.as_ref()).map_err(Failure::refused)?;
         self.copier.adopt(earliest, &info.tail)?;
         self.is_closed = info.is_closed;
-        self.check_beginning(info, earliest).await?;
+        self.check_beginning(info, earliest)?;
         let (start, stream) = (self.copier.start(), self.copier.stream().clone());
         self.present = Some(Present::new(info, start)?);
         if info.snapshot_offset.is_some() {
@@ -171,10 +171,6 @@ impl<'a> Target<'a> {
         }
         if self.pass == Pass::Check {
             return Ok(());
-        }
-        let has_snapshot = earliest == start && !self.snapshots.is_empty();
-        if start > 0 && self.copier.end() <= start && !has_snapshot {
-            self.continue_trim().await?;
         }
         if start > 0 && earliest > start {
             let name = self.name();
@@ -195,7 +191,7 @@ impl<'a> Target<'a> {
     }
 
     /// Checks that a stream with this beginning can be a copy of the exported one.
-    async fn check_beginning(&self, info: &Info, earliest: u64) -> Result<(), Failure> {
+    fn check_beginning(&self, info: &Info, earliest: u64) -> Result<(), Failure> {
         let (start, end, settings) = (self.copier.start(), self.copier.end(), &info.settings);
         if earliest > start && earliest == end {
             // The retention of a complete copy may have removed all of it.
@@ -203,31 +199,10 @@ impl<'a> Target<'a> {
             let is_complete = end - start == self.wanted.positions.end - self.wanted.positions.start;
             return if has_retention && is_complete { Ok(()) } else { Err(conflict(TRIMMED)) };
         }
-        if earliest >= start || end == 0 && !info.is_closed {
+        if earliest >= start {
             return Ok(());
         }
-        // An earlier import may have ended before it has trimmed the placeholder.
-        if earliest == 0 && end == start {
-            let (mut present, placeholder) = (Present::new(info, 0)?, self.copier.placeholder());
-            return present.has(self.client, self.copier.stream(), &placeholder).await.map(drop);
-        }
         Err(conflict("it does not begin where the exported stream was trimmed"))
-    }
-
-    /// Completes the beginning of a copy that has no record of the export yet.
-    async fn continue_trim(&mut self) -> Result<(), Failure> {
-        let had_placeholder = self.copier.end() > 0;
-        self.has_moved = !had_placeholder;
-        self.copier.trim().await?;
-        self.snapshots.clear();
-        // A gateway keeps the state that a reader has asked for, and would continue from it.
-        if had_placeholder
-            && let Some(state) = copy::state(self.client, self.copier.stream(), "now").await?
-            && state.header("stream-fold-start").is_none()
-        {
-            return Err(conflict("its state was read before an earlier import had trimmed it"));
-        }
-        Ok(())
     }
 
     /// Checks that the retention by size has left what the source has. A fork can have more than its limit.
