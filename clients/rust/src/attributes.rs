@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use crate::error::code;
+use crate::exact::check_floats;
 use crate::request::{Repeat, Request, Response};
 use crate::{Error, Stream};
 
@@ -122,7 +123,7 @@ fn explained(error: Error) -> Error {
 /// The text of attributes or of a patch.
 pub(crate) fn object<T: Serialize + ?Sized>(value: &T) -> Result<String, Error> {
     let invalid = |why: String| Error::invalid(why).with_code(code::INVALID_ATTRIBUTES);
-    match serde_json::to_string(value) {
+    match serde_json::to_string(value).and_then(|text| check_floats(value, &text).map(|()| text)) {
         Ok(text) if text.starts_with('{') => Ok(text),
         Ok(_) => Err(invalid(r#"attributes must be a JSON object, such as {"status":"done"}"#.to_owned())),
         Err(error) => Err(invalid(format!("the attributes are not JSON: {error}"))),

@@ -20,6 +20,7 @@ mod deleted;
 mod erasure;
 mod error;
 mod event;
+mod exact;
 mod filter;
 mod find;
 mod many;

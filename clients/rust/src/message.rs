@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use crate::exact::check_floats;
 use crate::{APPEND_BYTES_MAX, ContentKind, Error};
 
 /// The type of a stream of messages.
@@ -33,7 +34,9 @@ impl Encoded {
         for message in messages {
             if kind == ContentKind::Json {
                 bytes.extend((count > 0).then_some(b','));
+                let begin = bytes.len();
                 serde_json::to_writer(&mut bytes, &message).map_err(not_json)?;
+                check_floats(&message, str::from_utf8(&bytes[begin..]).unwrap_or_default()).map_err(not_json)?;
             } else {
                 let text = serde_json::to_value(&message).ok().filter(|_| kind == ContentKind::Text);
                 let text = text.as_ref().and_then(|text| text.as_str());

@@ -2,7 +2,6 @@
 //! true. Checkpoints are stored as snapshots.
 
 mod difference;
-mod exact;
 
 use std::fmt::{self, Debug, Formatter};
 use std::marker::PhantomData;
@@ -14,7 +13,7 @@ use serde_json::Value;
 
 pub use self::difference::{Difference, PathPart};
 use crate::error::code;
-use crate::{Error, Event, EventData, Offset, Position, Snapshot, Stream};
+use crate::{Error, Event, EventData, Offset, Position, Snapshot, Stream, exact};
 
 /// A checkpoint is published after this many messages.
 const CHECKPOINT_MESSAGES: u64 = 1000;

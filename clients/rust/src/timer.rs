@@ -12,6 +12,7 @@ use serde_json::value::{RawValue, to_raw_value};
 pub(crate) use self::api::{ProducerEpoch, TimerApi, random_key};
 pub use self::list::{PendingTimer, Timers};
 use crate::error::code;
+use crate::exact::check_floats;
 use crate::{Error, Stream, time};
 
 /// When a timer is due, and what it does then, in one step. The call that sets it reports invalid values.
@@ -94,7 +95,7 @@ impl Timer {
     }
 
     fn encode<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Option<Box<RawValue>> {
-        let encoded = to_raw_value(value);
+        let encoded = to_raw_value(value).and_then(|json| check_floats(value, json.get()).map(|()| json));
         if let Err(error) = &encoded {
             self.invalid = Some(format!("`{name}` of the timer is not JSON: {error}"));
         }

@@ -1,4 +1,4 @@
-//! Checks that JSON keeps a state. It does not keep floats that are not finite, or the difference of `Some(None)` and `None`.
+//! Checks that JSON keeps a value. It does not keep floats that are not finite, or the difference of `Some(None)` and `None`.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -7,13 +7,18 @@ use serde::{Serialize, Serializer, ser};
 use serde_json::Error;
 
 /// The JSON of a state, if reading it returns the same state.
-pub(super) fn json<S: Serialize + DeserializeOwned>(state: &S) -> Result<Vec<u8>, Error> {
+pub(crate) fn json<S: Serialize + DeserializeOwned>(state: &S) -> Result<Vec<u8>, Error> {
     let json = serde_json::to_vec(state)?;
     let read: S = serde_json::from_slice(&json)?;
     if fingerprint(state)? != fingerprint(&read)? {
-        return Err(ser::Error::custom("it is another state when it is read, as with a float that is not finite"));
+        return Err(ser::Error::custom("it is another state when it is read, as with `Some(None)`"));
     }
     Ok(json)
+}
+
+/// Fails if a `null` in the JSON of a value stands for a float that is not finite.
+pub(crate) fn check_floats<T: Serialize + ?Sized>(value: &T, json: &str) -> Result<(), Error> {
+    if json.contains("null") { fingerprint(&value).map(drop) } else { Ok(()) }
 }
 
 fn fingerprint(state: &impl Serialize) -> Result<u64, Error> {
@@ -94,8 +99,6 @@ impl Serializer for &mut Sum {
         serialize_u32(value: u32) => "integer", i128::from(value);
         serialize_u64(value: u64) => "integer", i128::from(value);
         serialize_u128(value: u128) => "integer", value.cast_signed();
-        serialize_f32(value: f32) => "float", f64::from(value).to_bits();
-        serialize_f64(value: f64) => "float", value.to_bits();
         serialize_char(value: char) => "text", value.to_string();
         serialize_str(value: &str) => "text", value;
         serialize_bytes(value: &[u8]) => "bytes", value;
@@ -110,6 +113,18 @@ impl Serializer for &mut Sum {
         serialize_map(Option<usize>) => "map";
         serialize_struct(&'static str, usize) => "map";
         serialize_struct_variant(&'static str, u32, &'static str, usize) => "map";
+    }
+
+    fn serialize_f32(self, value: f32) -> Result<(), Error> {
+        self.serialize_f64(value.into())
+    }
+
+    fn serialize_f64(self, value: f64) -> Result<(), Error> {
+        if !value.is_finite() {
+            return Err(ser::Error::custom(format!("the float {value} would become null: use an Option or a text")));
+        }
+        self.add("float", value.to_bits());
+        Ok(())
     }
 
     fn serialize_none(self) -> Result<(), Error> {

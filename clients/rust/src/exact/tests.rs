@@ -27,3 +27,21 @@ fn a_state_that_would_change_is_refused() {
     assert!(json(&Some(None::<u8>)).is_err());
     assert!(json(&HashMap::from([((1, 2), 3)])).is_err());
 }
+
+#[tokio::test]
+async fn no_write_turns_a_float_into_null() {
+    let server = crate::scripted::Scripted::start([]).await;
+    let stream = server.client.stream("a");
+    let value = HashMap::from([("cost", f64::NAN)]);
+    let timer = crate::Timer::after(std::time::Duration::ZERO).data(&value);
+
+    for refusal in [
+        stream.append(&value).await.err(),
+        stream.append_many([None, Some(f32::INFINITY)]).await.err(),
+        stream.update_attributes(&value).await.err(),
+        stream.set_timer("a", timer).await.err(),
+    ] {
+        assert!(refusal.is_some_and(|refusal| refusal.message().contains("would become null")));
+    }
+    assert!(server.requests().is_empty());
+}
