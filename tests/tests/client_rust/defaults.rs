@@ -31,6 +31,7 @@ fn workers_and_readers_get_the_stored_events_that_a_snapshot_covers() {
 
         assert_eq!(handled(&client, "shop").await, [(json!(2), true), (json!(3), false)]);
         assert_eq!(messages(&orders, Position::Start).await, [2, 3]);
+        assert!(orders.contents(Position::Start).next().await.expect("an answer").expect("content").after_trim);
         assert_eq!(code(orders.read(Offset::start()).into_vec().await), "offset_gone");
     });
 }

@@ -126,3 +126,15 @@ fn a_stream_that_begins_trimmed_has_no_body_and_no_source() {
     }
     assert_eq!(done(&server.base_url, &["ls"]), "source\n");
 }
+
+#[test]
+fn a_tail_of_many_streams_names_a_trim() {
+    let server = Server::dev();
+    let ends = fill(&server, "a", &[JSON], &["1", "2"]);
+    done(&server.base_url, &["trim", "a", "--before", &ends[0]]);
+
+    let mut tail = Shell::start(&server.base_url, &["tail", "--prefix", "a", "--offset", "-1"]);
+    tail.written(1);
+    tail.interrupt();
+    assert!(tail.end().2.contains("earlier messages of a are gone"));
+}

@@ -56,6 +56,8 @@ pub struct Content {
     pub offset: Offset,
     /// The offset after the content.
     pub next: Offset,
+    /// Whether this is the first content of a trimmed stream: what was before it is gone.
+    pub after_trim: bool,
     /// Whether the stream is closed, and ends with this content.
     pub is_end: bool,
 }
@@ -139,7 +141,14 @@ impl Contents {
                             let (bytes, next) = (std::mem::take(content), Offset::from(&*next));
                             let offset =
                                 if let Position::Offset(at) = &self.position { at.clone() } else { next.clone() };
-                            Some(Content { kind: *kind, bytes, offset, next, is_end: control.stream_closed })
+                            Some(Content {
+                                kind: *kind,
+                                bytes,
+                                offset,
+                                next,
+                                after_trim: false,
+                                is_end: control.stream_closed,
+                            })
                         }
                         Some(LiveEvent::Other(..)) => None,
                         None if self.watchdog.has_alarm() => {
@@ -193,13 +202,14 @@ impl Contents {
                 (true, ContentKind::Json | ContentKind::Binary) => Source::Events(kind),
             };
         }
-        let earliest = response.header("stream-earliest-offset").unwrap_or(START);
+        let earliest = response.header("stream-earliest-offset");
+        let after_trim = earliest.is_some() && self.position == Position::Start;
         let offset = match &self.position {
             Position::Offset(offset) => offset.clone(),
-            Position::Start | Position::Time(_) => Offset::from(earliest),
+            Position::Start | Position::Time(_) => Offset::from(earliest.unwrap_or(START)),
             Position::Now => next.clone(),
         };
-        Ok(Content { kind, bytes: response.body, offset, next, is_end })
+        Ok(Content { kind, bytes: response.body, offset, next, after_trim, is_end })
     }
 }
 

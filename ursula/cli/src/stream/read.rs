@@ -15,8 +15,8 @@ use ursula_client::{Client, ContentKind as Kind, Filter, Follow, LastOptions, Of
 use super::events::{self, Lines};
 use super::filter::{FilterFlags, unconfirmed};
 use super::http::ServerFlags;
-use super::say;
 use super::sink::{Sink, lines_of};
+use super::{printable, say};
 use crate::advice::Advice;
 use crate::failure::{End, Failure};
 use crate::format::Format;
@@ -336,6 +336,9 @@ pub(super) async fn follow_prefix(
     let mut events = client.follow(Follow::prefix(prefix).from(from).matching(selection.filter.filter()));
     let mut lines = Lines::new();
     while let Some(event) = lines.next_of(&mut events, || None).await? {
+        if event.after_trim {
+            say(&printable(&format!("earlier messages of {} are gone: the stream was trimmed", event.stream)));
+        }
         lines.push(&events::line(&event, format)?);
     }
     Ok(())
