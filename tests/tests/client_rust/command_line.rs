@@ -76,9 +76,9 @@ fn every_at_takes_a_time_of_the_day() {
     block(client(url).stream("run/8").writer("a").finish_with(&json!({ "n": 5 }))).expect("it is stored");
     // Its last occurrence was before the message, also if the day has changed since.
     let earlier = time::OffsetDateTime::now_utc() - time::Duration::hours(1);
-    let at = format!("--at {:02}:{:02}", earlier.hour(), earlier.minute());
+    let at = format!("--at {:02}:{:02}Z", earlier.hour(), earlier.minute());
     assert_eq!(done(url, &format!("stream read run/8 {at}")), "{\"n\":5}\n");
-    assert_eq!(done(url, &format!("stream tail run/8 {at}:30")), "{\"n\":5}\n");
+    assert_eq!(done(url, &format!("stream tail run/8 {}", at.replace('Z', ":30+00:00"))), "{\"n\":5}\n");
     assert_eq!(done(url, &format!("stream state run/8 {at}")), done(url, "stream state run/8 --offset -1"));
     refused(url, &format!("stream snapshot run/8 {at}"), "snapshot_not_found");
     refused(url, "stream state run/8 --at 25:00", "invalid_query");

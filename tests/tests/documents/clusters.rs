@@ -149,7 +149,7 @@ fn streams_come_back_from_the_store() {
     site.run(1, "ursula stream delete orders");
     site.offload(1);
 
-    site.run(1, &example(STORE, "stream restore").replace("14:32", before.trim_end()));
+    site.run(1, &example(STORE, "stream restore").replace("14:32Z", before.trim_end()));
     assert_eq!(site.run(1, "ursula stream read orders-restored 2> /dev/null"), "kept");
     assert_eq!(site.run(1, "curl -sSf $URSULA_URL/shop/restored/runs/1"), "step");
 }
