@@ -75,6 +75,9 @@ impl Round {
         for index in 0..OWNERS {
             self.spawn(&mut owners, "owner", self.clone().own(index));
         }
+        for index in owner::REWINDERS {
+            self.spawn(&mut owners, "rewinder", self.clone().rewind(index));
+        }
         for index in 0..READERS {
             self.spawn(&mut readers, "reader of many streams", self.clone().read_many(index));
         }

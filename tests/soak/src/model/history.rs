@@ -108,6 +108,10 @@ pub(crate) struct Stream {
     may_lack_base: bool,
     /// Whether it is a fork at the tail of a stream with a complete state.
     has_base_in_source: bool,
+    /// Since when each stored position has a complete state: only snapshots of folds have trimmed the stream and its sources.
+    all_bases_since: Option<Tick>,
+    /// Whether it is a fork of such a stream.
+    inherits_all_bases: bool,
     /// Whether a published state may be that of another program.
     pub(super) may_be_foreign: bool,
     /// The latest beginning that the server has named.
@@ -139,6 +143,15 @@ impl Stream {
     pub(super) fn is_promised(&self, is_at_tail: bool) -> bool {
         let is_lossy = self.may_lack_base || self.may_be_foreign || matches!(self.retention, Retention::Messages(_));
         self.earliest_max() == 0 || !is_lossy && (is_at_tail || self.cut == 0)
+    }
+
+    /// Whether every state for a request from `since` must cover the stream from its start, whichever version has computed it.
+    pub(crate) fn has_all_bases(&self, since: Tick) -> bool {
+        self.all_bases_since.is_some_and(|tick| tick <= since)
+    }
+
+    pub(crate) fn is_fork(&self) -> bool {
+        self.inherited > 0
     }
 
     /// Whether the offset is one of this stream.
@@ -203,6 +216,8 @@ impl History {
             cut: 0,
             may_lack_base: false,
             has_base_in_source: false,
+            all_bases_since: (retention == Retention::Snapshot && fork.is_none()).then_some(0),
+            inherits_all_bases: false,
             may_be_foreign: has_versions,
             earliest: 0,
             excused: 0,
@@ -214,6 +229,7 @@ impl History {
             stream.cut = source.earliest_max().min(inherited);
             stream.may_lack_base = stream.cut > 0;
             stream.has_base_in_source = source.is_promised(true) && inherited == source.len();
+            stream.inherits_all_bases = source.all_bases_since.is_some();
             stream.may_be_foreign |= source.may_be_foreign;
         }
         self.streams.push(stream);
@@ -222,7 +238,9 @@ impl History {
 
     /// A new fork begins at `earliest`. `is_copied`: whether the gateway has certainly given it the state of its source.
     pub(crate) fn forked(&mut self, stream: StreamId, earliest: usize, is_copied: bool) {
+        let now = self.tick();
         let stream = &mut self.streams[stream];
+        stream.all_bases_since = (stream.inherits_all_bases && (is_copied || earliest == 0)).then_some(now);
         stream.cut = stream.cut.min(earliest);
         stream.may_lack_base = earliest > 0 && !(is_copied && stream.has_base_in_source);
     }
@@ -249,11 +267,13 @@ impl History {
         stream.trims.push((span, 0));
         stream.cut = stream.cut.max(before);
         stream.may_lack_base |= !publishes_state;
+        stream.all_bases_since = None;
     }
 
-    /// A client publishes a snapshot, which is no base for a fold.
-    pub(crate) fn snapshot_sent(&mut self, stream: StreamId) {
+    /// A client publishes a snapshot, which is no base for a fold, or insists on a trim without a saved state.
+    pub(crate) fn loses_base(&mut self, stream: StreamId) {
         self.streams[stream].may_lack_base = true;
+        self.streams[stream].all_bases_since = None;
     }
 
     /// Everything that was sent to the stream is acknowledged, by a response with this tail if it has one.

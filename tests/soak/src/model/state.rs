@@ -84,7 +84,7 @@ impl State {
         let none = || Violation::new(ViolationKind::Vanished, "a state of a deleted stream");
         any_of(history.candidates(name, since), none, |id| {
             let checked = self
-                .check_content(history, folds, id, wanted)
+                .check_content(history, folds, id, wanted, since)
                 .and_then(|()| self.check_end(history, id, wanted, since));
             checked.map_err(|violation| violation.seen(format!("{self:?} of {}", history.describe(id))))?;
             history.excuse(id, self.start.map_or(0, |start| start.index));
@@ -92,7 +92,14 @@ impl State {
         })
     }
 
-    fn check_content(&self, history: &History, folds: &[Fold], id: StreamId, wanted: Wanted) -> Result<(), Violation> {
+    fn check_content(
+        &self,
+        history: &History,
+        folds: &[Fold],
+        id: StreamId,
+        wanted: Wanted,
+        since: Tick,
+    ) -> Result<(), Violation> {
         let (stream, start) = (&history.streams[id], self.start.map_or(0, |start| start.index));
         if !stream.has(self.next) || start > self.next.index {
             return fail(ViolationKind::Invented, "the stream does not have these offsets");
@@ -106,7 +113,8 @@ impl State {
                 format!("it is not the fold of messages {start} to {}", self.next.index),
             );
         }
-        if start > 0 && (stream.is_promised(wanted == Wanted::Tail) || start > stream.earliest_max()) {
+        let is_promised = stream.is_promised(wanted == Wanted::Tail) || stream.has_all_bases(since);
+        if start > 0 && (is_promised || start > stream.earliest_max()) {
             return fail(ViolationKind::Lost, "it is incomplete, although no trim has removed its base");
         }
         if (start > 0) != self.error.is_some() && !self.has_stopped() {

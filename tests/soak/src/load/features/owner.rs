@@ -3,7 +3,10 @@
 //! A request with an unknown outcome may be applied at any later time. So a name is used again only if all its requests were
 //! answered, and a stream is not deleted if a late request could create it again.
 
+mod rewinder;
+
 use std::sync::Arc;
+use std::time::Duration;
 
 use rand::Rng as _;
 use rand::rngs::StdRng;
@@ -31,6 +34,10 @@ const JOB: usize = 3;
 const PLAIN_OWNER: usize = 1;
 /// This owner pushes new versions of the fold of its streams.
 const PUSHING_OWNER: usize = 2;
+/// The owners whose streams only snapshots trim. The second one has the fold that gets new versions.
+pub(super) const REWINDERS: [usize; 2] = [3, 4];
+/// A gateway that answers the creation of a fork within this time has not stopped waiting for the copy of its state.
+const COPIED_WITHIN: Duration = Duration::from_millis(400);
 
 /// The name of a fold, and of the folder of its streams.
 pub(super) fn folder(has_versions: bool) -> &'static str {
@@ -65,8 +72,7 @@ struct Owner {
 
 impl Round {
     pub(super) async fn own(self: Arc<Self>, index: usize) -> Result<(), Violation> {
-        let (client, random) = (self.shared.client(index), self.random(10 + index));
-        let mut owner = Owner { round: self.clone(), index, client, random, places: Default::default() };
+        let mut owner = Owner::new(&self, index);
         owner.create(TEMPLATE).await?;
         owner.append(TEMPLATE, 3).await?;
         for step in 0..STEPS_MAX {
@@ -94,8 +100,17 @@ impl Round {
 }
 
 impl Owner {
+    fn new(round: &Arc<Round>, index: usize) -> Owner {
+        let (client, random) = (round.shared.client(index), round.random(10 + index));
+        Owner { round: round.clone(), index, client, random, places: Default::default() }
+    }
+
+    fn has_versions(&self) -> bool {
+        [PUSHING_OWNER, REWINDERS[1]].contains(&self.index)
+    }
+
     fn name(&self, place: usize) -> String {
-        format!("s/{}/{}/{place}-{}", folder(self.index == PUSHING_OWNER), self.index, self.places[place].renamed)
+        format!("s/{}/{}/{place}-{}", folder(self.has_versions()), self.index, self.places[place].renamed)
     }
 
     fn current(&mut self, place: usize) -> &mut Current {
@@ -160,6 +175,7 @@ impl Owner {
     async fn create(&mut self, place: usize) -> Result<(), Violation> {
         let retention = match self.random.random_range(0..6) {
             _ if place == TEMPLATE && self.index == PLAIN_OWNER => Retention::None,
+            _ if REWINDERS.contains(&self.index) => Retention::Snapshot,
             0..3 => Retention::Snapshot,
             3 => Retention::Messages(self.random.random_range(4..10)),
             _ => Retention::None,
@@ -194,16 +210,17 @@ impl Owner {
                 }
                 Retention::Snapshot => Some(("Stream-Retention-Snapshot", "true".to_owned())),
             });
-            let new = NewStream { name: self.name(place), retention, fork, has_versions: self.index == PUSHING_OWNER };
+            let new = NewStream { name: self.name(place), retention, fork, has_versions: self.has_versions() };
             (history.create_sent(new), headers)
         };
         let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
         self.places[place].current =
             Some(Current { id, seq: 0, is_closed: false, may_delete: true, may_reuse_name: true });
+        let sent = self.round.now();
         let is_clean = self.change(place, Request { headers: &headers, ..Request::new("PUT", "") }, 201, 200).await?;
         self.current(place).may_delete = is_clean;
         if self.round.models().history.streams[id].earliest_max() > 0 {
-            let is_copied = is_clean && self.round.is_calm();
+            let is_copied = is_clean && (self.round.is_calm() || self.round.now() - sent < COPIED_WITHIN);
             let earliest = self.round.read_beginning(&mut self.client, id).await?;
             self.round.models().history.forked(id, earliest, is_copied);
         }
@@ -236,8 +253,13 @@ impl Owner {
             history.trim_sent(id, before, is_fold_known);
             history.streams[id].position(before)
         };
-        let response =
-            self.send(place, &format!("?before={}", before.offset()), Request::new("DELETE", "")).await?.response;
+        let query = format!("?before={}", before.offset());
+        let mut response = self.send(place, &query, Request::new("DELETE", "")).await?.response;
+        if response.has_code("state_not_saved") {
+            self.round.count("refused_trims");
+            self.round.models().history.loses_base(id);
+            response = self.send(place, &(query + "&lose-state=true"), Request::new("DELETE", "")).await?.response;
+        }
         expect(&response, &[204])?;
         let earliest = response.header(EARLIEST).map_or(Ok(0), |at| Position::parse(Some(at)).map(|at| at.index))?;
         let history = &mut self.round.models().history;
@@ -250,7 +272,7 @@ impl Owner {
         let id = self.current(place).id;
         let tail = {
             let history = &mut self.round.models().history;
-            history.snapshot_sent(id);
+            history.loses_base(id);
             history.streams[id].position(history.streams[id].len())
         };
         let headers = [("Content-Type", r#"application/json; fold="client""#)];

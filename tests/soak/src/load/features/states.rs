@@ -72,7 +72,7 @@ impl Round {
                 1 => self.some_time(&mut random, stream).map_or(Wanted::Tail, Wanted::Time),
                 _ => Wanted::Tail,
             };
-            self.read_state(&mut client, &self.name(stream), wanted).await?;
+            self.read_state(&mut client, &self.name(stream), wanted, random.random()).await?;
             if random.random_ratio(1, 4) {
                 client.turn();
             }
@@ -93,7 +93,7 @@ impl Round {
                     state.has_stopped() || last.is_none_or(|last| state.version.as_deref() == Some(last.text))
                 };
                 loop {
-                    let state = self.read_state(&mut client, &name, Wanted::Tail).await?;
+                    let state = self.read_state(&mut client, &name, Wanted::Tail, false).await?;
                     if state.as_ref().is_some_and(is_last) {
                         break;
                     }
@@ -105,15 +105,29 @@ impl Round {
         Ok(())
     }
 
-    /// Reads and checks a state. `None` if it was rightly refused.
-    async fn read_state(&self, client: &mut Client, name: &str, wanted: Wanted) -> Result<Option<State>, Violation> {
+    /// Reads and checks a state. `None` if it was rightly refused. A state that is refused as incomplete is checked as a partial one.
+    pub(super) async fn read_state(
+        &self,
+        client: &mut Client,
+        name: &str,
+        wanted: Wanted,
+        mut accepts_partial: bool,
+    ) -> Result<Option<State>, Violation> {
         let (query, kind) = match wanted {
             Wanted::Tail => (String::new(), "states"),
-            Wanted::At(at) => (format!("?offset={}", at.offset()), "states_at_offsets"),
-            Wanted::Time(time) => (format!("?at={time}"), "states_at_times"),
+            Wanted::At(at) => (format!("&offset={}", at.offset()), "states_at_offsets"),
+            Wanted::Time(time) => (format!("&at={time}"), "states_at_times"),
         };
-        let path = self.path(&format!("__ds/state/{name}{query}"));
-        let Asked { response, since, .. } = self.ask(client, &Request::new("GET", &path)).await?;
+        let (path, Asked { response, since, .. }) = loop {
+            let path = self.path(&format!("__ds/state/{name}?partial={accepts_partial}{query}"));
+            let asked = self.ask(client, &Request::new("GET", &path)).await?;
+            if accepts_partial || !asked.response.has_code("state_incomplete") {
+                break (path, asked);
+            }
+            self.count("refused_partial_states");
+            accepts_partial = true;
+        };
+
         let check = || -> Result<_, Violation> {
             let (mut models, asked) = (self.models(), (name, wanted));
             if response.status != 200 {
@@ -129,12 +143,26 @@ impl Round {
                 version: text("stream-fold-version"),
                 error: text("stream-fold-error"),
             };
+            if state.error.is_some() && !accepts_partial {
+                return fail(
+                    ViolationKind::Unexpected,
+                    format!("{state:?} is partial, but the client did not ask for that"),
+                );
+            }
             let stream = models.check_state(&state, client.gateway(), asked, since)?;
             self.count(kind);
             match state.start {
                 Some(_) => self.count("partial_states"),
                 None if models.history.streams[stream].earliest > 0 => self.count("whole_states_after_trims"),
                 None => {}
+            }
+            let stream = &models.history.streams[stream];
+            if stream.has_all_bases(since) && stream.earliest > 0 && state.next.index < stream.len() {
+                self.count(if stream.is_fork() {
+                    "earlier_states_of_trimmed_forks"
+                } else {
+                    "earlier_states_after_trims"
+                });
             }
             Ok(Some(state))
         };
@@ -147,7 +175,7 @@ impl Round {
             pause(&mut random, PAUSE_MS).await;
             let Some(stream) = self.existing().choose(&mut random).copied() else { continue };
             let (name, patch) = (self.name(stream), if random.random() { "&patch=true" } else { "" });
-            let path = self.path(&format!("__ds/state/{name}?live=sse{patch}"));
+            let path = self.path(&format!("__ds/state/{name}?live=sse&partial=true{patch}"));
             let mut follower = Follower { round: &self, name, held: None };
             for _ in 0..random.random_range(1..=3) {
                 while !follower.read(&mut random, &path).await.map_err(|violation| violation.seen(&path))? {

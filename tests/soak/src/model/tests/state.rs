@@ -84,6 +84,23 @@ fn requires_a_complete_state_where_it_is_promised() {
 }
 
 #[test]
+fn requires_every_earlier_state_where_only_snapshots_trim() {
+    let (partial, wanted) = (state("a00001;", 1, 2), Wanted::At(at(2)));
+    let mut history = History::default();
+    history.create(NewStream { retention: Retention::Snapshot, has_versions: true, ..named("a") }, 3);
+    assert_eq!(check(&mut history, "a", wanted, &partial), Some(Lost));
+
+    for (name, is_copied) in [("b", true), ("c", false)] {
+        let fork = history.create(NewStream { fork: Some((0, 3)), ..named(name) }, 0);
+        history.forked(fork, 1, is_copied);
+        assert_eq!(check(&mut history, name, wanted, &partial), is_copied.then_some(Lost));
+    }
+
+    history.trim(0, 1, true);
+    assert_eq!(check(&mut history, "a", wanted, &partial), None);
+}
+
+#[test]
 fn an_error_excuses_nothing_without_a_new_version() {
     let stopped = State { error: Some("invalid_state: no".to_owned()), ..state("a00000;", 0, 1) };
     assert_eq!(check(&mut history(Retention::Snapshot), "a", Wanted::Tail, &stopped), Some(Unexpected));
