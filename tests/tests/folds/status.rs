@@ -25,7 +25,7 @@ fn metrics_and_the_status_of_the_cluster_name_a_failing_fold() {
     add(&mut http, "PUT", "/v1/stream/good/1", &(0..200_000).collect());
     add(&mut http, "PUT", "/v1/stream/strict/1", &json!([1, "two", 3]));
     for stream in ["good/1", "strict/1"] {
-        let path = format!("/v1/stream/{stream}/state");
+        let path = format!("/v1/stream/{stream}/state?partial=true");
         eventually("the state to be computed", || (server.request("GET", &path, &[], "").status != 503).then_some(()));
         state(&server, &path);
     }
