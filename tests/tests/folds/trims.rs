@@ -144,5 +144,19 @@ fn a_state_before_the_newest_snapshot_begins_with_the_replaced_one() {
     server.gateway().kill();
 
     // This process has nothing in its cache.
-    assert_eq!(read(&start(3_600_000), "a", &format!("offset={between}")), complete("8"));
+    let (server, at_between) = (start(3_600_000), format!("offset={between}"));
+    fork(&server, "early", "a", &[("Stream-Fork-Offset", &between)]);
+    fork(&server, "late", "a", &[]);
+    assert_eq!(read(&server, "a", &at_between), complete("8"));
+
+    // Another version gets the whole old state, and not its own state of the remaining events.
+    push(&server, "sum", "", "count");
+    let old = state(&server, &format!("{path}/state?partial=true&{at_between}"));
+    assert_eq!((&*old.text(), old.header("stream-fold-start")), ("6", None));
+    push(&server, "sum", "", "sum");
+
+    // The forks do not depend on their source.
+    assert_eq!(server.request("DELETE", path, &[], "").status, 204);
+    assert_eq!(["early", "late"].map(|name| read(&server, name, "")), ["8", "32"].map(complete));
+    assert_eq!(read(&server, "late", &at_between), complete("8"));
 }

@@ -78,27 +78,44 @@ impl Bases {
         Bases { states, takes_others: false, ..self.clone() }
     }
 
-    /// The best base. It is a state of another program only if there is no other base, and the beginning of the stream is gone.
+    /// The best base. It is a state of another program only if the beginning of the stream is gone, and no state of the wanted
+    /// program is as complete.
     ///
     /// # Errors
     /// [`Error::SnapshotNotFound`] if the best base was replaced: the caller must describe the stream again. Those of the groups.
     pub(super) async fn find(&self, wanted: Wanted<'_>) -> Result<Option<Arc<State>>, Error> {
+        self.find_in(wanted.info, wanted).await
+    }
+
+    /// Like [`Bases::find`], in the stream that `wanted.key` names and `stream` describes. That can be the source of `wanted.info`.
+    pub(super) async fn find_in(&self, stream: &StreamInfo, wanted: Wanted<'_>) -> Result<Option<Arc<State>>, Error> {
         let Wanted { key, info, until } = wanted;
-        let published = self.snapshots.list(&key.stream, info).await?;
+        let published = self.published(stream, wanted).await?;
         let mut candidates = self.candidates(wanted, &published);
+
         let is_worthwhile = is_trimmed(info) || until.0.saturating_sub(info.earliest.0) >= INHERIT_BYTES_MIN;
         if is_worthwhile && !has_complete(&candidates) {
-            candidates.extend(self.inherited(wanted).await?);
+            candidates.extend(self.inherited(stream.fork.clone(), wanted).await?);
         }
-        let is_before_newest = key.at.is_some() && info.snapshot.as_ref().is_some_and(|newest| until < newest.at);
-        if candidates.is_empty() && is_trimmed(info) && info.retention.snapshot && is_before_newest {
-            candidates = self.candidates(wanted, self.snapshots.retired_base(&key.stream, info).await?.as_slice());
-        }
-        if self.takes_others && candidates.is_empty() && is_trimmed(info) {
-            let others = published.into_iter().filter(|other| wanted.fits(other.info.at, &other.mark));
+
+        if self.takes_others && is_trimmed(info) {
+            let own_start = candidates.iter().map(|own| own.rank().0).min();
+            let is_better = |other: &Published| own_start.is_none_or(|start| other.mark.start < start);
+            let others =
+                published.into_iter().filter(|other| wanted.fits(other.info.at, &other.mark)).filter(is_better);
             candidates.extend(others.map(|other| Candidate::Snapshot(key.stream.clone(), other)));
         }
         self.load_best(candidates, info).await
+    }
+
+    /// The published states of a stream, of any program. Its retired base costs a request, so it is among them only if needed.
+    async fn published(&self, stream: &StreamInfo, wanted: Wanted<'_>) -> Result<Vec<Published>, Error> {
+        let mut published = self.snapshots.list(&wanted.key.stream, stream).await?;
+        if is_trimmed(wanted.info) && !has_complete(&self.candidates(wanted, &published)) {
+            let retired = self.snapshots.retired_base(&wanted.key.stream, stream).await?;
+            published.extend(retired);
+        }
+        Ok(published)
     }
 
     /// Does without a snapshot that the object store has lost, if the state will be as complete.
@@ -141,24 +158,26 @@ impl Bases {
     }
 
     /// The acceptable states of the sources of a fork that cover only inherited records.
-    async fn inherited(&self, wanted: Wanted<'_>) -> Result<Vec<Candidate>, Error> {
-        let (mut link, mut until, mut found) = (wanted.info.fork.clone(), wanted.until, Vec::new());
+    async fn inherited(&self, mut link: Option<ForkLink>, wanted: Wanted<'_>) -> Result<Vec<Candidate>, Error> {
+        let (mut until, mut found) = (wanted.until, Vec::new());
         while let Some(ForkLink { source, source_id, at, .. }) = link.take() {
             until = until.min(at);
             if until < wanted.info.earliest || has_complete(&found) {
                 break;
             }
-            let published = match self.cluster.describe(&source).await {
+
+            let key = StateKey { stream: source, id: source_id, ..wanted.key.clone() };
+            let wanted = Wanted { key: &key, until, ..wanted };
+            let published = match self.cluster.describe(&key.stream).await {
                 Ok(info) if info.id == source_id => {
                     link.clone_from(&info.fork);
-                    self.snapshots.list(&source, &info).await?
+                    self.published(&info, wanted).await?
                 }
                 // A deleted source has no snapshots.
                 Ok(_) | Err(Error::StreamNotFound | Error::StreamGone) => Vec::new(),
                 Err(error) => return Err(error),
             };
-            let key = StateKey { stream: source, id: source_id, ..wanted.key.clone() };
-            found.extend(self.candidates(Wanted { key: &key, until, ..wanted }, &published));
+            found.extend(self.candidates(wanted, &published));
         }
         Ok(found)
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
-use tracing::warn;
+use tracing::{debug, warn};
 use ursula_common::backoff::{Backoff, Temporary};
 use ursula_common::budget::{self, Reservation};
 use ursula_common::task::spawn;
@@ -14,15 +14,14 @@ use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::{FoldEntry, chosen};
 
 use super::bases::Wanted;
+use super::due::FORK_COPY_TIME;
 use super::read::fold_of;
 use super::snapshots::{Published, has_client_snapshot, is_trimmed};
 use super::states::{State, StateKey};
 use super::{FoldRequestError, Folds, mark};
 
-/// States that are being copied to forks. Each is in memory meanwhile.
+/// Forks whose states are being copied. Each has up to four states in memory meanwhile.
 pub(super) const FORK_COPIES: budget::Limits = budget::Limits::fixed(16, 12);
-/// How long the copy is repeated after the fork was created.
-const FORK_COPY_TIME: Duration = Duration::from_secs(60);
 /// How long a trim waits for room for its state. A leader with a full disk hands over in less time.
 const ROOM_WAIT: Duration = Duration::from_secs(4);
 /// Why a state cannot be a snapshot.
@@ -35,8 +34,8 @@ pub(crate) struct ForkCopy {
     fold: FoldEntry,
     /// Whether the source has this fold, too, so that the state of an earlier version counts.
     is_same_fold: bool,
-    /// The source and its state before the fork was created. The source may replace that state at any moment.
-    before: Option<(StreamId, Arc<State>)>,
+    /// The source and its states before the fork was created. The source may replace them at any moment.
+    before: Option<(StreamId, Vec<Arc<State>>)>,
     permit: Option<Reservation>,
 }
 
@@ -158,12 +157,12 @@ impl Folds {
         if is_trimmed(&info) {
             copy.permit = Some(self.fork_permit(&copy.fork).await?);
             let until = from.offset.map_or(info.tail, |offset| info.resolve(offset));
-            copy.before = self.source_state(&copy, &info, until).await?.map(|state| (info.id, state));
+            copy.before = Some((info.id, self.source_states(&copy, &info, &info, until).await?));
         }
         Ok(Some(copy))
     }
 
-    /// Gives a fork of a trimmed stream the state of its source as a snapshot. Waits only for a while: until the copy has
+    /// Gives a fork of a trimmed stream the states of its source as snapshots. Waits only for a while: until the copy has
     /// succeeded, the fork uses the snapshot of the source, or has a state that says what it lacks.
     pub(crate) async fn after_fork(&self, copy: ForkCopy) {
         let folds = self.clone();
@@ -178,37 +177,56 @@ impl Folds {
 
     async fn copy_to_fork(&self, copy: &ForkCopy) -> Result<(), Error> {
         let fork = self.0.cluster.describe(&copy.fork).await?;
-        let Some(link) = fork.fork.as_ref().filter(|_| is_trimmed(&fork) && fork.snapshot.is_none()) else {
-            return Ok(());
-        };
-        let fits = |id: StreamId, state: &State| id == link.source_id && (fork.earliest..=link.at).contains(&state.at);
+        // An earlier attempt may have copied only the first state.
+        let copied = fork.snapshot.as_ref().map(|snapshot| snapshot.at);
+        let is_unfinished = copied.is_none_or(|at| fork.retention.snapshot && at == fork.earliest);
+        let Some(link) = fork.fork.as_ref().filter(|_| is_trimmed(&fork) && is_unfinished) else { return Ok(()) };
         let _permit = if copy.permit.is_none() { Some(self.fork_permit(&copy.fork).await?) } else { None };
-        let found = match copy.before.clone().filter(|(id, state)| fits(*id, state)) {
-            Some(before) => Some(before),
-            // The source was trimmed while the fork was created.
-            None => {
-                let source = self.0.cluster.describe(&copy.source).await?;
-                // The fork has the records from its own beginning, whatever the source has now.
-                let source = StreamInfo { earliest: fork.earliest, ..source };
-                self.source_state(copy, &source, link.at).await?.map(|state| (source.id, state))
+
+        let before = copy.before.iter().filter(|(id, _)| *id == link.source_id).flat_map(|(_, states)| states);
+        let mut states: Vec<_> =
+            before.filter(|state| (fork.earliest..=link.at).contains(&state.at)).cloned().collect();
+        // The source was trimmed while the fork was created.
+        if states.first().is_none_or(|first| fork.retention.snapshot && first.at > fork.earliest) {
+            match self.0.cluster.describe(&copy.source).await {
+                Ok(source) if source.id == link.source_id => {
+                    states.extend(self.source_states(copy, &source, &fork, link.at).await?);
+                }
+                Ok(_) | Err(Error::StreamNotFound | Error::StreamGone) => {}
+                Err(error) => return Err(error),
             }
-        };
-        match found.filter(|(id, state)| fits(*id, state)) {
-            Some((_, state)) => self.0.snapshots.publish(&copy.fork, fork.id, &state).await,
-            None => Ok(()),
+            states.sort_by_key(|state| state.at);
+            states.dedup_by_key(|state| state.at);
         }
+
+        if states.len() > 1 {
+            debug!(situation = "forks_with_two_states", "a fork gets the state at its beginning and a later one");
+        }
+        for state in states.iter().filter(|state| Some(state.at) > copied) {
+            self.0.snapshots.publish(&copy.fork, fork.id, state).await?;
+        }
+        Ok(())
     }
 
-    /// The best state of the source up to `until` that the fold of the fork can use.
-    async fn source_state(
+    /// The states of the source that a fork needs which begins like `fork`, in order: the best one up to `until`. A retention by
+    /// snapshot promises a state at every stored position, so that at the beginning comes first.
+    async fn source_states(
         &self,
         copy: &ForkCopy,
-        info: &StreamInfo,
+        source: &StreamInfo,
+        fork: &StreamInfo,
         until: Offset,
-    ) -> Result<Option<Arc<State>>, Error> {
-        let key = StateKey::newest(&copy.source, info.id, &copy.fold);
-        let base = self.0.bases.find(Wanted { key: &key, info, until }).await?;
-        Ok(base.filter(|base| copy.is_same_fold || base.mark.digest == key.digest))
+    ) -> Result<Vec<Arc<State>>, Error> {
+        let key = StateKey::newest(&copy.source, source.id, &copy.fold);
+        let beginning = (source.retention.snapshot && fork.earliest < until).then_some(fork.earliest);
+
+        let mut states = Vec::new();
+        for until in beginning.into_iter().chain([until]) {
+            let base = self.0.bases.find_in(source, Wanted { key: &key, info: fork, until }).await?;
+            states.extend(base.filter(|base| copy.is_same_fold || base.mark.digest == key.digest));
+            states.dedup_by_key(|state| state.at);
+        }
+        Ok(states)
     }
 
     async fn fork_permit(&self, fork: &StreamKey) -> Result<Reservation, Error> {

@@ -217,8 +217,11 @@ impl Folds {
 /// Whether a cached state answers a job.
 pub(super) fn is_current(job: &Job, state: &State) -> bool {
     let is_better = |newest: Published| {
-        let is_more_complete = newest.mark.start < state.mark.start || state.mark.digest != job.key.digest;
-        is_more_complete && job.wanted().accepts(newest.info.at, &newest.mark)
+        let is_more_complete = newest.mark.start < state.mark.start;
+        let is_base = job.wanted().accepts(newest.info.at, &newest.mark);
+        // With a retention by snapshot, the stream also begins with a base, which a fork gets only after its creation.
+        is_more_complete && job.info.retention.snapshot
+            || is_base && (is_more_complete || state.mark.digest != job.key.digest)
     };
     let has_reached = match &state.problem {
         None => state.reached() >= job.until,

@@ -75,7 +75,17 @@ impl Snapshots {
     /// # Errors
     /// [`Error::SnapshotNotFound`] if the stream was trimmed or replaced since it was described, and those of the group.
     pub(super) async fn retired_base(&self, key: &StreamKey, stream: &StreamInfo) -> Result<Option<Published>, Error> {
-        let listed = self.cluster.list_snapshots(key, false).await?;
+        let may_exist =
+            stream.retention.snapshot && stream.snapshot.as_ref().is_some_and(|newest| newest.at > stream.earliest);
+        if !may_exist {
+            return Ok(None);
+        }
+
+        let listed = match self.cluster.list_snapshots(key, false).await {
+            // It may be the source of the stream that the caller reads.
+            Err(Error::StreamGone) => return Err(Error::SnapshotNotFound),
+            listed => listed?,
+        };
         if (listed.info.id, listed.info.earliest) != (stream.id, stream.earliest) {
             return Err(Error::SnapshotNotFound);
         }

@@ -1,7 +1,7 @@
 //! When snapshots are due.
 
 use ursula_common::verb::{ForkLink, Lifetime, Retention, SnapshotInfo};
-use ursula_common::{ContentType, Offset, StreamId, StreamKey};
+use ursula_common::{ContentType, Millis, Offset, Stamp, StreamId, StreamKey};
 
 use super::*;
 use crate::services::folds::mark::digest;
@@ -41,6 +41,11 @@ fn a_snapshot_is_due_before_its_base_is_gone_and_never_for_a_client() {
     let source = StreamKey::parse("default", "source").unwrap();
     let link = ForkLink { source, source_id: StreamId(0), anchor: Offset(9), sub_offset: 0, at: Offset(9), depth: 1 };
     let fork = |earliest| StreamInfo { fork: Some(link.clone()), ..stream(earliest, 9, Retention::default()) };
+    let large_fork = |age_ms| StreamInfo {
+        fork: Some(link.clone()),
+        appended: Stamp::at(Millis(age_ms)),
+        ..stream(9, 999, Retention { snapshot: true, ..Retention::default() })
+    };
     let rows = [
         (plain(99), Due::No),
         (plain(100), Due::Now),
@@ -55,6 +60,8 @@ fn a_snapshot_is_due_before_its_base_is_gone_and_never_for_a_client() {
         (by_age(1, 60), Due::After(Duration::from_secs(15))),
         (by_age(1, u64::MAX), Due::After(DELAY_MAX)),
         (with_snapshot(by_age(1, 60), 1, 1, own), Due::No),
+        (large_fork(59_999), Due::IfComplete),
+        (large_fork(60_000), Due::Now),
         (fork(0), Due::No),
         (fork(9), Due::IfComplete),
         (with_snapshot(fork(9), 9, 1, own), Due::No),
