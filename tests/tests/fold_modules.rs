@@ -186,6 +186,8 @@ fn nightly_online_a_fold_in_javascript_works() {
         ),
         ("function reduce(state, event) { state ??= {} }", "the state is null after every event"),
         ("function reduce() { return { a: [1, new Map()] } }", "state.a[1] is a Map"),
+        ("function reduce(state = { n: 0 }, event) { return { n: state.n + event.missing } }", "state.n is NaN"),
+        ("function reduce() { return [-Infinity] }", "state[0] is infinite"),
         ("function reduce() { return new Set() }", "state is a Set"),
         ("function reduce() { return { n: 1n } }", "state.n is a BigInt"),
         ("function reduce(state = {}) { return state.a = state }", "state.a is a circular reference"),
@@ -198,7 +200,7 @@ fn nightly_online_a_fold_in_javascript_works() {
         assert!(error.contains(message) && error.contains("error: ") && !error.contains("export"), "{script}: {error}");
     }
     // The engine writes states itself. Their text is that of `JSON.stringify`.
-    let odd = r#"const odd = { 2: [undefined, () => 1, , NaN, -0, 1e21, 0.1, -2147483648], 1: new Date(0), u: undefined, s: Symbol(),
+    let odd = r#"const odd = { 2: [undefined, () => 1, , -0, 1e21, 0.1, -2147483648], 1: new Date(0), u: undefined, s: Symbol(),
         '\0"\\\n\x1f': 'é한👋\ud83d-\udc4b', k: [{ toJSON: (key) => key }], b: new Uint8Array(2), w: Object('w'), t: true, n: null, e: {} }"#;
     let cases = [
         ("const two = await 2\nasync function reduce(state = 0) { return state + await two }".to_owned(), "8\n"),

@@ -1,5 +1,5 @@
 // Writes the state of a script as JSON; engine.c includes this file. The text is that of JSON.stringify, which takes several times
-// as long, loses the contents of a Map without a sign, and does not say where a value is that it cannot write.
+// as long, loses a NaN or the contents of a Map without a sign, and does not say where a value is that it cannot write.
 
 enum { DEPTH_MAX = 1000 };
 
@@ -189,9 +189,11 @@ static Outcome write_value(JSValue value, int depth) {
     outcome = write_nested(value, depth);
   } else if (JS_IsBigInt(value)) {
     return refuse(depth, "is a BigInt: use a number or a string");
+  } else if (JS_TAG_IS_FLOAT64(JS_VALUE_GET_TAG(value)) && !isfinite(JS_VALUE_GET_FLOAT64(value))) {
+    // As `null`, it would count as 0 once the state is loaded again.
+    return refuse(depth, isnan(JS_VALUE_GET_FLOAT64(value)) ? "is NaN: check for missing values" : "is infinite: use null");
   } else if (!JS_IsSymbol(value)) {
-    bool is_float = JS_TAG_IS_FLOAT64(JS_VALUE_GET_TAG(value));
-    return write_text(is_float && !isfinite(JS_VALUE_GET_FLOAT64(value)) ? JS_NULL : value);
+    return write_text(value);
   }
   JS_FreeValue(context, value);
   return outcome;
