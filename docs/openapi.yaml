@@ -77,6 +77,10 @@ paths:
           in: header
           description: Where the fork leaves its source; by default at the tail.
           schema: { $ref: "#/components/schemas/Offset" }
+        - name: Stream-Trimmed-Bytes
+          in: header
+          description: The stream begins as if this many bytes had been trimmed. Excludes a body and a fork.
+          schema: { type: integer, minimum: 0, maximum: 4294967295 }
         - name: Stream-Fork-Sub-Offset
           in: header
           description: How much further, in bytes, or in messages of a JSON stream.
@@ -171,6 +175,10 @@ paths:
       tags: [Streams]
       summary: Read a stream, once or live
       parameters:
+        - name: Stream-Renew
+          in: header
+          description: The read does not renew `Stream-TTL`. Reads of snapshots and states take this header, too.
+          schema: { type: string, enum: ["false"] }
         - name: offset
           in: query
           description: Where to begin. `-1` is the start, which is the default, and `now` the tail.
@@ -327,6 +335,10 @@ paths:
           in: query
           description: Trims the stream up to the record that contains this offset, instead of deleting it.
           schema: { $ref: "#/components/schemas/Offset" }
+        - name: lose-state
+          in: query
+          description: With `before`, trims even if the state of the stream's fold cannot be saved first.
+          schema: { type: boolean, default: false }
       responses:
         "204":
           description: The stream was deleted or trimmed.
@@ -611,6 +623,10 @@ paths:
           in: query
           description: With `live`, a change of a JSON state arrives as a JSON Patch whenever that is shorter.
           schema: { type: boolean, default: false }
+        - name: partial
+          in: query
+          description: Accepts a state that lacks events, because the fold has stopped or they were trimmed.
+          schema: { type: boolean, default: false }
       responses: &state
         "200":
           description: The state up to `Stream-Next-Offset`.
@@ -646,6 +662,7 @@ paths:
             Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
             Stream-Up-To-Date: { $ref: "#/components/headers/Stream-Up-To-Date" }
         "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/Conflict" }
         4XX: { $ref: "#/components/responses/InvalidRequest" }
         5XX: { $ref: "#/components/responses/Failure" }
     head:
@@ -671,6 +688,10 @@ paths:
           required: true
           description: The text of a built-in fold.
           schema: { type: string, examples: [sum /amount by /customer] }
+        - name: partial
+          in: query
+          description: Accepts a state that lacks events, because the fold has stopped or they were trimmed.
+          schema: { type: boolean, default: false }
         - name: offset
           in: query
           description: The state at this offset. `-1` is the beginning, `now` the tail.
@@ -1011,6 +1032,10 @@ paths:
         - name: matching
           in: query
           description: Erases the streams that meet `where` and `before`. Needs at least one of them.
+          schema: { type: boolean, default: false }
+        - name: open-ended
+          in: query
+          description: Accepts a `prefix` or `within` that does not end with `/`, and so also selects longer names. A preview does not need it.
           schema: { type: boolean, default: false }
         - name: within
           in: query
@@ -1430,6 +1455,7 @@ paths:
                 leases: { enum: [subscription, stream, null] }
                 description: { type: [string, "null"], maxLength: 4096 }
                 pending_only: { type: [boolean, "null"] }
+                missed: { type: "null", description: Clears the missed work. }
                 webhook:
                   type: object
                   properties:
@@ -2300,7 +2326,7 @@ components:
         status: { enum: [pending, done], description: "`done`: no file of a node and no object has the data." }
         store_keeps_versions:
           const: true
-          description: The object store keeps versions of deleted objects, which have the data until they expire.
+          description: Only below feature level 5. The object store keeps versions of deleted objects, which have the data until the next erasure.
         requested_at: { type: string, format: date-time }
         deadline: { type: string, format: date-time }
         streams: { type: integer, description: How many streams were removed. Only in the response to the request. }
@@ -2338,7 +2364,10 @@ components:
         leases: { enum: [subscription, stream], default: subscription, description: What a lease is for. }
         description: { type: string, maxLength: 4096 }
         pending_only: { type: boolean, default: false, description: Webhooks list only streams with work. }
-        from: { enum: [now, start], default: now, description: Where work begins in the streams that exist. }
+        from:
+          enum: [now, start, ask]
+          default: now
+          description: Where work begins in the streams that exist. With `ask`, a new subscription is refused if they have events.
         keep_pauses: { type: boolean, default: false, description: An existing subscription does not retry at once. }
         dead_letter: &dead-letter
           description: The JSON stream that takes a message after so many leases without progress.
@@ -2402,6 +2431,18 @@ components:
             is_partial: { type: boolean, description: There may be more. The next request counts on. }
             last: { type: object, required: [stream], properties: { stream: { type: string }, reason: { type: string } } }
         replaying: { type: integer, description: Dead letters that wait to be handled again. }
+        missed:
+          type: object
+          description: Work that has expired or was trimmed before a worker handled it.
+          required: [count]
+          properties:
+            count: { type: integer }
+            last:
+              type: object
+              required: [stream, reason]
+              properties:
+                stream: { type: string }
+                reason: { enum: [expired, trimmed] }
         description: { type: string }
     SubscriptionList:
       type: object

@@ -55,7 +55,7 @@ fn content_is_private_and_runs_in_a_sandbox() {
     assert!(sandbox("").is_some_and(|policy| policy.starts_with("sandbox ") && !policy.contains("same-origin")));
     assert_eq!(sandbox("sandbox_content = false"), None);
 
-    let open = Server::dev();
+    let open = Server::dev_with(&["--allowed-origin", "*"]);
     assert!(open.gateway().line_with("Without --token-keys").contains("every web page"));
     open.request("PUT", "/default/s", &[JSON], "1");
     let response = open.request("GET", "/default/s", &[("Authorization", "Bearer checked-by-a-proxy")], "");

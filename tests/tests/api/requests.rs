@@ -162,6 +162,7 @@ fn creates() -> Vec<Request> {
             .with("Stream-Forked-From: /shop/text")
             .with("Stream-Fork-Offset: <0>")
             .with("Stream-Fork-Sub-Offset: 2"),
+        create("trimmed-copy", 201).with(TEXT).with("Stream-Trimmed-Bytes: 5"),
         // A slash in a name can be encoded.
         create("orders%2F2030", 201).with(TEXT),
         request("describeStream", "/shop/orders/2030", 200),
@@ -225,6 +226,7 @@ fn reads() -> Vec<Request> {
         read("kept", 200),
         read("text?offset=-1&limit=1", 200),
         read("text?offset=-1&limit=1", 304).with("If-None-Match: <etag>"),
+        read("text", 200).with("Stream-Renew: false"),
         read("text?offset=soon", 400),
         read("text?at=2030-01-31T12:00:00Z", 200),
         read("text?at=noon", 400),

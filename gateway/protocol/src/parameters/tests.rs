@@ -70,10 +70,11 @@ fn is_implied(plain: &Request, form: &str, pair: &str) -> bool {
     let is_live = form == "live=sse";
     let has_records = matches!(plain, Request::Search(_) | Request::Follow(_));
     let is_repeated = form.split('&').any(|given| given == pair.trim_end_matches('='));
-    // A cursor only makes a URL differ from the one before, and `open-ended` only lifts a refusal.
+    // A cursor only makes a URL differ from the one before, and `open-ended` and `lose-state` only lift a refusal.
     let is_erasure = matches!(plain, Request::Erase(_) | Request::PreviewErasure(_));
     is_repeated
         || (is_erasure && pair == "open-ended=true")
+        || (matches!(plain, Request::Trim(_)) && pair == "lose-state=true")
         || (is_live && pair == "cursor=7")
         || (has_records && pair == "format=records")
 }
