@@ -18,6 +18,7 @@ pub mod condition;
 #[cfg(feature = "config")]
 pub mod config;
 pub mod content_type;
+pub mod data_dir;
 #[cfg(feature = "config")]
 pub mod encoding;
 pub mod error;

@@ -8,6 +8,7 @@ use tracing::{error, info};
 use ursula_common::cli::{self, ConfigFlags, Failure};
 use ursula_common::clock::SystemClock;
 use ursula_common::config::{ConfigError, Settings};
+use ursula_common::data_dir::make_private;
 use ursula_common::resources::Resources;
 use ursula_common::{config, logs};
 
@@ -51,6 +52,9 @@ async fn serve_until_signal(settings: NodeConfig) -> Result<(), Failure> {
     let operations = cli::listen("operations_listen", settings.operations_listen).await?;
     let stop = cli::stop_signal()?;
     let node = Node::start(&settings, formation(&settings), Arc::new(SystemClock)).await?;
+    if let Some(dir) = &settings.data_dir {
+        make_private(dir);
+    }
     info!(
         listen = %listener.local_addr()?,
         operations = %operations.local_addr()?,

@@ -10,12 +10,12 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use ursula_cli::failure::Failure;
+use ursula_common::data_dir::{IDENTITY_FILE as IDENTITY, make_private};
 
 /// Exists from the first step to the last. Lists the names that are being moved up, one on each line.
 const MARKER: &str = "restore-unfinished";
 /// The folder with the data directory until it is complete.
 const STAGING: &str = "restore-staging";
-const IDENTITY: &str = "identity.toml";
 /// A new file system has this folder.
 const LOST_AND_FOUND: &str = "lost+found";
 
@@ -51,6 +51,7 @@ impl UnfinishedDir {
             TryLockError::Error(error) => failed(error),
         })?;
         UnfinishedDir::check(path)?;
+        make_private(path);
         let dir = UnfinishedDir { path: path.to_owned(), handle };
         dir.move_back().map_err(failed)?;
         dir.write_marker(&[]).map_err(failed)?;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ursula_cold::store::{DirectoryStore, Encryption, Name, S3Options, Store};
+use ursula_common::data_dir::make_private;
 use ursula_common::shell::shell_word;
 
 use super::{Formation, NodeConfig};
@@ -92,7 +93,10 @@ impl StoreLocation {
                     Formation::Alone => DirectoryStore::open(&path),
                     Formation::Member => DirectoryStore::open_shared(&path, config.node_id),
                 };
-                Some(Arc::new(store.map_err(failed)?))
+                let store = store.map_err(failed)?;
+
+                make_private(&path);
+                Some(Arc::new(store))
             }
         })
     }

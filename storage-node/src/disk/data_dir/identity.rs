@@ -11,7 +11,7 @@ use crate::config::{Formation, NodeConfig};
 
 /// Persisted: version of the directory layout.
 pub(super) const FORMAT: u32 = 1;
-pub(super) const FILE: &str = "identity.toml";
+pub(super) const FILE: &str = ursula_common::data_dir::IDENTITY_FILE;
 /// Prefix of the last line, the checksum: eight hexadecimal digits of the CRC32C of all lines before it.
 const CHECKSUM: &str = "checksum = ";
 
