@@ -8,9 +8,10 @@ mod cluster_tls;
 mod declare;
 mod hints;
 mod notation;
+mod paths;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use figment::error::Kind;
 use figment::providers::{Env, Format, Serialized, Toml};
@@ -56,6 +57,9 @@ pub trait Settings: Serialize + DeserializeOwned + Default {
     const ENV_PREFIX: &'static str;
     /// The declared settings of each table of the file; the name of the top level is empty.
     const TABLES: &'static [(&'static str, &'static [Setting])] = &[];
+    /// Tables whose keys are also set by the variables of another program, each with its prefix. [`Self::ENV_PREFIX`]
+    /// overrides them.
+    const TABLE_ENV_PREFIXES: &'static [(&'static str, &'static str)] = &[];
 
     /// Checks ranges, and settings that depend on each other.
     ///
@@ -68,6 +72,14 @@ pub trait Settings: Serialize + DeserializeOwned + Default {
     /// # Errors
     /// A sentence that names the file.
     fn check_files(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Refuses to lose or expose data, unless a setting accepts that risk. Settings that fail can still be printed.
+    ///
+    /// # Errors
+    /// A sentence that names the danger, the remedy, and the setting that accepts the risk.
+    fn check_risks(&self) -> Result<(), String> {
         Ok(())
     }
 
@@ -117,23 +129,31 @@ pub fn load<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<
 /// [`ConfigError`] for an unreadable file, an unknown key or a value of the wrong type.
 pub fn read<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<Unchecked<S>, ConfigError> {
     let file = file.map(File::read).transpose()?;
-    let environment = Env::prefixed(S::ENV_PREFIX).filter(|key| !is_service_link(S::ENV_PREFIX, key.as_str()));
+    let refuse = |source: &str, WrongValue { key, why }| {
+        ConfigError::Value(format!("{}: {why}", place::<S>(&key, source, file.as_ref())))
+    };
+
     let mut sources = Vec::new();
-    sources.extend(file.as_ref().map(|file| Source::of(Toml::string(&file.text))));
-    sources.push(Source::of(environment));
+    sources.extend(file.as_ref().map(Source::of_file));
+    sources.extend(S::TABLE_ENV_PREFIXES.iter().map(|(table, prefix)| Source::of_environment(prefix).within(table)));
+    sources.push(Source::of_environment(S::ENV_PREFIX));
     sources.push(Source::of(Serialized::defaults(flags)).with_tables());
+
     let (mut figment, mut names) = (Figment::from(Serialized::defaults(S::default())), Names::default());
+    let mut ambiguous_paths = Vec::new();
     for mut source in sources {
         let name = source.metadata.name.clone();
-        let refuse = |WrongValue { key, why }| {
-            let place = place(&key, &name, file.as_ref(), S::ENV_PREFIX);
-            ConfigError::Value(format!("{place}: {why}"))
-        };
-
-        source.normalise().map_err(refuse)?;
-        source.use_new_keys::<S>(&mut names).map_err(refuse)?;
+        source.normalise().map_err(|wrong| refuse(&name, wrong))?;
+        source.use_new_keys::<S>(&mut names).map_err(|wrong| refuse(&name, wrong))?;
+        ambiguous_paths.extend(source.resolve_paths());
         figment = figment.merge(source);
     }
+
+    let is_in_effect = |path: &WrongValue| figment.find_metadata(&path.key).is_some_and(|source| source.name == FILE);
+    if let Some(path) = ambiguous_paths.into_iter().find(is_in_effect) {
+        return Err(refuse(FILE, path));
+    }
+
     match figment.extract() {
         Ok(settings) => Ok(Unchecked { settings, names }),
         Err(error) => Err(ConfigError::Value(explain::<S>(&error, &names, file.as_ref()))),
@@ -144,15 +164,44 @@ pub fn read<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<
 #[derive(Default)]
 struct Names(BTreeMap<String, String>);
 
+/// The name of the source that is a file. Variables have the name of their prefix.
+const FILE: &str = "file";
+
 /// What one source sets.
 struct Source {
     metadata: Metadata,
+    /// What its paths are relative to, unless that is the current directory.
+    folder: Option<PathBuf>,
     data: Result<Map<Profile, Dict>, figment::Error>,
 }
 
 impl Source {
     fn of(provider: impl Provider) -> Source {
-        Source { metadata: provider.metadata(), data: provider.data() }
+        Source { metadata: provider.metadata(), folder: None, data: provider.data() }
+    }
+
+    fn of_file(file: &File) -> Source {
+        let folder = paths::folder_of(Path::new(&file.path));
+        Source { metadata: Metadata::named(FILE), folder, data: Toml::string(&file.text).data() }
+    }
+
+    fn of_environment(prefix: &'static str) -> Source {
+        let variables = Env::prefixed(prefix).filter(move |key| !is_service_link(prefix, key.as_str()));
+        Source { metadata: Metadata::named(prefix), folder: None, data: variables.data() }
+    }
+
+    /// Moves all keys into a table.
+    fn within(mut self, table: &str) -> Source {
+        for keys in self.data.iter_mut().flat_map(Map::values_mut).filter(|keys| !keys.is_empty()) {
+            *keys = Dict::from([(table.to_owned(), std::mem::take(keys).into())]);
+        }
+        self
+    }
+
+    /// See [`paths::resolve`].
+    fn resolve_paths(&mut self) -> Vec<WrongValue> {
+        let Some(folder) = &self.folder else { return Vec::new() };
+        self.data.iter_mut().flat_map(Map::values_mut).flat_map(|top| paths::resolve(top, "", folder)).collect()
     }
 
     /// Drops flags that were not given, and moves each key `table.key` into its table.
@@ -276,20 +325,21 @@ fn explain<S: Settings>(error: &figment::Error, names: &Names, file: Option<&Fil
         kind => kind.to_string(),
     };
     let source = error.metadata.as_ref().map_or("", |source| &source.name);
-    format!("{}: {why}", place(names.0.get(&key).unwrap_or(&key), source, file, S::ENV_PREFIX))
+    format!("{}: {why}", place::<S>(names.0.get(&key).unwrap_or(&key), source, file))
 }
 
 /// A key, after the file and line or the environment variable that set it.
-fn place(key: &str, source: &str, file: Option<&File>, env_prefix: &str) -> String {
-    match file.filter(|_| source.starts_with("TOML")) {
+fn place<S: Settings>(key: &str, source: &str, file: Option<&File>) -> String {
+    let variable = |depth| key.split('.').nth(depth).unwrap_or_default().to_ascii_uppercase();
+    let is_of_table = S::TABLE_ENV_PREFIXES.iter().any(|(_, prefix)| *prefix == source);
+
+    match file.filter(|_| source == FILE) {
         Some(file) => {
             let line = file.line_of(key).map(|line| format!(", line {line}")).unwrap_or_default();
             format!("{}{line}: {key}", file.path)
         }
-        None if source.contains("environment") => {
-            let variable = key.split('.').next().unwrap_or_default().to_ascii_uppercase();
-            format!("{env_prefix}{variable}: {key}")
-        }
+        None if source == S::ENV_PREFIX => format!("{source}{}: {key}", variable(0)),
+        None if is_of_table => format!("{source}{}: {key}", variable(1)),
         None => key.to_owned(),
     }
 }
@@ -335,7 +385,7 @@ pub fn shown<S: Settings>(settings: &S) -> String {
             is_in_secret_table = is_secret(line);
         }
         match line.split_once(" = ") {
-            Some((key, value)) if is_in_secret_table || is_secret(key) => {
+            Some((key, value)) if is_in_secret_table || (is_secret(key) && value.parse::<bool>().is_err()) => {
                 is_in_secret_list = value == "[";
                 shown += &format!(
                     "{key} = \"left out\"

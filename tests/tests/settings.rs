@@ -79,6 +79,46 @@ fn a_tilde_is_the_home_directory_unless_an_earlier_version_has_stored_data_under
 }
 
 #[test]
+fn a_single_server_applies_the_variables_of_both_tiers() {
+    let folder = folder_with_settings("[node]\ndata_dir = \"other\"\ncores = 3");
+    let variables = [
+        ("URSULA_NODE_DATA_DIR", "data"),
+        ("URSULA_NODE_CORES", "2"),
+        ("URSULA_DEV_NODE", "{cores=1}"),
+        ("URSULA_GATEWAY_TOKEN_KEYS", r#"["backend.json"]"#),
+    ];
+
+    let output = ursula(&folder, "dev --config ursula.toml --print-config", &variables);
+    assert_prints(&output, &[r#"data_dir = "data""#, "cores = 1", r#"token_keys = ["backend.json"]"#]);
+
+    for (variable, value) in [("URSULA_GATEWAY_TOKEN_KEY", "a"), ("URSULA_NODE_HOT_BYTES", "1MB")] {
+        assert_says(&ursula(&folder, "dev --check", &[(variable, value)]), 1, &format!("{variable}: "));
+    }
+}
+
+#[test]
+fn paths_in_a_file_are_relative_to_that_file() {
+    let folder = TempDir::new().expect("a directory");
+    let etc = folder.path().canonicalize().expect("a path").join("etc");
+    let settings = "[node]\ndata_dir = 'data'\nzone = 'a'\n[gateway]\ntoken_keys = ['https://127.0.0.1/keys']\n\
+                    operations_token_file = 'token'\ntoken_providers = [{ keys = 'keys.json', required_claims = { key = 'a' } }]";
+    fs::create_dir(&etc).expect("a directory");
+    fs::write(etc.join("ursula.toml"), settings).expect("a file");
+    let print = |flags| ursula(&folder, &format!("dev --config etc/ursula.toml --print-config{flags}"), &[]);
+
+    for (key, name) in [("data_dir", "data"), ("operations_token_file", "token"), ("keys", "keys.json")] {
+        assert_prints(&print(""), &[&format!("{key} = \"{}\"", etc.join(name).display())]);
+    }
+    assert_prints(&print(""), &[r#"zone = "a""#, r#"key = "a""#, r#"token_keys = ["https://127.0.0.1/keys"]"#]);
+
+    // A release that resolved paths against the current directory has stored its data there.
+    fs::create_dir(folder.path().join("data")).expect("a directory");
+    fs::write(folder.path().join("data/identity.toml"), "").expect("a file");
+    assert_says(&print(""), 1, "line 2: node.data_dir: a path is relative to its settings file");
+    assert_prints(&print(" --data-dir data"), &[r#"data_dir = "data""#]);
+}
+
+#[test]
 fn check_refuses_the_files_that_a_start_refuses() {
     let folder = TempDir::new().expect("a directory");
     assert!(ursula(&folder, "token key good", &[]).status.success());

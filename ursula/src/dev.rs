@@ -69,6 +69,8 @@ impl Settings for DevConfig {
     const ENV_PREFIX: &'static str = "URSULA_DEV_";
     const TABLES: &'static [(&'static str, &'static [Setting])] =
         &[("gateway", GatewayConfig::SETTINGS), ("node", NodeConfig::SETTINGS)];
+    const TABLE_ENV_PREFIXES: &'static [(&'static str, &'static str)] =
+        &[("gateway", GatewayConfig::ENV_PREFIX), ("node", NodeConfig::ENV_PREFIX)];
 
     fn check(&self) -> Result<(), String> {
         self.gateway.check()?;
