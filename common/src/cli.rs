@@ -51,11 +51,12 @@ impl ConfigFlags {
             print!("{}", config::to_toml(&settings));
         }
         if !self.check && !self.print_config {
+            settings.check_risks().map_err(ConfigError::Rule)?;
             return Ok(Some(settings));
         }
 
         // Settings are often printed on a machine that does not have the secrets.
-        match settings.check_files() {
+        match settings.check_files().and_then(|()| settings.check_risks()) {
             Err(why) if self.check => return Err(ConfigError::Rule(why)),
             Err(why) => eprintln!("warning: {why}"),
             Ok(()) => {}

@@ -24,6 +24,7 @@ pub mod encoding;
 pub mod error;
 mod feature_level;
 mod fingerprint;
+pub mod host;
 pub mod ids;
 pub mod json;
 pub mod limits;

@@ -1,12 +1,13 @@
 //! The token that an operations listener can require. It comes from a file, and never appears in logs or messages.
 
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
 use subtle::ConstantTimeEq;
 
-use crate::encoding;
 use crate::watched::Watched;
+use crate::{encoding, host};
 
 /// The shortest token that is accepted.
 const LENGTH_MIN: usize = 16;
@@ -14,8 +15,10 @@ const LENGTH_MIN: usize = 16;
 const SCHEME: &str = "Bearer ";
 /// Load balancers ask for these pages, and send no token.
 const OPEN: [&str; 2] = ["/health", "/ready"];
+/// This page needs a token only if there is one.
+const METRICS: &str = "/metrics";
 
-/// Checks the token of requests to an operations listener. Cheap to clone; without a file, every request is admitted.
+/// Checks the token of requests to an operations listener. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct OperationsToken(Option<Arc<Watched<String>>>);
 
@@ -28,6 +31,33 @@ pub enum TokenProblem {
     /// It has another token.
     #[error("this is not the token in `operations_token_file`")]
     Wrong,
+    /// The server has no token, and the request may come from another machine or from a web page.
+    #[error(
+        "this page needs an operations token, unless `operations_listen` is a loopback address and the URL names it: set \
+         `operations_token_file`"
+    )]
+    NotConfigured,
+}
+
+/// What decides whether a request is admitted.
+#[derive(Debug, Clone, Copy)]
+pub struct OperationsRequest<'a> {
+    /// The address that the listener is bound to.
+    pub listener: IpAddr,
+    /// The path of the page.
+    pub path: &'a str,
+    /// The header `Host`.
+    pub host: Option<&'a [u8]>,
+    /// The header `Authorization`.
+    pub authorization: Option<&'a [u8]>,
+}
+
+impl OperationsRequest<'_> {
+    /// Whether it comes from this machine, and not from a page of a site that points its name here.
+    fn is_local(&self) -> bool {
+        let is_literal = |name| str::from_utf8(name).is_ok_and(|name| host::is_literal(host::without_port(name)));
+        host::is_loopback(self.listener) && self.host.is_none_or(is_literal)
+    }
 }
 
 impl OperationsToken {
@@ -48,13 +78,21 @@ impl OperationsToken {
         }
     }
 
-    /// Checks the path and the header `Authorization` of a request.
+    /// Checks a request. Without a token, other machines get only the probes and the metrics.
     ///
     /// # Errors
     /// If the page needs a token, and the request has none or another one.
-    pub fn admit(&self, path: &str, authorization: Option<&[u8]>) -> Result<(), TokenProblem> {
-        let Some(token) = self.0.as_ref().filter(|_| !OPEN.contains(&path)) else { return Ok(()) };
-        let (scheme, sent) = authorization.and_then(|text| text.split_at_checked(SCHEME.len())).unwrap_or_default();
+    pub fn admit(&self, request: OperationsRequest<'_>) -> Result<(), TokenProblem> {
+        if OPEN.contains(&request.path) {
+            return Ok(());
+        }
+        let Some(token) = &self.0 else {
+            let is_admitted = request.path == METRICS || request.is_local();
+            return if is_admitted { Ok(()) } else { Err(TokenProblem::NotConfigured) };
+        };
+
+        let (scheme, sent) =
+            request.authorization.and_then(|text| text.split_at_checked(SCHEME.len())).unwrap_or_default();
         if !scheme.eq_ignore_ascii_case(SCHEME.as_bytes()) {
             return Err(TokenProblem::Missing);
         }

@@ -11,7 +11,7 @@ use ursula_common::budget::Budget;
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::traces::Traces;
 use ursula_common::workers::BackgroundThreads;
-use ursula_protocol::Cors;
+use ursula_protocol::{AllowedHosts, Cors};
 use ursula_tls::{Acceptor, ClusterTls, Validity};
 use ursula_webhooks::Internet;
 
@@ -69,6 +69,8 @@ pub(crate) struct App {
     /// Accepts connections of clients. Without it they use plain HTTP.
     pub(crate) tls: Option<Acceptor>,
     pub(crate) cors: Cors,
+    /// `None` accepts every host.
+    pub(crate) hosts: Option<AllowedHosts>,
     pub(crate) failures: FailureLog,
     pub(crate) audit: AuditLog,
     /// Set when the process begins to stop: `/ready` fails from then on.
@@ -154,9 +156,8 @@ impl Gateway {
         }
         let traces = Traces::start("ursula-gateway", config.otlp_endpoint.as_deref(), config.trace_ratio)?;
         let trusted = TrustedProxies::parse(&config.trusted_proxies).map_err(io::Error::other)?;
-        let cors = Cors::parse(&config.allowed_origins).map_err(io::Error::other)?;
-        // With the sandbox, the console is the only page that has the origin of the gateway.
-        let cors = cors.with_own_pages(config.console && config.has_sandbox());
+        let cors = config.cors().map_err(io::Error::other)?;
+        let hosts = config.hosts().map_err(io::Error::other)?;
         Ok(Gateway(Arc::new(App {
             health: Health::new(cluster.clone(), metrics.clone()),
             large_exports: Budget::new(config.upload_bytes_max / 4 * 3),
@@ -181,6 +182,7 @@ impl Gateway {
             trusted,
             tls,
             cors,
+            hosts,
             failures: FailureLog::default(),
             audit: AuditLog::new(),
             leaving: AtomicBool::new(false),

@@ -1,5 +1,6 @@
 //! The settings of a gateway.
 
+mod exposure;
 mod limits;
 mod token_provider;
 
@@ -28,11 +29,13 @@ cluster_settings! {
 
     "Addresses and logs" {
         /// Address for clients: HTTP/1.1 and HTTP/2, with TLS if there is a `tls_certificate`.
+        ///
+        /// Beyond loopback, it needs keys or `without_tokens`, and a certificate or `without_tls`.
         listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 4437)), flag "ADDRESS";
         /// Address for `/metrics`, `/health` and `/ready`.
         ///
         /// Also serves `/settings` (without secrets), `/process` and `/log`. `PUT /log?filter=debug` changes the log filter
-        /// until the next restart. Keep this address private.
+        /// until the next restart. Beyond loopback, these three need `operations_token_file`.
         operations_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 4436)), flag "ADDRESS";
         /// Format of log lines.
         ///
@@ -60,6 +63,8 @@ cluster_settings! {
         tls_key: PathBuf, flag "FILE";
         /// Certificates of authorities. With it, every client needs a certificate signed by one of them.
         tls_client_ca: PathBuf, flag "FILE";
+        /// Permits plain HTTP beyond loopback: behind a proxy that terminates TLS, or in a trusted network.
+        without_tls: bool = false, flag "BOOLEAN";
     }
 
     "Timeouts" {
@@ -107,11 +112,15 @@ cluster_settings! {
         /// A trusted connection without the header is closed. On the operations address, and from other addresses, the header
         /// is optional and ignored.
         proxy_protocol: bool = false;
-        /// Origins whose web pages may use the gateway.
+        /// Origins whose web pages may use the gateway; repeat the flag for more.
         ///
         /// `*` allows all, without credentials; `https://example.com` and `https://*.example.com` are allowed with credentials.
         /// Changes from other origins are refused.
-        allowed_origins: Vec<String> = vec!["*".to_owned()];
+        allowed_origins: Vec<String>, default "`[\"*\"]` with keys for tokens, else loopback origins and the gateway's own", flag "ORIGIN" as "allowed-origin";
+        /// Names under which clients may reach the gateway: `example.com`, `*.example.com` or `*`; repeat the flag for more.
+        ///
+        /// IP addresses, `localhost` and the host of `public_url` are always allowed. See [hosts](requests.md#hosts).
+        allowed_hosts: Vec<String>, default "`[\"*\"]` with keys for tokens, else `[]`", flag "HOST" as "allowed-host";
         /// Whether the gateway serves the web console at `/console/`.
         ///
         /// The console uses only the public API, with the access token of its user.
@@ -125,6 +134,10 @@ cluster_settings! {
         /// URLs, at once if a token has an unknown key. Without keys the server is
         /// [open](../operate/security.md#tokens): everybody who reaches it can do everything.
         token_keys: Vec<String> = Vec::new(), flag "FILE_OR_URL";
+        /// Permits other machines to do everything without an access token, if there are no keys.
+        ///
+        /// See [serving other machines](security.md#serving-other-machines).
+        without_tokens: bool = false, flag "BOOLEAN";
         /// More sources of keys, each with its issuers, its audiences and the claim that has the grants.
         ///
         /// A list of tables: see [identity providers](../operate/identity-providers.md).
@@ -250,10 +263,13 @@ impl Settings for GatewayConfig {
             return Err("trace_ratio must be from 0 to 1".to_owned());
         }
         self.nodes.iter().try_for_each(|node| ursula_proto::check_host_and_port("nodes", node))?;
+        if self.nodes.is_empty() {
+            return Err("no storage node is configured: set nodes, or pass --node HOST:PORT".to_owned());
+        }
         self.check_tls()?;
         self.cluster_tls().check()?;
         TrustedProxies::parse(&self.trusted_proxies)?;
-        ursula_protocol::Cors::parse(&self.allowed_origins)?;
+        self.cors()?;
         self.key_sources().iter().try_for_each(TokenProvider::check)?;
         if self.proxy_protocol && self.trusted_proxies.is_empty() {
             return Err("proxy_protocol needs trusted_proxies: the addresses of the load balancer".to_owned());
@@ -289,6 +305,7 @@ impl Settings for GatewayConfig {
         if !self.public_url.as_ref().is_none_or(valid) {
             return Err("public_url must start with http:// or https://".to_owned());
         }
+        self.hosts()?;
         self.webhook_policy()?;
         if !self.webhook_hosts.is_empty() && self.public_url.is_none() {
             return Err("webhook_hosts needs public_url: receivers call it to report their progress".to_owned());
@@ -305,6 +322,10 @@ impl Settings for GatewayConfig {
             source.load_file()?;
         }
         Ok(())
+    }
+
+    fn check_risks(&self) -> Result<(), String> {
+        self.check_exposure()
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -340,11 +361,6 @@ impl GatewayConfig {
 
     pub(crate) fn has_sandbox(&self) -> bool {
         self.sandbox_content.unwrap_or(!self.is_open())
-    }
-
-    /// Whether everybody in a network can do everything.
-    pub(crate) fn is_open_to_network(&self) -> bool {
-        self.is_open() && !self.listen.ip().to_canonical().is_loopback()
     }
 
     fn check_tls(&self) -> Result<(), String> {

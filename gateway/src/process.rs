@@ -39,9 +39,6 @@ async fn serve_until_signal(mut settings: GatewayConfig) -> Result<(), Failure> 
     settings.listen = listener.local_addr()?;
     let operations = cli::listen("operations_listen", settings.operations_listen).await?;
     let stop = cli::stop_signal()?;
-    if settings.nodes.is_empty() {
-        return Err("no storage node is configured: set nodes, or pass --node HOST:PORT".into());
-    }
     let tls = ClusterTls::load(&settings.cluster_tls())?;
     let dialer = Dialer::new(tls.clone());
     let nodes = settings.nodes.join(",");

@@ -1,6 +1,7 @@
 //! The settings of a storage node.
 
 mod limits;
+mod risks;
 mod store_location;
 mod zone_name;
 
@@ -31,14 +32,18 @@ cluster_settings! {
         /// The nodes then [form the cluster](../operate/cluster.md#creating-a-cluster), join it and replace lost disks
         /// by themselves. At most 99. Needs `data_dir`.
         peers: Vec<String> = Vec::new(), flag "HOST:PORT" as "peer";
+        /// Permits a list of two `peers`, which keep a single replica of each stream.
+        without_replication: bool = false, flag "BOOLEAN";
         /// Zone of this node, such as its rack or availability zone. The replicas of a group are placed in different zones.
         ///
         /// 1 to 63 letters, digits, `-`, `_` or `.`; empty for none. See [zones](cluster.md#zones).
         zone: ZoneName, flag "ZONE";
         /// Address for gateways, other nodes and operators (gRPC).
         ///
-        /// Use a private network, unless `cluster_tls` is `required`.
+        /// Beyond loopback, it needs `cluster_tls = "required"` or `without_tls`.
         listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 4438)), flag "ADDRESS";
+        /// Permits plain connections beyond loopback. Every program that reaches `listen` then has full access.
+        without_tls: bool = false, flag "BOOLEAN";
         /// Whether gateways, and nodes of other zones, compress the appends that they send to this node.
         ///
         /// Turn it off on all nodes if tenants can see [metrics or traffic](security.md#compression-between-processes).
@@ -46,7 +51,7 @@ cluster_settings! {
         /// Address for `/metrics`, `/health` and `/ready`.
         ///
         /// Also serves `/settings` (without secrets), `/process` and `/log`. `PUT /log?filter=debug` changes the log filter
-        /// until the next restart. Keep this address private.
+        /// until the next restart. Beyond loopback, these three need `operations_token_file`.
         operations_listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 4439)), flag "ADDRESS";
         /// File with the operations token, at least 16 characters.
         ///
@@ -66,12 +71,13 @@ cluster_settings! {
     }
 
     "Log on disk" {
-        /// Directory for all data of the node. Without it, the node is a cluster of its own and keeps everything in
-        /// memory.
+        /// Directory for all data of the node. A storage node needs it, or `in_memory`.
         ///
         /// A node with a new directory and no `peers` waits for `ursula cluster init` or `add-node`; see
         /// [clusters](../operate/cluster.md). With a directory, an acknowledged write is on the disks of a majority.
         data_dir: PathBuf, flag "DIRECTORY";
+        /// Keeps everything in memory instead, until the process ends. The node is then a cluster of its own.
+        in_memory: bool = false, flag "BOOLEAN";
         /// Size of a log file, 24 MiB to 1 GiB.
         ///
         /// Some spare files are kept ready beside those in use.
@@ -338,6 +344,10 @@ impl Settings for NodeConfig {
                 self.data_dir.is_some() || self.hot_bytes() / self.cores().max(1) >= HOT_BYTES_MIN,
                 format!("hot_bytes must be at least {HOT_BYTES_MIN} (32 MiB) for each core without data_dir"),
             ),
+            (
+                !self.in_memory || self.data_dir.is_none(),
+                "in_memory contradicts data_dir: remove one of them".to_owned(),
+            ),
             (!self.has_store() || self.data_dir.is_some(), "store needs data_dir".to_owned()),
             (
                 self.log_retain_bytes() >= LOG_SEGMENTS_MIN * self.segment_bytes,
@@ -390,6 +400,10 @@ impl Settings for NodeConfig {
         ClusterTls::load(&self.cluster_tls())?;
         OperationsToken::load(self.operations_token_file.as_deref())?;
         Ok(())
+    }
+
+    fn check_risks(&self) -> Result<(), String> {
+        self.refuse_risks()
     }
 
     fn warnings(&self) -> Vec<String> {

@@ -32,7 +32,7 @@ class Connection:
 
     async def send(self, method: str, path: str, body: bytes = b"", headers: dict[str, str] | None = None) -> Response:
         """Returns when the head of the response has arrived."""
-        fields = {"host": "ursula", "content-type": "application/json", "content-length": str(len(body)), **(headers or {})}
+        fields = {"host": "localhost", "content-type": "application/json", "content-length": str(len(body)), **(headers or {})}
         head = f"{method} {path} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in fields.items())
         self._writer.write(head.encode() + b"\r\n")
 

@@ -211,6 +211,9 @@ impl Cluster {
         let nodes = nodes.map(|id| format!("{id}={}", self.node_address(id)));
         let mut args: Vec<String> = ["cluster", "init"].map(str::to_owned).into();
         args.extend(nodes.flat_map(|node| ["--node".to_owned(), node]));
+        if self.options.nodes - self.options.unclaimed == 2 {
+            args.push("--without-replication".to_owned());
+        }
         // A node of a busy machine may not answer in time. The command can be repeated.
         let mut texts = Vec::new();
         for _ in 0..FORM_TRIES {
@@ -293,6 +296,8 @@ impl Cluster {
                 add("--node-id", id.to_string());
                 if self.options.durable {
                     add("--data-dir", self.data_folder(id).display().to_string());
+                } else {
+                    add("--in-memory", true.to_string());
                 }
                 if let Some(zone) = self.options.zones.get(&id) {
                     add("--zone", zone.clone());

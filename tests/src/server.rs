@@ -238,6 +238,9 @@ fn text(folder: &TempDir) -> &str {
 fn start_node(listen: &str, flags: &[&str]) -> (Process, String, String) {
     let mut args = vec!["--listen", listen, "--operations-listen", NODE_LISTEN];
     args.extend(unless_given(flags, "--groups", GROUPS));
+    if !flags.contains(&"--data-dir") {
+        args.push("--in-memory");
+    }
     args.extend(flags);
     let node = Process::start("ursula-storage-node", &args, &[]);
     let serving = node.line_with("listen=");

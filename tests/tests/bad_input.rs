@@ -122,21 +122,30 @@ fn path(file: &NamedTempFile) -> &str {
 #[ignore = "nightly"]
 fn nightly_one_process() {
     let file = settings("[gateway]\n");
-    println!("{} rows", answers(&Server::dev_on_disk(&["--config", path(&file)])));
+    println!(
+        "{} rows",
+        answers(&Server::dev_on_disk(&["--allowed-origin=*", "--allowed-host=*", "--config", path(&file)]))
+    );
 }
 
 #[test]
 #[ignore = "slow"]
 fn one_process_with_tls() {
     let file = settings("[gateway]\n");
-    println!("{} rows", answers(&Server::dev_on_disk(&["--tls", "--config", path(&file)])));
+    println!(
+        "{} rows",
+        answers(&Server::dev_on_disk(&["--tls", "--allowed-origin=*", "--allowed-host=*", "--config", path(&file)]))
+    );
 }
 
 #[test]
 #[ignore = "slow"]
 fn two_processes() {
     let file = settings("");
-    println!("{} rows", answers(&Server::tiers_on_disk(&["--config", path(&file)])));
+    println!(
+        "{} rows",
+        answers(&Server::tiers_on_disk(&["--allowed-origin=*", "--allowed-host=*", "--config", path(&file)]))
+    );
 }
 
 #[test]

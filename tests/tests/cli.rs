@@ -11,7 +11,7 @@ use ursula_tests::{Process, Server, address_of, run};
 const PROGRAMS: [(&str, &[&str], &str, &str); 3] = [
     ("ursula", &["dev"], "URSULA_DEV_", "[gateway]\n"),
     ("ursula-gateway", &[], "URSULA_GATEWAY_", ""),
-    ("ursula-storage-node", &[], "URSULA_NODE_", ""),
+    ("ursula-storage-node", &["--in-memory"], "URSULA_NODE_", ""),
 ];
 
 fn file(folder: &TempDir, text: &str) -> PathBuf {

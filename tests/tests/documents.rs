@@ -45,14 +45,15 @@ const FOLDERS: [&str; 11] = [
     "bench",
     "tests/js",
 ];
-/// Headers that `http` blocks leave out.
-const HEADERS_OF_EVERY_RESPONSE: [&str; 7] = [
+/// Headers that `http` blocks leave out: names, or whole lines.
+const HEADERS_OF_EVERY_RESPONSE: [&str; 8] = [
     "access-control-allow-origin",
     "access-control-expose-headers",
     "content-length",
     "cross-origin-resource-policy",
     "date",
     "transfer-encoding",
+    "vary: origin",
     "x-content-type-options",
 ];
 
@@ -263,7 +264,10 @@ fn assert_response(place: &str, shown: &str, output: &str) {
 /// The status line and the sorted headers, without those of every response; and the body.
 fn split(response: &str) -> (Vec<&str>, &str) {
     let (head, body) = response.split_once("\n\n").unwrap_or((response, ""));
-    let is_shown = |line: &&str| !HEADERS_OF_EVERY_RESPONSE.contains(&line.split(':').next().unwrap_or_default());
+    let is_shown = |line: &&str| {
+        let name = line.split(':').next().unwrap_or_default();
+        !HEADERS_OF_EVERY_RESPONSE.iter().any(|header| [name, line.trim_end()].contains(header))
+    };
     let mut head: Vec<&str> = head.trim_end().lines().map(str::trim_end).filter(is_shown).collect();
     head[1..].sort_unstable();
     (head, body.trim_end())

@@ -280,7 +280,7 @@ fn an_idle_connection_ends_with_a_notice() {
 #[test]
 fn the_address_of_the_client_comes_before_the_handshake() {
     let folder = Folder::new();
-    let server = folder.serve("trusted_proxies = ['127.0.0.0/8']\nproxy_protocol = true\n");
+    let server = folder.serve("trusted_proxies = ['127.0.0.0/8']\nproxy_protocol = true\nwithout_tokens = true\n");
     let mut http = Http::connect(&server.base_url);
     http.send("PROXY TCP4 203.0.113.9 10.0.0.1 49152 443\r\n");
     let mut http = http.encrypt(&folder.client()).expect("a handshake");

@@ -147,7 +147,7 @@ fn a_live_read_is_not_idle() {
 fn a_slow_body_times_out_with_an_error() {
     let (_folder, server) = with_config("body_timeout_ms = 300\n");
     let mut http = server.connect();
-    http.send(format!("PUT {} HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\nslow", path(0)));
+    http.send(format!("PUT {} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nslow", path(0)));
     let response = http.response(false);
     assert_eq!(response.status, 408);
     assert!(response.has_code("body_timeout"), "{}", response.text());
@@ -238,7 +238,7 @@ fn defaults_follow_the_limits_of_the_process() {
 
 #[test]
 fn settings_beyond_the_limits_get_a_warning_with_both_figures() {
-    let (_, warning) = run_limited("ulimit -d 524288", "storage-node --check --hot-bytes 1073741824");
+    let (_, warning) = run_limited("ulimit -d 524288", "storage-node --in-memory --check --hot-bytes 1073741824");
     assert!(warning.contains("allow 1088 MiB") && warning.contains("has 512 MiB"), "{warning}");
 
     let (_, warning) = run_limited("ulimit -n 1024 && export URSULA_GATEWAY_CONNECTIONS_MAX=5000", "gateway --check");

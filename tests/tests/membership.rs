@@ -301,7 +301,7 @@ fn machines_can_be_replaced_added_and_removed() {
     says(&[&["add-node", "--node", &fourth], &at[..]].concat(), &hint);
     says(&[&["replace-node", "3", "--node", &fourth], &at[..]].concat(), "node 4 has replaced node 3");
 
-    let in_memory = Node::start(5, "127.0.0.2:0", &[]);
+    let in_memory = Node::start(5, "127.0.0.2:0", &["--in-memory"]);
     says(&[&["add-node", "--node", &in_memory.named(5)], &at[..]].concat(), "node 5 has no data directory");
 
     // Both at the same time.

@@ -50,7 +50,7 @@ fn operations_pages_need_the_token() {
         let output = run(
             program,
             &[&flags[..], &["--listen", "127.0.0.1:0", "--operations-listen", "127.0.0.1:0"]].concat(),
-            &[],
+            &[("URSULA_NODE_IN_MEMORY", "true")],
         );
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && error.contains("must have a token of at least 16"), "{error}");

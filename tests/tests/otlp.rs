@@ -73,7 +73,7 @@ fn spans_reach_the_streams_of_their_traces_and_the_root_ends_the_run() {
     assert_eq!(server.request("HEAD", &stream(1), &[], "").header("stream-ttl"), Some("600"));
 
     let (mut http, body) = (server.connect(), gzip(&request([(1, 1)])));
-    http.send(format!("POST {TRACES} HTTP/1.1\r\nHost: a\r\nContent-Type: {}\r\n", PROTOBUF.1));
+    http.send(format!("POST {TRACES} HTTP/1.1\r\nHost: localhost\r\nContent-Type: {}\r\n", PROTOBUF.1));
     http.send("Content-Encoding: gzip\r\nTransfer-Encoding: chunked\r\n\r\n");
     for chunk in body.chunks(7).chain([&[][..]]) {
         http.send([format!("{:x}\r\n", chunk.len()).as_bytes(), chunk, b"\r\n"].concat());
@@ -157,7 +157,7 @@ fn a_refusal_names_the_setting_of_the_exporter() {
     let mut http = server.connect();
     let length = (64 << 20) + 1;
     http.send(format!(
-        "POST {TRACES} HTTP/1.1\r\nHost: a\r\nContent-Type: {}\r\nContent-Length: {length}\r\n\r\n",
+        "POST {TRACES} HTTP/1.1\r\nHost: localhost\r\nContent-Type: {}\r\nContent-Length: {length}\r\n\r\n",
         JSON.1
     ));
     let response = http.response(false);

@@ -160,9 +160,9 @@ fn keeps_buckets_forks_and_snapshots() {
     let body = r#"{"error":{"code":"bucket_not_empty","message":"the bucket is not empty: delete its streams first, and erase the deleted ones that it keeps","retry":"no"}}"#;
     assert_eq!(held.text(), body);
     check(
-        http.request("OPTIONS", "/app/doc", &[("Origin", "https://example.com")], ""),
+        http.request("OPTIONS", "/app/doc", &[("Origin", "http://localhost:5173")], ""),
         204,
-        &[("access-control-allow-origin", "*")],
+        &[("access-control-allow-origin", "http://localhost:5173")],
     );
 }
 
@@ -180,9 +180,13 @@ fn ignores_the_variables_of_kubernetes_services() {
         [("gateway", "URSULA_GATEWAY"), ("gateway", "URSULA_GATEWAY_METRICS"), ("storage-node", "URSULA_NODE_0")]
     {
         let links = links.map(|(name, value)| (format!("{service}_{name}"), value));
-        let env: Vec<(&str, &str)> = links.iter().map(|(name, value)| (name.as_str(), *value)).collect();
-        let output = run("ursula", &[command, "--check"], &env);
-        assert!(output.status.success(), "{service}: {}", String::from_utf8_lossy(&output.stderr));
+        let mut env: Vec<(&str, &str)> = links.iter().map(|(name, value)| (name.as_str(), *value)).collect();
+        env.push(("URSULA_NODE_IN_MEMORY", "true"));
+
+        for command in [command, "dev"] {
+            let output = run("ursula", &[command, "--check"], &env);
+            assert!(output.status.success(), "{service}: {}", String::from_utf8_lossy(&output.stderr));
+        }
     }
     let mistake = run("ursula", &["gateway", "--check"], &[("URSULA_GATEWAY_METRICS_PORT", "9000")]);
     assert!(String::from_utf8_lossy(&mistake.stderr).contains("there is no such key"));

@@ -14,7 +14,7 @@ const SMALL_RING: [&str; 4] = ["--ring-bytes", "33554432", "--cores", "1"];
 fn with_config(gateway: &str, flags: &[&str]) -> (TempDir, Server) {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("ursula.toml");
-    std::fs::write(&file, format!("[gateway]\n{gateway}")).expect("a file");
+    std::fs::write(&file, format!("[gateway]\nwithout_tokens = true\n{gateway}")).expect("a file");
     let file = file.to_str().expect("a path");
     let server = Server::dev_with(&[&["--config", file], flags].concat());
     (folder, server)

@@ -90,7 +90,7 @@ fn a_large_body_is_accepted_and_delays_the_next_one() {
         let mut http = server.connect();
         let stored = if is_chunked {
             http.send(format!(
-                "POST {stream} HTTP/1.1\r\nHost: h\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n"
+                "POST {stream} HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n"
             ));
             http.send([format!("{:x}\r\n", large.len()).as_bytes(), &large, b"\r\n0\r\n\r\n"].concat());
             http.response(false)
@@ -150,7 +150,7 @@ fn a_refused_upload_is_not_read_whole() {
     assert_refused(&http.request("POST", &stream, &[TEXT], "small"), "1 bytes per second");
     // The connection is used again after a small body. It ends after a large one, which need not be sent.
     http.send(format!(
-        "POST {stream} HTTP/1.1\r\nHost: h\r\nContent-Type: text/plain\r\nContent-Length: 9000000\r\n\r\n"
+        "POST {stream} HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 9000000\r\n\r\n"
     ));
     let refusal = http.response(false);
     assert_refused(&refusal, "1 bytes per second");

@@ -1,5 +1,7 @@
 //! Settings as people write them: units, the home directory, and the files that `--check` reads.
 
+mod risks;
+
 use std::fs;
 use std::process::{Command, Output};
 

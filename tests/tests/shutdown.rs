@@ -21,7 +21,8 @@ fn assert_ends_in_order(server: &Server, process: &Process) {
     let mut long_poll = server.connect();
     long_poll.send_request("GET", &format!("{STREAM}?offset={tail}&live=long-poll"), &[], "");
     let mut upload = server.connect();
-    let head = format!("POST {STREAM} HTTP/1.1\r\nHost: h\r\nContent-Type: text/plain\r\nContent-Length: 8\r\n\r\n");
+    let head =
+        format!("POST {STREAM} HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 8\r\n\r\n");
     upload.send(head + "half");
     let mut idle = server.connect();
     assert_eq!(idle.request("GET", "/health", &[], "").status, 200);
@@ -66,7 +67,7 @@ fn a_stopping_gateway_rejects_connections() {
     let requests = || server.gateway_metrics().value("ursula_gateway_requests_under_way");
     // Keeps the gateway alive.
     let mut upload = server.connect();
-    upload.send("PUT /v1/stream/shutdown/slow HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\n");
+    upload.send("PUT /v1/stream/shutdown/slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n");
     eventually("the request to have come", || (requests() > 0.0).then_some(()));
     server.gateway().terminate();
     eventually("connections to be refused", || {

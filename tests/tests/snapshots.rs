@@ -238,7 +238,7 @@ fn nightly_a_large_snapshot_needs_little_memory() {
     assert_eq!(server.gateway_metrics().value("ursula_gateway_upload_bytes"), 0.0);
 
     let mut chunked = server.connect();
-    chunked.send(format!("PUT {} HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", at(&first)));
+    chunked.send(format!("PUT {} HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n", at(&first)));
     for part in [&body[..], b"x"] {
         chunked.send(format!("{:x}\r\n", part.len()));
         chunked.send(part);
@@ -278,7 +278,7 @@ fn an_interrupted_upload_changes_nothing() {
     let mut http = server.connect();
     let first = next(&http.request("PUT", STREAM, &[JSON], "[1]")).to_owned();
     let mut broken = server.connect();
-    broken.send(format!("PUT {} HTTP/1.1\r\nHost: h\r\nContent-Length: {}\r\n\r\n", at(&first), 8 * MIB));
+    broken.send(format!("PUT {} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n", at(&first), 8 * MIB));
     broken.send(large(5 * MIB));
     // The first piece is stored.
     eventually("the second piece to come", || {

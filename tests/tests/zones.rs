@@ -131,6 +131,6 @@ fn refuses_an_invalid_name() {
 
 #[test]
 fn accepts_a_number_in_the_environment() {
-    let output = run("ursula-storage-node", &["--check"], &[("URSULA_NODE_ZONE", "1")]);
+    let output = run("ursula-storage-node", &["--in-memory", "--check"], &[("URSULA_NODE_ZONE", "1")]);
     assert!(output.status.success(), "{output:?}");
 }

@@ -1,5 +1,6 @@
 //! `ursula dev`: a gateway and a storage node in one process, in memory or with a data directory.
 
+mod data_dir;
 mod operations;
 
 use std::net::SocketAddr;
@@ -13,6 +14,7 @@ use ursula_cli::certificate::LocalCertificate;
 use ursula_common::cli::{self, ConfigFlags, Failure};
 use ursula_common::clock::SystemClock;
 use ursula_common::config::{self, ConfigError, Setting, Settings};
+use ursula_common::host;
 use ursula_common::logs::{self, LogFormat};
 use ursula_common::resources::Resources;
 use ursula_common::shell::{quoted, shell_word};
@@ -20,7 +22,6 @@ use ursula_gateway::{Gateway, GatewayConfig, Seed};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoreOwner};
 
 use self::operations::IfInUse;
-use crate::unfinished_dir;
 
 /// Settings of both tiers.
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,6 +32,9 @@ struct DevConfig {
     /// For the operations address of the gateway, and that of the node.
     #[serde(skip)]
     if_operations_in_use: [IfInUse; 2],
+    /// The flag `--tls`.
+    #[serde(skip)]
+    creates_certificate: bool,
 }
 
 /// Default of `disk_reserve_bytes`, smaller than that of a storage node: `ursula dev` may run on a small disk.
@@ -48,7 +52,7 @@ impl Default for DevConfig {
         let gateway = GatewayConfig { operations_listen, ..GatewayConfig::default() };
         let node = NodeConfig { disk_reserve_bytes: DISK_RESERVE_BYTES, operations_listen, ..NodeConfig::default() };
 
-        DevConfig { gateway, node, if_operations_in_use: Default::default() }
+        DevConfig { gateway, node, if_operations_in_use: Default::default(), creates_certificate: false }
     }
 }
 
@@ -85,6 +89,22 @@ impl Settings for DevConfig {
         self.node.check_files()
     }
 
+    /// The storage node has no address and no peers. On loopback the server is a trial, which may be in memory.
+    fn check_risks(&self) -> Result<(), String> {
+        let without_tls = self.gateway.without_tls || self.creates_certificate;
+        GatewayConfig { without_tls, ..self.gateway.clone() }.check_risks()?;
+
+        match &self.node.data_dir {
+            Some(dir) => data_dir::check(dir, &self.gateway),
+            None if self.node.in_memory || host::is_loopback(self.gateway.listen.ip()) => Ok(()),
+            None => {
+                Err("the server is for other machines and has no data_dir, so a restart would lose all streams: set \
+                         data_dir (--data-dir DIRECTORY), or accept that with in_memory (--in-memory)"
+                    .to_owned())
+            }
+        }
+    }
+
     fn warnings(&self) -> Vec<String> {
         let resources = Resources::of_process();
         let budgets = [self.gateway.memory_budgets(), self.node.memory_budgets()].concat();
@@ -116,6 +136,10 @@ pub(crate) struct DevFlags {
     #[arg(long, value_name = "FILE")]
     #[serde(rename = "gateway.tls_key")]
     tls_key: Option<PathBuf>,
+    /// Permit plain HTTP beyond loopback: behind a proxy that terminates TLS, or in a trusted network.
+    #[arg(long, value_name = "BOOLEAN")]
+    #[serde(rename = "gateway.without_tls")]
+    without_tls: Option<bool>,
     /// Address for /metrics of the gateway.
     #[arg(long, value_name = "ADDRESS")]
     #[serde(rename = "gateway.operations_listen")]
@@ -132,6 +156,18 @@ pub(crate) struct DevFlags {
     #[arg(long, value_name = "FILE_OR_URL")]
     #[serde(rename = "gateway.token_keys")]
     token_keys: Option<Vec<String>>,
+    /// Permit a start without keys beyond loopback, or in a data directory that was served with keys.
+    #[arg(long, value_name = "BOOLEAN")]
+    #[serde(rename = "gateway.without_tokens")]
+    without_tokens: Option<bool>,
+    /// Origin whose web pages may use the server, or * for all; repeatable. Without keys, the default is this machine.
+    #[arg(long = "allowed-origin", value_name = "ORIGIN")]
+    #[serde(rename = "gateway.allowed_origins")]
+    allowed_origins: Option<Vec<String>>,
+    /// Name under which clients may reach a server without keys, besides IP addresses and localhost; repeatable.
+    #[arg(long = "allowed-host", value_name = "HOST")]
+    #[serde(rename = "gateway.allowed_hosts")]
+    allowed_hosts: Option<Vec<String>>,
     /// How long a long poll waits for data.
     #[arg(long, value_name = "MS")]
     #[serde(rename = "gateway.long_poll_timeout_ms")]
@@ -144,6 +180,10 @@ pub(crate) struct DevFlags {
     #[arg(long, value_name = "DIRECTORY")]
     #[serde(rename = "node.data_dir")]
     data_dir: Option<PathBuf>,
+    /// Permit a start without a data directory beyond loopback.
+    #[arg(long, value_name = "BOOLEAN")]
+    #[serde(rename = "node.in_memory")]
+    in_memory: Option<bool>,
     /// Object store for the history of streams: local (the folder `store` of the data directory, which is the default), none,
     /// file:///DIRECTORY, s3://BUCKET or s3://BUCKET/PREFIX.
     #[arg(long, value_name = "URL")]
@@ -175,6 +215,7 @@ pub(crate) fn run(flags: &DevFlags) -> Result<(), Failure> {
 fn settings(flags: &DevFlags, file: Option<&Path>) -> Result<DevConfig, ConfigError> {
     let mut read = config::read::<DevConfig>(file, flags)?;
     read.settings.settle_operations();
+    read.settings.creates_certificate = flags.tls;
     let node = &mut read.settings.node;
     node.choose_cores(Formation::Alone);
     if node.data_dir.is_some() {
@@ -187,7 +228,7 @@ async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {
     logs::start(LOG_FILTER, settings.gateway.log_format);
     Resources::of_process().log(&settings.warnings());
 
-    let DevConfig { gateway: mut gateway_settings, node: mut node_settings, if_operations_in_use } = settings;
+    let DevConfig { gateway: mut gateway_settings, node: mut node_settings, if_operations_in_use, .. } = settings;
     let listener = cli::listen("gateway.listen", gateway_settings.listen).await?;
     // The system chooses the port if it is 0.
     gateway_settings.listen = listener.local_addr()?;
@@ -201,16 +242,15 @@ async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {
         operations::listen("node.operations_listen", &mut node_settings.operations_listen, if_operations_in_use[1])
             .await?;
     let stop = cli::stop_signal()?;
-    if let Some(dir) = node_settings.data_dir.as_ref().filter(|dir| unfinished_dir::is_unfinished(dir)) {
-        let dir = dir.display();
-        return Err(format!("the restore into {dir} has not finished: wait for it, or run it again").into());
-    }
     let owner = store_owner(&node_settings).await;
     if let StoreOwner::Other(why) = owner {
         return Err(why.into());
     }
     let clock = Arc::new(SystemClock);
     let node = Node::start(&node_settings, Formation::Alone, clock.clone()).await?;
+    if let Some(dir) = &node_settings.data_dir {
+        data_dir::protect(dir, &gateway_settings)?;
+    }
     if flags.resume_writes && !node.accepts_writes().await {
         node.set_writes_stopped(false).await?;
         // Until the next pack, the store says that it is final.
@@ -288,7 +328,7 @@ async fn offload_all(node: &Node) {
 
 /// A line that says what a server without tokens permits.
 fn openness(settings: &GatewayConfig) -> &'static str {
-    match (settings.is_open(), settings.allowed_origins.iter().any(|origin| origin == "*")) {
+    match (settings.is_open(), settings.allowed_origins.iter().flatten().any(|origin| origin == "*")) {
         (false, _) => "",
         (true, false) => "Without --token-keys, every program that reaches it can read, write and delete\n",
         (true, true) => {

@@ -132,7 +132,7 @@ fn request(seq: usize) -> String {
         let line = format!(r#"{{"stream":"runs/{run}","producer":{producer},"data":[{{"token":{seq}}}]{create}}}"#);
         writeln!(body, "{line}").expect("a string takes all");
     }
-    format!("POST /default/__ds/append HTTP/1.1\r\nhost: here\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+    format!("POST /default/__ds/append HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
 /// The allocations for a line in the best round. Timers allocate too, the more the longer a round takes.
@@ -171,7 +171,9 @@ async fn a_line_and_its_delivery_need_few_allocations() {
         let mut readers = Vec::new();
         for run in 0..STREAMS {
             let mut reader = Client::connect(gateway).await;
-            reader.send(&format!("GET /default/runs/{run}?live=sse&offset=now HTTP/1.1\r\nhost: here\r\n\r\n")).await;
+            reader
+                .send(&format!("GET /default/runs/{run}?live=sse&offset=now HTTP/1.1\r\nhost: localhost\r\n\r\n"))
+                .await;
             reader.find("upToDate").await;
             readers.push(reader);
         }

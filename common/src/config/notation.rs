@@ -131,6 +131,9 @@ pub fn flag_with_notations(flag: clap::Arg) -> clap::Arg {
     if value_type == TypeId::of::<SocketAddr>() {
         return flag.value_parser(socket_address);
     }
+    if value_type == TypeId::of::<bool>() && flag.get_action().takes_values() {
+        return flag.num_args(0..=1).default_missing_value("true");
+    }
 
     let Some(parse) = quantity_parser(flag.get_id().as_str()) else { return flag };
     if value_type == TypeId::of::<usize>() {

@@ -1,6 +1,6 @@
 //! Tests of requests with and without a token.
 
-use super::{OperationsToken, TokenProblem};
+use super::{OperationsRequest, OperationsToken, TokenProblem};
 
 const TOKEN: &str = "0123456789abcdef";
 
@@ -11,10 +11,16 @@ fn load(content: &str) -> Result<OperationsToken, String> {
     OperationsToken::load(Some(&file))
 }
 
+fn request<'a>(listener: &str, path: &'a str) -> OperationsRequest<'a> {
+    OperationsRequest { listener: listener.parse().expect("an address"), path, host: None, authorization: None }
+}
+
 #[test]
 fn admits_requests_with_the_token() {
     let token = load(&format!("\u{feff} {TOKEN}\r\n")).expect("a token");
-    let admit = |path, header: Option<&str>| token.admit(path, header.map(str::as_bytes));
+    let admit = |path, header: Option<&str>| {
+        token.admit(OperationsRequest { authorization: header.map(str::as_bytes), ..request("0.0.0.0", path) })
+    };
     let header = token.authorization().expect("a header");
     assert_eq!(header, format!("Bearer {TOKEN}"));
     assert_eq!(admit("/metrics", Some(&header)), Ok(()));
@@ -26,7 +32,21 @@ fn admits_requests_with_the_token() {
     for wrong in ["Bearer ", "Bearer 0123456789abcdeF", "Bearer 0123456789abcdef0"] {
         assert_eq!(admit("/settings", Some(wrong)), Err(TokenProblem::Wrong), "{wrong}");
     }
-    assert_eq!(OperationsToken::default().admit("/metrics", None), Ok(()));
+}
+
+#[test]
+fn without_a_token_only_this_machine_gets_more_than_probes_and_metrics() {
+    let admit = |listener, host: &str, path| {
+        OperationsToken::default().admit(OperationsRequest { host: Some(host.as_bytes()), ..request(listener, path) })
+    };
+
+    for (listener, host) in [("0.0.0.0", "127.0.0.1:4436"), ("10.0.0.7", "10.0.0.7"), ("127.0.0.1", "site.example")] {
+        for path in ["/health", "/ready", "/metrics"] {
+            assert_eq!(admit(listener, host, path), Ok(()), "{listener} {host} {path}");
+        }
+        assert_eq!(admit(listener, host, "/log"), Err(TokenProblem::NotConfigured), "{listener} {host}");
+    }
+    assert_eq!(admit("127.0.0.1", "localhost:4436", "/log"), Ok(()));
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 import assert from "node:assert/strict"
 import { execFileSync, spawn } from "node:child_process"
+import { once } from "node:events"
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import { createServer } from "node:http"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { test } from "node:test"
@@ -24,7 +26,9 @@ test("the tutorial leads from an empty server to a repaired run", { skip: !CHROM
   const take = (part, name) => PICTURES && part.screenshot({ path: join(PICTURES, `${name}.png`), caret: "hide" })
 
   for (const commands of blocks("sh")) execFileSync("bash", ["-ec", commands], { stdio: "pipe" })
-  writeFileSync(join(folder, "chat.html"), blocks("html")[0])
+  const pages = createServer((_, response) => response.setHeader("content-type", "text/html").end(blocks("html")[0]))
+  await once(pages.listen(0, "127.0.0.1"), "listening")
+  owner.after(() => pages.close().closeAllConnections())
   writeFileSync(join(folder, "agent.py"), blocks("python")[0])
   const command = `exec env ${blocks("text")[0].replace("agent.py", join(folder, "agent.py"))}`
   const agent = spawn("bash", ["-c", command], { cwd: ROOT, stdio: "inherit", env: { ...process.env, PYTHONDONTWRITEBYTECODE: "1" } })
@@ -34,7 +38,7 @@ test("the tutorial leads from an empty server to a repaired run", { skip: !CHROM
   const lines = ["assistant: Where are you going?"]
   const shows = (...more) => (lines.push(...more), eventually(async () => assert.deepEqual(await chat.locator("p").allInnerTexts(), lines)))
   const ask = async (city) => (await chat.getByPlaceholder("Name a city").fill(city), chat.getByRole("button").click())
-  await chat.goto(`file://${folder}/chat.html`)
+  await chat.goto(`http://127.0.0.1:${pages.address().port}/chat.html`)
   await shows()
   await ask("Oslo")
   await chat.getByText("Let me look.").waitFor()

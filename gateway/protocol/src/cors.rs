@@ -1,15 +1,21 @@
 //! Cross-origin requests of web pages: <https://fetch.spec.whatwg.org/#http-cors-protocol>.
 
+mod hosts;
+
 use bytes::Bytes;
+use http::header::REFERER;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
+use ursula_common::host;
 
 use crate::headers::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_ALLOW_PRIVATE_NETWORK, ACCESS_CONTROL_MAX_AGE,
-    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_PRIVATE_NETWORK, ORIGIN, SEC_FETCH_SITE, VARY,
+    ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_PRIVATE_NETWORK, CROSS_ORIGIN_RESOURCE_POLICY, HOST, ORIGIN,
+    SEC_FETCH_SITE, VARY,
 };
 use crate::response::{self, TRUE};
 use crate::{ProtocolError, status};
+pub use hosts::AllowedHosts;
 
 const ALLOWED_METHODS: HeaderValue = HeaderValue::from_static("GET, POST, PUT, PATCH, DELETE, HEAD, OPTIONS");
 /// For preflight requests that do not list their headers.
@@ -32,11 +38,13 @@ pub struct Cors {
     named: Vec<(String, Option<String>)>,
     /// See [`Cors::with_own_pages`].
     allows_own: bool,
+    /// See [`Cors::local`].
+    is_local: bool,
 }
 
 impl Default for Cors {
     fn default() -> Self {
-        Cors { is_open: true, named: Vec::new(), allows_own: false }
+        Cors { is_open: true, named: Vec::new(), allows_own: false, is_local: false }
     }
 }
 
@@ -47,17 +55,25 @@ pub struct RequestOrigin {
     is_named: bool,
     /// Whether it comes from an allowed page of the server itself.
     is_own: bool,
+    /// Whether a page that is not allowed may be loading the response as an image or a script, which needs no `Origin`.
+    is_embedded: bool,
     asks_for_private_network: bool,
 }
 
 impl Cors {
+    /// For a server without access tokens: allows the pages of this machine, and the server's own. The latter is safe only
+    /// together with [`AllowedHosts`].
+    pub fn local() -> Cors {
+        Cors { is_open: false, is_local: true, ..Cors::default() }
+    }
+
     /// Parses the setting `allowed_origins`. Each entry is an origin such as `https://example.com`, with at most one
     /// `*` for a part of the host or for the port, or `*` alone.
     ///
     /// # Errors
     /// Names the first invalid entry.
     pub fn parse(origins: &[String]) -> Result<Cors, String> {
-        let mut cors = Cors { is_open: false, named: Vec::new(), allows_own: false };
+        let mut cors = Cors { is_open: false, ..Cors::default() };
         for origin in origins {
             if origin == "*" {
                 cors.is_open = true;
@@ -93,13 +109,20 @@ impl Cors {
         if self.is_open && self.named.is_empty() {
             return None;
         }
-        let origin = request.get(ORIGIN).cloned();
-        let is_named = origin.as_ref().and_then(|origin| origin.to_str().ok()).is_some_and(|origin| self.names(origin));
-        let is_same = || request.get(SEC_FETCH_SITE).is_some_and(|site| site == "same-origin");
+
+        let text = |name: HeaderName| request.get(name)?.to_str().ok();
+        let (origin, site) = (text(ORIGIN), text(SEC_FETCH_SITE));
+        let is_of_host = |origin: &str| origin.split_once("://").is_some_and(|(_, name)| Some(name) == text(HOST));
+        let is_own = |origin| match site {
+            Some("same-origin") => self.allows_own || self.is_local,
+            _ => self.is_local && is_of_host(origin),
+        };
+
         Some(RequestOrigin {
-            is_own: self.allows_own && origin.is_some() && is_same(),
-            origin,
-            is_named,
+            origin: request.get(ORIGIN).cloned(),
+            is_named: origin.is_some_and(|origin| self.names(origin)),
+            is_own: origin.is_some_and(is_own),
+            is_embedded: self.is_local && site == Some("cross-site") && !text(REFERER).is_some_and(is_local_url),
             asks_for_private_network: request.contains_key(ACCESS_CONTROL_REQUEST_PRIVATE_NETWORK),
         })
     }
@@ -115,6 +138,10 @@ impl Cors {
     }
 
     fn names(&self, origin: &str) -> bool {
+        if self.is_local {
+            return is_local_url(origin);
+        }
+
         let origin = origin.to_ascii_lowercase();
         let is_part = |part: &str| {
             !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte))
@@ -131,6 +158,10 @@ impl Cors {
     /// Adds the CORS headers to a response.
     pub fn apply(&self, request: RequestOrigin, response: &mut HeaderMap) {
         response.append(VARY, HeaderValue::from_static("origin"));
+        if request.is_embedded {
+            response.insert(CROSS_ORIGIN_RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
+        }
+
         match request.origin {
             Some(origin) if request.is_named => {
                 response.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
@@ -143,6 +174,10 @@ impl Cors {
             _ => _ = response.remove(ACCESS_CONTROL_ALLOW_ORIGIN),
         }
     }
+}
+
+fn is_local_url(url: &str) -> bool {
+    host::of_url(url).is_some_and(host::is_local)
 }
 
 /// The response to a preflight request, which allows all headers that the page lists.

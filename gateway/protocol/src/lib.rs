@@ -67,7 +67,7 @@ pub use bootstrap::{Bootstrap, BootstrapForm, JsonParts};
 pub use bucket::{BucketsParts, CreateBucketParts, ListParts};
 pub use content::Format;
 pub use control::{ControlAction, ControlParts};
-pub use cors::{Cors, RequestOrigin, preflight};
+pub use cors::{AllowedHosts, Cors, RequestOrigin, preflight};
 pub use create::CreateParts;
 pub use encoding::{Coding, codings};
 pub use etag::IfNoneMatch;

@@ -261,9 +261,9 @@ fn dispatch<'a>(
     }
 }
 
-/// Refuses a request that came without TLS to an address that needs it, and closes the connection.
-pub(crate) fn require_https() -> Response<Body> {
-    HandlerError::from(ProtocolError::HttpsRequired).closing().render(None)
+/// Refuses a request that came without the required TLS or for another host, and closes the connection.
+pub(crate) fn refuse_connection(rejection: ProtocolError) -> Response<Body> {
+    HandlerError::from(rejection).closing().render(None)
 }
 
 /// Serves `/health` and `/ready` on the operations listener.

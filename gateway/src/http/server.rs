@@ -37,6 +37,7 @@ use ursula_common::metrics::OpenGauge;
 use ursula_common::resources::Resources;
 use ursula_common::task::spawn;
 use ursula_common::workers::Workers;
+use ursula_protocol::ProtocolError;
 use ursula_webhooks::Socket;
 
 use crate::app::{App, Gateway};
@@ -80,7 +81,7 @@ impl Access {
         match self {
             Access::Clients(public) => public.answer(place, request).await,
             Access::Operators(operations) => Box::pin(operations.clone().answer(request)).await,
-            Access::Nothing => handlers::require_https(),
+            Access::Nothing => handlers::refuse_connection(ProtocolError::HttpsRequired),
         }
     }
 }

@@ -31,6 +31,8 @@ pub struct Findings {
     pub review: Review,
     nodes: usize,
     groups: usize,
+    /// Whether there are several nodes, and a group is on only one of them.
+    lacks_replication: bool,
     /// Whether a replaced node is still counted, so that advice would be wrong.
     is_replacing: bool,
 }
@@ -39,7 +41,10 @@ impl Findings {
     /// Those of any placement on these nodes.
     pub fn new(nodes: &BTreeSet<NodeId>, zones: &Zones, placement: &Placement) -> Findings {
         let groups = placement.len().saturating_sub(1);
-        Findings { review: review(nodes, zones, placement), nodes: nodes.len(), groups, is_replacing: false }
+        let lacks_replication = nodes.len() > 1 && placement.values().any(|replicas| replicas.len() == 1);
+
+        let review = review(nodes, zones, placement);
+        Findings { review, nodes: nodes.len(), groups, lacks_replication, is_replacing: false }
     }
 
     /// Those of the desired placement of a cluster.
@@ -68,6 +73,10 @@ impl Findings {
         let mut problems = Vec::new();
         if self.is_replacing {
             return problems;
+        }
+        if self.lacks_replication {
+            let remedy = if *nodes == 2 { "add a third node" } else { "run `ursula cluster rebalance`" };
+            problems.push(format!("streams have a single replica, so the loss of one disk loses data: {remedy}"));
         }
         if !crowded.is_empty() {
             problems

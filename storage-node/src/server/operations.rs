@@ -1,11 +1,12 @@
 //! The listener for operators: `/metrics`, `/health`, `/ready`, `/settings`, `/process` and `/log`.
 
 use std::convert::Infallible;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, ORIGIN, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -15,6 +16,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
 use tracing::debug;
 use ursula_common::metrics::CONTENT_TYPE as METRICS;
+use ursula_common::operations_token::OperationsRequest;
 use ursula_common::task::spawn;
 use ursula_common::workers::accept;
 use ursula_common::{logs, process};
@@ -31,11 +33,13 @@ pub fn serve(node: Node, listener: TcpListener) -> BoxFuture<'static, ()> {
 }
 
 async fn accept_loop(node: Node, listener: TcpListener) {
+    let address = listener.local_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip());
+
     loop {
         let (socket, _) = accept(&listener).await;
         let node = node.clone();
         spawn(async move {
-            let service = service_fn(move |request| answer(node.clone(), request));
+            let service = service_fn(move |request| answer(node.clone(), address, request));
             let mut server = http1::Builder::new();
             server.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).keep_alive(false);
             if let Err(error) = server.serve_connection(TokioIo::new(socket), service).await {
@@ -45,14 +49,16 @@ async fn accept_loop(node: Node, listener: TcpListener) {
     }
 }
 
-async fn answer(node: Node, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn answer(node: Node, listener: IpAddr, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
     if request.headers().contains_key(ORIGIN) && !request.method().is_safe() {
         let mut response = Response::new(Full::from("web pages may not change anything at this address\n"));
         *response.status_mut() = StatusCode::FORBIDDEN;
         return Ok(response);
     }
-    let authorization = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
-    if let Err(problem) = node.operations_token().admit(request.uri().path(), authorization) {
+    let [host, authorization] =
+        [HOST, AUTHORIZATION].map(|name| request.headers().get(name).map(HeaderValue::as_bytes));
+    let asked = OperationsRequest { listener, path: request.uri().path(), host, authorization };
+    if let Err(problem) = node.operations_token().admit(asked) {
         let mut response = Response::new(Full::from(format!("{problem}\n")));
         *response.status_mut() = StatusCode::UNAUTHORIZED;
         response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"ursula\""));

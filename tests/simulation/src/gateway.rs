@@ -50,6 +50,7 @@ pub(crate) async fn run(nodes: Vec<String>, plan: Plan, clock: Arc<SimulatedCloc
         fold_threads: 1,
         fold_snapshot_after_bytes: FOLD_SNAPSHOT_AFTER_BYTES,
         webhook_loopback: has_features,
+        allowed_hosts: Some(vec!["*".to_owned()]),
         ..GatewayConfig::default()
     };
     let seeds = nodes.iter().map(seed).collect::<Result<_, _>>()?;

@@ -115,7 +115,9 @@ impl Document {
 
 fn compare_headers(documented: &Value, response: &Response, reached: &mut BTreeSet<String>) -> Vec<String> {
     let mut problems = Vec::new();
-    for (name, value) in response.head.headers.iter().filter(|(name, _)| !NOT_LISTED.contains(&&**name)) {
+    let is_of_every_response =
+        |name: &str, value: &str| NOT_LISTED.contains(&name) || (name, value) == ("vary", "origin");
+    for (name, value) in response.head.headers.iter().filter(|(name, value)| !is_of_every_response(name, value)) {
         reached.insert(format!("header {name}"));
         let mut headers = documented["headers"].as_object().into_iter().flatten();
         let Some((_, header)) = headers.find(|(key, _)| key.eq_ignore_ascii_case(name)) else {

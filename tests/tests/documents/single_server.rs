@@ -24,7 +24,7 @@ fn a_webhook_is_created_and_its_key_is_replaced() {
     // The server looks up the host of a new webhook.
     let localize = |text: &str| text.replace("hooks.example.com", "localhost");
     let server = Server::dev_with_settings(&format!(
-        "[gateway]\nwebhook_loopback = true\n{}",
+        "[gateway]\nwebhook_loopback = true\nwithout_tokens = true\n{}",
         localize(&blocks(GUIDE, "toml")[0])
     ));
     let library = root().join("clients/python");

@@ -54,6 +54,9 @@ enum Operation {
         /// Number of groups that hold streams; must match the setting `groups` of the nodes.
         #[arg(long)]
         groups: Option<u32>,
+        /// Permit two nodes, which keep a single replica of each stream.
+        #[arg(long)]
+        without_replication: bool,
         #[command(flatten)]
         change: ChangeFlags,
     },
@@ -253,7 +256,9 @@ async fn dispatch(command: &Operation, output: &Output) -> Result<ExitCode, Fail
     };
 
     match command {
-        Operation::Init { nodes, groups, change } => init::init(&worker(change), nodes, *groups).await,
+        Operation::Init { nodes, groups, without_replication, change } => {
+            init::init(&worker(change), nodes, *groups, *without_replication).await
+        }
         Operation::Status { at, flags, .. } => return status::status(output, &dialer, &seed(at).await, flags).await,
         Operation::Find { stream, at, .. } => find::find(output, &dialer, &seed(at).await, stream).await,
         Operation::AddNode { node, at, change } => nodes::add(&worker(change), &seed(at).await, node).await,

@@ -98,7 +98,7 @@ ursula completions bash
 ursula log dump /var/lib/ursula --summary
 ursula debug bundle --address node-1:4438 --out report.tar.gz
 ursula gateway --node node-1:4438 --node node-2:4438 --node node-3:4438
-ursula storage-node --listen 0.0.0.0:4438 --data-dir /var/lib/ursula --peer node-1:4438 --peer node-2:4438 --peer node-3:4438
+ursula storage-node --config tls.toml --listen 0.0.0.0:4438 --data-dir /var/lib/ursula --peer node-1:4438 --peer node-2:4438 --peer node-3:4438
 "#;
 
 /// The end of the help of the command with this path, such as `ursula stream ls`.

@@ -69,3 +69,53 @@ fn allows_the_headers_that_a_preflight_lists() {
         assert!(answer.headers()[ACCESS_CONTROL_ALLOW_HEADERS].to_str().expect("ASCII").contains(name), "{name}");
     }
 }
+
+#[test]
+fn a_server_without_tokens_allows_only_local_pages_and_its_own() {
+    let cors = Cors::local();
+    let may_change = |origin| {
+        let page = cors.origin(&headers(&[("origin", origin), ("host", "10.0.0.7:4437")])).expect("an origin");
+        cors.check(&Method::POST, &page).is_ok()
+    };
+
+    for origin in ["http://localhost:5173", "https://app.localhost", "http://127.0.0.1:8000", "http://[::1]:3000"] {
+        assert_eq!((allowed(&cors, origin).0.as_deref(), may_change(origin)), (Some(origin), true));
+    }
+    for origin in ["https://example.com", "http://localhost.example.com", "http://10.0.0.7:8000", "null"] {
+        assert_eq!((allowed(&cors, origin).0, may_change(origin)), (None, false), "{origin}");
+    }
+    assert!(may_change("http://10.0.0.7:4437"));
+}
+
+#[test]
+fn only_local_pages_embed_the_streams_of_a_server_without_tokens() {
+    let policy = |request: &[(&'static str, &'static str)]| {
+        let (cors, mut answer) = (Cors::local(), response::new(status::OK, ()).into_parts().0.headers);
+        cors.apply(cors.origin(&headers(request)).expect("an origin"), &mut answer);
+        answer[CROSS_ORIGIN_RESOURCE_POLICY].clone()
+    };
+    let cross_site = ("sec-fetch-site", "cross-site");
+
+    assert_eq!(policy(&[cross_site]), "same-origin");
+    assert_eq!(policy(&[cross_site, ("referer", "https://example.com/")]), "same-origin");
+    assert_eq!(policy(&[cross_site, ("referer", "http://localhost:5173/")]), "cross-origin");
+}
+
+#[test]
+fn accepts_addresses_and_listed_hosts() {
+    let hosts = AllowedHosts::parse(&["Streams".to_owned(), "*.example.com".to_owned()]).expect("hosts");
+    let accepts = |uri: &str, host| hosts.check(&uri.parse().expect("a URI"), &headers(&[("host", host)])).is_ok();
+
+    for host in ["10.0.0.7:4437", "[fd00::7]", "localhost:4437", "streams:80", "A.b.example.com."] {
+        assert!(accepts("/default/s", host), "{host}");
+    }
+    for host in ["example.com", "myexample.com", "streams.example.org", "localhost.example.org:4437"] {
+        assert!(!accepts("/default/s", host) && accepts("/ready", host), "{host}");
+    }
+    let of_http2 = "http://example.org/default/s".parse().expect("a URI");
+    assert!(hosts.check(&of_http2, &HeaderMap::new()).is_err());
+
+    for entry in ["", "streams:4437", "http://streams", "a.*.com"] {
+        assert!(AllowedHosts::parse(&[entry.to_owned()]).is_err(), "{entry}");
+    }
+}

@@ -1,15 +1,16 @@
 //! The operations listener: metrics, probes, settings and logs.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
-use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, ORIGIN};
 use http::{HeaderValue, Request, Response, Uri};
 use tower::ServiceExt;
-use ursula_common::operations_token::{OperationsToken, TokenProblem};
+use ursula_common::operations_token::{OperationsRequest, OperationsToken, TokenProblem};
 use ursula_common::{config, logs, metrics, process};
 use ursula_protocol::{self as protocol, Context, ProtocolError};
 
@@ -21,25 +22,32 @@ use crate::http::handlers;
 pub(super) struct Operations {
     routes: Router,
     token: OperationsToken,
+    listener: IpAddr,
 }
 
 impl Operations {
     pub(super) fn new(gateway: &Arc<App>) -> Operations {
-        Operations { routes: routes(gateway), token: gateway.operations_token.clone() }
+        let listener = gateway.config.operations_listen.ip();
+        Operations { routes: routes(gateway), token: gateway.operations_token.clone(), listener }
     }
 
     pub(super) async fn answer(self, request: Request<Body>) -> Response<Body> {
         if request.headers().contains_key(ORIGIN) && !request.method().is_safe() {
             return protocol::rejection(&ProtocolError::OriginNotAllowed).map(Body::from);
         }
-        let authorization = request.headers().get(AUTHORIZATION).map(HeaderValue::as_bytes);
-        match self.token.admit(request.uri().path(), authorization) {
+
+        let [host, authorization] =
+            [HOST, AUTHORIZATION].map(|name| request.headers().get(name).map(HeaderValue::as_bytes));
+        let asked = OperationsRequest { listener: self.listener, path: request.uri().path(), host, authorization };
+        let refuse = |code, problem: TokenProblem| {
+            protocol::rejection(&ProtocolError::TokenRefused { code, message: problem.to_string() }).map(Body::from)
+        };
+
+        match self.token.admit(asked) {
             Ok(()) => Box::pin(self.routes.oneshot(request)).await.unwrap_or_else(|never| match never {}),
             Err(TokenProblem::Missing) => protocol::rejection(&ProtocolError::TokenMissing).map(Body::from),
-            Err(problem @ TokenProblem::Wrong) => {
-                let refused = ProtocolError::TokenRefused { code: "token_malformed", message: problem.to_string() };
-                protocol::rejection(&refused).map(Body::from)
-            }
+            Err(problem @ TokenProblem::Wrong) => refuse("token_malformed", problem),
+            Err(problem @ TokenProblem::NotConfigured) => refuse(ProtocolError::TokenMissing.code(), problem),
         }
     }
 }

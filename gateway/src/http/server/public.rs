@@ -29,6 +29,12 @@ impl Public {
     }
 
     pub(super) async fn answer(&self, place: Option<&Arc<Place>>, mut request: Request<Body>) -> Response<Body> {
+        if let Some(hosts) = &self.gateway.hosts
+            && let Err(rejection) = hosts.check(request.uri(), request.headers())
+        {
+            return handlers::refuse_connection(rejection);
+        }
+
         // No fixed path takes a `POST`, so appends need not pay for the router (ADR 0061).
         if request.method() == Method::POST {
             return handlers::serve(&self.gateway, place.map(Arc::as_ref), request).await;

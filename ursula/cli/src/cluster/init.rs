@@ -25,13 +25,19 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The address and status of each node.
 type Asked = BTreeMap<NodeId, (String, NodeStatus)>;
 
-pub(super) async fn init(worker: &Worker<'_>, nodes: &[NodeAt], groups: Option<u32>) -> Result<(), Failure> {
+pub(super) async fn init(
+    worker: &Worker<'_>,
+    nodes: &[NodeAt],
+    groups: Option<u32>,
+    without_replication: bool,
+) -> Result<(), Failure> {
     let asked = ask(&worker.dialer, nodes).await?;
     let groups = groups_of(&asked, groups)?;
     let cluster = cluster_of(&asked)?;
     if cluster.is_none() {
         names_all_peers(&asked)?;
         store_is_unused(&worker.dialer, &asked).await?;
+        is_not_a_pair(&asked, without_replication)?;
     }
     let ids: BTreeSet<NodeId> = asked.keys().copied().collect();
     let new: Placement = (0..=groups).map(|group| (GroupId(group), Vec::new())).collect();
@@ -40,9 +46,10 @@ pub(super) async fn init(worker: &Worker<'_>, nodes: &[NodeAt], groups: Option<u
     worker.warn(&ids, &zones, &placement);
     let copies = placement.get(&GroupId(1)).map_or(0, Vec::len);
     let text = format!(
-        "{} nodes, {groups} groups, {copies} {} of everything",
-        asked.len(),
-        if copies == 1 { "copy" } else { "copies" }
+        "{}, {}, {} of everything",
+        counted(asked.len(), "node", "nodes"),
+        counted(groups as usize, "group", "groups"),
+        counted(copies, "copy", "copies"),
     );
     if worker.dry_run {
         let value = json!({ "dry_run": true, "nodes": asked.len(), "groups": groups, "copies": copies });
@@ -82,6 +89,22 @@ async fn ask(dialer: &Dialer, nodes: &[NodeAt]) -> Result<Asked, Failure> {
     let all: Vec<NodeStatus> = asked.values().map(|(_, status)| status.clone()).collect();
     checks::are_compatible(&all)?;
     Ok(asked)
+}
+
+fn counted(count: usize, singular: &str, plural: &str) -> String {
+    format!("{count} {}", if count == 1 { singular } else { plural })
+}
+
+/// Refuses two nodes, which look safer than one and are not.
+fn is_not_a_pair(asked: &Asked, without_replication: bool) -> Result<(), Failure> {
+    if asked.len() != 2 || without_replication {
+        return Ok(());
+    }
+
+    Err(Failure::refused(
+        "two nodes keep a single replica of each stream, so the loss of either disk would lose data: add a third --node, or \
+         accept that with --without-replication",
+    ))
 }
 
 /// Refuses a part of the nodes that a list of peers names. The others may be a cluster already, or be about to form one.

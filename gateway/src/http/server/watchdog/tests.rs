@@ -109,7 +109,7 @@ impl Client {
     }
 
     async fn get(&mut self, query: &str) {
-        assert!(self.send(&format!("GET /v1/stream/stream{query} HTTP/1.1\r\nhost: here\r\n\r\n")).await);
+        assert!(self.send(&format!("GET /v1/stream/stream{query} HTTP/1.1\r\nhost: localhost\r\n\r\n")).await);
     }
 
     /// Reads the head of a response, and returns its first line.
@@ -166,7 +166,7 @@ async fn every_head_has_the_same_time_limit() {
     // In two parts, within the limit.
     assert!(client.send("GET /v1/stream/stream HTTP/1.1\r\n").await);
     pass(Duration::from_secs(7)).await;
-    assert!(client.send("host: here\r\n\r\n").await);
+    assert!(client.send("host: localhost\r\n\r\n").await);
     assert_eq!(client.answer().await, "HTTP/1.1 200 OK");
     pass(Duration::from_secs(40)).await;
     client.since = Instant::now();
