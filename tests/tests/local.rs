@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use ursula_tests::{Http, Process, eventually, run};
+use ursula_tests::{Http, Process, Server, eventually, run};
 
 /// Whether a process runs, and is not a zombie.
 fn lives(process: &str) -> bool {
@@ -55,6 +55,34 @@ fn history_moves_to_a_directory() {
 
 #[test]
 #[ignore = "slow"]
+fn the_store_has_everything_after_a_stop() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [_, a, b, c] = std::process::id().to_be_bytes();
+    let listen = format!("127.{}.{b}.{}:10437", a.saturating_add(100), c.max(1));
+    let [dir, restored] = ["cluster", "restored"].map(|name| folder.path().join(name).display().to_string());
+
+    // The second start shows that the cluster accepts writes again.
+    for (method, status) in [("PUT", 201), ("POST", 204)] {
+        let args = ["cluster", "local", "--dir", &dir, "--listen", &listen, "--gateways", "1"];
+        let cluster =
+            Process::start("ursula", &args, &[("URSULA_NODE_OFFLOAD_INTERVAL_MS", "1h"), ("URSULA_NODE_GROUPS", "1")]);
+        cluster.line_with("Status: ");
+        let mut http = Http::connect(&format!("http://{listen}"));
+        assert_eq!(http.request(method, "/default/a", &[("Content-Type", "text/plain")], method).status, status);
+
+        cluster.terminate();
+        assert!(cluster.wait().success(), "{}", cluster.output());
+    }
+
+    let restore =
+        run("ursula", &["restore", "--from", &format!("file://{dir}/store"), "--to-data-dir", &restored], &[]);
+    assert!(restore.status.success(), "{restore:?}");
+    let server = Server::dev_with_one_group(&["--data-dir", &restored]);
+    assert_eq!(server.request("GET", "/default/a", &[], "").text(), "PUTPOST");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_signal_stops_the_cluster_at_any_time_and_another_address_is_refused() {
     let folder = tempfile::tempdir().expect("a folder");
     let [_, a, b, c] = std::process::id().to_be_bytes();
@@ -75,7 +103,7 @@ fn a_signal_stops_the_cluster_at_any_time_and_another_address_is_refused() {
     serving.line_with("Status: ");
     serving.terminate();
     assert!(serving.wait().success(), "{}", serving.output());
-    serving.line_with("Their store may lack those of the last seconds");
+    assert!(!serving.output().contains("lacks"), "{}", serving.output());
 
     let refused = run("ursula", &["cluster", "local", "--dir", dir, "--listen", &other], &[]);
     let error = String::from_utf8_lossy(&refused.stderr);

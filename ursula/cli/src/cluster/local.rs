@@ -1,7 +1,10 @@
 //! `ursula cluster local`: runs storage nodes and gateways as processes on this machine, to try out a cluster and its failures.
 
+mod stop;
+
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
@@ -10,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 use ursula_common::cli::{self, Failure};
+use ursula_common::data_dir::IDENTITY_FILE;
 
 use crate::advice::{Advice, shell_flag, shell_path, shell_word};
 
@@ -17,10 +21,7 @@ const DEFAULT_LISTEN: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LO
 const NODES_MAX: u16 = 9;
 /// Has the value of `--listen`, once the cluster has started.
 const ADDRESS_FILE: &str = "address";
-/// The file in which a node keeps its number of groups.
-const IDENTITY_FILE: &str = "identity.toml";
-const STORE_MAY_LAG: &str = "\nThe nodes have kept all acknowledged events. Their store may lack those of the last seconds: for a complete \
-                             backup, run `ursula cluster stop-writes` before you stop the cluster.\n";
+const STORE_VARIABLE: &str = "URSULA_NODE_STORE";
 
 /// Flags of `ursula cluster local`.
 #[derive(Debug, clap::Args)]
@@ -37,6 +38,15 @@ pub(crate) struct LocalFlags {
     /// Address of the first gateway for clients. Other gateways and the nodes use ports above it.
     #[arg(long, value_name = "ADDRESS", default_value_t = DEFAULT_LISTEN, value_parser = ursula_common::config::socket_address)]
     listen: SocketAddr,
+    /// Beyond loopback, permit other machines to do everything without an access token.
+    #[arg(long)]
+    without_tokens: bool,
+    /// Beyond loopback, permit plain connections to the gateways and the nodes.
+    #[arg(long)]
+    without_tls: bool,
+    /// Permit two nodes, which keep a single replica of each stream.
+    #[arg(long)]
+    without_replication: bool,
 }
 
 /// A process of the cluster.
@@ -60,9 +70,11 @@ const NODE_OPERATIONS: u16 = 30;
 pub(crate) async fn run(flags: &LocalFlags) -> Result<(), Failure> {
     let stop = cli::stop_signal()?;
     let mut ended = signal(SignalKind::child())?;
-    std::fs::create_dir_all(&flags.dir)?;
     check_same_address(flags)?;
+    check_settings(flags)?;
     check_ports(flags).await?;
+
+    std::fs::create_dir_all(&flags.dir)?;
     let store = prepare_store(flags)?;
 
     let mut members = Vec::new();
@@ -79,18 +91,35 @@ pub(crate) async fn run(flags: &LocalFlags) -> Result<(), Failure> {
         }
     };
 
-    // Ctrl-C also reaches the processes. Their end is then no failure.
+    // Ctrl-C also reaches `cluster init`. Its end is then no failure.
     let outcome = tokio::select! {
         biased;
         () = stop => Ok(()),
         failed = serving => failed,
     };
 
-    stop_all(members);
-    if has_started && store.is_some() {
-        say(STORE_MAY_LAG);
-    }
+    let has_store = store.is_some() || std::env::var(STORE_VARIABLE).is_ok_and(|store| store != "none");
+    stop::stop(flags, members, has_started && has_store).await;
     outcome
+}
+
+/// Fails if the processes would refuse their settings, before anything starts.
+fn check_settings(flags: &LocalFlags) -> Result<(), Failure> {
+    if flags.nodes == 2 && !flags.without_replication {
+        return Err("two nodes keep a single replica of each stream: use --nodes 3, or accept that with \
+                    --without-replication"
+            .into());
+    }
+
+    for arguments in [gateway_arguments(flags, 1), node_arguments(flags, None, 1)] {
+        // Ctrl-C must not look like a refusal.
+        let checked =
+            Command::new(std::env::current_exe()?).args(arguments).arg("--check").process_group(0).output()?;
+        if !checked.status.success() {
+            return Err(String::from_utf8_lossy(&checked.stderr).trim().trim_start_matches("error: ").into());
+        }
+    }
+    Ok(())
 }
 
 /// Fails if the directory has a cluster with other addresses. Its nodes would keep calling each other there.
@@ -111,7 +140,7 @@ fn check_same_address(flags: &LocalFlags) -> Result<(), Failure> {
 /// The directory that is the object store of the nodes, if they get one. A cluster that was created without it stays so.
 fn prepare_store(flags: &LocalFlags) -> io::Result<Option<PathBuf>> {
     // A store in the environment of the nodes takes precedence, and only nodes on a loopback address share a directory.
-    if std::env::var_os("URSULA_NODE_STORE").is_some() || !flags.listen.ip().is_loopback() {
+    if std::env::var_os(STORE_VARIABLE).is_some() || !flags.listen.ip().is_loopback() {
         return Ok(None);
     }
 
@@ -135,6 +164,7 @@ async fn start(flags: &LocalFlags, store: Option<&Path>, members: &mut Vec<Membe
     let mut init = tokio::process::Command::new(std::env::current_exe()?);
     // The certificate of another cluster may be in the environment.
     let init = init.args(["cluster", "init"]).args(nodes).env("URSULA_CLUSTER_TLS", "off");
+    let init = init.args(switch("--without-replication", flags.without_replication));
     let init = init.kill_on_drop(true).status().await?;
     if !init.success() {
         return Err("the cluster could not be created; see above, and the logs of the nodes".into());
@@ -208,7 +238,10 @@ fn node_arguments(flags: &LocalFlags, store: Option<&Path>, id: u16) -> Vec<Stri
     if let Some(store) = store {
         pairs.push(("--store", format!("file://{}", store.display())));
     }
-    arguments("storage-node", &pairs)
+
+    let mut arguments = arguments("storage-node", &pairs);
+    arguments.extend(switch("--without-tls", flags.without_tls));
+    arguments
 }
 
 /// Groups of a new cluster. All nodes share the processors of this machine, and more groups than processors per node make each
@@ -221,7 +254,15 @@ fn gateway_arguments(flags: &LocalFlags, id: u16) -> Vec<String> {
     let operations = address(flags, OPERATIONS, id).to_string();
     let mut pairs = vec![("--listen", address(flags, GATEWAYS, id).to_string()), ("--operations-listen", operations)];
     pairs.extend((1..=flags.nodes).map(|id| ("--node", address(flags, NODES, id).to_string())));
-    arguments("gateway", &pairs)
+
+    let mut arguments = arguments("gateway", &pairs);
+    arguments.extend(switch("--without-tokens", flags.without_tokens));
+    arguments.extend(switch("--without-tls", flags.without_tls));
+    arguments
+}
+
+fn switch(flag: &str, is_set: bool) -> Option<String> {
+    is_set.then(|| flag.to_owned())
 }
 
 fn arguments(command: &str, pairs: &[(&str, String)]) -> Vec<String> {
@@ -238,6 +279,8 @@ fn spawn(dir: &Path, name: String, arguments: Vec<String>) -> io::Result<Member>
     // The child exits with this process, even if this process is killed.
     let parent = std::process::id().to_string();
     let mut command = Command::new(std::env::current_exe()?);
+    // Ctrl-C must not reach the nodes, which have yet to offload.
+    command.process_group(0);
     let child = command.args(["--end-with", &parent]).args(&arguments).stderr(log).spawn()?;
     Ok(Member { name, arguments, child })
 }
@@ -279,14 +322,6 @@ fn exit_message(dir: &Path, Member { name, arguments, .. }: &Member, status: Exi
     let log = shell_path(&log_path(dir, name));
 
     format!("{name} has exited ({status}); start it again with:\n  ursula {} 2>>{log}\n", words.join(" "))
-}
-
-fn stop_all(members: Vec<Member>) {
-    for mut member in members {
-        // The process may have exited already.
-        drop(member.child.kill());
-        drop(member.child.wait());
-    }
 }
 
 #[expect(clippy::print_stdout, reason = "this is for the person at the terminal")]

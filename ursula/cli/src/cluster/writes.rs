@@ -57,6 +57,37 @@ pub(super) async fn resume(worker: &Worker<'_>, address: &str) -> Result<(), Fai
     Ok(())
 }
 
+/// Waits until the object store has everything, or until `give_up` completes. Groups offload on request only while their
+/// writes are stopped, so this stops them meanwhile.
+pub(super) async fn offload(
+    worker: &Worker<'_>,
+    address: &str,
+    give_up: impl Future<Output = ()>,
+) -> Result<(), Failure> {
+    let mut view = worker.look(address).await?;
+    checks::groups_can_commit(&view)?;
+    while view.cluster.feature_level < FeatureLevel::FIRST {
+        worker.pause("the cluster has no feature level").await?;
+        view = view.again().await?;
+    }
+    let were_stopped =
+        view.cluster.groups.keys().filter_map(|group| view.leader(*group)).any(|(_, leader)| leader.writes_stopped);
+
+    let offloading = async {
+        in_all_groups(worker, address, &view, &Op::StopWrites, "has not stopped its writes").await?;
+        in_all_groups(worker, address, &view, &Op::OffloadAll, "is not offloaded").await
+    };
+    let offloaded = tokio::select! {
+        offloaded = offloading => offloaded,
+        () = give_up => Err(Failure::late("the offload has not finished")),
+    };
+
+    if !were_stopped {
+        in_all_groups(worker, address, &view, &Op::ResumeWrites, "has not resumed its writes").await?;
+    }
+    offloaded
+}
+
 /// Waits until packs record that all groups accept writes.
 async fn await_packs(worker: &Worker<'_>, mut view: View) -> Result<(), Failure> {
     let mut waiting = BTreeSet::from_iter(view.cluster.groups.keys().map(|group| group.0));
