@@ -12,9 +12,9 @@ info:
     - Every request can have `X-Request-Id`, which the response returns, and `traceparent` of W3C Trace Context.
     - These headers work as in any server and are not listed: `Host`, `Accept`, `Content-Type`, `Content-Length`, `Transfer-Encoding`, `Connection`;
       of proxies `X-Forwarded-For` and `X-Forwarded-Proto`; `X-Content-Type-Options`, `Content-Security-Policy` and `Cross-Origin-Resource-Policy`.
-    - Every path answers the `OPTIONS` requests of browsers: `Origin`, `Sec-Fetch-Site`, `Access-Control-Request-Headers`, `Access-Control-Request-Private-Network`,
+    - Every path answers the `OPTIONS` requests of browsers: `Origin`, `Referer`, `Sec-Fetch-Site`, `Access-Control-Request-Headers`, `Access-Control-Request-Private-Network`,
       `Access-Control-Allow-Origin`, `Access-Control-Allow-Methods`, `Access-Control-Allow-Headers`, `Access-Control-Allow-Credentials`,
-      `Access-Control-Allow-Private-Network`, `Access-Control-Expose-Headers`, `Access-Control-Max-Age`.
+      `Access-Control-Allow-Private-Network`, `Access-Control-Expose-Headers`, `Access-Control-Max-Age`, `Vary: origin`.
     - A request refuses a parameter of another request with 400 `invalid_query`. Only those for a stream itself, probes and the console ignore it.
       Only timers read `key`.
     - `Content-Range` is refused: a body is always whole.

@@ -3,7 +3,6 @@
 mod hosts;
 
 use bytes::Bytes;
-use http::header::REFERER;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response};
 use ursula_common::host;
 
@@ -11,7 +10,7 @@ use crate::headers::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_ALLOW_PRIVATE_NETWORK, ACCESS_CONTROL_MAX_AGE,
     ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_PRIVATE_NETWORK, CROSS_ORIGIN_RESOURCE_POLICY, HOST, ORIGIN,
-    SEC_FETCH_SITE, VARY,
+    REFERER, SEC_FETCH_SITE, VARY,
 };
 use crate::response::{self, TRUE};
 use crate::{ProtocolError, status};

@@ -38,6 +38,7 @@ names! {
         LAST_EVENT_ID = "last-event-id";
         ORIGIN = "origin";
         PRODUCER_ID = "producer-id";
+        REFERER = "referer";
         SEC_FETCH_SITE = "sec-fetch-site";
         STREAM_EXPECTED_OFFSET = "stream-expected-offset";
         STREAM_FORKED_FROM = "stream-forked-from";

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 use ursula_test_s3::S3;
-use ursula_tests::{Process, attempt, eventually, example, program, succeed};
+use ursula_tests::{Process, attempt, blocks, eventually, example, program, succeed};
 
 use super::hosts::{address, shell};
 
@@ -70,6 +70,10 @@ impl Site {
         let lines: Vec<String> = script.lines().map(|line| self.localize(line)).collect();
         let mut command = shell(self.folder.path(), &lines.join("\n"));
         command.envs(S3::env()).env("URSULA_URL", format!("http://{}", self.address(machine, 4437)));
+        if self.folder.path().join("cluster.pem").exists() {
+            let files = [("CERTIFICATE", "cluster.pem"), ("KEY", "cluster.key"), ("CA", "ca.pem")];
+            command.envs(files.map(|(name, file)| (format!("URSULA_CLUSTER_{name}"), file)));
+        }
         command
     }
 
@@ -105,6 +109,9 @@ impl Site {
 #[ignore = "slow"]
 fn nodes_with_peers_form_a_cluster() {
     let site = Site::new(10);
+    site.run(1, "ursula certificate cluster");
+    std::fs::write(site.folder.path().join("tls.toml"), &blocks(CLUSTER, "toml")[0]).expect("a file");
+
     let commands = example(CLUSTER, "--peer");
     let (node, gateway) = commands.split_once('\n').expect("two commands");
     let _processes = [(1, node), (2, node), (3, node), (1, gateway)].map(|(machine, line)| site.serve(machine, line));
