@@ -7,6 +7,7 @@ mod bucket;
 mod erase;
 mod find;
 mod fork;
+mod import;
 mod info;
 mod levels;
 mod quota;
@@ -28,6 +29,7 @@ pub use bucket::{BucketChange, BucketLimits, BucketSettings, ConfigureBucket};
 pub use erase::{EraseUnchanged, GarbageStep, Incarnation, MarkErasure, PurgeStep, StoreReport};
 pub use find::{ListEntry, ListOrder, ListPart, ListPosition, Sieve};
 pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
+pub use import::{EndImport, Import, ImportRun};
 pub use info::{ReadFrom, StreamInfo};
 pub use quota::{Allotment, AskAllotment, ClusterQuota, CollectAllotment, SetAllotment};
 pub use snapshot::{PublishSnapshot, RemoveSnapshot, SnapshotCondition, SnapshotInfo};
@@ -133,6 +135,8 @@ pub enum Op {
     /// Takes the server's own streams out of the quotas of their buckets. Proposed by the leader to its own group, once every
     /// replica knows this op.
     ExemptInternalStreams,
+    /// Lets deleted and expired sources of forks keep their attributes, by which an erasure finds them. Proposed by the leader.
+    KeepSourceAttributes,
     /// Starts or restarts the import of streams from packs of another cluster. Sent by `ursula restore`.
     BeginImport(ImportRun),
     /// Imports streams, and packs with their bytes. Sent by `ursula restore`.
@@ -146,37 +150,6 @@ pub enum Op {
     /// Is answered when packs have everything before it, and refused unless writes are stopped. Sent by
     /// `ursula cluster stop-writes`.
     OffloadAll,
-}
-
-/// One attempt of an import.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ImportRun {
-    /// Identifies the import: retries have the same number.
-    pub import: u64,
-    /// Random for each attempt. Only the latest attempt can continue.
-    pub attempt: u64,
-}
-
-/// A part of an import: streams, and packs with their bytes.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Import {
-    /// The attempt that this belongs to.
-    pub run: ImportRun,
-    /// Packs that continue those of the parts before.
-    pub packs: Vec<PackRef>,
-    /// Streams, encoded like the records of a pack; may be empty.
-    pub records: Bytes,
-}
-
-/// Ends an import.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct EndImport {
-    /// The attempt to end.
-    pub run: ImportRun,
-    /// How many streams the import has, as a check.
-    pub streams: u64,
-    /// The group must not use smaller stream ids than this one.
-    pub next_stream: StreamId,
 }
 
 /// A pack that is in the object store, and its content.

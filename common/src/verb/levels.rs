@@ -9,6 +9,7 @@ impl Op {
         match self {
             Op::Cluster(op) => op.change.feature_level(),
             Op::Create(create) if create.trimmed_bytes > 0 => FeatureLevel::FIFTH,
+            Op::KeepSourceAttributes => FeatureLevel::FIFTH,
             Op::RecordClock(_) => FeatureLevel::CLOCKS,
             Op::RequestErasure(_) | Op::MarkErasure(_) | Op::Garbage(_) => FeatureLevel::GARBAGE,
             Op::Purge(PurgeStep::EndWith(..)) => FeatureLevel::GARBAGE,

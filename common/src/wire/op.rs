@@ -21,7 +21,7 @@ pub struct Op {
         oneof = "Kind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 32, 33, 34, 35, 36, 37, 38, \
                 64, 65, 66, 67, 68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96, 97, 98, 99, \
-                100, 101"
+                100, 101, 102"
     )]
     pub kind: Option<Kind>,
 }
@@ -143,6 +143,8 @@ pub enum Kind {
     MarkErasure(MarkErasure),
     #[prost(message, tag = 101)]
     Garbage(GarbageStep),
+    #[prost(message, tag = 102)]
+    KeepSourceAttributes(Empty),
 }
 
 impl From<verb::Op> for Op {
@@ -192,6 +194,7 @@ impl From<verb::Op> for Op {
             verb::Op::SagaStep(step) => Kind::SagaStep(step.into_wire()),
             verb::Op::Cluster(op) => Kind::Cluster((*op).into()),
             verb::Op::EnableOffload => Kind::EnableOffload(Empty {}),
+            verb::Op::KeepSourceAttributes => Kind::KeepSourceAttributes(Empty {}),
             verb::Op::EvictProducers => Kind::EvictProducers(Empty {}),
             verb::Op::EnableBucketSettings => Kind::EnableBucketSettings(Empty {}),
             verb::Op::EnablePackTimes => Kind::EnablePackTimes(Empty {}),
@@ -265,6 +268,7 @@ impl TryFrom<Op> for verb::Op {
             Kind::SagaStep(step) => verb::Op::SagaStep(Field::from_wire(step)?),
             Kind::Cluster(op) => verb::Op::Cluster(Box::new(op.try_into()?)),
             Kind::EnableOffload(Empty {}) => verb::Op::EnableOffload,
+            Kind::KeepSourceAttributes(Empty {}) => verb::Op::KeepSourceAttributes,
             Kind::EvictProducers(Empty {}) => verb::Op::EvictProducers,
             Kind::EnableBucketSettings(Empty {}) => verb::Op::EnableBucketSettings,
             Kind::EnablePackTimes(Empty {}) => verb::Op::EnablePackTimes,

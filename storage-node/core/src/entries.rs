@@ -84,15 +84,19 @@ pub(crate) fn add(entries: &mut Vec<Entry>, key: &StreamKey, stream: &Stream) {
     if key.name.is_kept() {
         entries.extend(stream.forks().map(|fork| (source_key(fork), name())));
     }
-    if !key.name.kind().is_visible() || stream.presence != Presence::Live {
+    if !key.name.kind().is_visible() {
         return;
     }
     let mut post = |term| {
         let stamp = if matches!(term, Term::Large | Term::Open) { Stamp(0) } else { stream.appended };
         entries.push((posting(&term_prefix(&key.bucket, term), stamp, key.name.as_str()), Vec::new()));
     };
-    folders(key.name.as_str()).map(Term::Folder).for_each(&mut post);
     attribute_terms(stream).into_iter().for_each(&mut post);
+    if stream.presence != Presence::Live {
+        return;
+    }
+
+    folders(key.name.as_str()).map(Term::Folder).for_each(&mut post);
     let others = [
         (Term::Fork, stream.fork().is_some()),
         (Term::Large, stream.is_large(LARGE_BYTES)),

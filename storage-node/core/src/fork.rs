@@ -20,6 +20,19 @@ use crate::{Effect, State, create, trim};
 /// Largest number of released references to remember.
 pub(crate) const RELEASED_MAX: usize = 8192;
 
+impl State {
+    /// Whether [`Op::KeepSourceAttributes`](ursula_common::verb::Op::KeepSourceAttributes) was applied.
+    pub fn keeps_source_attributes(&self) -> bool {
+        self.keeps_source_attributes
+    }
+}
+
+/// From now on, an erasure by attributes also finds the sources that have ended.
+pub(crate) fn keep_source_attributes(state: &mut State) -> Reply {
+    state.keeps_source_attributes = true;
+    Reply::Done
+}
+
 /// Grants a reference on the source of a fork.
 pub(crate) fn acquire(state: &mut State, acquire: AcquireFork, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let ForkRef { source, fork, fork_id } = &acquire.fork_ref;

@@ -214,6 +214,11 @@ impl State {
         })
     }
 
+    /// The number of changes since offload was enabled. No pack of this history was planned after more.
+    pub fn offload_changes(&self) -> u64 {
+        self.packs.as_ref().map_or(0, |packs| packs.changes)
+    }
+
     /// Whether the next pack would have nothing but renewals of the lease of the gateways. A restore needs none of them.
     pub fn lags_only_by_lease(&self) -> bool {
         let packs = self.packs.as_ref().filter(|packs| packs.group_changed == 0 && self.queue_len() == 1);

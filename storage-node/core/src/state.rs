@@ -86,6 +86,8 @@ pub struct State {
     pub(crate) max_snapshots_enabled: bool,
     /// See [`Op::StopWrites`].
     pub(crate) writes_stopped: bool,
+    /// See [`Op::KeepSourceAttributes`].
+    pub(crate) keeps_source_attributes: bool,
     pub(crate) kept: KeptIndex,
     /// Only in the meta group.
     pub(crate) purges: Purges,
@@ -155,6 +157,7 @@ impl State {
             bucket_settings_enabled: false,
             max_snapshots_enabled: false,
             writes_stopped: false,
+            keeps_source_attributes: false,
             kept: KeptIndex::default(),
             purges: Purges::default(),
             held_requests: Arc::default(),
@@ -218,6 +221,7 @@ impl State {
             Op::Purge(step) => purge::step(self, step),
             Op::RecordClock(clock) => Ok(skew::record(self, clock)),
             Op::Upkeep(streams) => upkeep::step(self, streams),
+            Op::KeepSourceAttributes => Ok(fork::keep_source_attributes(self)),
             _ if self.is_importing() && !import::is_allowed_during_import(&op) => Err(Error::Restoring),
             Op::StopWrites => Ok(writes::set_stopped(self, true)),
             Op::ResumeWrites => Ok(writes::set_stopped(self, false)),
@@ -354,7 +358,7 @@ impl State {
         if !stream.has_forks() {
             return self.remove_stream(key, effects);
         }
-        stream.detach(presence);
+        stream.detach(presence, self.keeps_source_attributes);
         let (id, indexed) = (stream.id, stream.indexed);
         self.deadlines.remove(&(indexed, id));
         self.mark_changed(key);
@@ -400,6 +404,11 @@ impl State {
     pub(crate) fn first_offset(&self) -> Offset {
         let all_there = self.next_stream - 1 == (self.stream_count - self.kept.count) as u64;
         if all_there { Offset::ZERO } else { Offset::first_of(1 + self.next_stream % (Offset::NUMBERS - 1)) }
+    }
+
+    /// The id of the next stream. All earlier ones are lower.
+    pub fn next_stream_id(&self) -> StreamId {
+        StreamId(self.next_stream)
     }
 
     /// A stream id that this group never used before.

@@ -448,10 +448,11 @@ impl Stream {
         }
     }
 
-    /// Hides the stream from clients, and drops the state that only clients needed.
-    pub(crate) fn detach(&mut self, presence: Presence) {
+    /// Hides the stream from clients, and drops the state that only clients needed. If it keeps its attributes, it gets at least
+    /// empty ones: `None` then means that they are unknown.
+    pub(crate) fn detach(&mut self, presence: Presence, keeps_attributes: bool) {
         self.presence = presence;
-        self.set_attributes(None);
+        self.set_attributes(keeps_attributes.then(|| self.attributes().cloned().unwrap_or_default()));
         self.set_timers(StreamTimers::default());
         if let Some(rare) = &mut self.rare {
             (rare.producers, rare.stream_seq, rare.closed_by, rare.snapshots) = (Vec::new(), None, None, None);

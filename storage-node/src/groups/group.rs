@@ -334,7 +334,7 @@ impl Group {
             return;
         }
         // No op may see the time of this entry with the skew of an earlier one.
-        if let Some(op) = self.clock_op(times) {
+        for op in [self.rule_op(), self.clock_op(times)].into_iter().flatten() {
             replies.insert(0, (ReplyTo::Discard, None));
             commands.insert(0, Proposed { command: Command { at, origin: None, op }, encoded: None });
         }

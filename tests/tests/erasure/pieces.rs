@@ -132,7 +132,7 @@ fn conditions_select_kept_streams_and_subscriptions_forget_only_unused_names() {
 }
 
 #[test]
-fn no_condition_selects_a_stream_that_only_forks_need() {
+fn a_deleted_source_ends_with_its_last_fork() {
     let server = Server::dev();
     let mut shop = Shop::new(&server, "none");
     shop.create("a", "ada", None);
@@ -144,6 +144,32 @@ fn no_condition_selects_a_stream_that_only_forks_need() {
     assert_eq!(shop.preview("all=true"), ["a", "(b)", "c"]);
     assert_eq!(shop.erase(ADA), 2);
     assert_eq!(shop.preview("all=true"), [""; 0]);
+}
+
+#[test]
+fn a_condition_selects_a_source_that_has_ended_and_so_reaches_its_forks() {
+    let server = Server::dev();
+    let mut shop = Shop::new(&server, "600");
+    let fork = |shop: &mut Shop, name: &str| {
+        let headers = [("Stream-Forked-From", &*format!("/shop/{name}")), ("Stream-TTL", "3600")];
+        must(&mut shop.0, "PUT", &format!("/shop/{name}-edited"), &headers, "");
+    };
+
+    // One source was soft-deleted, one deleted, and one expires.
+    for (name, user) in [("kept", "ada"), ("deleted", "ada"), ("other", "bob")] {
+        shop.create(name, user, None);
+        fork(&mut shop, name);
+        shop.must("DELETE", &format!("/{name}"), "");
+        must(&mut shop.0, "PATCH", "/shop", &[("Bucket-Keep-Deleted", "none")], "");
+    }
+    must(&mut shop.0, "PUT", "/shop/expired", &[("Stream-Attributes", r#"{"user":"ada"}"#), ("Stream-TTL", "3")], "1");
+    fork(&mut shop, "expired");
+    eventually("the expiry", || shop.preview("stream=expired").contains(&"(expired)".to_owned()).then_some(()));
+
+    let forks = json!(["shop/deleted-edited", "shop/expired-edited", "shop/kept-edited"]);
+    assert_eq!(body(&shop.piece(ADA))["error"]["forks"], forks);
+    assert_eq!(shop.erase(&format!("{ADA}&forks=true")), 3);
+    assert_eq!(shop.preview("all=true"), ["(other)", "other-edited"]);
 }
 
 #[test]

@@ -80,3 +80,12 @@ fn ops_of_level_3_have_these_bytes() {
     }
     assert_eq!(decode_op(encode_op(&Op::Upkeep(0)).into()), Err(Error::Malformed));
 }
+
+#[test]
+fn the_rule_for_attributes_of_sources_has_these_bytes() {
+    let bytes: &[u8] = b"\xb2\x06\x00";
+
+    assert_eq!(Op::KeepSourceAttributes.feature_level(), crate::FeatureLevel::FIFTH);
+    assert_eq!(encode_op(&Op::KeepSourceAttributes), bytes);
+    assert_eq!(decode_op(bytes.into()), Ok(Op::KeepSourceAttributes));
+}

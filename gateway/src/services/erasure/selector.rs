@@ -44,7 +44,7 @@ pub(super) enum Role {
     Selected,
     /// As a fork of a selected stream, it needs `forks=true` and a permission.
     Other,
-    /// Only its forks need it, so it has no attributes for conditions to test. It ends with the last of them.
+    /// Only its forks need it, and conditions do not select it. It ends with the last of them.
     Detached,
 }
 
@@ -187,10 +187,14 @@ impl Selector<'_> {
     async fn classify(&self, key: StreamKey, stored: StoredStream, meter: &mut Meter) -> Result<Found, Error> {
         let is_detached = self.is_detached(&key, &stored).await?;
         let StoredStream { name, info, forks, .. } = stored;
-        let role = if is_detached && !self.parts.conditions.is_empty() {
-            Role::Detached
-        } else if self.has_name(&key) && self.matches(&info, meter).await {
+        let ends_with_forks = is_detached && !self.parts.conditions.is_empty();
+
+        // A source that has ended before feature level 5 has lost its attributes.
+        let is_unknown = ends_with_forks && info.attributes.is_none();
+        let role = if !is_unknown && self.has_name(&key) && self.matches(&info, meter).await {
             Role::Selected
+        } else if ends_with_forks {
+            Role::Detached
         } else {
             Role::Other
         };
@@ -199,7 +203,7 @@ impl Selector<'_> {
     }
 
     async fn is_detached(&self, key: &StreamKey, stored: &StoredStream) -> Result<bool, Error> {
-        if stored.forks.is_empty() || stored.info.attributes.is_some() {
+        if stored.forks.is_empty() {
             return Ok(false);
         }
         if stored.name.is_kept() {

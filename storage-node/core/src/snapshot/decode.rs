@@ -51,6 +51,7 @@ impl Decoder {
         state.max_snapshots_enabled = head.max_snapshots_enabled;
         state.counting.exempts_internal = head.exempts_internal_streams;
         state.writes_stopped = head.writes_stopped;
+        state.keeps_source_attributes = head.keeps_source_attributes;
         state.pack_notes.is_final = head.is_final_pack;
         Ok(Decoder { state, bucket: None })
     }

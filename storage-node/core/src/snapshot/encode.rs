@@ -135,6 +135,7 @@ fn head(state: &State, is_final_pack: bool) -> Kind {
         skew_ms: state.skew.ms,
         skew_since: state.skew.since.0,
         is_final_pack,
+        keeps_source_attributes: state.keeps_source_attributes,
     })
 }
 

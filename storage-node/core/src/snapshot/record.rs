@@ -89,6 +89,8 @@ pub(super) struct Head {
     pub(super) skew_since: u64,
     #[prost(bool, tag = "15")]
     pub(super) is_final_pack: bool,
+    #[prost(bool, tag = "16")]
+    pub(super) keeps_source_attributes: bool,
 }
 
 /// A bucket; its streams follow.
@@ -342,7 +344,6 @@ pub(super) struct Fork {
     pub(super) from: u64,
 }
 
-/// A session.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Session {
     #[prost(fixed64, tag = "1")]

@@ -9,7 +9,7 @@ use ursula_common::{AttributePatch, Attributes, Condition, Error, GroupId, Milli
 
 use super::dice::{Dice, run_walks};
 use super::replica::{ModelTables, Replica};
-use super::world::{World, append, bucket, close, create, fork, key, stored_query};
+use super::world::{World, append, bucket, close, create, fork, home, key, stored_query};
 use crate::{Answer, ChangedQuery, Command, FindQuery, State, StoredQuery};
 
 #[derive(Default)]
@@ -262,5 +262,35 @@ fn a_list_since_a_time_has_older_forks() {
         State::decode_onto(memory.view().encode().into(), Arc::new(ModelTables::default()), 0).expect("decoded");
     for state in [memory, &stored] {
         assert_eq!(all_pages(state, query.clone()), ["a-new", "a-fork"]);
+    }
+}
+
+#[test]
+fn a_deleted_source_is_found_by_its_attributes_once_the_rule_has_begun() {
+    let mut world = World::new();
+    let delete_source = |world: &mut World, name: &str| {
+        let attributes = Attributes::from_stored(r#"{"user":"ada"}"#).ok();
+        world.run(Create { attributes, ..create(name) }).expect("created");
+        world.run(fork(&format!("{name}-fork"), name)).expect("forked");
+        world.run(Op::Delete(key(name))).expect("deleted");
+    };
+
+    // After so many others, a scan reads only the streams that the index names.
+    let names = (100..200).map(|number| number.to_string()).filter(|name| home(&key(name)) == GroupId(1));
+    let [others @ .., before, later] = &names.collect::<Vec<_>>()[..] else { panic!("too few names") };
+    others.iter().for_each(|name| drop(world.run(create(name)).expect("created")));
+
+    delete_source(&mut world, before);
+    assert_eq!(world.apply(GroupId(1), Op::KeepSourceAttributes, None), Answer::Done(Ok(Reply::Done)));
+    delete_source(&mut world, later);
+
+    let query = FindQuery { conditions: vec![Condition::parse("/user=ada").expect("valid")], ..recent("", 100) };
+    let memory = world.state(GroupId(1));
+    let stored =
+        State::decode_onto(memory.view().encode().into(), Arc::new(ModelTables::default()), 0).expect("decoded");
+    for state in [memory, &stored] {
+        assert!(state.keeps_source_attributes());
+        assert_eq!(all_stored(state, &Part::prefix(""), &query), [later.as_str()]);
+        assert_eq!(all_pages(state, query.clone()), [""; 0]);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use ursula_cold::pack::Version;
 use ursula_common::verb::Op;
-use ursula_common::{Error, FeatureLevel};
+use ursula_common::{Error, FeatureLevel, GroupId};
 
 use super::{Group, Leader};
 
@@ -40,6 +40,12 @@ impl Group {
             self.request_rule(Op::EnableBucketSettings);
         }
         ((lacks_level || lacks_rule) && self.replica.leads()).then_some(Error::UpgradePending)
+    }
+
+    /// The op with which an entry must begin to start a rule. So no op that comes after the feature level precedes the rule.
+    pub(super) fn rule_op(&self) -> Option<Op> {
+        let is_missing = self.id != GroupId::META && !self.state.borrow().streams().keeps_source_attributes();
+        (is_missing && self.feature_level() >= FeatureLevel::FIFTH).then_some(Op::KeepSourceAttributes)
     }
 
     fn request_rule(&self, start: Op) {
