@@ -4,6 +4,7 @@
 mod default_ttl;
 mod pieces;
 mod timers;
+mod versions;
 
 use std::fs;
 use std::path::PathBuf;
@@ -289,7 +290,7 @@ fn nothing_stays_in_responses_reports_or_bundles_of_any_gateway() {
     let patch = json!([[{ "op": "remove", "path": format!("/{CONTENT}") }]]).to_string();
     for name in [&format!("{NAME}/doc-1"), &format!("{NAME}/doc-2"), "zoe"] {
         must(&mut other, "PUT", &format!("/shop/users/{name}"), &[], &patch);
-        let state = must(&mut other, "GET", &format!("/shop/users/{name}/state"), &[], "");
+        let state = must(&mut other, "GET", &format!("/shop/users/{name}/state?partial=true"), &[], "");
         assert!(state.header("stream-fold-error").is_some(), "{name}");
     }
     let lines_with_either = |text: &str| -> Vec<String> {

@@ -183,6 +183,9 @@ impl Cluster {
         let v1::DescribePurgesReply { last, done, deadline_ms, keeps_versions } =
             self.ask(GroupId::META, ask).await?.into_inner();
         let deadline = Duration::from_millis(deadline_ms);
+
+        // Only nodes of 0.5.0 leave versions behind, and the cluster never forgets their report.
+        let keeps_versions = keeps_versions && !self.has_level(FeatureLevel::FIFTH);
         Ok(PurgeStatus { last: Millis(last), done: Millis(done), deadline, keeps_versions })
     }
 

@@ -22,7 +22,9 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::store::{Answer, Body, Listed, Name, Next, Page, Put, Store, StoreError};
+use crate::store::{
+    Answer, Body, Listed, Name, Next, ObjectVersion, Page, Put, Store, StoreError, VersionMarker, VersionPage,
+};
 use breaker::Breaker;
 pub use breaker::Health;
 
@@ -272,8 +274,13 @@ impl Store for RetryingStore {
         Box::pin(async move { self.call(&self.deletions, &self.counters.deletes, 0, || self.inner.delete(name)).await })
     }
 
-    fn keeps_versions(&self) -> bool {
-        self.inner.keeps_versions()
+    fn versions<'a>(&'a self, folder: &'a Name, after: Option<&'a VersionMarker>) -> Answer<'a, VersionPage> {
+        // Only deletions need this listing, so its failures must not pause reads.
+        Box::pin(self.call(&self.deletions, &self.counters.lists, 0, move || self.inner.versions(folder, after)))
+    }
+
+    fn delete_version<'a>(&'a self, version: &'a ObjectVersion) -> Answer<'a, ()> {
+        Box::pin(self.call(&self.deletions, &self.counters.deletes, 0, move || self.inner.delete_version(version)))
     }
 
     fn list<'a>(&'a self, folder: &'a Name, after: Option<&'a Name>) -> Answer<'a, Vec<Listed>> {

@@ -10,6 +10,7 @@ mod memory;
 #[cfg(feature = "s3")]
 mod s3;
 mod s3_options;
+mod versions;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -26,6 +27,7 @@ pub use memory::MemoryStore;
 #[cfg(feature = "s3")]
 pub use s3::S3Store;
 pub use s3_options::{Encryption, S3Options};
+pub use versions::{DeletedObjects, ObjectVersion, VersionMarker, VersionPage};
 
 /// A future result.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
@@ -71,9 +73,20 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// [`StoreError::Unavailable`] leaves open whether the object is there.
     fn delete<'a>(&'a self, name: &'a Name) -> Answer<'a, ()>;
 
-    /// Whether a deletion has shown that the store keeps versions of deleted objects.
-    fn keeps_versions(&self) -> bool {
-        false
+    /// A page of the versions of the objects below a folder; none if the store has no versioning.
+    ///
+    /// # Errors
+    /// [`StoreError::Retained`] if the store refuses to list them.
+    fn versions<'a>(&'a self, _folder: &'a Name, _after: Option<&'a VersionMarker>) -> Answer<'a, VersionPage> {
+        Box::pin(ready(Ok(VersionPage::default())))
+    }
+
+    /// Deletes a version for good; succeeds if there is none.
+    ///
+    /// # Errors
+    /// [`StoreError::Retained`] if the store refuses that.
+    fn delete_version<'a>(&'a self, _version: &'a ObjectVersion) -> Answer<'a, ()> {
+        Box::pin(ready(Ok(())))
     }
 
     /// Up to 1,000 objects below a folder with names after `after`, sorted by name. An empty result is the end.

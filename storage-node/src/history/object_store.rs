@@ -7,14 +7,13 @@ mod reach;
 mod timed;
 
 use std::io;
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
-use tracing::warn;
 use ursula_cold::pack::PackId;
 use ursula_cold::reader::{Found, ReadError, Reader, ReaderOptions, Wanted};
 use ursula_cold::retry::{Health, RetryOptions, RetryingStore};
@@ -62,7 +61,6 @@ struct Inner {
     /// Set once the store is known to belong to this cluster.
     claimed: OnceCell<()>,
     outage_log: OutageLog,
-    versions_warning: Once,
 }
 
 /// When a group offloads.
@@ -131,7 +129,6 @@ impl ObjectStore {
             log_bytes: config.log_retain_bytes(),
             claimed: OnceCell::new(),
             outage_log: OutageLog::default(),
-            versions_warning: Once::new(),
         }))
     }
 
@@ -164,27 +161,12 @@ impl ObjectStore {
         self.0.compacting.clone().acquire_owned().await.expect("invariant: the semaphore is never closed")
     }
 
-    /// See [`Store::keeps_versions`].
-    pub(crate) fn keeps_versions(&self) -> bool {
-        self.0.store.keeps_versions()
-    }
-
-    /// Deletes an object. Warns once if the store keeps its content.
+    /// Deletes an object.
     ///
     /// # Errors
     /// Those of the store.
     pub(crate) async fn delete(&self, name: Name) -> Result<(), StoreError> {
-        self.ask(|store| async move { store.delete(&name).await }).await?;
-
-        if self.keeps_versions() {
-            self.0.versions_warning.call_once(|| {
-                warn!(
-                    "the object store keeps versions of deleted objects, so deleted and erased data stays there: add a \
-                     lifecycle rule that expires noncurrent versions"
-                );
-            });
-        }
-        Ok(())
+        self.ask(|store| async move { store.delete(&name).await }).await
     }
 
     /// Whether the scrub may read an object of this size now. If so, it counts for the rate limit of the node.

@@ -143,9 +143,9 @@ impl Purger {
             object_store.iter().for_each(ObjectStore::clear_cache);
         }
 
-        let keeps_versions = object_store.as_ref().is_some_and(ObjectStore::keeps_versions);
         let postponed_by = reports.iter().map(|report| report.postponed_by.0).max().unwrap_or_default();
-        PurgeReply { finished, pending, keeps_versions, postponed_by }
+        // A group ends its purge only when the versions are gone, too.
+        PurgeReply { finished, pending, keeps_versions: false, postponed_by }
     }
 
     /// Starts to clean the disk unless that is done or running. Returns what remains.

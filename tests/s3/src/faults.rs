@@ -23,6 +23,8 @@ pub enum Fault {
     Silent,
     /// No response for a minute to the PUT of an object that stands for several packs, although it is stored.
     UnansweredMerge,
+    /// The same for the PUT of any object.
+    UnansweredPut,
     /// The response to a GET ends in the middle.
     Truncated,
     /// The response to a GET has a wrong bit.
@@ -158,8 +160,8 @@ impl Faults {
         match fault {
             None => self.remember(listing, store(request).await?).await,
             Some(Fault::Away) => Err(HttpError::new("the connection ends".into())),
-            Some(Fault::Silent | Fault::UnansweredMerge) => {
-                if fault == Some(Fault::UnansweredMerge) {
+            Some(Fault::Silent | Fault::UnansweredMerge | Fault::UnansweredPut) => {
+                if fault != Some(Fault::Silent) {
                     store(request).await?;
                 }
                 tokio::time::sleep(Duration::from_secs(60)).await;
@@ -212,7 +214,7 @@ impl Faults {
                 *method == Method::GET && listing.is_none()
             }
             Fault::StaleList | Fault::OddList => listing.is_some(),
-            Fault::Precondition | Fault::Conflict => *method == Method::PUT,
+            Fault::Precondition | Fault::Conflict | Fault::UnansweredPut => *method == Method::PUT,
             Fault::Unconditional => *method == Method::PUT && headers.contains_key("if-none-match"),
             Fault::Undigested => *method == Method::PUT && !headers.contains_key("content-md5"),
             Fault::UnansweredMerge => *method == Method::PUT && crate::is_merged(path),
@@ -274,7 +276,7 @@ async fn damaged(response: HttpResponse, fault: Option<Fault>) -> Result<HttpRes
     Ok(Response::from_parts(parts, Body::from(bytes)))
 }
 
-fn failure(status: StatusCode, code: &str) -> HttpResponse {
+pub(crate) fn failure(status: StatusCode, code: &str) -> HttpResponse {
     let body = format!("<?xml version=\"1.0\"?><Error><Code>{code}</Code><Message>as planned</Message></Error>");
     let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;

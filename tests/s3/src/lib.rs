@@ -1,6 +1,7 @@
 //! An S3 server in the process of a test, with injected faults. Objects are files in a directory.
 
 mod faults;
+mod versions;
 
 use std::fs;
 use std::path::PathBuf;
@@ -18,12 +19,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 
 pub use faults::{Counts, Fault, Faults};
+pub use versions::{Versioning, Versions};
 
 /// The server. It stops when this is dropped.
 #[derive(Debug)]
 pub struct S3 {
     endpoint: String,
     faults: Arc<Faults>,
+    versions: Arc<Versions>,
     runtime: Option<Runtime>,
     dir: TempDir,
 }
@@ -50,8 +53,9 @@ impl S3 {
         listener.set_nonblocking(true).expect("a listener");
         let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
         let faults = Arc::<Faults>::default();
-        runtime.spawn(accept(listener, service, faults.clone()));
-        S3 { endpoint, faults, runtime: Some(runtime), dir }
+        let versions = Arc::new(Versions::of(dir.path().join(S3::BUCKET)));
+        runtime.spawn(accept(listener, service, faults.clone(), versions.clone()));
+        S3 { endpoint, faults, versions, runtime: Some(runtime), dir }
     }
 
     /// Its address, as `http://HOST:PORT`.
@@ -62,6 +66,11 @@ impl S3 {
     /// The faults and the received requests.
     pub fn faults(&self) -> &Faults {
         &self.faults
+    }
+
+    /// The versioning of the bucket, which is off at first.
+    pub fn versions(&self) -> &Versions {
+        &self.versions
     }
 
     /// The files of all objects.
@@ -126,18 +135,24 @@ pub fn is_merged(path: &str) -> bool {
     matches!(name.split('-').collect::<Vec<_>>()[..], [first, last, _nonce] if first != last)
 }
 
-async fn accept(listener: std::net::TcpListener, service: S3Service, faults: Arc<Faults>) {
+async fn accept(listener: std::net::TcpListener, service: S3Service, faults: Arc<Faults>, versions: Arc<Versions>) {
     let listener = TcpListener::from_std(listener).expect("a listener in a runtime");
     while let Ok((socket, _)) = listener.accept().await {
-        tokio::spawn(serve(socket, service.clone(), faults.clone()));
+        tokio::spawn(serve(socket, service.clone(), faults.clone(), versions.clone()));
     }
 }
 
 /// Serves one connection, until a fault ends it.
-async fn serve(socket: TcpStream, service: S3Service, faults: Arc<Faults>) {
+async fn serve(socket: TcpStream, service: S3Service, faults: Arc<Faults>, versions: Arc<Versions>) {
     let respond = service_fn(move |request: http::Request<Incoming>| {
-        let (service, faults) = (service.clone(), faults.clone());
-        async move { faults.pass(request, |request| async move { service.call(request.map(Body::from)).await }).await }
+        let (service, faults, versions) = (service.clone(), faults.clone(), versions.clone());
+        let store = |request: http::Request<Incoming>| async move {
+            match versions.answer(&request) {
+                Some(response) => Ok(response),
+                None => service.call(request.map(Body::from)).await,
+            }
+        };
+        async move { faults.pass(request, store).await }
     });
     drop(auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(socket), respond).await);
 }

@@ -4,6 +4,7 @@ mod complete;
 mod connect;
 mod explain;
 mod transport;
+mod versions;
 
 use std::fmt;
 use std::ops::Range;
@@ -27,7 +28,8 @@ use ursula_common::watched::Watched;
 
 use super::memory::ends_early;
 use super::{
-    Answer, Body, Encryption, LISTED_MAX, Listed, Name, Next, Page, Put, S3Options, Store, StoreError, list_all,
+    Answer, Body, Encryption, LISTED_MAX, Listed, Name, Next, ObjectVersion, Page, Put, S3Options, Store, StoreError,
+    VersionMarker, VersionPage, list_all,
 };
 use complete::Complete;
 use explain::Failure;
@@ -223,8 +225,12 @@ impl Store for S3Store {
         })
     }
 
-    fn keeps_versions(&self) -> bool {
-        self.keeps_versions.load(Ordering::Relaxed)
+    fn versions<'a>(&'a self, folder: &'a Name, after: Option<&'a VersionMarker>) -> Answer<'a, VersionPage> {
+        Box::pin(self.list_versions(folder, after))
+    }
+
+    fn delete_version<'a>(&'a self, version: &'a ObjectVersion) -> Answer<'a, ()> {
+        Box::pin(self.remove_version(version))
     }
 
     fn list<'a>(&'a self, folder: &'a Name, after: Option<&'a Name>) -> Answer<'a, Vec<Listed>> {

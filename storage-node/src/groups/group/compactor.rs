@@ -14,6 +14,7 @@ mod planning;
 mod purge;
 mod repair;
 mod round;
+mod versions;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};

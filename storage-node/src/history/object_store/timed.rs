@@ -7,7 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use metrics::Histogram;
 use tokio::time::Instant;
-use ursula_cold::store::{Answer, Body, Listed, Name, Next, Page, Put, Store};
+use ursula_cold::store::{
+    Answer, Body, Listed, Name, Next, ObjectVersion, Page, Put, Store, VersionMarker, VersionPage,
+};
 use ursula_common::metrics::Registry;
 
 /// A histogram for each kind of request.
@@ -79,8 +81,12 @@ impl Store for TimedStore {
         timed(&self.latencies.head, self.store.size(name))
     }
 
-    fn keeps_versions(&self) -> bool {
-        self.store.keeps_versions()
+    fn versions<'a>(&'a self, folder: &'a Name, after: Option<&'a VersionMarker>) -> Answer<'a, VersionPage> {
+        timed(&self.latencies.list, self.store.versions(folder, after))
+    }
+
+    fn delete_version<'a>(&'a self, version: &'a ObjectVersion) -> Answer<'a, ()> {
+        timed(&self.latencies.delete, self.store.delete_version(version))
     }
 
     fn delete<'a>(&'a self, name: &'a Name) -> Answer<'a, ()> {

@@ -12,6 +12,7 @@ pub(super) enum Complete {
     Put,
     Delete,
     Listing,
+    Versions,
 }
 
 impl Complete {
@@ -22,6 +23,7 @@ impl Complete {
             Complete::Put => body.is_empty() || response.headers().contains_key("etag"),
             Complete::Delete => body.is_empty(),
             Complete::Listing => body.trim_ascii_end().ends_with(b"ListBucketResult>"),
+            Complete::Versions => body.trim_ascii_end().ends_with(b"VersionsResult>"),
         }
     }
 }

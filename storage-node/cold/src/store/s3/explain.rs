@@ -107,6 +107,20 @@ impl S3Store {
         }
     }
 
+    /// Maps errors of requests about versions. A refusal says nothing about other requests.
+    pub(super) fn explain_versions<E>(&self, name: &Name, needs: &str, error: SdkError<E>) -> StoreError
+    where
+        E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,
+    {
+        let Said { code, text, .. } = self.said(&error);
+        match &code[..] {
+            "AccessDenied" | "ObjectLocked" | "InvalidRequest" | "NotImplemented" => {
+                StoreError::Retained { name: name.clone(), reason: format!("{needs} ({text})") }
+            }
+            _ => self.explain(name, error).only(),
+        }
+    }
+
     fn said<E>(&self, error: &SdkError<E>) -> Said
     where
         E: ProvideErrorMetadata + std::error::Error + Send + Sync + 'static,

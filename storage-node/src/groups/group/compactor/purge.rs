@@ -1,12 +1,12 @@
 //! The part of a purge in the object store: rewrites the objects with erased data, then waits until the replaced objects
-//! and all orphans are deleted. The state of the group says which of the two remains; a new leader begins that part again.
+//! and all orphans are deleted, also as versions. The state of the group says which of the two remains; a new leader begins that part again.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::Instant;
-use tracing::debug;
+use tracing::{debug, warn};
 use ursula_cold::pack::PackId;
 use ursula_cold::store::StoreError;
 use ursula_common::packs::PackRef;
@@ -34,6 +34,8 @@ pub(super) struct PurgeWork {
     /// The newest pack when this leader began to wait for deletions.
     newest: Option<u64>,
     has_listed: bool,
+    /// Once versions have stayed: when the newest one was written that may have erased data.
+    versions_until: Option<i64>,
     paused_until: Option<Instant>,
 }
 
@@ -231,9 +233,10 @@ impl Compactor {
         Ok(Checked::Rewritten(rewrite, result))
     }
 
-    /// An object that is missing has no erased data. If an operator puts it back, the next purge removes its garbage.
+    /// A missing object without a version has no erased data. If an operator puts it back, the next purge removes its garbage.
     async fn skip_if_missing(&self, object: &PackRef) -> Result<bool, Failed> {
         let is_missing = self.checks.damaged.get(&object.last).is_some_and(|damaged| damaged.defect.is_missing);
+        let is_missing = is_missing && !self.may_have_version(object).await?;
 
         if is_missing && self.garbage_index().is_some() {
             self.propose(Op::Garbage(GarbageStep::Suspect(PackSet::of(object.first..=object.last)))).await?;
@@ -250,19 +253,39 @@ impl Compactor {
         if has_replaced && self.purge.has_listed {
             return Ok(());
         }
+        // Later orphans have no erased data.
+        if self.purge.versions_until.is_some() {
+            return self.end_deletions(purge).await;
+        }
+
         let listed = self.list().await?;
         self.remove_orphans(&listed, self.newest().unwrap_or_default()).await?;
         self.purge.has_listed = true;
         if has_replaced {
             return Ok(());
         }
-        let Some(orphan) = self.orphans.keys().next() else {
-            return self.propose(Op::Purge(PurgeStep::Deleted(purge))).await;
-        };
+        let Some(orphan) = self.orphans.keys().next() else { return self.end_deletions(purge).await };
         match self.is_kept_told.get() {
             true => self.pause_purge(format!("the store refuses to delete objects, such as {orphan}")),
             false => self.pause_purge(format!("the orphan {orphan} is in its grace period")),
         }
+        Ok(())
+    }
+
+    /// Ends the part of the group, unless the store keeps versions of the deleted objects.
+    async fn end_deletions(&mut self, purge: Millis) -> Result<(), Failed> {
+        let remains = self.remove_versions(self.purge.versions_until).await?;
+        let Some(refusal) = remains.refusal else {
+            return self.propose(Op::Purge(PurgeStep::Deleted(purge))).await;
+        };
+
+        let obstacle = format!("versions of deleted objects may have erased data: {refusal}");
+        if self.purge.versions_until.is_none() {
+            warn!(group = %self.group.id, "an erasure stays pending, because {obstacle}");
+        }
+        self.purge.versions_until =
+            Some(self.purge.versions_until.map_or(remains.newest, |until| until.min(remains.newest)));
+        self.pause_purge(obstacle);
         Ok(())
     }
 
