@@ -2,6 +2,7 @@
 //! `ursula restore` begins with the same steps.
 
 mod accept_loss;
+mod histories;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -59,9 +60,12 @@ pub(crate) struct Source {
     /// Object store to read: s3://BUCKET, s3://BUCKET/PREFIX or file:///DIRECTORY, like the setting `store` of the nodes.
     #[arg(long, value_name = "URL")]
     pub(crate) from: String,
-    /// Use only packs that were written until this time, such as 2030-01-31T12:00:00Z, 14:32 (UTC) or 10m (ago).
+    /// Use only packs that were written until this time, such as 2030-01-31T12:00:00Z, 14:32Z or 10m (ago).
     #[arg(long, value_name = "TIME", value_parser = ursula_cli::time_flag::past)]
     pub(crate) at: Option<Millis>,
+    /// Which history to use if the store has two, because a server ran on an outdated copy of its data directory.
+    #[arg(long, value_enum)]
+    pub(crate) history: Option<histories::History>,
     #[command(flatten)]
     pub(crate) options: StoreFlags,
 }
@@ -205,7 +209,7 @@ pub(crate) fn run(arguments: &BackupArguments) -> ExitCode {
 }
 
 async fn verify(from: &Source, output: &Output) -> Result<ExitCode, Failure> {
-    let found = from.read(output, PATIENCE).await?;
+    let (found, splits) = from.read_histories(output, PATIENCE).await?;
     let (damages, tracker) = found.track(output).await?;
     let accepted = tracker.accepted(&found.backup).map_err(failed)?;
     let lost = tracker.finish(&found.backup).map_err(failed)?;
@@ -213,20 +217,25 @@ async fn verify(from: &Source, output: &Output) -> Result<ExitCode, Failure> {
     let mut text = groups_text(&found.backup);
     text.extend(damages_text(&[], &accepted).lines().map(|line| format!("{line}, which was accepted\n")));
     text += &damages_text(&damages, &lost);
+    text += &histories::splits_text(&splits);
+
+    let is_intact = damages.is_empty() && lost.is_empty();
+    let whole = is_intact && splits.is_empty();
     let value = json!({
         "cluster": found.backup.cluster.to_string(),
-        "whole": damages.is_empty() && lost.is_empty(),
+        "whole": whole,
         "lost_is_complete": found.backup.damages.is_empty(),
         "groups": groups_json(&found.backup),
         "damages": damages.iter().map(damage_json).collect::<Vec<_>>(),
         "lost": lost.iter().map(lost_json).collect::<Vec<_>>(),
         "accepted_losses": accepted.iter().map(lost_json).collect::<Vec<_>>(),
+        "two_histories": splits.iter().map(histories::split_json).collect::<Vec<_>>(),
     });
-    let whole = damages.is_empty() && lost.is_empty();
-    text += &match whole {
-        true if accepted.is_empty() => "no damage".to_owned(),
-        true => format!("no damage, except the accepted losses of {} streams", accepted.len()),
-        false => damage_summary(damages.len(), lost.len(), found.backup.damages.is_empty()),
+    text += &match (is_intact, whole) {
+        (false, _) => damage_summary(damages.len(), lost.len(), found.backup.damages.is_empty()),
+        (true, false) => histories::ADVICE.to_owned(),
+        (true, true) if accepted.is_empty() => "no damage".to_owned(),
+        (true, true) => format!("no damage, except the accepted losses of {} streams", accepted.len()),
     };
     output.result(&text, &value);
     Ok(if whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })

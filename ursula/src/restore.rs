@@ -51,7 +51,7 @@ pub(crate) struct RestoreFlags {
     from: Source,
     /// Move a stopped `ursula dev` with all its writes and offsets; it refuses writes afterwards. Needs --from only if the server
     /// had an object store outside of this directory.
-    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["at", "without_damaged"])]
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["at", "history", "without_damaged"])]
     from_data_dir: Option<PathBuf>,
     /// Restore into this new or empty directory for `ursula dev`, instead of into a cluster.
     #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["address", "keep_offsets"])]
@@ -73,10 +73,10 @@ pub(crate) struct RestoreFlags {
     #[arg(long)]
     without_damaged: bool,
     /// After `ursula cluster stop-writes`: keep the offsets of all streams. Only if no cluster has accepted writes since.
-    #[arg(long, conflicts_with_all = ["at", "without_damaged"])]
+    #[arg(long, conflicts_with_all = ["at", "history", "without_damaged"])]
     keep_offsets: bool,
     /// Copy while the old cluster or server still runs, follow its changes, and finish when it stops its writes. Keeps all offsets.
-    #[arg(long, conflicts_with_all = ["at", "without_damaged", "to_data_dir"])]
+    #[arg(long, conflicts_with_all = ["at", "history", "without_damaged", "to_data_dir"])]
     ahead: bool,
     /// Give up if nodes or an object store fail for this time.
     #[arg(long, value_name = "SECONDS", default_value_t = PATIENCE.as_secs(), value_parser = ursula_common::units::seconds)]
@@ -96,7 +96,7 @@ pub(crate) fn run(flags: &RestoreFlags) -> ExitCode {
         if let Some(dir) = &flags.from_data_dir {
             return Box::pin(data_dir::move_server(dir, flags, output, begun)).await;
         }
-        let found = flags.from.read(output, flags.patience()).await?;
+        let found = flags.from.read_one_history(output, flags.patience()).await?;
         let _locked = data_dir::check_around(&flags.from, &found.backup)?;
         if flags.ahead && !flags.dry_run {
             return ahead::move_cluster(found, flags, &flags.guide(output), begun).await;

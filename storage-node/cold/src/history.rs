@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ursula_common::{ClusterId, GroupId, Millis};
 
@@ -74,7 +75,11 @@ pub(crate) struct Listed {
 
 /// The heads of the objects in a store. Objects never change, so each is opened once.
 #[derive(Debug, Clone, Default)]
-pub struct Heads(BTreeMap<GroupId, BTreeMap<PackId, Listed>>);
+pub struct Heads {
+    known: BTreeMap<GroupId, BTreeMap<PackId, Listed>>,
+    /// For groups with two histories: the newest pack of the one that is wanted.
+    ends: BTreeMap<GroupId, PackId>,
+}
 
 impl Heads {
     /// The chains of all groups of a cluster, optionally up to a time. Counts the objects that it opens.
@@ -92,15 +97,16 @@ impl Heads {
         let listed = pack::list(&**store, &folder).await?;
 
         let is_listed = |id: &PackId| listed.binary_search_by_key(id, |(id, _)| *id).is_ok();
-        self.0.values_mut().for_each(|known| known.retain(|id, object| object.head.is_ok() && is_listed(id)));
-        self.0.retain(|_, known| !known.is_empty());
+        self.known.values_mut().for_each(|known| known.retain(|id, object| object.head.is_ok() && is_listed(id)));
+        self.known.retain(|_, known| !known.is_empty());
         for object in self.open_unknown(&**store, cluster, listed, opened_count).await? {
-            self.0.entry(object.id.group).or_default().insert(object.id, object);
+            self.known.entry(object.id.group).or_default().insert(object.id, object);
         }
 
         let mut histories = BTreeMap::new();
-        for (group, known) in &self.0 {
-            let found = Vec::from_iter(known.values().cloned());
+        for (group, known) in &self.known {
+            let is_wanted = |id: PackId| self.ends.get(group).is_none_or(|end| id == *end || id.last < end.last);
+            let found = Vec::from_iter(known.values().filter(|object| is_wanted(object.id)).cloned());
             let mut history = at.map_or_else(|| History::of(&found), |at| History::until(&found, at));
             if !history.missing.is_empty() {
                 name_lost_objects(&mut history.missing, &pack::list_marked(&**store, *group).await?, &found);
@@ -129,22 +135,41 @@ impl Heads {
         for object in opened.into_iter().filter(|object| !object.head.as_ref().is_ok_and(|head| head.merged.is_some()))
         {
             changed.insert(object.id.group);
-            self.0.entry(object.id.group).or_default().insert(object.id, object);
+            self.known.entry(object.id.group).or_default().insert(object.id, object);
         }
 
-        let chain = |group| (group, History::of(&Vec::from_iter(self.0[&group].values().cloned())));
+        let chain = |group| (group, History::of(&Vec::from_iter(self.known[&group].values().cloned())));
         let histories: BTreeMap<GroupId, History> = changed.into_iter().map(chain).collect();
         Ok(histories.values().all(|history| history.missing.is_empty()).then_some(histories))
     }
 
+    /// Lets the chains that [`Heads::read`] returns end with these packs.
+    #[must_use]
+    pub fn ending_with(self, packs: impl IntoIterator<Item = PackId>) -> Heads {
+        Heads { ends: packs.into_iter().map(|id| (id.group, id)).collect(), ..self }
+    }
+
+    /// The packs that leaders have stored and that no link leads to from a chain, in the order of their numbers. They were never
+    /// committed, or belong to another history.
+    pub fn strays(&self, group: GroupId, history: &History) -> Vec<Object> {
+        let known = self.known.get(&group).into_iter().flat_map(BTreeMap::values);
+        let readable =
+            |found: &Listed| Some(Object { head: *found.head.as_ref().ok()?, bytes: found.bytes, hash: None });
+        let mut others: BTreeMap<PackId, Object> =
+            known.filter_map(|found| Some((found.id, readable(found)?))).collect();
+
+        let mut linked: Vec<PackId> = history.objects.iter().chain(&history.later).map(|it| it.head.id).collect();
+        while let Some(id) = linked.pop() {
+            let links = others.remove(&id).into_iter().flat_map(|object| [object.head.prev, object.head.merged]);
+            linked.extend(links.flatten().map(|link| link.id));
+        }
+        others.into_values().filter(|object| object.head.merged.is_none() && object.head.as_of > 0).collect()
+    }
+
     /// The single packs of a group from the newest known number on.
     async fn list_newest(&self, store: &dyn Store, group: GroupId) -> Result<Vec<(PackId, u64)>, StoreError> {
-        let newest = self.0.get(&group).and_then(|known| known.keys().map(|id| id.last).max()).unwrap_or(1);
-        let after = PackId { group, first: newest, last: 0, nonce: 0 }.name();
-        let listed = list_after(store, &PackId::folder(group), Some(after)).await?;
-
-        let ids = listed.iter().filter_map(|object| Some((PackId::parse(&object.name)?, object.bytes)));
-        Ok(ids.filter(|(id, _)| id.first == id.last).collect())
+        let newest = self.known.get(&group).and_then(|known| known.keys().map(|id| id.last).max()).unwrap_or(1);
+        packs_from(store, group, newest).await
     }
 
     /// Leaves out the objects of other clusters, and those that were deleted since they were listed.
@@ -155,7 +180,7 @@ impl Heads {
         mut listed: Vec<(PackId, u64)>,
         opened_count: &AtomicU64,
     ) -> Result<Vec<Listed>, StoreError> {
-        listed.retain(|(id, _)| self.0.get(&id.group).is_none_or(|known| !known.contains_key(id)));
+        listed.retain(|(id, _)| self.known.get(&id.group).is_none_or(|known| !known.contains_key(id)));
 
         let mut found = Vec::new();
         let mut opened = stream::iter(listed).map(|(id, bytes)| open(store, id, bytes)).buffered(READS_MAX);
@@ -165,6 +190,38 @@ impl Heads {
         }
         Ok(found)
     }
+}
+
+/// The single packs of a group from a number on, with their sizes.
+async fn packs_from(store: &dyn Store, group: GroupId, first: u64) -> Result<Vec<(PackId, u64)>, StoreError> {
+    let after = PackId { group, first, last: 0, nonce: 0 }.name();
+    let listed = list_after(store, &PackId::folder(group), Some(after)).await?;
+
+    let ids = listed.iter().filter_map(|object| Some((PackId::parse(&object.name)?, object.bytes)));
+    Ok(ids.filter(|(id, _)| id.first == id.last).collect())
+}
+
+/// The few newest packs of a group from a number on, with their sizes, the newest first.
+///
+/// # Errors
+/// If the store fails.
+pub async fn newest_packs(store: &dyn Store, group: GroupId, first: u64) -> Result<Vec<(PackId, u64)>, StoreError> {
+    Ok(packs_from(store, group, first).await?.into_iter().rev().take(READS_MAX).collect())
+}
+
+/// Opens the result of [`newest_packs`]. Leaves out packs that are gone, damaged or of another cluster.
+///
+/// # Errors
+/// If the store fails.
+pub async fn open_newest(
+    store: &dyn Store,
+    cluster: ClusterId,
+    listed: Vec<(PackId, u64)>,
+) -> Result<Vec<Object>, StoreError> {
+    let opened = try_join_all(listed.into_iter().map(|(id, bytes)| open(store, id, bytes))).await?;
+
+    let readable = |found: Listed| Some(Object { head: found.head.ok()?, bytes: found.bytes, hash: None });
+    Ok(opened.into_iter().flatten().filter_map(readable).filter(|object| object.head.cluster == cluster).collect())
 }
 
 async fn open(store: &dyn Store, id: PackId, bytes: u64) -> Result<Option<Listed>, StoreError> {

@@ -13,6 +13,7 @@ mod lookups;
 mod new_rules;
 mod offloader;
 mod outbox;
+mod outdated;
 mod pack_health;
 pub(crate) mod purge;
 mod queue;
@@ -47,6 +48,7 @@ use crate::replication::raft::Replica;
 use held_replies::Subject;
 pub(crate) use leader::{Deliver, Leader};
 use lookups::TableReadPermits;
+use outdated::StoreComparison;
 use purge::PurgeProgress;
 pub(crate) use queue::memory_for_bodies;
 use queue::{Batch, Queue};
@@ -69,6 +71,7 @@ pub(crate) struct Group {
     /// Its tasks own it.
     leader: RefCell<Weak<Leader>>,
     purge: PurgeProgress,
+    comparison: StoreComparison,
     tables: TableWork,
     anchor: Cell<Option<Anchor>>,
     turns: TableReadPermits,
@@ -112,6 +115,7 @@ impl Group {
             replica,
             leader: RefCell::default(),
             purge: PurgeProgress::default(),
+            comparison: StoreComparison::default(),
             tables: TableWork::default(),
             anchor: Cell::new(None),
             turns: TableReadPermits::default(),
@@ -289,6 +293,7 @@ impl Group {
             while self.queue_len() == 0 {
                 self.queued.notified().await;
             }
+            self.await_comparison().await;
             self.proposing_since.set(Some(Instant::now()));
             self.replica.log_idle().await;
             let times = self.time_of_next_entry().await;

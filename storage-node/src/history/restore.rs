@@ -20,6 +20,7 @@ mod progress;
 mod resume;
 mod scan;
 mod scratch;
+mod split;
 mod spool;
 mod streams;
 
@@ -53,6 +54,7 @@ pub use patient::PatientStore;
 pub use plan::{Plan, SkippedStream};
 pub use progress::{Progress, duration_text, mebibytes};
 pub use scan::{MissingBytes, Objects, Scan, Tracker};
+pub use split::Split;
 use streams::{Catalogue, Shrunk, Source};
 pub use ursula_cold::history::History;
 pub use ursula_cold::store::Store;
@@ -156,6 +158,8 @@ pub struct GroupCut {
     pub writes_stopped: bool,
     /// Whether its packs have everything that was acknowledged before that stop.
     is_final: bool,
+    /// The id of its next stream when its newest pack was made.
+    next_stream: StreamId,
 }
 
 /// The packs of a cluster.
@@ -227,6 +231,16 @@ impl Backup {
         at: Option<Millis>,
         counts: &ReadCounts,
     ) -> Result<Backup, BackupError> {
+        Backup::read_with(Heads::default(), store, cluster, at, counts).await
+    }
+
+    async fn read_with(
+        heads: Heads,
+        store: &Arc<dyn Store>,
+        cluster: ClusterId,
+        at: Option<Millis>,
+        counts: &ReadCounts,
+    ) -> Result<Backup, BackupError> {
         let mut backup = Backup {
             cluster,
             groups: BTreeMap::new(),
@@ -241,7 +255,7 @@ impl Backup {
             catalogue: Arc::default(),
             layout: None,
             is_compressed: false,
-            heads: Heads::default(),
+            heads,
             read_objects: BTreeMap::new(),
         };
 
@@ -317,6 +331,7 @@ impl Backup {
 
         let cut = self.groups.entry(images.group).or_default();
         (cut.writes_stopped, cut.is_final) = (images.writes_stopped, images.is_final);
+        cut.next_stream = images.next_stream;
     }
 
     fn add_buckets(&mut self, id: PackId, images: &PackMetadata) {

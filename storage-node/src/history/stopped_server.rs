@@ -31,6 +31,8 @@ pub struct StoppedServer {
 struct GroupProgress {
     /// The number of its newest pack; 0 without one.
     newest_pack: u64,
+    /// See [`State::offload_changes`].
+    changes: u64,
     /// Whether its packs have everything that a restore takes.
     is_offloaded: bool,
     writes_stopped: bool,
@@ -41,6 +43,7 @@ impl GroupProgress {
         let lag = state.offload_lag();
         GroupProgress {
             newest_pack: lag.map_or(0, |lag| lag.next - 1),
+            changes: state.offload_changes(),
             // A restore takes buckets from the meta group, and streams from the others.
             is_offloaded: lag.is_some_and(|lag| if group == GroupId::META { !lag.due } else { lag.streams == 0 }),
             writes_stopped: state.are_writes_stopped(),
@@ -104,9 +107,14 @@ impl StoppedServer {
         self.has_packs_beyond(backup) || self.groups.values().any(|group| !group.is_offloaded)
     }
 
-    /// Whether the directory is an outdated copy. A crash leaves at most one pack that the log does not know.
+    /// Whether the directory is an outdated copy. A crash leaves at most one pack that the log does not know, and the log has
+    /// its changes.
     pub fn is_behind(&self, backup: &Backup) -> bool {
-        self.groups.iter().any(|(id, group)| newest_pack(backup, *id) > group.newest_pack + 1)
+        let is_behind = |(id, group): (&GroupId, &GroupProgress)| {
+            let newest = backup.groups.get(id).and_then(|cut| cut.history.objects.last());
+            newest.is_some_and(|pack| pack.head.id.last > group.newest_pack + 1 || pack.head.as_of > group.changes)
+        };
+        self.groups.iter().any(is_behind)
     }
 
     /// Whether the writes of all groups are stopped, and a backup has that and everything before it.

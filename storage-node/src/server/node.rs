@@ -1,9 +1,10 @@
 //! A storage node: starts its cores and services, and tells whether it is ready.
 
+mod outdated;
 mod routes;
 mod single;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use ursula_common::cluster::NodeState;
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::traces::Traces;
 use ursula_common::workers::Workers;
-use ursula_common::{Clock, ClusterId, FeatureLevel, GroupId, NodeId};
+use ursula_common::{Clock, FeatureLevel, GroupId, NodeId};
 use ursula_proto::{Dialer, NodeChannel};
 use ursula_tls::ClusterTls;
 use ursula_wal::RecoveredGroup;
@@ -67,10 +68,8 @@ struct Inner {
     tls: Option<ClusterTls>,
     operations_token: OperationsToken,
     config: NodeConfig,
+    formation: Formation,
 }
-
-/// Time for a single-node cluster to elect itself in all groups. Replaying the log takes time.
-const LEAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Node {
     /// Starts a node on this machine; see [`Node::start_on`].
@@ -234,35 +233,17 @@ impl Node {
             tls,
             operations_token,
             config: config.clone(),
+            formation,
         }));
         if formation == Formation::Alone {
-            node.form_single_node_cluster().await?;
+            tokio::select! {
+                biased;
+                outdated = node.found_outdated() => return Err(outdated),
+                formed = node.form_single_node_cluster() => formed?,
+            }
         }
         node.0.signals.started.send_replace(true);
         Ok(node)
-    }
-
-    async fn form_single_node_cluster(&self) -> io::Result<()> {
-        let id = ClusterId(u128::from(runtime::random()) << 64 | u128::from(runtime::random()));
-        self.0.cluster.form_alone(id, "").await.map_err(io::Error::other)?;
-        let mut refused = self.0.signals.refused.subscribe();
-        let ready = async {
-            let (mut cluster, mut leads) = (self.0.signals.cluster.subscribe(), self.0.signals.leads.subscribe());
-            let known = cluster.wait_for(Option::is_some).await.ok()?.clone()?;
-            leads.wait_for(|leads| known.groups.keys().all(|group| is_led(leads, *group))).await.ok()?;
-            self.0.signals.catching_up.subscribe().wait_for(BTreeSet::is_empty).await.ok().map(drop)
-        };
-        // There is no other replica that could repair the group.
-        let refused = async {
-            let refused = refused.wait_for(|refused| !refused.is_empty()).await.ok()?;
-            refused.values().next().map(|sentence| io::Error::other(sentence.as_ref().to_owned()))
-        };
-        let late = || io::Error::other("the groups have no leader yet; see the previous log lines");
-        tokio::select! {
-            biased;
-            refused = refused => Err(refused.unwrap_or_else(late)),
-            ready = tokio::time::timeout(LEAD_TIMEOUT, ready) => ready.ok().flatten().ok_or_else(late),
-        }
     }
 
     /// Why the node is not ready, as text for operators.
@@ -368,11 +349,14 @@ impl Node {
         self.0.metrics.registry.render()
     }
 
-    /// Returns when the log cannot be written any more. Then the process must end; unacknowledged ops may be lost.
+    /// Returns when the log cannot be written any more, or is outdated. Then the process must end; unacknowledged ops may be
+    /// lost.
     pub async fn log_failed(&self) {
         let mut failed = self.0.log_failed.subscribe();
-        if failed.wait_for(|failed| *failed).await.is_err() {
-            std::future::pending().await
+        tokio::select! {
+            biased;
+            Ok(()) = async { failed.wait_for(|failed| *failed).await.map(drop) } => {}
+            _ = self.found_outdated() => {}
         }
     }
 
@@ -420,7 +404,7 @@ impl Node {
         self.0.traces.clone().stop().await;
 
         if !*self.0.log_failed.borrow() {
-            return Ok(());
+            return self.outdated_error().map_or(Ok(()), Err);
         }
         let reason = self.0.peers.end_reason().unwrap_or_else(|| "the log cannot be written any more".to_owned());
         Err(io::Error::other(reason))

@@ -3,6 +3,7 @@
 mod ahead;
 mod clocks;
 mod new_directory;
+mod outdated;
 mod timers;
 
 use std::collections::BTreeMap;

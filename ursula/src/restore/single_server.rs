@@ -46,7 +46,7 @@ pub(super) async fn restore(
     let new_store = check_new_store(path, flags).await?;
     // Before the first long step, so that no empty server starts there after an interruption.
     let dir = if flags.dry_run { None } else { Some(UnfinishedDir::begin(path)?) };
-    let found = flags.from.read(output, flags.patience()).await?;
+    let found = flags.from.read_one_history(output, flags.patience()).await?;
     let (damages, damaged) = accepted_damage(&found, flags, output).await?;
     output.progress((groups_text(&found.backup) + &damages_text(&damages, &[])).trim_end());
     warn_of_later_changes(&flags.from, &found.backup, output);

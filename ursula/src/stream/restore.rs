@@ -47,7 +47,7 @@ pub(super) async fn restore(
     flags: &RestoreFlags,
     output: &Output,
 ) -> Result<(String, Value), Failure> {
-    let found = flags.from.read(output, PATIENCE).await?;
+    let found = flags.from.read_one_history(output, PATIENCE).await?;
     if !found.backup.damages.is_empty() {
         let what = damages_text(&found.backup.damages, &[]);
         return Err(Failure::refused(format!(

@@ -11,6 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{error, warn};
+use ursula_cold::pack::PackId;
 use ursula_common::cluster::Cluster;
 use ursula_common::task::spawn_local;
 use ursula_common::{ClusterId, Error, FeatureLevel, GroupId};
@@ -57,6 +58,8 @@ pub(crate) struct NodeSignals {
     pub(crate) fitness: Fitness,
     /// Set when the disk has hung for too long and the process must end.
     pub(crate) must_exit: watch::Sender<bool>,
+    /// A pack that the log of its group lacks, so that the process must end.
+    pub(crate) outdated: watch::Sender<Option<PackId>>,
     /// Set when the node has started and begins to serve.
     pub(crate) started: watch::Sender<bool>,
     /// What an operator does about a damaged replica.
@@ -80,6 +83,7 @@ impl NodeSignals {
             catching_up: watch::channel(BTreeSet::new()).0,
             fitness,
             must_exit: watch::channel(false).0,
+            outdated: watch::channel(None).0,
             started: watch::channel(false).0,
             remedy,
             removals: Arc::default(),
@@ -227,6 +231,7 @@ impl Core {
     }
 
     async fn start_replica(self: &Rc<Self>, id: GroupId) -> io::Result<()> {
+        let had_state = self.found.borrow().contains_key(&id);
         let (mut state, storage) = match &self.log {
             None => {
                 let tables = Tables::new(Arc::new(TableStore::in_memory(self.tables.clone())));
@@ -243,7 +248,6 @@ impl Core {
                     let files = dir.clone();
                     dir.blocking(move || files.remove_checkpoint(id)).await?;
                 }
-                let had_state = found.is_some();
                 let found = found.unwrap_or_default();
                 self.peers.check_recovered(id, &found).await?;
                 let (dir, journal, record_index) = (dir.clone(), journal.pinned(), record_index.clone());
@@ -272,6 +276,8 @@ impl Core {
         let group = group.with_memory(self.queue_memory.clone(), self.read_memory.clone());
         let group =
             Rc::new(group.with_cluster(self.signals.cluster.subscribe(), self.signals.reported_level.subscribe()));
+        let compare = |store| group.clone().compare_with_store(store, had_state, self.signals.outdated.clone());
+        let compares = object_store.clone().map(|store| spawn_local(compare(store)).abort_handle());
         let follows_terms = spawn_local(group.clone().follow_terms(deliver(self.directory.clone()))).abort_handle();
         let proposes = {
             let group = group.clone();
@@ -292,7 +298,7 @@ impl Core {
             }
         };
         let scrubs = (rate > 0).then(|| spawn_local(scrub).abort_handle());
-        let tasks = [Some(follows_terms), Some(proposes), Some(publishes), Some(reaches), scrubs];
+        let tasks = [Some(follows_terms), Some(proposes), Some(publishes), Some(reaches), scrubs, compares];
         let tasks = Rc::new(tasks.into_iter().flatten().collect());
         let gauges = Rc::new(self.metrics.replica(id));
         self.signals.set_caught_up(id, group.replica.has_caught_up());

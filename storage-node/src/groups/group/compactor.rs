@@ -110,7 +110,7 @@ impl Compactor {
         let mut pause = LOOK_INTERVAL;
         loop {
             sleep(pause).await;
-            let Some(cluster) = self.object_store.cluster() else { continue };
+            let Some(cluster) = self.object_store.cluster().filter(|_| self.group.may_change_store()) else { continue };
 
             pause = match self.step(cluster).await {
                 Ok(pause) => pause,

@@ -101,7 +101,7 @@ impl Offloader {
                 self.leader.pack_health.wants_pack.set(true);
             }
 
-            if !self.is_due(last_pack.get()) {
+            if !self.group.may_change_store() || !self.is_due(last_pack.get()) {
                 continue;
             }
             let stored = self.pack(cluster).await;

@@ -1,5 +1,7 @@
 //! Steps for all groups of a node that is a cluster of its own, and so leads them. No operator can reach such a node.
 
+use std::collections::BTreeSet;
+use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,17 +9,49 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use tokio::time::sleep;
 use ursula_cold::store::{Store, StoreError};
-use ursula_common::Error;
 use ursula_common::cluster::Cluster;
 use ursula_common::verb::Op;
+use ursula_common::{ClusterId, Error};
 
-use super::Node;
+use super::{Node, is_led};
 use crate::groups::group::Group;
+use crate::runtime;
 
 /// Interval between checks whether the offload is complete.
 const OFFLOAD_PAUSE: Duration = Duration::from_millis(10);
 
+/// Time for a single-node cluster to elect itself in all groups. Replaying the log takes time.
+const LEAD_TIMEOUT: Duration = Duration::from_secs(600);
+
 impl Node {
+    /// Forms the cluster if it is new, and waits until its groups serve.
+    pub(super) async fn form_single_node_cluster(&self) -> io::Result<()> {
+        let id = ClusterId(u128::from(runtime::random()) << 64 | u128::from(runtime::random()));
+        self.0.cluster.form_alone(id, "").await.map_err(io::Error::other)?;
+        let mut refused = self.0.signals.refused.subscribe();
+        let ready = async {
+            let (mut cluster, mut leads) = (self.0.signals.cluster.subscribe(), self.0.signals.leads.subscribe());
+            let known = cluster.wait_for(Option::is_some).await.ok()?.clone()?;
+            leads.wait_for(|leads| known.groups.keys().all(|group| is_led(leads, *group))).await.ok()?;
+            self.0.signals.catching_up.subscribe().wait_for(BTreeSet::is_empty).await.ok()?;
+
+            let compared = |group| self.0.directory.on(group, async |group: Rc<Group>| group.await_comparison().await);
+            join_all(self.0.signals.hosted().into_iter().map(compared)).await;
+            Some(())
+        };
+        // There is no other replica that could repair the group.
+        let refused = async {
+            let refused = refused.wait_for(|refused| !refused.is_empty()).await.ok()?;
+            refused.values().next().map(|sentence| io::Error::other(sentence.as_ref().to_owned()))
+        };
+        let late = || io::Error::other("the groups have no leader yet; see the previous log lines");
+        tokio::select! {
+            biased;
+            refused = refused => Err(refused.unwrap_or_else(late)),
+            ready = tokio::time::timeout(LEAD_TIMEOUT, ready) => ready.ok().flatten().ok_or_else(late),
+        }
+    }
+
     /// Offloads without waiting for `offload_interval_ms`, until the object store has everything. Does nothing without a
     /// store.
     ///

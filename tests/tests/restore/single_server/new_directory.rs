@@ -104,7 +104,7 @@ impl Machine {
 
 /// The text between backticks that begins with `start`.
 #[track_caller]
-fn quoted<'a>(text: &'a str, start: &str) -> &'a str {
+pub(super) fn quoted<'a>(text: &'a str, start: &str) -> &'a str {
     text.split('`').find(|part| part.starts_with(start)).unwrap_or_else(|| panic!("no `{start}` in: {text}"))
 }
 
