@@ -93,8 +93,8 @@ impl EraseFlags {
         let Some(prefix) = self.prefix.as_deref().filter(is_open).map(printable) else { return Ok(()) };
 
         Err(Failure::refused(format!(
-            "--prefix {prefix} also selects longer names, such as {prefix}0: nothing was erased; write --prefix {prefix}/ \
-             for the folder, or add --open-ended to erase those, too"
+            "--prefix must be a folder, such as {prefix}/, because {prefix} also selects longer names, such as {prefix}0: \
+             nothing was erased; --open-ended erases those, too"
         )))
     }
 
