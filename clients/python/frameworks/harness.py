@@ -128,9 +128,11 @@ class FrameworkTest(ServerTest):
 
         return proxy.url, restart
 
-    def server_with_tokens(self, prefix: str | None = None) -> Callable[[str], Ursula]:
-        """Starts a server that requires tokens. The function returns a client with exactly some permissions, such as `read,append`."""
-        scope = ["--bucket", "default", *(["--prefix", prefix] if prefix else [])]
+    def server_with_tokens(self) -> Callable[..., Ursula]:
+        """Starts a server that requires tokens. The function returns a client with exactly some permissions, such as `read,append`.
+
+        Its further arguments are flags of `ursula token create`.
+        """
         folder = self.folder()
 
         def token(*arguments: str) -> str:
@@ -139,7 +141,8 @@ class FrameworkTest(ServerTest):
 
         token("key", "key")
         url = self.own_server("--token-keys", f"{folder}/key.json").url
-        return lambda allow: self.connect(url, token=token("create", "--key", "key.pem", *scope, "--allow", allow))
+        create = ["create", "--key", "key.pem", "--bucket", "default"]
+        return lambda allow, *flags: self.connect(url, token=token(*create, "--allow", allow, *flags))
 
     def conversation(self, stream: str, server: str | None = None) -> list[dict[str, Any]]:
         """The turns that the console shows for a stream, each with `kind`, `title`, `text` and `result`."""

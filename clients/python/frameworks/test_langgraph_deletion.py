@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 from uuid import uuid4
 
-from harness import FrameworkTest, refusal
+from harness import FrameworkTest
 from langgraph_agent import agent, question, thread
 
 from ursula_client import Ursula, UrsulaError
@@ -55,16 +55,16 @@ class Deletion(FrameworkTest):
         self.assertEqual(list(self.client.list()), [])
 
     def test_runs_that_the_token_cannot_reach_keep_their_thread(self) -> None:
-        graph = agent(UrsulaSaver(self.client))
-        RecordedGraph(graph, self.client).invoke(question("private"), thread("recorded"))
+        allowing = self.server_with_tokens()
+        client = allowing("read,append,create")
+        graph = agent(UrsulaSaver(client))
+        RecordedGraph(graph, client).invoke(question("private"), thread("recorded"))
         graph.invoke(question("private"), thread("plain"))
 
-        proxy = self.proxy()
-        proxy.script({**refusal(403, "forbidden"), "path": "langgraph-runs", "times": 100})
-        saver = UrsulaSaver(f"{proxy.url}/{self.client.bucket}")
+        saver = UrsulaSaver(allowing("read,delete", "--prefix", "langgraph/"))
         self.assertRaisesRegex(UrsulaError, "forbidden", saver.delete_thread, "recorded")
         saver.delete_thread("plain")
-        self.assertEqual(list(self.client.list("langgraph/")), ["langgraph/recorded"])
+        self.assertEqual(list(client.list("langgraph/")), ["langgraph/recorded"])
 
     def test_delete_for_runs_deletes_their_recordings(self) -> None:
         saver = UrsulaSaver(self.client)

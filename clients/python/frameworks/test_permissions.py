@@ -94,7 +94,7 @@ class Permissions(FrameworkTest):
 
 class Scope(FrameworkTest):
     def test_a_conversation_outside_the_token_is_neither_empty_nor_deleted(self) -> None:
-        client = self.server_with_tokens("other/")("read,append,create,delete,snapshot")
+        client = self.server_with_tokens()("read,append,create,delete,snapshot", "--prefix", "other/")
         saver = UrsulaSaver(client)
         session = UrsulaSession(client, "s")
         store = UrsulaSessionStore(client)
@@ -103,6 +103,7 @@ class Scope(FrameworkTest):
         calls: dict[str, Callable[[], object]] = {
             "get_tuple": lambda: saver.get_tuple(thread()),
             "list": lambda: list(saver.list(thread())),
+            "list of all threads": lambda: list(saver.list(None)),
             "prune": lambda: saver.prune(["t"]),
             "delete_thread": lambda: saver.delete_thread("t"),
             "delete_for_runs": lambda: saver.delete_for_runs(["r"]),

@@ -13,12 +13,13 @@ import hashlib
 import re
 import weakref
 from collections.abc import Collection, Coroutine, Mapping
+from contextlib import suppress
 from typing import Any, Literal, TypeVar
 
 from .aio import AsyncUrsula
 from .aio_stream import AsyncStream, Shared
 from .appends import Appends
-from .errors import UrsulaError
+from .errors import NotFoundError, UrsulaError
 from .portal import portal
 from .session import IS_IN_RUN
 from .sync import Ursula
@@ -133,6 +134,12 @@ async def label(stream: AsyncStream, wanted: Mapping[str, Any], maintained: Coll
         except UrsulaError as error:
             if error.code not in ("attributes_mismatch", "outcome_unknown") or attempt == LABEL_ATTEMPTS_MAX:
                 raise
+
+
+async def check_readable(client: AsyncUrsula, prefix: str) -> None:
+    """Raises `forbidden` unless the token covers a prefix. A list or a search would only leave out its streams."""
+    with suppress(NotFoundError):
+        await client.stream(prefix + segment("")).info()
 
 
 def missing(package: str, extra: str) -> ImportError:

@@ -61,7 +61,7 @@ class UrsulaSessionStore(SessionStore):
 
     async def list_sessions(self, project_key: str) -> list[SessionStoreListEntry]:
         """The sessions of a project, each with the server's time of its last append."""
-        children = await self._connection.run(self._children(self._folder(project_key)))
+        children = await self._connection.run(self._sessions(project_key))
         return [{"session_id": id, "mtime": mtime_of(details)} for id, details in children]
 
     async def list_session_summaries(self, project_key: str) -> list[SessionSummaryEntry]:
@@ -130,6 +130,13 @@ class UrsulaSessionStore(SessionStore):
         async with self._locked(key) as transcript:
             return await transcript.load(self._partial)
 
+    async def _sessions(self, project_key: str) -> list[tuple[str, StreamDetails]]:
+        folder = self._folder(project_key)
+        sessions = await self._children(folder)
+        if not sessions:
+            await runs.check_readable(self._connection.client, folder)
+        return sessions
+
     async def _children(self, folder: str) -> list[tuple[str, StreamDetails]]:
         """The streams directly in a folder, each with the id that its name stands for."""
         children = []
@@ -141,7 +148,7 @@ class UrsulaSessionStore(SessionStore):
         return children
 
     async def _summaries(self, project_key: str) -> list[SessionSummaryEntry]:
-        children = iter(await self._children(self._folder(project_key)))
+        children = iter(await self._sessions(project_key))
         summaries: list[SessionSummaryEntry] = []
 
         async def work() -> None:
@@ -159,6 +166,7 @@ class UrsulaSessionStore(SessionStore):
 
     async def _subkeys(self, session: SessionKey) -> list[str]:
         folder = f"{self.stream_name(session)}/"
+        await runs.check_readable(self._connection.client, folder)
         stored = [id for id, _ in await self._children(folder)]
         waiting = [one.key["subpath"] for name, one in self._transcripts.items() if name.startswith(folder) and one.backlog]
         return list(dict.fromkeys(stored + waiting))

@@ -9,9 +9,10 @@ import copy
 from collections.abc import Callable
 from contextlib import suppress
 
+from .. import runs
 from ..aio import AsyncUrsula
 from ..descriptions import StreamDetails
-from ..errors import NotFoundError, UrsulaError
+from ..errors import NotFoundError
 
 DEFAULT_PREFIX = "langgraph-runs/"
 MARK = "runs:"
@@ -26,8 +27,12 @@ async def delete(client: AsyncUrsula, thread: str, segment: str, selects: Callab
     for prefix, bucket in {DEFAULT_PREFIX: client.bucket, **places}.items():
         in_bucket = copy.copy(client)
         in_bucket.bucket = bucket
-        runs = await runs_in(in_bucket, f"{prefix}{segment}/", thread, is_marked=prefix in places)
-        found += [in_bucket.stream(run.name) for run in runs if selects(run)]
+        folder = f"{prefix}{segment}/"
+
+        # A program that records no runs needs no permission for them.
+        if prefix in places:
+            await runs.check_readable(in_bucket, folder)
+        found += [in_bucket.stream(run.name) for run in await runs_in(in_bucket, folder, thread) if selects(run)]
 
     for stream in found:
         with suppress(NotFoundError):
@@ -44,12 +49,9 @@ async def places_of(client: AsyncUrsula, thread: str) -> dict[str, str]:
     return {key.removeprefix(MARK): str(bucket) for key, bucket in attributes.data.items() if key.startswith(MARK)}
 
 
-async def runs_in(client: AsyncUrsula, folder: str, thread: str, is_marked: bool) -> list[StreamDetails]:
+async def runs_in(client: AsyncUrsula, folder: str, thread: str) -> list[StreamDetails]:
     """Savers with other prefixes can have a thread with the same id, so a run must name its parent."""
     try:
         return [run async for run in client.streams(folder, where={"/parent": thread})]
-    except UrsulaError as error:
-        # A program that records no runs needs no permission for them.
-        if error.code == "bucket_not_found" or (error.code == "forbidden" and not is_marked):
-            return []
-        raise
+    except NotFoundError:
+        return []

@@ -7,10 +7,10 @@ import contextvars
 import functools
 import re
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from .. import generation, runs
 from .thread import Thread
@@ -80,7 +80,7 @@ class Threads:
         async def fetch() -> list[str]:
             return [name async for name in self._connection.client.list(self._prefix) if self._is_thread(name)]
 
-        return self._connection.call(fetch())
+        return self._find(fetch())
 
     def containing(self, texts: Iterable[str]) -> list[str]:
         """The streams of the threads that have a record with one of these texts. The server searches them."""
@@ -90,7 +90,13 @@ class Threads:
             names = {event.stream for text in texts async for event in search(self._prefix, contains=text, last=1)}
             return sorted(filter(self._is_thread, names))
 
-        return self._connection.call(fetch())
+        return self._find(fetch())
+
+    def _find(self, fetching: Coroutine[Any, Any, list[str]]) -> list[str]:
+        names = self._connection.call(fetching)
+        if not names:
+            self._connection.call(runs.check_readable(self._connection.client, self._prefix))
+        return names
 
     def _is_thread(self, name: str) -> bool:
         """A stream further below belongs to a saver with a longer prefix."""
