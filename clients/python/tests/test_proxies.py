@@ -73,7 +73,8 @@ class Proxies(ServerTest):
     def test_tunnels_tls_with_credentials(self) -> None:
         folder = self.folder()
         subprocess.run([os.environ["URSULA_PROGRAM"], "certificate", "server", HOST, "--out", folder], check=True, capture_output=True)
-        proxy = self.outgoing(self.own_server("--tls-certificate", f"{folder}/server.pem", "--tls-key", f"{folder}/server.key").url)
+        server = self.own_server("--allowed-host", HOST, "--tls-certificate", f"{folder}/server.pem", "--tls-key", f"{folder}/server.key")
+        proxy = self.outgoing(server.url)
         with environment(HTTPS_PROXY=proxy.url):
             stream = self.connect(f"https://{HOST}", tls=f"{folder}/ca.pem").stream("a")
             stream.finish("x" * 200_000)
@@ -82,7 +83,8 @@ class Proxies(ServerTest):
             self.assertRaisesRegex(UrsulaError, "certificate was not accepted", self.connect(f"https://{HOST}").stream("a").info)
 
     def test_sends_plain_requests_to_the_proxy(self) -> None:
-        proxy, stream = self.outgoing(self.server.url), self.stream()
+        server = self.own_server("--allowed-host", HOST)
+        proxy, stream = self.outgoing(server.url), self.connect(server.url).stream("a")
         with environment(http_proxy=proxy.url):
             self.connect(f"http://{HOST}:81").stream(stream.name).append(1)
         self.assertEqual((proxy.requests[0], data_of(stream.read())), (f"POST http://{HOST}:81/default/{stream.name} HTTP/1.1", [1]))
