@@ -14,7 +14,8 @@ const LAYERS: [(&str, &[&str]); 3] = [
             // The entries of a folder stand together, so the folders have no cycle.
             "runtime platform config",
             "disk disk/sections disk/versioned disk/syncs disk/tables disk/journal disk/record_index disk/checkpoint disk/data_dir",
-            "history history/buffered history/blocks history/garbage history/object_store history/compaction history/restore",
+            "history history/buffered history/blocks history/pack_content history/garbage history/object_store",
+            "history/compaction history/restore",
             "history/stopped_server history/store_owner",
             "replicas metrics",
             "replication replication/fitness replication/peers replication/transfer replication/raft",
