@@ -4,6 +4,7 @@ mod creation;
 mod dead_letters;
 mod faults;
 mod large;
+mod missed;
 mod outage;
 mod progress;
 

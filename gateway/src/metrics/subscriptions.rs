@@ -12,9 +12,11 @@ ursula_common::metrics! {
         pub(crate) known: Gauge = "ursula_gateway_subscriptions",
             "Subscriptions of the cluster; 0 in gateways that do not wake workers at present";
         pub(crate) failing: Gauge = "ursula_gateway_subscriptions_failing",
-            "Subscriptions with the status failed: deliveries fail, or workers make no progress";
+            "Subscriptions with the status failed: deliveries fail, workers make no progress, or work was missed";
         pub(crate) stuck: Gauge = "ursula_gateway_subscriptions_stuck",
             "Failed subscriptions whose deliveries or dead letters fail, or with 30 attempts on one event";
+        pub(crate) with_missed_work: Gauge = "ursula_gateway_subscriptions_with_missed_work",
+            "Subscriptions whose work has expired or was trimmed unhandled, until a client clears that";
         pub(crate) oldest_wake: Gauge = "ursula_gateway_subscription_oldest_wake_seconds",
             "Age of the oldest wake that no worker has taken";
         pub(crate) cached_bytes: Gauge = "ursula_gateway_subscription_cache_bytes",
@@ -39,6 +41,8 @@ ursula_common::metrics! {
             "Leases that ended without an acknowledgement";
         dead_letters: Counter = "ursula_gateway_subscription_dead_letters_total",
             "Messages moved to dead-letter streams";
+        missed: Counter = "ursula_gateway_subscription_missed_total",
+            "Streams that have expired or were trimmed with unhandled work";
         finished: Counter = "ursula_gateway_subscription_finished_streams_total",
             "Processed streams whose cursors were removed";
     }
@@ -58,6 +62,7 @@ impl SubscriptionMetrics {
                 Event::Retired { streams, .. } | Event::Swept { streams, .. } => {
                     self.finished.increment(streams.len() as u64)
                 }
+                Event::Missed(missed) => self.missed.increment(missed.len() as u64),
                 Event::Lease { event, .. } => self.count(std::slice::from_ref(event)),
                 Event::State(_)
                 | Event::Head { .. }
@@ -70,6 +75,7 @@ impl SubscriptionMetrics {
                 | Event::StateV5(_)
                 | Event::Replaying { .. }
                 | Event::Replayed(..)
+                | Event::MissedLetters(_)
                 | Event::Linked { .. }
                 | Event::Unlinked { .. }
                 | Event::Retried

@@ -421,3 +421,6 @@ impl Subscriptions {
         Ok(View::new(&key.id, state, links, signing, in_seconds(Millis(state.created_at)), self.store.sizes()))
     }
 }
+
+#[cfg(test)]
+mod tests;

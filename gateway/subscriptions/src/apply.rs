@@ -70,6 +70,8 @@ impl State {
                 }
             }
             Event::Replayed(stream, until) => self.replayed = Some((stream, until)),
+            Event::Missed(missed) => self.missed.add(missed, self.config.dead_letter.is_some()),
+            Event::MissedLetters(until) => self.missed.drop_letters(until),
         }
     }
 

@@ -13,6 +13,7 @@ use crate::config::{self, Leases};
 use crate::error::{SubscriptionError, invalid};
 use crate::input::{self, parse};
 use crate::limits::RENEWALS_MAX;
+use crate::missed::{MissedWork, Removal};
 
 const WORKER_BYTES_MAX: usize = 256;
 /// The longest pause that a worker can ask for: a day.
@@ -292,6 +293,38 @@ pub struct WakeEvent {
     pub generation: u64,
     /// When the wake began, in milliseconds since 1970.
     pub ts: u64,
+}
+
+/// The dead letter of missed work. It has no content, because that is gone.
+#[derive(Debug, Serialize)]
+pub struct MissedLetterEvent<'a> {
+    subscription_id: &'a str,
+    stream: &'a str,
+    offset: String,
+    next: String,
+    attempts: u32,
+    reason: &'static str,
+    missed: Removal,
+}
+
+impl<'a> MissedLetterEvent<'a> {
+    /// The letter of the subscription with this id.
+    pub fn new(subscription_id: &'a str, work: &'a MissedWork) -> MissedLetterEvent<'a> {
+        let reason = match work.reason {
+            Removal::Expired => "the stream expired before its events were handled",
+            Removal::Trimmed => "the retention removed events before they were handled",
+        };
+
+        MissedLetterEvent {
+            subscription_id,
+            stream: &work.stream,
+            offset: Offset(work.from).to_string(),
+            next: Offset(work.until).to_string(),
+            attempts: 0,
+            reason,
+            missed: work.reason,
+        }
+    }
 }
 
 /// A message in a dead-letter stream.

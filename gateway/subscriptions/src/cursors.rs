@@ -25,6 +25,16 @@ pub struct Cursor {
     /// The offset was not known: the position is the first own record from this commit time on.
     #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
     pub(crate) since: Option<u64>,
+    /// Work waits after the cursor, and its stream does not expire before this time; 0 if either is not known.
+    #[serde(rename = "x", default, skip_serializing_if = "is_zero")]
+    pub(crate) expires: u64,
+    /// So many trimmed bytes after the cursor need not be counted as missed work any more.
+    #[serde(rename = "m", default, skip_serializing_if = "is_zero")]
+    pub(crate) counted: u64,
+}
+
+pub(crate) fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Cursor {
@@ -53,7 +63,8 @@ impl Cursor {
             return Some(*self);
         }
         let former = tail.former.iter().rfind(is_meant)?;
-        Some(Cursor { since: self.since, ..tail.cursor(at.min(former.tail).renumbered(tail.tail)) })
+        let Cursor { at, fork, id, .. } = tail.cursor(at.min(former.tail).renumbered(tail.tail));
+        Some(Cursor { at, fork, id, ..*self })
     }
 
     /// Whether both name one incarnation in the same way.
@@ -63,7 +74,7 @@ impl Cursor {
 
     /// The cursor at another offset of the same stream.
     pub(crate) fn moved_to(self, at: Offset) -> Cursor {
-        Cursor { at: at.0, since: None, ..self }
+        Cursor { at: at.0, since: None, expires: 0, counted: 0, ..self }
     }
 }
 
@@ -72,7 +83,7 @@ impl Tail {
     pub fn cursor(&self, at: Offset) -> Cursor {
         let fork = self.is_fork.then_some(self.id.0);
         let id = (!self.is_fork).then_some(self.id.0);
-        Cursor { at: at.0, fork, id, since: None }
+        Cursor { at: at.0, fork, id, since: None, expires: 0, counted: 0 }
     }
 
     /// The cursor that keeps a position of this stream, whatever happens to the horizon.

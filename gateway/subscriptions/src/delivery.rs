@@ -9,6 +9,7 @@ use crate::authorization::Authorization;
 use crate::body::{Link, WakeEvent};
 use crate::config::Kind;
 use crate::cursors::Cursor;
+use crate::missed::MissedWork;
 use crate::replay::Replay;
 use crate::retry_order::Lane;
 use crate::stalls::Stalled;
@@ -158,6 +159,16 @@ impl State {
         let due = self.given_up().take_while(move |(_, stalled)| !is_held && stalled.retry_at <= now.0);
 
         due.filter_map(|(stream, stalled)| self.dead_letter_of(stream, stalled))
+    }
+
+    /// The missed work whose dead letters are not written yet, by their numbers.
+    pub fn missed_letters(&self) -> &[(u64, MissedWork)] {
+        &self.missed.letters
+    }
+
+    /// The producer of those letters. The number of each is its epoch, so that a repeated append stores it once.
+    pub fn missed_producer(&self) -> String {
+        self.secret.name_of(b"missed work")
     }
 
     fn dead_letter_of(&self, stream: &Arc<str>, stalled: &Stalled) -> Option<DeadLetter> {

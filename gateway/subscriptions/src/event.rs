@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Start;
 use crate::cursors::{Cursor, CursorMap};
+use crate::missed::MissedWork;
 use crate::replay::Replay;
 use crate::snapshot::{Erased, SnapshotPart};
 use crate::stalls::Stalled;
@@ -149,6 +150,10 @@ pub enum Event {
     },
     /// This dead-letter stream was replayed up to here.
     Replayed(Arc<str>, Cursor),
+    /// Work was removed before a worker handled it.
+    Missed(Vec<MissedWork>),
+    /// The dead letters of missed work up to this number are in their stream.
+    MissedLetters(u64),
 }
 
 /// An event without which earlier versions still deliver every message.

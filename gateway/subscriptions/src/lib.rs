@@ -28,6 +28,8 @@
 //!    and removes those of processed streams (`transition/cleanup`). So idle streams cost nothing.
 //! 6. **The log is compacted.** The gateway appends the state, and trims the records before it ([`Log`]).
 //!
+//! If the stream expires or is trimmed before step 4, its work is counted as *missed* (`risk`, `transition/missed`).
+//!
 //! # When things grow
 //!
 //! [`Sizes`] has the numbers. Tests make them tiny, so that ten streams exceed each of them (`tests/sweeps`).
@@ -46,9 +48,9 @@
 //!
 //! | files | own |
 //! |---|---|
-//! | `limits`, `error`, `input`, `pauses`, `reason`, `pattern`, `authorization`, `config`, `patch`, `linked`, `body` | settings and requests |
+//! | `limits`, `error`, `input`, `pauses`, `reason`, `pattern`, `authorization`, `config`, `patch`, `linked`, `missed`, `body` | settings and requests |
 //! | `tail`, `cursors`, `by_name`, `sweep`, `retry_order`, `stalls`, `replay`, `wake`, `stream_leases`, `token` | the parts of a state |
-//! | `state`, `position`, `leases`, `snapshot`, `event`, `apply`, `log` | the state and its log |
+//! | `state`, `position`, `risk`, `leases`, `snapshot`, `event`, `apply`, `log` | the state and its log |
 //! | `tails`, `work`, `links`, `view`, `delivery` | the streams, and what follows from them and a state |
 //! | `transition` | decisions |
 
@@ -67,6 +69,7 @@ mod limits;
 mod linked;
 mod links;
 mod log;
+mod missed;
 mod patch;
 mod pattern;
 mod pauses;
@@ -74,6 +77,7 @@ mod position;
 mod reason;
 mod replay;
 mod retry_order;
+mod risk;
 mod snapshot;
 mod stalls;
 mod state;
@@ -89,8 +93,8 @@ mod work;
 
 pub use authorization::Authorization;
 pub use body::{
-    Ack, AckBody, AddBody, ClaimBody, Claimed, DeadLetterEvent, Failure, Link, ReleaseBody, RenewBody, Renewal,
-    Renewed, ReplayBody, Replayed, WakeEvent,
+    Ack, AckBody, AddBody, ClaimBody, Claimed, DeadLetterEvent, Failure, Link, MissedLetterEvent, ReleaseBody,
+    RenewBody, Renewal, Renewed, ReplayBody, Replayed, WakeEvent,
 };
 pub use config::{Config, DeadLetterConfig, Kind, Leases, MOST_LEASE_MS, Start, SubscriptionId};
 pub use cursors::{Cursor, CursorMap};
@@ -101,6 +105,7 @@ pub use leases::LeaseAges;
 pub use limits::{LINKS_MAX, SHORT_LIST_MAX, Sizes};
 pub use linked::Linked;
 pub use log::{Log, Snapshot, Unreadable};
+pub use missed::{MissedWork, Removal};
 pub use patch::Patch;
 pub use pattern::Pattern;
 pub use reason::reason_of;
@@ -110,7 +115,7 @@ pub use stalls::Stalled;
 pub use state::{State, Status};
 pub use stream_leases::StreamLeases;
 pub use sweep::Window;
-pub use tail::Tail;
+pub use tail::{Expiry, Tail};
 pub use tails::Tails;
 pub use token::ClaimAccess;
 pub use transition::{Context, Transition};

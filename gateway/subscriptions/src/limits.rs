@@ -20,6 +20,10 @@ pub(crate) const STREAM_WEBHOOKS_MAX: usize = 64;
 pub(crate) const REPLAYS_MAX: usize = 1024;
 /// Deleted streams that leave the state in one decision.
 pub(crate) const AT_ONCE_MAX: usize = 8192;
+/// Streams that one decision counts as missed, and those whose cursors it marks.
+pub(crate) const REVIEWED_MAX: usize = 1024;
+/// Dead letters of missed work that wait for their append.
+pub(crate) const MISSED_LETTERS_MAX: usize = 4096;
 /// A stream that gets more work during its lease keeps its place for so many further leases. So the steps of a run
 /// follow each other, and a busy stream still gives way.
 pub(crate) const CONTINUATIONS_MAX: u8 = 4;
@@ -46,6 +50,8 @@ pub struct Sizes {
     pub kept: usize,
     /// A larger state is written in several records.
     pub record_bytes: usize,
+    /// Whether missed work is counted. That needs feature level 5, because 0.5.0 cannot read its records.
+    pub counts_missed: bool,
 }
 
 impl Default for Sizes {
@@ -59,6 +65,7 @@ impl Default for Sizes {
             stalled: 1_000_000,
             kept: 8192,
             record_bytes: APPEND_BYTES_MAX - (1 << 20),
+            counts_missed: true,
         }
     }
 }

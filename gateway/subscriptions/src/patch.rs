@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
 use crate::authorization::Authorization;
@@ -21,6 +22,7 @@ pub struct Patch {
     description: Field<String>,
     webhook: Field<WebhookPatch>,
     pending_only: Field<bool>,
+    missed: Field<IgnoredAny>,
     #[serde(rename = "type")]
     kind: Field<String>,
     pattern: Field<String>,
@@ -84,6 +86,9 @@ impl Patch {
                 "{field} cannot be changed, and nothing was: create a subscription with another id, and delete this one when its work is done"
             )));
         }
+        if let Field::Given(Some(_)) = self.missed {
+            return Err(invalid("missed can only be null, which clears it"));
+        }
         let mut config = before.clone();
         if let Field::Given(time) = self.lease_ttl_ms {
             config.lease_ttl_ms = time.unwrap_or(DEFAULT_LEASE_MS);
@@ -111,6 +116,11 @@ impl Patch {
         }
         config.pending_only = self.pending_only().unwrap_or_default();
         config.checked().map(Config::stored)
+    }
+
+    /// Whether the client has taken note of the missed work.
+    pub(crate) fn clears_missed(&self) -> bool {
+        matches!(self.missed, Field::Given(None))
     }
 
     /// Whether webhooks should have the short list; `None` if that stays as it is.

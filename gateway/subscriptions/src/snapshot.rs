@@ -76,7 +76,7 @@ impl State {
         let names = cursors.name_bytes + stalls.name_bytes + 2 * leases.name_bytes + link_bytes;
         let numbers = CURSOR_BYTES * cursors.streams + STALLED_BYTES * stalls.streams + LEASE_BYTES * leases.streams;
 
-        numbers + 2 * (names + self.stalls.text_bytes())
+        numbers + 2 * (names + self.stalls.text_bytes()) + self.missed.stored_bytes()
     }
 
     /// The state without its cursors and its stalled streams.

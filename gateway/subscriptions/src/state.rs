@@ -8,10 +8,11 @@ use ursula_common::Millis;
 
 use crate::by_name::ByName;
 use crate::config::{Config, Leases};
-use crate::cursors::Cursor;
+use crate::cursors::{Cursor, is_zero};
 use crate::error::SubscriptionError;
 use crate::limits::{LINKS_MAX, NAME_BYTES_MAX, SHORT_LIST_MAX, Sizes};
 use crate::linked::Linked;
+use crate::missed::Missed;
 use crate::pattern::Pattern;
 use crate::replay::Replay;
 use crate::retry_order::Lane;
@@ -75,6 +76,8 @@ pub struct State {
     /// The dead-letter stream that was last replayed, and how far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replayed: Option<(Arc<str>, Cursor)>,
+    #[serde(default, skip_serializing_if = "Missed::is_empty")]
+    pub(crate) missed: Missed,
 }
 
 impl Serialize for State {
@@ -92,17 +95,13 @@ impl<'de> Deserialize<'de> for State {
     }
 }
 
-fn is_zero(number: &u64) -> bool {
-    *number == 0
-}
-
 /// Whether the work of a subscription gets done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
     /// It does.
     Active,
-    /// Deliveries fail, or workers make no progress.
+    /// Deliveries fail, workers make no progress, or work was missed.
     Failed,
 }
 
@@ -126,6 +125,7 @@ impl State {
             sweep: None,
             replays: ByName::default(),
             replayed: None,
+            missed: Missed::default(),
             erasing: Arc::default(),
             copying_letters_since: None,
         }
@@ -158,7 +158,7 @@ impl State {
     /// Why the status is [`Status::Failed`].
     pub fn failure_reason(&self) -> Option<String> {
         let undelivered = self.failures().next().map(|failure| failure.reason.clone());
-        undelivered.or_else(|| self.stalls.reason())
+        undelivered.or_else(|| self.stalls.reason()).or_else(|| self.missed.reason())
     }
 
     /// Why the status is [`Status::Failed`] in a cluster with these sizes, whatever else is the case.
@@ -222,12 +222,17 @@ impl State {
         self.sweep.iter().flat_map(|sweep| sweep.boundaries())
     }
 
-    /// All names of streams that an erasure can remove, with repetitions.
+    /// The names in the links and in the progress, which an erasure can remove. They have repetitions.
     pub fn names(&self) -> impl Iterator<Item = &Arc<str>> {
         let links = self.explicit.iter().chain(&self.config.streams);
         let progress = self.cursors.names().chain(self.replays.names()).chain(self.stalls.streams.names());
         let woken = self.wakes().flat_map(|(_, wake)| wake.snapshot.keys().chain([&wake.stream]));
         links.chain(progress).chain(woken).chain(self.boundaries())
+    }
+
+    /// The names in the missed work. Most of their streams are gone, so an erasure removes only those that it selects.
+    pub fn missed_names(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.missed.names()
     }
 
     /// The links by name that an erasure must remove if their streams are gone.

@@ -1,6 +1,6 @@
 //! What a subscription needs to know of one stream.
 
-use ursula_common::verb::StreamInfo;
+use ursula_common::verb::{Lifetime, SnapshotInfo, StreamInfo};
 use ursula_common::{Former, Millis, Offset, Stamp, StreamId};
 
 /// The end of a stream.
@@ -26,6 +26,19 @@ pub struct Tail {
     pub found: Option<(Millis, Offset)>,
     /// Its offsets before restores.
     pub former: Box<[Former]>,
+    /// When it expires, if it does.
+    pub expiry: Option<Expiry>,
+    /// Whether the server trims it, and not only its clients.
+    pub has_retention: bool,
+}
+
+/// The end of the lifetime of a stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Expiry {
+    /// It does not expire before this time. Reads can make it live longer.
+    pub at: Millis,
+    /// The time to live that each append renews; 0 for a fixed time.
+    pub ttl_ms: u64,
 }
 
 /// Where the processing of a stream goes on.
@@ -88,6 +101,19 @@ impl Tail {
 
 impl From<&StreamInfo> for Tail {
     fn from(info: &StreamInfo) -> Tail {
+        let expiry = match info.lifetime {
+            Lifetime::Forever | Lifetime::NoDefault => None,
+            Lifetime::ExpiresAt { at, .. } => Some(Expiry { at, ttl_ms: 0 }),
+            Lifetime::Ttl(seconds) => {
+                let ttl_ms = seconds.saturating_mul(1000);
+                Some(Expiry { at: Millis(info.appended.time().0.saturating_add(ttl_ms)), ttl_ms })
+            }
+        };
+
+        // A client that publishes a snapshot trims on purpose, and often the output of its own worker.
+        let is_folded = info.retention.snapshot && info.snapshot.as_deref().is_some_and(is_of_fold);
+        let has_limit = info.retention.max_age.is_some() || info.retention.max_bytes.is_some();
+
         Tail {
             id: info.id,
             is_fork: info.fork.is_some(),
@@ -100,6 +126,16 @@ impl From<&StreamInfo> for Tail {
             appended: if info.appended == Stamp(0) { Millis(u64::MAX) } else { info.appended.time() },
             found: None,
             former: info.former.as_slice().into(),
+            expiry,
+            has_retention: has_limit || is_folded,
         }
     }
+}
+
+/// Whether the server has published a snapshot: see `docs/formats/folds.md`.
+fn is_of_fold(snapshot: &SnapshotInfo) -> bool {
+    let is_digest = |value: &str| value.len() == 32 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let content_type = snapshot.content_type.to_string();
+
+    content_type.split(';').filter_map(|parameter| parameter.trim().strip_prefix("fold=")).any(is_digest)
 }

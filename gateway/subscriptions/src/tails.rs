@@ -8,6 +8,7 @@ mod bounds;
 mod classify;
 mod entry;
 mod queue;
+mod risks;
 mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use crate::sweep::Window;
 use crate::tail::{Position, Tail};
 use entry::{CLASSES, Entry};
 use queue::{Queue, Turn};
+use risks::Risks;
 
 /// An estimate of the memory of a stream in all indexes, without its name.
 const STREAM_BYTES: usize = 320;
@@ -53,6 +55,7 @@ pub struct Tails {
     kept: BTreeMap<Arc<str>, (Tail, Millis)>,
     /// Streams with a cursor beyond their end, or with attempts on a message that no longer exists.
     inconsistent: BTreeSet<Arc<str>>,
+    risks: Risks,
 
     /// Whether more streams are stalled than stay in memory.
     has_many_stalled: bool,
@@ -93,6 +96,10 @@ impl Tails {
 
     /// Changes the sizes, which depend on the feature level.
     pub fn set_sizes(&mut self, sizes: Sizes) {
+        if sizes.counts_missed != self.sizes.counts_missed {
+            self.changed.extend(self.all.keys().cloned());
+        }
+
         self.sizes = sizes;
     }
 
@@ -250,6 +257,10 @@ impl Tails {
         for (one, other) in [(state, &before), (&before, state)] {
             let handed_out = one.wake.iter().flat_map(|wake| wake.snapshot.keys());
             self.changed.extend(handed_out.filter(|name| !other.is_handed_out(name)).cloned());
+        }
+
+        if state.has_missed_work() != before.has_missed_work() {
+            self.changed.extend(self.all.keys().cloned());
         }
 
         // Other settings give up on other streams.

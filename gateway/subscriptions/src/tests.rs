@@ -6,6 +6,7 @@ mod clocks;
 mod configuration;
 mod finished;
 mod links;
+mod missed;
 mod progress;
 mod queue;
 mod random;
@@ -66,6 +67,8 @@ fn tail(at: u64) -> Tail {
         appended: Millis(1),
         found: None,
         former: Box::default(),
+        expiry: None,
+        has_retention: false,
     }
 }
 

@@ -4,6 +4,7 @@ mod attempts;
 mod claims;
 mod cleanup;
 mod deliveries;
+mod missed;
 mod replays;
 mod reports;
 mod settings;
@@ -17,6 +18,7 @@ use crate::cursors::CursorMap;
 use crate::error::{SubscriptionError, invalid};
 use crate::event::{Event, Note};
 use crate::leases::LeaseAges;
+use crate::limits::REVIEWED_MAX;
 use crate::snapshot::Erased;
 use crate::state::State;
 use crate::tails::Tails;
@@ -88,6 +90,11 @@ impl<'a> Transition<'a> {
             self.wake();
         } else {
             self.catch_up();
+        }
+
+        // Marks alone are not worth an append for each check.
+        if !self.events.is_empty() {
+            self.mark_waiting(REVIEWED_MAX);
         }
     }
 
@@ -191,8 +198,9 @@ impl<'a> Transition<'a> {
         self.context.random ^ u128::from(salt)
     }
 
-    /// Brings attempts and replays up to date with the streams. This comes before anything is handed out.
+    /// Brings missed work, attempts and replays up to date with the streams. This comes before anything is handed out.
     fn catch_up(&mut self) {
+        self.count_missed();
         self.forget_stalls();
         self.advance_replays();
     }

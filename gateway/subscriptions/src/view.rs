@@ -8,6 +8,7 @@ use serde::Serialize;
 use crate::body::Link;
 use crate::config::{DeadLetterConfig, Kind, Leases, Start, SubscriptionId};
 use crate::limits::Sizes;
+use crate::missed::Removal;
 use crate::state::{State, Status};
 use crate::tails::Tails;
 
@@ -122,6 +123,21 @@ pub struct View {
     /// Absent if they are not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<DeadLetters>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missed: Option<MissedView>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+struct MissedView {
+    count: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last: Option<LastMissed>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+struct LastMissed {
+    stream: Arc<str>,
+    reason: Removal,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -180,6 +196,10 @@ impl View {
         };
         let failure = state.overflow(sizes).or_else(|| state.failure_reason());
 
+        // The client may read only the streams that are linked now.
+        let last = state.missed.last.as_ref().filter(|work| state.linked().contains(&work.stream));
+        let last = last.map(|work| LastMissed { stream: work.stream.clone(), reason: work.reason });
+
         View {
             id: id.to_string(),
             subscription_id: id.to_string(),
@@ -207,6 +227,7 @@ impl View {
             retry_reason: state.stalls.worst().and_then(|(_, stalled)| stalled.reason.clone()),
             replaying: NonZeroUsize::new(state.replay_count()),
             dead_letters: None,
+            missed: state.has_missed_work().then_some(MissedView { count: state.missed.count, last }),
         }
     }
 }

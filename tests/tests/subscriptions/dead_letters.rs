@@ -8,7 +8,7 @@ use ursula_tests::{Server, eventually};
 use super::outage::name_of;
 use super::{JSON, ROOT, Subscription, put};
 
-fn subscribe(server: &Server, id: &str) -> Subscription {
+pub(super) fn subscribe(server: &Server, id: &str) -> Subscription {
     put(server, "dead", "");
     let dead_letter = json!({ "stream": "dead", "max_attempts": 1 });
 
@@ -19,14 +19,14 @@ fn subscribe(server: &Server, id: &str) -> Subscription {
     )
 }
 
-fn letters(server: &Server) -> Vec<Value> {
+pub(super) fn letters(server: &Server) -> Vec<Value> {
     let earliest = server.request("HEAD", &format!("{ROOT}/dead"), &[], "");
     let from = earliest.header("stream-earliest-offset").unwrap_or("-1");
 
     serde_json::from_slice(&server.request("GET", &format!("{ROOT}/dead?offset={from}"), &[], "").body).expect("JSON")
 }
 
-fn erase(server: &Server, query: &str) -> u16 {
+pub(super) fn erase(server: &Server, query: &str) -> u16 {
     server.request("POST", &format!("{ROOT}/__ds/erasures?{query}"), &[], "").status
 }
 

@@ -204,13 +204,14 @@ async fn replay(client: &Client, path: &str, output: &Output) -> Result<(), Fail
         }
         body = json!({ "until": step.until });
     }
-    let result = json!({ "replayed": replayed, "missing": missing });
-    output.result(&format!("dead letters handed to the workers again: {replayed}"), &result);
+
+    let text = format!("dead letters handed to the workers again: {replayed}");
     if missing > 0 {
-        output.warning(&format!(
-            "not replayed, because their streams were deleted, trimmed or unlinked: {missing}. The dead-letter stream still has their data"
-        ));
+        let rest = format!("not replayed, because their events are gone or unlinked: {missing}");
+        return Err(Failure::refused(format!("{text}; {rest}. Their dead letters stay in their stream")));
     }
+
+    output.result(&text, &json!({ "replayed": replayed, "missing": missing }));
     Ok(())
 }
 

@@ -20,6 +20,7 @@ import { Stream, recordsIn, timeOf } from "./stream.js"
  * @property {string} [description]
  * @property {{ stream: string, max_attempts: number }} [dead_letter]
  * @property {DeadLetters} [dead_letters] absent if their number is unknown, and in a list
+ * @property {{ count: number, last?: { stream: string, reason: string } }} [missed] work that was removed unhandled
  * @property {boolean} [has_backlog] whether streams beyond `streams` may have work
  * @property {number} [retrying_streams] also those that are not listed
  * @property {string} [retry_reason] of the stream with the most attempts

@@ -85,6 +85,7 @@ async function details(context, subscription, letters) {
   return [
     div("", h("h2", {}, userText(id)), div("line meta", facts(context, subscription))),
     div("stack", subscription.failure && failure(subscription.failure), await work(context, subscription, letters.hasReplayed)),
+    missedWork(context, subscription),
     div("stack", deadLetters, replayAdvice(context, subscription)),
     settings(context, subscription),
   ]
@@ -108,6 +109,7 @@ function facts(context, subscription) {
     failing > 0 && badge("warn", count(failing, "failing stream")),
     failing === 0 && stalls > 0 && badge("warn", `${count(stalls, "wake")} without progress`),
     letterBadge(subscription),
+    subscription.missed && badge("bad", `work missed ${count(subscription.missed.count, "time")}`),
     replaying > 0 && badge("live", `${count(replaying, "dead letter")} to handle again`),
   ]
 }
@@ -146,6 +148,7 @@ function withoutWork(subscription, hasReplayed) {
   const { has_backlog: hasBacklog, retrying_streams: failing, replaying, dead_letters: dead } = subscription
 
   if (hasBacklog || failing || replaying) return "Streams that are not listed yet may have work."
+  if (subscription.missed) return "No stream has work, but some was removed before a worker handled it."
   if (dead?.count) return "No stream has work, but the dead letters below were not processed."
   if (isCountUnknown(subscription)) return "No stream has work, but events may have become dead letters."
   // The server does not remember which dead letters a replay has skipped.
@@ -193,6 +196,19 @@ function replayAdvice(context, subscription) {
 
   const advice = note("Once the cause is repaired, hand the dead letters to the workers again:")
   return div("stack", advice, command(context, "replay", subscription.id))
+}
+
+/** @param {Context} context @param {Subscription} subscription */
+function missedWork(context, { id, missed }) {
+  if (!missed) return undefined
+
+  const { last } = missed
+  return div(
+    "stack",
+    last && div("muted", last.reason === "expired" ? "Expired last: " : "Trimmed last: ", userText(oneLine(last.stream, 100))),
+    note("Once you have dealt with the missed work, clear it:"),
+    command(context, "update", id, "--clear-missed"),
+  )
 }
 
 /** Folded, because few visits need them. @param {Context} context @param {Subscription} subscription */

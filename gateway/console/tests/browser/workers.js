@@ -88,10 +88,24 @@ export function workerTests(stage) {
     await tab.sees("1 dead letter")
 
     await dev.delete("jobs/gone")
-    await runShown(page, "replay")
+    await assert.rejects(runShown(page, "replay"), /their events are gone or unlinked: 1/)
 
     await tab.sees("Earlier dead letters were replayed, except those whose events were deleted or trimmed")
     assert.equal(await page.getByText(PROCESSED).count(), 0)
+  })
+
+  test("workers: missed work is shown until its command clears it", async (t) => {
+    const { dev, tab, page } = await stage(t).start([], NARROW)
+    await subscribe(dev)
+    await dev.send("PUT", "jobs/late", "[1]", { "content-type": "application/json", "stream-retention-max-age": "1" })
+    await tab.go("/workers")
+    await tab.sees(/work missed 1 time[^]*Trimmed last: jobs\/late/)
+    assert.equal(await page.getByText(PROCESSED).count(), 0)
+    await eventually(async () => assert.deepEqual(await violations(page), []))
+    assert.ok((await overflow(page)) <= 0)
+
+    await runShown(page, "--clear-missed")
+    await eventually(async () => assert.equal(await page.getByText("work missed").count(), 0))
   })
 
   test("workers: a part of a backlog is not shown as the total", async (t) => {

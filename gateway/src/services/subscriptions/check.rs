@@ -1,4 +1,5 @@
-//! The check of one subscription: ends a lease that was not renewed, begins a wake, and tidies up.
+//! The check of one subscription: ends a lease that was not renewed, begins a wake, and tidies up. A review
+//! looks for missed work.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,7 @@ pub(super) struct Checked {
     /// Why the status is `failed`.
     pub(super) failure: Option<String>,
     pub(super) is_stuck: bool,
+    pub(super) has_missed_work: bool,
     /// When the oldest wake began that waits for a worker.
     pub(super) waiting_since: Option<Millis>,
     /// The time until the next check, if nothing happens before.
@@ -87,7 +89,7 @@ pub(super) async fn check(
         return Ok(Some((state.clone(), Checked::new(store, key, state, None))));
     }
 
-    // A webhook or a dead letter must not be of a stream that was deleted or trimmed, which no feed reports.
+    // A webhook or a dead letter must not be of a stream that was deleted or trimmed, and feeds can lag.
     let sends_streams = has_dead_letter || state.config.wake_stream_name().is_none();
     let since = if sends_streams { store.moment() } else { news.streams_since.max(oldest) };
 
@@ -101,6 +103,20 @@ pub(super) async fn check(
     }
 }
 
+/// Counts missed work, and marks the work that could be missed. Returns the state after that, if there is one.
+pub(super) async fn review(store: &Store, key: &SubscriptionKey, news: News) -> Result<Option<State>, RequestError> {
+    if !store.sizes().counts_missed {
+        return Ok(None);
+    }
+
+    // A change that a feed has not reported yet causes another review.
+    match store.update(key, Needs::Check(news.streams_since), |transition| transition.review()).await {
+        Ok(decided) => Ok(Some(decided.known.state.clone())),
+        Err(RequestError::Refused(SubscriptionError::NotFound | SubscriptionError::Lost(_))) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 impl Checked {
     /// A subscription whose log is lost: it has failed, and wakes no worker.
     pub(super) fn lost(reason: &SubscriptionError) -> Checked {
@@ -110,6 +126,7 @@ impl Checked {
             leases: StreamLeases::default(),
             failure: Some(reason.to_string()),
             is_stuck: true,
+            has_missed_work: false,
             waiting_since: None,
             due_in: Some(LOST_INTERVAL),
             deliveries: Vec::new(),
@@ -138,6 +155,7 @@ impl Checked {
             is_idle: state.has_room(),
             leases: state.leases.clone(),
             is_stuck: is_full || failure.is_some() && state.is_stuck(),
+            has_missed_work: state.has_missed_work(),
             failure,
             waiting_since: state.waiting_wakes().map(|(_, wake)| Millis(wake.since)).min(),
             due_in: times.into_iter().min(),

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use ursula_common::verb::StreamInfo;
 use ursula_common::{BucketName, Error, Offset, StreamKey, StreamName, json, pieces};
-use ursula_subscriptions::Tail;
+use ursula_subscriptions::{Removal, Tail};
 
 use super::lister::record_at;
 use crate::cluster::Cluster;
@@ -29,6 +29,8 @@ pub(super) struct Letter {
     pub(super) offset: String,
     pub(super) next: String,
     reason: Option<Arc<str>>,
+    /// Set if its events were gone before it was written.
+    pub(super) missed: Option<Removal>,
     /// Where the letter was before an erasure appended it again.
     copy_of: Option<String>,
     /// Whether it had been replayed by then.

@@ -14,7 +14,7 @@ use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::resources::Resources;
 use ursula_common::verb::{Append, Op, Producer, Reply};
 use ursula_common::{BucketName, ContentType, Error, Offset, StreamKey, json, pieces};
-use ursula_subscriptions::{DeadLetter, DeadLetterEvent, Delivery, Report, Tail, Transition};
+use ursula_subscriptions::{DeadLetter, DeadLetterEvent, Delivery, MissedLetterEvent, Report, State, Tail, Transition};
 
 use super::check::DueDelivery;
 use super::dead_letters::{Letter, LetterEraser};
@@ -31,6 +31,8 @@ const REPORT_TIME: Duration = Duration::from_secs(1);
 const CLAIM_TIME: Duration = Duration::from_millis(50);
 /// Dead letters of one subscription that are in memory at a time.
 const COPIED_AT_ONCE: usize = 4;
+/// Dead letters of missed work that one review appends.
+const MISSED_LETTERS_AT_ONCE: usize = 1024;
 /// Webhooks in flight, if there are enough descriptors. Each wake has at most one that waits.
 const WEBHOOKS_MAX: usize = 2048;
 
@@ -123,6 +125,22 @@ impl Deliverer {
         Ok(())
     }
 
+    /// Appends the next dead letters of missed work.
+    pub(super) async fn write_missed_letters(&self, key: &SubscriptionKey, state: &State) -> Result<(), RequestError> {
+        let letters = state.missed_letters();
+        let letters = &letters[..letters.len().min(MISSED_LETTERS_AT_ONCE)];
+        let (Some(target), Some((last, _))) = (&state.config.dead_letter, letters.last()) else { return Ok(()) };
+        targets::check(&self.cluster, &key.bucket, Target::DeadLetters, &target.stream).await?;
+
+        for (number, work) in letters {
+            let producer = Producer { id: state.missed_producer().as_str().into(), epoch: *number, seq: 0 };
+            let letter = message(&MissedLetterEvent::new(key.id.as_str(), work));
+            self.append(&key.bucket, &target.stream, letter, producer).await?;
+        }
+
+        self.store.update(key, Needs::Nothing, |transition| transition.report_missed_letters(*last)).await.map(drop)
+    }
+
     /// Returns the offset after the message, or why it stays.
     async fn move_message(&self, key: &SubscriptionKey, letter: &DeadLetter) -> Result<Offset, String> {
         let DeadLetter { target, stream, .. } = letter;
@@ -209,7 +227,7 @@ impl Deliverer {
         match self.cluster.submit(&Op::Append(append)).await {
             Ok(Reply::Appended(_)) => Ok(()),
             Ok(_) => Err(Error::OutcomeUnknown),
-            // A later wake was announced already.
+            // A later wake or letter is there already.
             Err(Error::StaleEpoch { .. }) => Ok(()),
             Err(error) => Err(error),
         }

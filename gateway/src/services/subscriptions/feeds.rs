@@ -25,14 +25,17 @@ pub(super) struct Change {
     pub(super) name: String,
     /// Where its new records end, if they are the only change.
     pub(super) end: Option<Offset>,
+    /// Whether it was created or has new records. A trim or a deletion makes no work.
+    pub(super) has_grown: bool,
 }
 
 impl From<v1::StreamChange> for Change {
     fn from(change: v1::StreamChange) -> Change {
         let is_append = change.created.is_none() && change.deleted.is_none();
         let end = change.records.last().filter(|_| is_append).map(|record| Offset(record.end));
+        let has_grown = change.created.is_some() || !change.records.is_empty();
 
-        Change { bucket: change.bucket, name: change.name, end }
+        Change { bucket: change.bucket, name: change.name, end, has_grown }
     }
 }
 
@@ -115,7 +118,8 @@ impl FeedConsumer for GroupFeed {
     }
 }
 
-/// A trim makes no work. The end of a stream only matters for logs of subscriptions.
+/// A close or new attributes neither make work nor remove it.
 fn is_relevant(change: &v1::StreamChange) -> bool {
-    change.created.is_some() || !change.records.is_empty() || is_internal(&change.name)
+    let has_shrunk = change.trimmed.is_some() || change.deleted.is_some();
+    change.created.is_some() || !change.records.is_empty() || has_shrunk || is_internal(&change.name)
 }

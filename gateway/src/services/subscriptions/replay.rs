@@ -57,7 +57,7 @@ pub(super) async fn replay(
     let lister = Lister { cluster, bucket: &key.bucket, state, linked: &state.linked() };
     let streams = BTreeMap::from_iter(lister.look_up(&names).await?);
     let message = |(letter, end): &(Letter, Offset)| {
-        let tail = streams.get(&letter.stream)?;
+        let tail = streams.get(&letter.stream).filter(|_| letter.missed.is_none())?;
         let place = |text: &str| {
             let at = text.parse::<Offset>().ok()?.resolve(tail.tail, &tail.former);
             (tail.earliest.max(tail.start)..=tail.tail).contains(&at).then(|| tail.cursor(at))

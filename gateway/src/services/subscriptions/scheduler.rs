@@ -3,6 +3,7 @@
 //! ```text
 //! feeds: names of changed streams -> which idle subscriptions link them? -> check -> deliver
 //! deadlines of leases, pauses and retries -----------------------------------^
+//! changed streams and checks -> a moment later -> review: was work removed, or could it be?
 //! ```
 //!
 //! One event too many does no harm, and none may be missing. While a wake is under way, changes of its streams cause no check.
@@ -31,6 +32,9 @@ const SELECT_PAUSE: Duration = Duration::from_millis(20);
 /// Pause before a failed task is repeated.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// A review waits this long, so that it covers many changes, and most work is done by then.
+const REVIEW_DELAY: Duration = Duration::from_secs(1);
+
 /// Work that reads the cluster. It never runs twice at the same time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Task {
@@ -39,6 +43,8 @@ pub(super) enum Task {
     /// Lists the subscriptions of a bucket.
     Search(BucketName),
     Check(SubscriptionKey),
+    /// Looks for missed work.
+    Review(SubscriptionKey),
 }
 
 /// What the scheduler learns.
@@ -49,6 +55,7 @@ pub(super) enum Event {
     Searched(BucketName, Vec<SubscriptionKey>),
     /// Without a result the subscription does not exist.
     Checked(SubscriptionKey, Option<Box<Checked>>),
+    Reviewed(SubscriptionKey),
     Failed(Task),
     /// The delivery of the wake with this id has ended.
     Delivered(SubscriptionKey, String),
@@ -73,6 +80,7 @@ pub(super) struct Counts {
     pub(super) subscriptions: usize,
     pub(super) failing: usize,
     pub(super) stuck: usize,
+    pub(super) with_missed_work: usize,
     pub(super) running: usize,
     /// When the oldest wake began that no worker has taken.
     pub(super) oldest_wake: Option<Millis>,
@@ -124,6 +132,7 @@ impl Scheduler {
                 unknown.for_each(|key| self.queue.enqueue(Task::Check(key)));
             }
             Event::Checked(key, checked) => self.on_checked(key, checked, now, &mut actions),
+            Event::Reviewed(key) => self.queue.finish(&Task::Review(key)),
             Event::Failed(task) => {
                 if let Task::Check(key) = &task {
                     self.watched.abandon_check(key);
@@ -165,7 +174,7 @@ impl Scheduler {
         }
     }
 
-    fn on_change(&mut self, Change { bucket, name, end }: &Change, now: Instant) {
+    fn on_change(&mut self, Change { bucket, name, end, has_grown }: &Change, now: Instant) {
         let (Ok(bucket), Ok(stream)) = (BucketName::parse(bucket), StreamName::parse_stored(name)) else { return };
         if let Some(key) = registry::subscription(&bucket, &stream) {
             match (self.news.get_mut(&key), end) {
@@ -182,10 +191,15 @@ impl Scheduler {
                     news.streams_since = now;
                 }
 
+                let is_linked = checked.linked.contains(name);
+                if is_linked {
+                    self.queue.schedule_once(Task::Review(key.clone()), now + REVIEW_DELAY);
+                }
+
                 let task = Task::Check(key.clone());
                 // A running check may find the subscription idle or with other links, and may not have seen this change.
-                let can_wake = checked.is_idle && checked.linked.contains(name) && !checked.leases.has_stream(name);
-                if can_wake || self.queue.is_running(&task) {
+                let can_wake = checked.is_idle && is_linked && !checked.leases.has_stream(name);
+                if *has_grown && (can_wake || self.queue.is_running(&task)) {
                     self.queue.enqueue(task);
                 }
             }
@@ -227,6 +241,7 @@ impl Scheduler {
             self.news.remove(&key);
             return self.watched.remove(&key);
         };
+        self.queue.schedule_once(Task::Review(key.clone()), now + REVIEW_DELAY);
         if checked.failure.is_some() != self.watched.get(&key).is_some_and(|before| before.failure.is_some()) {
             actions.push(Action::Announce(key.clone(), checked.failure.clone()));
         }

@@ -88,7 +88,8 @@ impl Store {
 
     /// The sizes at the present feature level.
     pub(super) fn sizes(&self) -> Sizes {
-        if self.cluster.has_level(FeatureLevel::CLOCKS) { self.sizes } else { self.sizes.for_one_record() }
+        let sizes = Sizes { counts_missed: self.cluster.has_level(FeatureLevel::FIFTH), ..self.sizes };
+        if self.cluster.has_level(FeatureLevel::CLOCKS) { sizes } else { sizes.for_one_record() }
     }
 
     /// The present, but later than every earlier moment. So moments tell whether a read began after a request.

@@ -116,6 +116,8 @@ impl Tracker {
                 self.read_pages(lister, &pattern).await?;
             }
         }
+        self.tails.set_latest_time(self.cursors.values().map(ChangeCursor::time).max().unwrap_or_default());
+
         let is_everywhere = lister.linked.has_wildcard() && self.is_complete();
         self.tails.complete(self.cursors.values().map(ChangeCursor::time).min().filter(|_| is_everywhere));
         Ok(())

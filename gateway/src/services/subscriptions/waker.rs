@@ -116,7 +116,10 @@ impl Waker {
             match action {
                 Action::Start(task) => {
                     let now = self.store.moment();
-                    let news = if let Task::Check(key) = &task { scheduler.news(key, now) } else { News::unknown(now) };
+                    let news = match &task {
+                        Task::Check(key) | Task::Review(key) => scheduler.news(key, now),
+                        Task::ListBuckets | Task::Search(_) => News::unknown(now),
+                    };
 
                     tasks.spawn(async move {
                         let result = AssertUnwindSafe(waker.perform(&task, news)).catch_unwind().await;
@@ -160,6 +163,12 @@ impl Waker {
                 }
                 Event::Checked(key.clone(), checked.map(|(_, checked)| Box::new(checked)))
             }
+            Task::Review(key) => {
+                if let Some(state) = check::review(&self.store, key, news).await? {
+                    self.deliverer.write_missed_letters(key, &state).await?;
+                }
+                Event::Reviewed(key.clone())
+            }
         })
     }
 
@@ -168,6 +177,7 @@ impl Waker {
         metrics.known.set(counts.subscriptions as f64);
         metrics.failing.set(counts.failing as f64);
         metrics.stuck.set(counts.stuck as f64);
+        metrics.with_missed_work.set(counts.with_missed_work as f64);
         metrics.checks.set(counts.running as f64);
         self.oldest_wake.store(counts.oldest_wake.map_or(0, |since| since.0), Ordering::Relaxed);
     }

@@ -41,6 +41,7 @@ impl Tails {
         while self.tally(Class::Ahead).exceeds(self.ahead_max()) {
             let Some(last) = self.queue.last_ahead().map(|turn| turn.name.clone()) else { break };
             self.take(&last);
+            self.risks.remove(&last);
         }
     }
 
@@ -64,6 +65,7 @@ impl Tails {
 
             for name in Vec::from_iter(paused.map(|(name, _)| name.clone())) {
                 self.take(&name);
+                self.risks.remove(&name);
                 // Until a horizon has passed it, the search of each new gateway finds it in vain.
                 self.passed += 1;
             }

@@ -11,6 +11,8 @@ use crate::state::State;
 impl Tails {
     /// Enters a name again, after its stream or what the state says about it has changed.
     pub(super) fn classify(&mut self, name: Arc<str>, state: &State) {
+        self.assess(&name, state);
+
         let tail = self.get(&name);
         let is_beyond = tail.is_some_and(|tail| state.is_beyond(&name, tail));
         let is_known = tail.is_some() || self.gone.contains(&name);
@@ -31,6 +33,7 @@ impl Tails {
             if has_work { Some(self.class_with_work(&name, state)) } else { self.idle_class(&name, &entry, state) };
         let Some(class) = class else {
             self.passed += usize::from(entry.class == Class::Idle);
+            self.risks.remove(&name);
             return;
         };
 
@@ -72,7 +75,7 @@ impl Tails {
 
         if is_listed || state.is_handed_out(name) {
             Some(Class::Idle)
-        } else if state.mentions(name) {
+        } else if state.mentions(name) || self.is_lost(name) {
             Some(Class::Retirable)
         } else {
             None

@@ -6,6 +6,7 @@
 //! ends, and idle streams then cost nothing.
 
 mod cluster;
+mod missed;
 mod stored_log;
 mod turns;
 
@@ -17,6 +18,7 @@ use ursula_common::{BucketName, Former, Selection};
 
 use super::*;
 use cluster::{Cluster, SIZES, Stream};
+use missed::Removed;
 use stored_log::StoredLog;
 use turns::{FOLDERS, Turns};
 
@@ -29,7 +31,12 @@ enum Step {
     /// To a stream that is created if it does not exist, perhaps as a fork.
     Append(u8, bool),
     Close(u8),
-    Trim(u8),
+    /// Perhaps with a review right after it.
+    Trim(u8, bool),
+    /// Perhaps while the gateway restarts.
+    Expire(u8, bool),
+    Review,
+    ClearMissed,
     DeleteOrUndelete(u8),
     Erase(u8),
     Restore,
@@ -52,7 +59,10 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         14 => (0..STREAMS, any::<bool>()).prop_map(|(stream, is_fork)| Step::Append(stream, is_fork)),
         1 => (0..STREAMS).prop_map(Step::Close),
-        1 => (0..STREAMS).prop_map(Step::Trim),
+        3 => (0..STREAMS, any::<bool>()).prop_map(|(stream, reviews)| Step::Trim(stream, reviews)),
+        3 => (5..STREAMS, any::<bool>()).prop_map(|(stream, restarts)| Step::Expire(stream, restarts)),
+        2 => Just(Step::Review),
+        2 => Just(Step::ClearMissed),
         3 => (0..3u8).prop_map(Step::DeleteOrUndelete),
         1 => (0..STREAMS).prop_map(Step::Erase),
         1 => Just(Step::Restore),
@@ -88,6 +98,7 @@ struct Model {
     numbers: u64,
     log: StoredLog,
     turns: Turns,
+    removed: Removed,
 }
 
 fn index(at: Offset) -> u64 {
@@ -108,6 +119,7 @@ impl Model {
         Model {
             log: StoredLog::new(&cluster.world.state),
             turns: Turns::default(),
+            removed: Removed::default(),
             pauses: BTreeMap::new(),
             cluster,
             owed,
@@ -125,7 +137,10 @@ impl Model {
             Step::Append(stream, is_fork) => self.append(name_of(stream), is_fork),
             Step::Close(stream) => self.change(stream, |stream| stream.tail.is_closed |= !stream.is_kept),
             Step::DeleteOrUndelete(stream) => self.delete_or_undelete(stream),
-            Step::Trim(stream) => self.trim(stream),
+            Step::Trim(stream, reviews) => self.trim(stream, reviews),
+            Step::Expire(stream, restarts) => self.expire(name_of(stream), restarts),
+            Step::Review => self.review(),
+            Step::ClearMissed => self.clear_missed(),
             Step::Erase(stream) => self.erase(name_of(stream)),
             Step::Restore => self.restore(),
             Step::Tick => self.cluster.world.now += 1,
@@ -172,6 +187,7 @@ impl Model {
             self.owed.insert((name.clone(), index(stream.tail.tail)), 0);
             stream.tail.tail.0 += 1;
             stream.tail.appended = now;
+            missed::configure(&name, &mut stream.tail);
             stream.times.push(now);
             self.cluster.note_change(&name);
         }
@@ -198,19 +214,25 @@ impl Model {
         }
     }
 
-    fn trim(&mut self, stream: u8) {
+    fn trim(&mut self, stream: u8, reviews: bool) {
         let name = name_of(stream);
         let Some(Stream { tail, .. }) = self.cluster.live(&name).filter(|it| it.tail.earliest < it.tail.tail) else {
             return;
         };
         let message = (name.clone(), index(tail.earliest));
-        if self.owed.remove(&message).is_some() && !self.replayed.contains(&message) && !self.is_held(&name) {
+        let was_owed = self.owed.remove(&message).is_some();
+        if was_owed && !self.replayed.contains(&message) && !self.is_held(&name) {
             self.gaps.insert(name);
         }
         self.change(stream, |stream| stream.tail.earliest.0 += 1);
+
+        if was_owed {
+            self.note_trim(message, reviews);
+        }
     }
 
     fn erase(&mut self, name: Arc<str>) {
+        self.note_erasure(&name);
         self.cluster.streams.remove(&name);
         self.cluster.note_change(&name);
         self.cluster.prepare(false);
@@ -221,15 +243,20 @@ impl Model {
         self.log.abandon_snapshot();
         self.compact(usize::MAX);
         assert!(!self.log.contains(&name));
-        self.pauses.retain(|(stream, _), _| *stream != name);
-        self.owed.retain(|(stream, _), _| *stream != name);
-        self.replayed.retain(|(stream, _)| *stream != name);
-        self.dead_letters.retain(|(stream, _)| *stream != name);
-        self.gaps.remove(&name);
+        self.forget(&name);
         for lease in &mut self.leases {
             lease.streams.retain(|link| link.path != name);
         }
         self.leases.retain(|lease| !lease.streams.is_empty());
+    }
+
+    /// Forgets the messages of a stream that is gone for good.
+    fn forget(&mut self, name: &Arc<str>) {
+        self.pauses.retain(|(stream, _), _| stream != name);
+        self.owed.retain(|(stream, _), _| stream != name);
+        self.replayed.retain(|(stream, _)| stream != name);
+        self.dead_letters.retain(|(stream, _)| stream != name);
+        self.gaps.remove(name);
     }
 
     fn restore(&mut self) {
@@ -404,6 +431,7 @@ proptest! {
         let mut model = Model::new("stream", sizes);
         for step in steps {
             model.take(step);
+            model.write_missed_letters();
         }
         for stream in 0..STREAMS {
             model.change(stream, |stream| stream.is_kept = false);
@@ -411,7 +439,8 @@ proptest! {
         model.drain();
         model.compact(1);
         let state = &model.cluster.world.state;
-        assert!(!state.omits_idle || state.cursor_count() < SIZES.batch, "{state:?}");
+        let expired = model.cluster.world.tails.deleted(state).count();
+        assert!(!state.omits_idle || (state.cursor_count() - expired).max(expired) < SIZES.batch, "{state:?}");
     }
 }
 

@@ -145,7 +145,7 @@ impl<'a> Transition<'a> {
     fn remember(&mut self, (name, tail): Stream<'_>, stalled: Stalled, pause_of_all: Duration) {
         let mut cursors = CursorMap::new();
         if !self.state.cursors.get(name).is_some_and(|cursor| cursor.is_of_same_stream(&stalled.cursor)) {
-            cursors.insert(name.clone(), self.state.pin(name, tail));
+            cursors.insert(name.clone(), self.pin(name, tail));
         }
 
         let note = Note::Stalled { stream: name.clone(), stalled, retry_at: self.end_of(pause_of_all) };

@@ -90,7 +90,7 @@ impl Transition<'_> {
         for (name, tail) in names.filter_map(|name| self.tails.stream(name)) {
             let has_offset = self.state.cursor(name, tail).is_some_and(|cursor| cursor.since.is_none());
             if tail.found.is_some() && !has_offset {
-                cursors.insert(name.clone(), self.state.pin(name, tail));
+                cursors.insert(name.clone(), self.pin(name, tail));
             }
         }
         self.set_cursors(cursors);

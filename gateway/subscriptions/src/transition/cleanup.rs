@@ -26,7 +26,11 @@ impl<'a> Transition<'a> {
     /// Moves the horizon if that is due, and removes cursors. The tails have the kept streams; `looked_up` are the
     /// deleted streams that were looked for among them.
     pub fn tidy(&mut self, looked_up: &[Arc<str>]) {
-        let is_ended = |name: &&Arc<str>| self.tails.gone().contains(*name) && !self.tails.is_kept(name);
+        self.count_missed();
+
+        let is_counted = |name: &str| self.state.orphaned_mark(name, None).is_none();
+        let is_ended =
+            |name: &&Arc<str>| self.tails.gone().contains(*name) && !self.tails.is_kept(name) && is_counted(name);
         let streams: Vec<_> = looked_up.iter().filter(is_ended).cloned().collect();
         if !streams.is_empty() {
             self.emit(Event::Forgotten { streams });
@@ -57,7 +61,7 @@ impl<'a> Transition<'a> {
         }
 
         let passed = unpinned.into_iter().filter(|(_, tail)| tail.created < horizon);
-        let cursors = passed.map(|(name, tail)| (name.clone(), self.state.pin(name, tail))).collect();
+        let cursors = passed.map(|(name, tail)| (name.clone(), self.pin(name, tail))).collect();
         self.emit(Event::Swept { window, horizon: horizon.0, streams, cursors });
     }
 
@@ -89,17 +93,19 @@ impl<'a> Transition<'a> {
         let streams = self.tails.iter().chain(self.tails.kept());
         let unpinned = streams.filter(|(name, tail)| self.state.cursor(name, tail).is_none());
 
-        unpinned.filter(|(name, tail)| self.state.has_work(name, tail) || self.keeps_cursor(tail))
+        unpinned.filter(|(name, tail)| self.state.has_work(name, tail) || self.keeps_cursor(name, tail))
     }
 
     /// While a subscription is small, the next event of an open stream needs no search for its position.
-    fn keeps_cursor(&self, tail: &Tail) -> bool {
-        !self.state.omits_idle && !tail.is_closed
+    /// Missed work can only be counted while its position is known.
+    fn keeps_cursor(&self, name: &str, tail: &Tail) -> bool {
+        !self.state.omits_idle && !tail.is_closed || self.tails.is_lost(name)
     }
 
     /// The streams that no longer need their cursors in a state with a later horizon.
     fn behind_horizon(&self, after: &State) -> Vec<Arc<str>> {
-        let streams = self.tails.retirable().chain(self.tails.kept()).filter(|(_, tail)| !self.keeps_cursor(tail));
+        let streams =
+            self.tails.retirable().chain(self.tails.kept()).filter(|(name, tail)| !self.keeps_cursor(name, tail));
         let processed = streams.filter(|(name, tail)| self.state.has_cursor(name) && !self.state.has_work(name, tail));
         processed.filter(|(name, tail)| after.is_behind_horizon(name, tail)).map(|(name, _)| name.clone()).collect()
     }
@@ -149,6 +155,7 @@ impl<'a> Transition<'a> {
         state.erasing = Arc::default();
         state.cursors.remove_if(is_gone);
         state.replays.remove_if(is_gone);
+        state.missed.remove_if(|name| erased.contains(name));
         let stalled: Vec<Arc<str>> = state.stalls.streams.names().filter(|name| is_gone(name)).cloned().collect();
         for name in stalled {
             state.stalls.remove(&name);

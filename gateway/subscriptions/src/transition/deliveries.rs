@@ -46,7 +46,11 @@ impl Transition<'_> {
                     _ => false,
                 };
                 let ahead = wake.snapshot.iter().filter(is_ahead);
-                let cursors = ahead.map(|(name, cursor)| (name.clone(), *cursor)).collect();
+                let mut cursors: CursorMap = ahead.map(|(name, cursor)| (name.clone(), *cursor)).collect();
+
+                let ended = wake.snapshot.keys().filter(|name| self.tails.gone().contains(*name));
+                cursors.extend(ended.filter_map(|name| self.handled_before_end(name)));
+
                 self.emit_for(
                     generation,
                     Event::Acked { cursors, until: Some(self.lease_end(generation)), note: None },

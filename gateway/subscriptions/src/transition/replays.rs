@@ -9,6 +9,7 @@ use super::Transition;
 use crate::cursors::{Cursor, CursorMap};
 use crate::event::{Event, Note};
 use crate::limits::REPLAYS_MAX;
+use crate::missed::{MissedWork, Removal};
 use crate::replay::{Replay, ReplayedMessage};
 use crate::state::State;
 use crate::tail::Tail;
@@ -65,6 +66,10 @@ impl Transition<'_> {
             if replay.current().is_some_and(is_left) {
                 continue;
             }
+            if let Some(tail) = tail.filter(|tail| tail.has_retention) {
+                self.count_trimmed_replays(name, tail, replay);
+            }
+
             let mut replay = replay.clone();
             if let Some(resume) = replay.resume.take() {
                 replay.messages.remove(0);
@@ -76,6 +81,25 @@ impl Transition<'_> {
             }
             self.emit(Event::Replaying { stream: name.clone(), replay });
         }
+    }
+
+    /// Counts the messages that the retention has removed while they waited to be handled again.
+    fn count_trimmed_replays(&mut self, name: &Arc<str>, tail: &Tail, replay: &Replay) {
+        let position = self.state.position_at_least(name, tail);
+        let range = |message: &ReplayedMessage| {
+            Some((message.from.in_stream(tail)?.offset(), message.until.in_stream(tail)?.offset()))
+        };
+
+        let is_current_done = replay.current().and_then(range).is_some_and(|(_, until)| position >= until);
+        let waiting = replay.messages.iter().skip(usize::from(is_current_done)).filter_map(range);
+
+        let missed = waiting.filter(|(from, _)| *from < tail.earliest).map(|(from, until)| MissedWork {
+            stream: name.clone(),
+            reason: Removal::Trimmed,
+            from: from.0,
+            until: until.0,
+        });
+        self.note_missed(missed.collect());
     }
 
     fn resume(&mut self, name: &Arc<str>, resume: Cursor) {
@@ -99,7 +123,7 @@ impl Transition<'_> {
             })
         });
         let Some(first) = replay.messages.first() else { return };
-        replay.resume = Some(self.state.pin(name, tail));
+        replay.resume = Some(self.pin(name, tail));
         self.set_cursors(CursorMap::from([(name.clone(), first.from)]));
         if self.state.stalls.streams.contains(name) {
             self.note(Note::Vanished(vec![name.clone()]));

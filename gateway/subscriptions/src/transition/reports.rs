@@ -88,6 +88,15 @@ impl Transition<'_> {
             {
                 cursors.insert(name, cursor);
             }
+
+            let wake = self.state.wake_of(generation);
+            let handed_out = wake.and_then(|wake| wake.snapshot.get_key_value(ack.stream.trim_matches('/')));
+            if let Some((name, end)) = handed_out
+                && self.tails.gone().contains(name)
+                && ack.offset.parse().is_ok_and(|at: Offset| at >= end.offset())
+            {
+                cursors.extend(self.handled_before_end(name));
+            }
         }
         self.emit_for(generation, Event::Acked { cursors, until: Some(self.lease_end(generation)), note: None });
         Ok(())

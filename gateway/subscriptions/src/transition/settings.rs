@@ -98,6 +98,12 @@ impl Transition<'_> {
         if let Some(pending_only) = patch.pending_only() {
             state.short_list = pending_only.then_some(SHORT_LIST_MAX);
         }
+        if patch.clears_missed() {
+            state.missed.clear();
+        }
+        if config.dead_letter.is_none() {
+            state.missed.drop_letters(u64::MAX);
+        }
         let has_new_receiver = config.kind != before.kind || config.authorization != before.authorization;
         state.config = Arc::new(config);
         if state != self.state {

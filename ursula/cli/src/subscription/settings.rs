@@ -37,6 +37,9 @@ pub(super) struct Changes {
     /// Send no Authorization header to the webhook any more.
     #[arg(long, conflicts_with = "authorization")]
     no_authorization: bool,
+    /// Take note of the work that has expired or was trimmed unhandled, so that the status is active again.
+    #[arg(long)]
+    clear_missed: bool,
     // The server says why these cannot change, and accepts their present values.
     #[arg(long, hide = true)]
     pattern: Option<String>,
@@ -97,6 +100,7 @@ impl Changes {
         set(&mut fields, "pattern", self.pattern.as_deref());
         set(&mut fields, "wake_stream", self.wake_stream.as_deref());
         set(&mut fields, "from", self.from.as_deref());
+        set(&mut fields, "missed", self.clear_missed.then_some(Value::Null));
         if self.no_authorization {
             fields.entry("webhook").or_insert(json!({}))["authorization"] = Value::Null;
         }

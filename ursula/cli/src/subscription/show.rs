@@ -10,11 +10,14 @@ use crate::advice::Advice;
 use crate::stream::{counted, printable};
 
 /// The fields that `ursula subscription show` prints: their names there, and where they are in a response.
-const SHOWN: [(&str, &str); 24] = [
+const SHOWN: [(&str, &str); 27] = [
     ("id", "/id"),
     ("type", "/type"),
     ("status", "/status"),
     ("failure", "/failure"),
+    ("missed", "/missed/count"),
+    ("last_missed", "/missed/last/stream"),
+    ("missed_as", "/missed/last/reason"),
     ("description", "/description"),
     ("pattern", "/pattern"),
     ("wake_stream", "/wake_stream"),

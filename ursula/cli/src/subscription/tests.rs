@@ -81,6 +81,7 @@ fn an_update_names_only_what_changes() {
     let patch = |flag: &str| Update::parse_from(["update", flag]).changes.to_json();
     assert_eq!(patch("--max-attempts=9"), json!({ "dead_letter": { "max_attempts": 9 } }));
     assert_eq!(patch("--no-dead-letter"), json!({ "dead_letter": null }));
+    assert_eq!(patch("--clear-missed"), json!({ "missed": null }));
     assert_eq!(patch("--webhook=u"), json!({ "webhook": { "url": "u" } }));
     assert_eq!(patch("--no-authorization"), json!({ "webhook": { "authorization": null } }));
 }

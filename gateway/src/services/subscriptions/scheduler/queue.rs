@@ -63,6 +63,13 @@ impl TaskQueue {
         }
     }
 
+    /// Gives a task a deadline, unless it has one.
+    pub(super) fn schedule_once(&mut self, task: Task, at: Instant) {
+        if !self.deadlines.contains_key(&task) {
+            self.schedule(task, Some(at));
+        }
+    }
+
     pub(super) fn next_due(&self) -> Option<Instant> {
         self.by_deadline.first().map(|(at, _)| *at)
     }

@@ -100,7 +100,7 @@ impl World {
         let feed = &mut self.feeds[name.bytes().map(usize::from).sum::<usize>() % GROUPS];
         let mut selections = feed.followed.iter().flat_map(|followed| followed.selections.iter());
         if selections.any(|selection| selection.bucket() == bucket && selection.contains(name)) {
-            let change = Change { bucket: bucket.to_string(), name: name.to_owned(), end: None };
+            let change = Change { bucket: bucket.to_string(), name: name.to_owned(), end: None, has_grown: true };
             feed.events.push_back(FeedEvent::Changed(vec![change]));
         }
     }
@@ -156,6 +156,7 @@ impl World {
             is_idle,
             failure: None,
             is_stuck: false,
+            has_missed_work: false,
             waiting_since: None,
             due_in: None,
             leases: state.leases.clone(),
@@ -188,6 +189,7 @@ impl World {
                         Event::Searched(bucket.clone(), keys.cloned().collect())
                     }
                     Task::Check(key) => Event::Checked(key.clone(), self.check(key)),
+                    Task::Review(key) => Event::Reviewed(key.clone()),
                 };
                 self.results.push((Some(task), event));
             }
@@ -282,7 +284,20 @@ fn a_new_bucket_and_a_message_cause_no_work_for_other_subscriptions() {
     world.append(&key("one", "s").bucket, 1);
     world.settle();
     let tasks: BTreeSet<Task> = world.history.into_iter().collect();
-    assert_eq!(tasks, BTreeSet::from([Task::Search(new.bucket.clone()), Task::Check(new)]));
+    assert_eq!(tasks, BTreeSet::from([Task::Search(new.bucket.clone()), Task::Check(new.clone()), Task::Review(new)]));
+}
+
+#[test]
+fn removals_cause_one_review_and_no_check() {
+    let mut world = World::new(0);
+    world.create(&key("one", "s"), 0);
+    world.settle();
+    world.history.clear();
+
+    let removal = |_| Change { bucket: "one".to_owned(), name: STREAMS[0].to_owned(), end: None, has_grown: false };
+    world.tell(Event::Feed(FeedEvent::Changed((0..3).map(removal).collect())));
+    world.settle();
+    assert_eq!(world.history, [Task::Review(key("one", "s"))]);
 }
 
 #[test]

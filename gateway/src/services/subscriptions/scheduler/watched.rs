@@ -29,6 +29,7 @@ pub(super) struct WatchedSet {
     wakes: BTreeSet<(Millis, SubscriptionKey)>,
     failing: usize,
     stuck: usize,
+    with_missed_work: usize,
 }
 
 impl WatchedSet {
@@ -57,6 +58,7 @@ impl WatchedSet {
         self.wakes.extend(checked.waiting_since.map(|at| (at, key.clone())));
         self.failing += usize::from(checked.failure.is_some());
         self.stuck += usize::from(checked.is_stuck);
+        self.with_missed_work += usize::from(checked.has_missed_work);
         let (delivering, just_ended) = before.map(|before| (before.delivering, before.just_ended)).unwrap_or_default();
         self.all.insert(key.clone(), Watched { checked, selection, delivering, just_ended });
         is_new
@@ -107,7 +109,14 @@ impl WatchedSet {
 
     pub(super) fn counts(&self) -> Counts {
         let oldest_wake = self.wakes.first().map(|(since, _)| *since);
-        Counts { subscriptions: self.all.len(), failing: self.failing, stuck: self.stuck, running: 0, oldest_wake }
+        Counts {
+            subscriptions: self.all.len(),
+            failing: self.failing,
+            stuck: self.stuck,
+            with_missed_work: self.with_missed_work,
+            running: 0,
+            oldest_wake,
+        }
     }
 
     /// Removes everything but the entry of the index.
@@ -118,6 +127,7 @@ impl WatchedSet {
         }
         self.failing -= usize::from(watched.checked.failure.is_some());
         self.stuck -= usize::from(watched.checked.is_stuck);
+        self.with_missed_work -= usize::from(watched.checked.has_missed_work);
         Some(watched)
     }
 

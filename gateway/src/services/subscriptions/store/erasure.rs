@@ -56,9 +56,11 @@ impl Store {
     ) -> Result<(), RequestError> {
         let erase = async {
             let needs = if cleanup == Cleanup::Partial { Needs::Nothing } else { Needs::Tails };
-            let decided = self.update(key, needs, |_| {}).await?;
+            let decided = self.update(key, needs, |transition| transition.count_missed()).await?;
             let state = decided.known.state.clone();
             let mut names: BTreeSet<_> = state.names().filter(|name| removed.contains(*name)).cloned().collect();
+            let missed = state.missed_names().filter(|name| removed.contains(*name) || cleanup.is_in_doubt(name));
+            names.extend(missed.cloned());
             if cleanup == Cleanup::Partial && names.is_empty() {
                 return Ok(None);
             }

@@ -5,8 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::*;
 
 /// Ten streams exceed each of these that has a fallback, and no state fits into a record.
-pub(super) const SIZES: Sizes =
-    Sizes { batch: 2, open: 3, window: 2, ahead: 4, pending: 64, stalled: 6, kept: 64, record_bytes: 0 };
+pub(super) const SIZES: Sizes = Sizes {
+    batch: 2,
+    open: 3,
+    window: 2,
+    ahead: 4,
+    pending: 64,
+    stalled: 6,
+    kept: 64,
+    record_bytes: 0,
+    counts_missed: true,
+};
 
 pub(super) struct Stream {
     pub(super) tail: Tail,
