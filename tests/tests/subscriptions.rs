@@ -7,6 +7,7 @@ mod large;
 mod missed;
 mod outage;
 mod progress;
+mod wake_streams;
 
 use std::thread;
 

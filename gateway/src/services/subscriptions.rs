@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `store`, `tracker`, `lister`, `locator`, `lookout` | states, tails and positions in memory; each decision |
 //! | `workers`, `waiters` | the requests of workers, and their line |
-//! | `dead_letters`, `replay`, `erasure` | the count and the replay of dead letters; what an erasure removes |
+//! | `dead_letters`, `replay`, `erasure`, `former_streams` | the count and the replay of dead letters; what an erasure removes |
 //! | `failed_run` | the status of a run with a dead letter |
 //! | `election` | which gateway wakes workers |
 //! | `scheduler`, `waker`, `feeds`, `registry`, `check` | which subscription is checked when |
@@ -20,6 +20,7 @@ mod election;
 mod erasure;
 mod failed_run;
 mod feeds;
+mod former_streams;
 mod keys;
 mod list_entry;
 mod lister;
@@ -55,6 +56,7 @@ use crate::cluster::Cluster;
 use crate::metrics::Metrics;
 use dead_letters::LetterCounts;
 use election::Election;
+use former_streams::FormerStreams;
 use list_entry::ListEntry;
 pub(crate) use store::{Cleanup, SubscriptionKey};
 use store::{Decided, KIND, Needs, Store};
@@ -256,7 +258,13 @@ impl Subscriptions {
         let known = self.store.load(key).await?.ok_or(SubscriptionError::NotFound)?;
         check(&known.state)?;
         let before = &known.state.config;
-        self.check_targets(&key.bucket, &patch.apply(before)?, Some(before)).await?;
+        let after = patch.apply(before)?;
+        self.check_targets(&key.bucket, &after, Some(before)).await?;
+
+        let left = before.own_streams().filter(|name| after.own_streams().all(|own| own != *name));
+        let left = Vec::from_iter(left.cloned());
+        Box::pin(self.former_streams(&key.bucket).add(left)).await;
+
         let decided = self.store.decide(key, Needs::Tails, check, |transition| transition.update(patch)).await?;
         Ok(self.view_of(key, decided, false).await?)
     }
@@ -384,7 +392,17 @@ impl Subscriptions {
 
     /// Returns whether the subscription existed.
     pub(crate) async fn delete(&self, key: &SubscriptionKey) -> Result<bool, Error> {
+        // A subscription whose log is lost must be deleted, too.
+        if let Ok(Some(known)) = self.store.load(key).await {
+            let left = Vec::from_iter(known.state.config.own_streams().cloned());
+            Box::pin(self.former_streams(&key.bucket).add(left)).await;
+        }
+
         self.store.delete_log(key).await
+    }
+
+    fn former_streams<'a>(&'a self, bucket: &'a BucketName) -> FormerStreams<'a> {
+        FormerStreams { cluster: &self.cluster, store: &self.store, bucket }
     }
 
     pub(crate) async fn link(

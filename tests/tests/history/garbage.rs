@@ -225,6 +225,30 @@ fn an_erasure_finds_the_text_in_a_dead_letter() {
 
 #[test]
 #[ignore = "slow"]
+fn an_erasure_finds_the_name_in_a_wake_stream() {
+    let world = World::start("");
+    let json = [("Content-Type", "application/json")];
+    let subscription = json!({ "type": "pull-wake", "pattern": "chats/*", "wake_stream": "wakes" });
+    world.send("PUT", "__ds/subscriptions/mail", &json, subscription.to_string().as_bytes());
+
+    // The wake shares its pack with a large stream, so no round finds that pack due.
+    let wake = json!({ "type": "wake", "subscription_id": "mail", "stream": "chats/SECRET", "generation": 1 });
+    let large = String::from_iter(noise(7, 1_000_000).iter().map(|byte| char::from(b'a' + byte % 26)));
+    world.create_together(
+        [("wakes", wake), ("large", large.into())]
+            .map(|(name, data)| json!({ "stream": name, "data": data, "create": {} })),
+    );
+    world.separate(1);
+    world.erase("nobody");
+    assert!(!world.objects_with("SECRET").is_empty());
+
+    world.erase("chats/SECRET");
+
+    assert_eq!(world.objects_with("SECRET"), BTreeSet::new());
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_erasure_finds_a_restored_stream() {
     let old = World::start("");
     old.send("PUT", "chats/ada", &[BINARY], b"SECRET");

@@ -200,3 +200,17 @@ fn a_dead_letter_ends_a_running_run_as_failed() {
         assert_eq!(found, after);
     }
 }
+
+#[test]
+fn an_erasure_reaches_the_letters_that_a_subscription_has_left() {
+    for (method, body) in [("DELETE", json!({})), ("PATCH", json!({ "dead_letter": null }))] {
+        let server = Server::dev();
+        let mut mail = subscribe(&server, "mail");
+        mail.fail(&server, "mail/ada");
+        mail.fail(&server, "mail/bob");
+        assert!(mail.ask(method, "", &body).status < 300);
+
+        assert!(erase(&server, "stream=mail/ada") < 300);
+        assert_eq!(Vec::from_iter(letters(&server).iter().map(|letter| &letter["stream"])), ["mail/bob"], "{method}");
+    }
+}

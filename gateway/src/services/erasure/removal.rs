@@ -73,8 +73,10 @@ impl<'a> Removal<'a> {
             Err(error) if !self.has_changed => return Err(error),
             removed => removed,
         };
-        let forgotten = self.forget_names(matches!(removed, Ok(None))).await;
-        let requested = self.selector.cluster.request_purge(self.erased_names()).await.map_err(ErasureError::from);
+        let mut garbage = Vec::new();
+        let forgotten = self.forget_names(matches!(removed, Ok(None)), &mut garbage).await;
+        let requested =
+            self.selector.cluster.request_purge(self.erased_names(garbage)).await.map_err(ErasureError::from);
         match (removed, forgotten.and(requested)) {
             (Ok(next), Ok(Reply::PurgeRequested(number))) => {
                 Ok(Piece { erased: self.erased, purge: Some(number), next })
@@ -164,7 +166,8 @@ impl<'a> Removal<'a> {
         failure.map_or(Ok(gone), Err)
     }
 
-    async fn forget_names(&self, is_last: bool) -> Result<(), ErasureError> {
+    /// Adds the garbage of the subscriptions that may still have the names.
+    async fn forget_names(&self, is_last: bool, garbage: &mut Vec<Fingerprint>) -> Result<(), ErasureError> {
         let parts = self.selector.parts;
         for (bucket, names) in &self.names {
             let cleanup = if *bucket != parts.bucket {
@@ -177,15 +180,15 @@ impl<'a> Removal<'a> {
             } else {
                 Cleanup::AllOf(&parts.part)
             };
-            self.subscriptions.erase(bucket, names, cleanup).await?;
+            garbage.extend(self.subscriptions.erase(bucket, names, cleanup).await?);
         }
         Ok(())
     }
 
     /// What the purge must remove from the object store. Earlier streams of these names count, and so do forks of them.
-    fn erased_names(&self) -> Fingerprints {
+    fn erased_names(&self, mut erased: Vec<Fingerprint>) -> Fingerprints {
         let parts = self.selector.parts;
-        let mut erased = vec![Fingerprint::of_part(&parts.bucket, &parts.part)];
+        erased.push(Fingerprint::of_part(&parts.bucket, &parts.part));
 
         // The trimmed records of these logs may have the names.
         let logs = Part::prefix(InternalKind::Subscription.prefix());

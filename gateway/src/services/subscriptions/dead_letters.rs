@@ -1,7 +1,9 @@
-//! Reads dead-letter streams. Subscriptions can share one, and clients can append anything to it.
+//! Reads dead-letter streams, and for erasures wake streams. Subscriptions can share one, and clients can append anything
+//! to it.
 
 mod count;
 mod erasure;
+mod wakes;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,6 +19,7 @@ use crate::cluster::Cluster;
 use crate::cluster::link::RangeRequest;
 pub(super) use count::LetterCounts;
 pub(super) use erasure::LetterEraser;
+pub(super) use wakes::Waiting;
 
 /// One read has about so much of a dead-letter stream.
 const PAGE_BYTES: usize = 1 << 20;

@@ -33,14 +33,17 @@ pub(super) fn part() -> Part {
 
 /// Notes that a bucket has subscriptions.
 pub(super) async fn add(cluster: &Cluster, bucket: &BucketName) -> Result<(), Error> {
-    let log = InternalLog::new(cluster, &BucketName::default_bucket(), BUCKETS, bucket.as_str())?;
-    log.create(Vec::new(), None).await.map(drop)
+    log(cluster, bucket)?.create(Vec::new(), None).await.map(drop)
+}
+
+/// The stream that names a bucket.
+pub(super) fn log(cluster: &Cluster, bucket: &BucketName) -> Result<InternalLog, Error> {
+    InternalLog::new(cluster, &BucketName::default_bucket(), BUCKETS, bucket.as_str())
 }
 
 /// The lease of the erasure that rewrites dead letters in a bucket with subscriptions.
 pub(super) fn letters_lease(cluster: &Cluster, bucket: &BucketName) -> Result<InternalLog, Error> {
-    let log = InternalLog::new(cluster, &BucketName::default_bucket(), BUCKETS, bucket.as_str())?;
-    Ok(log.companion(LEASE_COMPANION, LEASE_TTL_SECONDS))
+    Ok(log(cluster, bucket)?.companion(LEASE_COMPANION, LEASE_TTL_SECONDS))
 }
 
 /// The buckets that ever had subscriptions.

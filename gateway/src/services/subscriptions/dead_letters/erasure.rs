@@ -44,6 +44,16 @@ pub(crate) struct LetterEraser<'a> {
 }
 
 impl<'a> LetterEraser<'a> {
+    /// For a stream that no subscription appends to.
+    pub(crate) fn new(
+        cluster: &'a Cluster,
+        store: &'a Store,
+        bucket: &'a BucketName,
+        name: Arc<str>,
+    ) -> LetterEraser<'a> {
+        LetterEraser { cluster, store, bucket, name, subscriptions: Vec::new(), is_unfinished: false }
+    }
+
     /// One for each dead-letter stream of these subscriptions.
     pub(crate) async fn all(
         cluster: &'a Cluster,
@@ -56,14 +66,8 @@ impl<'a> LetterEraser<'a> {
             let Some(known) = store.load(key).await? else { continue };
             let Some(config) = &known.state.config.dead_letter else { continue };
 
-            let eraser = erasers.entry(config.stream.clone()).or_insert_with(|| LetterEraser {
-                cluster,
-                store,
-                bucket: &key.bucket,
-                name: config.stream.clone(),
-                subscriptions: Vec::new(),
-                is_unfinished: false,
-            });
+            let new = || LetterEraser::new(cluster, store, &key.bucket, config.stream.clone());
+            let eraser = erasers.entry(config.stream.clone()).or_insert_with(new);
             eraser.subscriptions.push(key.clone());
             eraser.is_unfinished |= known.state.copying_letters_since.is_some();
         }
@@ -196,7 +200,7 @@ impl LetterStream<'_> {
     }
 
     /// Appends at the expected offset, if there is one, and moves it.
-    async fn append(&self, stored: Vec<u8>, expected: &mut Option<Offset>) -> Result<(), Error> {
+    pub(super) async fn append(&self, stored: Vec<u8>, expected: &mut Option<Offset>) -> Result<(), Error> {
         if stored.is_empty() {
             return Ok(());
         }
