@@ -101,3 +101,12 @@ fn the_command_asks_for_the_start_and_creates_streams_that_stay() {
         assert_eq!((stream.status, stream.header("stream-ttl")), (200, None), "{name}");
     }
 }
+
+#[test]
+fn the_command_fails_to_delete_a_missing_subscription() {
+    let server = Server::dev();
+    Subscription::create(&server, "mail", json!({ "pattern": "mail/*" }));
+
+    let delete = |id| run("ursula", &["subscription", "delete", id], &[("URSULA_URL", &server.base_url)]).status.code();
+    assert_eq!(["mial", "mail"].map(delete), [Some(1), Some(0)]);
+}

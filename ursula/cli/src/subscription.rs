@@ -130,7 +130,15 @@ async fn dispatch(arguments: &SubscriptionArguments, client: &Client, output: &O
         SubscriptionCommand::Replay { id } => replay(client, &path(id), output).await?,
         SubscriptionCommand::Delete { id } => {
             // A token that may delete a subscription need not be able to see it.
-            let found = client.send(&Request::new(Method::GET, path(id) + "?pending_only=true", Repeat::Read)).await;
+            let look = Request::new(Method::GET, path(id) + "?pending_only=true", Repeat::Read);
+            let found = match client.send(&look).await {
+                Err(error) if error.code() == Some("SUBSCRIPTION_NOT_FOUND") => {
+                    let text = "the subscription does not exist: `ursula subscription ls` has the ids".to_owned();
+                    return Err(Failure { text, server_message: None, ..error.into() });
+                }
+                found => found,
+            };
+
             crate::stream::delete(client, path(id), Repeat::Idempotent).await?;
             if let Some(warning) = found.ok().and_then(|found| show::dropped_work(&object(&found).ok()?)) {
                 output.warning(&warning);
