@@ -102,6 +102,12 @@ groups:
         annotations:
           summary: "subscriptions with the status failed: {{ $value }}"
           runbook_url: docs/runbook.md#subscriptionfails
+      - alert: WorkMissed
+        expr: max(ursula_gateway_subscriptions_with_missed_work) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "subscriptions whose work was removed unhandled: {{ $value }}"
+          runbook_url: docs/runbook.md#workmissed
       # The gauge sees timers that do not fire, and the histogram those that fire between two scrapes.
       - alert: TimersLate
         expr: >

@@ -164,6 +164,21 @@ tests:
             exp_annotations: { summary: timers at late are 2.5s late, runbook_url: "docs/runbook.md#timerslate" }
       - { alertname: TimersLate, eval_time: 4m, exp_alerts: *late_timers }
 
+  - name: WorkMissed, until the count is cleared
+    interval: 5s
+    input_series:
+      - { series: 'ursula_gateway_subscriptions_with_missed_work{job="gateways", instance="a"}', values: "0x23 1x23 0x40" }
+    alert_rule_test:
+      - { alertname: WorkMissed, eval_time: 1m }
+      - alertname: WorkMissed
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "subscriptions whose work was removed unhandled: 1"
+              runbook_url: docs/runbook.md#workmissed
+      - { alertname: WorkMissed, eval_time: 6m }
+
   - name: SubscriptionFails, also when another gateway takes over
     interval: 5s
     input_series:
