@@ -138,11 +138,11 @@ export function amended(error: UrsulaError, changes: Details & { message?: strin
   return errorOf(error.code, changes.message ?? error.message, { ...error, cause: error.cause, ...changes })
 }
 
-/** Names what is missing. The server advises a `PUT`, even if a stream only lies outside the scope of the token. */
-export function located(error: UrsulaError, path: string, hasToken: boolean, advice = ""): UrsulaError {
+/** Names what is missing, instead of the server's advice to send a `PUT`. */
+export function located(error: UrsulaError, path: string, advice = ""): UrsulaError {
   if (error.code !== "stream_not_found" && error.code !== "SUBSCRIPTION_NOT_FOUND") return error
   const what = error.code === "stream_not_found" ? "stream" : "subscription"
-  return amended(error, { message: `the ${what} does not exist${hasToken ? " for this token" : ""}: ${path}${advice}` })
+  return amended(error, { message: `the ${what} does not exist: ${path}${advice}` })
 }
 
 /** A handler for `catch`, which throws the error again with this outcome of the append. */

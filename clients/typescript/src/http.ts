@@ -200,7 +200,7 @@ export class Http {
       this.#hasResponded = true
       if (reply.status < 300) return reply
       if (reply.status === 401) this.#tokens.forget(pendingToken)
-      throw explained(refusal(reply.status, new Headers(reply.headers), reply.text), fullPath, post, token)
+      throw explained(refusal(reply.status, new Headers(reply.headers), reply.text), fullPath, post)
     }
     const send = (pool = node.pools.usual) => {
       const { result, cancel } = node.post(fullPath, post, token, limitMs(post), pool)
@@ -319,7 +319,7 @@ export class Http {
       const text = await response.text()
       if (response.status === 401) this.forget(connection)
       const advice = method === "GET" && !this.address.hasChosenBucket ? DEFAULT_BUCKET_ADVICE : ""
-      throw explained(refusal(response.status, response.headers, text), path, request, token, advice)
+      throw explained(refusal(response.status, response.headers, text), path, request, advice)
     }
     const send = (pool: Pool | undefined, isCopy: boolean): Sent<Response> => {
       const attempt = new Connection(connection.signal)
@@ -386,12 +386,12 @@ function extraMsOf({ body, extraMs = 0 }: Request): number {
 }
 
 /** Adds to a refusal what only the client knows. */
-function explained(error: UrsulaError, path: string, { body = "" }: Request, token?: string, ifMissing?: string): UrsulaError {
+function explained(error: UrsulaError, path: string, { body = "" }: Request, ifMissing?: string): UrsulaError {
   if (error.code === "foreign_response" && error.status === 413) {
     const message = `a proxy has refused a request of ${byteLength(body)} bytes with status 413: raise its body limit`
     return amended(error, { message })
   }
-  return located(error, path.split("?")[0]!, Boolean(token), ifMissing)
+  return located(error, path.split("?")[0]!, ifMissing)
 }
 
 /** The offset that each response about a stream has. */

@@ -13,9 +13,9 @@ export type { FollowManyOptions, StreamChange, StreamEvent, StreamMessage } from
 export type { Position } from "./position.js"
 export type { FollowOptions, ReadOptions } from "./reader.js"
 export type { BucketOptions, BucketSettings, StreamInfo, StreamOptions } from "./settings.js"
-export type { FoldedState, SnapshotInfo, StoredSnapshot } from "./snapshots.js"
+export type { FoldedOptions, FoldedState, SnapshotInfo, StoredSnapshot } from "./snapshots.js"
 export type { Change, Fold, State, StateOptions } from "./state.js"
-export type { CreateOptions, PublishOptions, RequestOptions, SnapshotOptions, Stream } from "./stream.js"
+export type { CreateOptions, PublishOptions, RequestOptions, SnapshotOptions, Stream, TrimOptions } from "./stream.js"
 export type { Subscription } from "./subscription.js"
 export type { PendingTimer, Timer, TimerEffects, TimerList, TimerOptions } from "./timers.js"
 export type {

@@ -92,8 +92,7 @@ class Delivery {
     if (!result) {
       this.#onLate()
     } else if (result.error || result.next_offset === undefined) {
-      const hasToken = Boolean(this.http.options.token)
-      void this.retry(located(lineError(result), this.append.author.stream.path, hasToken))
+      void this.retry(located(lineError(result), this.append.author.stream.path))
     } else {
       this.#succeed({ tail: result.next_offset, isDuplicate: result.status === 204 })
     }

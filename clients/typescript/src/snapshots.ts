@@ -27,11 +27,18 @@ export interface SnapshotInfo {
   etag: string
 }
 
+export interface FoldedOptions {
+  /** Also returns the state of a fold that has stopped or lacks trimmed messages, instead of the error `state_incomplete`. */
+  partial?: boolean
+  /** Ends the operation with the reason of this signal. */
+  signal?: AbortSignal
+}
+
 /** What a fold of the server has computed from the messages before `next`. */
 export interface FoldedState<S> extends Snapshot<S> {
   /** The text of a built-in fold, or the digest of a module. Absent if an earlier version computed the state. */
   version: string | undefined
-  /** Why the state is not that of the whole stream: the fold stopped before the tail, or it has a `start`. */
+  /** With `partial`: why the state is not that of the whole stream: the fold stopped before the tail, or it has a `start`. */
   problem: string | undefined
   /** The position where an incomplete state begins, because earlier messages were trimmed. Absent if it is complete. */
   start: string | undefined
@@ -68,9 +75,9 @@ export async function listSnapshots({ http, path }: Source, signal?: AbortSignal
   }))
 }
 
-export async function readState<S>(source: Source, signal?: AbortSignal): Promise<FoldedState<S> | undefined> {
+export async function readState<S>(source: Source, { partial, signal }: FoldedOptions): Promise<FoldedState<S> | undefined> {
   try {
-    const answer = await source.http.send(`/__ds/state${source.path}`, { signal, extraMs: FOLD_MS })
+    const answer = await source.http.send(`/__ds/state${source.path}${partial ? "?partial=true" : ""}`, { signal, extraMs: FOLD_MS })
     const header = (name: string) => answer.headers.get(`stream-fold-${name}`) ?? undefined
     const [version, problem, start] = ["version", "error", "start"].map(header)
     const skipped = Number(header("skipped") ?? 0)

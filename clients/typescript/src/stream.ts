@@ -20,7 +20,7 @@ import type { FollowOptions, ReadOptions, WithoutSnapshots } from "./reader.js"
 import { JSON_TYPE, defined, streamHeaders, streamInfo } from "./settings.js"
 import type { StreamInfo, StreamOptions } from "./settings.js"
 import { listSnapshots, readSnapshot, readState } from "./snapshots.js"
-import type { FoldedState, SnapshotInfo, StoredSnapshot } from "./snapshots.js"
+import type { FoldedOptions, FoldedState, SnapshotInfo, StoredSnapshot } from "./snapshots.js"
 import { State } from "./state.js"
 import type { Fold, StateOptions } from "./state.js"
 import { cancelTimer, listTimers, renewTimer, setTimer } from "./timers.js"
@@ -48,6 +48,11 @@ export interface SnapshotOptions extends RequestOptions {
 export interface PublishOptions extends SnapshotOptions {
   /** The media type of the snapshot: `application/json` by default. */
   type?: string
+}
+
+export interface TrimOptions {
+  /** Also trims if the state of the stream's fold cannot be saved first, instead of failing with `state_not_saved`. */
+  loseState?: boolean
 }
 
 /** One stream. `T` is the type of its messages, `S` that of its snapshots. Creating a handle sends nothing. */
@@ -147,8 +152,8 @@ export class Stream<T = unknown, S = never> {
   }
 
   /** The current state that a fold of the server has computed, or nothing if the stream has no fold. */
-  folded({ signal }: RequestOptions = {}): Promise<FoldedState<S> | undefined> {
-    return readState(this.#target, signal)
+  folded(options: FoldedOptions = {}): Promise<FoldedState<S> | undefined> {
+    return readState(this.#target, options)
   }
 
   /** Creates the stream, if it does not exist. The first message does the same. */
@@ -296,9 +301,9 @@ export class Stream<T = unknown, S = never> {
   }
 
   /** Removes the messages before an offset or an event, or those up to a time. */
-  async trim(before: Position): Promise<void> {
+  async trim(before: Position, { loseState }: TrimOptions = {}): Promise<void> {
     const { offset } = await this.#locate(end(before))
-    await this.#target.http.remove(`${this.#target.path}?before=${encodeURIComponent(offset)}`)
+    await this.#target.http.remove(`${this.#target.path}?before=${encodeURIComponent(offset)}${loseState ? "&lose-state=true" : ""}`)
   }
 
   /** Deletes the stream after the earlier appends of this handle, if it exists. */

@@ -217,7 +217,8 @@ suite("yjs", () => {
     await stream.append({})
     assert.ok((await fetch(`${stream.url}?before=${earliest}`, { method: "DELETE" })).ok)
     await pushFold(server, name, "yjs")
-    assert.equal((await stream.folded())?.start, earliest)
+    await assert.rejects(stream.folded(), { code: "state_incomplete" })
+    assert.equal((await stream.folded({ partial: true }))?.start, earliest)
     await assert.rejects(open(t, name).provider.loaded, { code: "offset_gone" })
   })
 

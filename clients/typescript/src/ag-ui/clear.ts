@@ -24,7 +24,7 @@ export async function clear(thread: Thread, threadId: string): Promise<void> {
     }
     if (thread.next === "start") return
     // This removes nothing, but fails before any change if the token may not trim.
-    await thread.stream.trim(START)
+    await thread.stream.trim(START, { loseState: true })
     try {
       // The fold must understand these events, and it may have another view than this copy.
       await thread.appendWhole([...(thread.transcript.isRunning ? [runError("cleared")] : []), ...run(emptying())])
@@ -32,7 +32,7 @@ export async function clear(thread: Thread, threadId: string): Promise<void> {
       const { next } = thread
       await thread.append(run([], { ursula: { cleared: true } }))
       await updateAttributes(thread.stream, { title: null, status: null, run: null, error: null })
-      await thread.stream.trim(next)
+      await thread.stream.trim(next, { loseState: true })
       // A fold that has stopped leaves its last state, with the old messages.
       for (const { offset } of await thread.stream.snapshots()) if (offset < next) await thread.stream.deleteSnapshot(offset)
       return

@@ -91,7 +91,7 @@ export class Thread {
   }
 
   async #load(signal?: AbortSignal): Promise<void> {
-    const folded = await this.stream.folded({ signal })
+    const folded = await this.stream.folded({ partial: true, signal })
     if (folded?.version === "ag-ui" && folded.start === undefined && !hasNotice((folded.data as ThreadState).messages)) {
       const { messages, state, open, end } = folded.data as ThreadState
       this.reset(folded.next, new Transcript({ messages, state }, open, end))

@@ -46,10 +46,10 @@ export async function readAfter(stream: DocumentStream, from: string, signal: Ab
 /** The document up to the tail, if the server folds it and publishes its snapshots. */
 export async function foldedState(stream: DocumentStream, signal: AbortSignal): Promise<Stored | undefined> {
   const state = await stream.folded({ signal }).catch((error) => {
-    if (!isOneOf(error, ["fold_failed"])) throw error
+    if (!isOneOf(error, ["fold_failed", "state_incomplete"])) throw error
     return undefined
   })
-  if (state?.version !== "yjs" || state.problem) return undefined
+  if (state?.version !== "yjs") return undefined
   // A fold neither continues from the snapshot of an editor nor replaces it.
   const type = await stream.snapshotType({ signal })
   return type === undefined || SERVER_MARK.test(type) ? state : undefined
