@@ -17,8 +17,8 @@ const PIECE_STREAMS = 10_000
 const PAGE_STREAMS = 1000
 /** An older gateway refuses this selector. Beside `prefix` or `all`, it could ignore the conditions. */
 const MATCHING = "matching=true"
-const OPTIONS_OF_NAMES = ["stream", "prefix", "all", "forks", "onProgress", "signal"]
-const OPTIONS_OF_MATCHING = ["where", "before", "within", "forks", "onProgress", "signal"]
+const OPTIONS_OF_NAMES = ["stream", "prefix", "all", "openEnded", "forks", "onProgress", "signal"]
+const OPTIONS_OF_MATCHING = ["where", "before", "within", "openEnded", "forks", "onProgress", "signal"]
 
 /** A deleted stream that its bucket keeps. */
 export interface DeletedStream {
@@ -57,6 +57,8 @@ export type EraseOptions = (
   | ({ all: true } & Without<"stream" | "prefix" | keyof EraseConditions>)
   | (EraseConditions & ({ where: Conditions } | { before: Date }) & Without<"stream" | "prefix" | "all">)
 ) & {
+  /** Accepts a `prefix` or `within` that does not end with a slash: `user/1` then also selects `user/10`. */
+  openEnded?: boolean
   /** Also erases their forks, in any bucket. Otherwise a fork prevents the erasure. */
   forks?: boolean
   /** Many streams take several requests. Between them, this gets the number of streams that are erased so far. */
@@ -102,6 +104,8 @@ export async function undelete(http: Http, name: string, { id, asName }: Undelet
 
 export async function erase(http: Http, options: EraseOptions): Promise<Erasure> {
   const selector = selectorOf(options)
+  checkFolder(options)
+
   let streams = 0
   let piece = await erasePiece(http, selector, undefined, options.signal)
   for (;;) {
@@ -110,6 +114,14 @@ export async function erase(http: Http, options: EraseOptions): Promise<Erasure>
     options.onProgress?.(streams)
     piece = await erasePiece(http, selector, piece.next, options.signal).catch(withOutcome(true))
   }
+}
+
+function checkFolder({ prefix, within, openEnded }: EraseOptions): void {
+  const start = String(prefix ?? within ?? "")
+  if (!start || start.endsWith("/") || openEnded) return
+
+  const [folder, other] = [`${start}/`, `${start}0`].map((name) => JSON.stringify(name))
+  throw new TypeError(`this prefix would also erase ${other}: write ${folder} for the folder, or pass \`openEnded: true\``)
 }
 
 async function erasePiece(http: Http, selector: string, after?: string, signal?: AbortSignal) {
@@ -141,18 +153,18 @@ export async function* preview(http: Http, selector: string, signal?: AbortSigna
 /** The parameters that say what to erase. The server refuses every other selection that is unclear. */
 export function selectorOf(options: EraseOptions): string {
   if (["where", "before", "within"].some((name) => name in options)) return matching(options)
-  const { stream, prefix, all, forks } = options
+  const { stream, prefix, all, openEnded, forks } = options
   if (!(stream || prefix || all)) throw new TypeError("erase needs a stream, a prefix, all: true, where or before")
   // It may be meant to erase less, or nothing.
   const other = Object.keys(options).find((name) => !OPTIONS_OF_NAMES.includes(name))
   if (other) throw new TypeError(`erase has no option \`${other}\``)
-  return query({ stream, prefix, all, forks })
+  return query({ stream, prefix, all, "open-ended": openEnded || undefined, forks })
 }
 
 function matching(options: EraseOptions): string {
   const other = Object.keys(options).find((name) => !OPTIONS_OF_MATCHING.includes(name))
   if (other) throw new TypeError(`\`${other}\` cannot be combined with where or before; within takes a prefix`)
-  const { where, before, within, forks = false } = options
+  const { where, before, within, openEnded, forks = false } = options
   const conditions = filterQuery({ where })
   const hasEmptyValue = Object.values(where ?? {}).some((value) => value === null || value === "")
   if ("where" in options && (!where || !conditions || hasEmptyValue)) {
@@ -160,7 +172,7 @@ function matching(options: EraseOptions): string {
   }
   if ("before" in options && !(before instanceof Date)) throw new TypeError("`before` must be a Date")
   if ("within" in options && (typeof within !== "string" || !within)) throw new TypeError("`within` must be a prefix")
-  return `${MATCHING}${conditions}&${query({ before: before?.getTime(), within, forks })}`
+  return `${MATCHING}${conditions}&${query({ before: before?.getTime(), within, "open-ended": openEnded || undefined, forks })}`
 }
 
 export async function erasure(http: Http, id: string, signal?: AbortSignal): Promise<Erasure> {

@@ -107,7 +107,7 @@ suite("deletion", () => {
     await assert.rejects(u.erase({ stream: ODD, forks: false }), { ...refusal, mayBeApplied: true })
     const erasure = await u.erase({ stream: ODD, forks: true })
     assert.deepEqual([erasure.streams, erasure.isDone, +erasure.deadline - +erasure.requestedAt], [2, false, 86_400_000])
-    assert.equal((await u.erase({ prefix: ODD })).streams, 2)
+    assert.equal((await u.erase({ prefix: ODD, openEnded: true })).streams, 2)
     assert.deepEqual(await u.list(), ["other"])
     assert.equal((await u.erase({ all: true })).streams, 1)
     const done = { ...erasure, isDone: true, streams: undefined }
@@ -121,10 +121,23 @@ suite("deletion", () => {
     for (const options of [{}, { prefix: "" }, { stream: "" }, { prefix: undefined }, { prefix: null }, { all: false }, "null"]) {
       await assert.rejects(u.erase(options as never), TypeError)
     }
-    for (const options of [{ prefix: "", all: true }, { all: "false" }, { stream: "null", prefix: "u" }]) {
+    for (const options of [{ prefix: "", all: true }, { all: "false" }, { stream: "null", prefix: "u/" }]) {
       await assert.rejects(u.erase(options as never), { code: "invalid_query" })
     }
     assert.deepEqual(await u.list(), ["null", "undefined"])
+  })
+
+  test("a prefix that does not end a folder erases only on request", async () => {
+    const u = await keeping("folders")
+    for (const name of ["user/1/chat", "user/10/chat", "user/11/chat"]) await u.stream(name).append(1)
+    const before = new Date(Date.now() + 3_600_000)
+
+    for (const options of [{ prefix: "user/1" }, { within: "user/1", before }]) {
+      await assert.rejects(u.erase(options), /^TypeError: .*"user\/10".*"user\/1\/".*`openEnded: true`/)
+      assert.equal((await u.previewErasure(options)).length, 3)
+    }
+    assert.equal((await u.erase({ prefix: "user/1/" })).streams, 1)
+    assert.equal((await u.erase({ within: "user/1", before, openEnded: true })).streams, 2)
   })
 
   test("previews and erases by attributes and age", async () => {
