@@ -24,6 +24,7 @@ export type {
   SubscriptionChanges,
   SubscriptionInfo,
   SubscriptionOptions,
+  SubscriptionUpdate,
 } from "./workers/settings.js"
 export type { Handler, LeasedHandler, LeasedTask, Task, Where } from "./workers/task.js"
 export type { WorkOptions } from "./workers/worker.js"

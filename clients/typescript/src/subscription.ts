@@ -8,12 +8,13 @@ import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
 import { Endpoint, NOT_FOUND, jsonRequest, needsUpgrade } from "./workers/endpoint.js"
 import { checkEcho, creationOf, infoOf, patchOf, revisionOf } from "./workers/settings.js"
-import type { SubscriptionChanges, SubscriptionInfo, SubscriptionOptions } from "./workers/settings.js"
+import type { SubscriptionInfo, SubscriptionOptions, SubscriptionUpdate } from "./workers/settings.js"
 import type { LeasedHandler } from "./workers/task.js"
 import { Worker } from "./workers/worker.js"
 import type { WorkOptions } from "./workers/worker.js"
 
 const WAKES_MAX_AGE_SECONDS = 3600
+const START_ADVICE = 'have messages already: pass `from: "start"` to handle them, or `from: "now"` to skip them for good'
 
 /** One subscription. `T` is the type of its messages. Creating a handle sends nothing. */
 export class Subscription<T = unknown> {
@@ -65,6 +66,7 @@ export class Subscription<T = unknown> {
     if (options.deadLetter) await this.#ensure(options.deadLetter)
 
     const response = await this.#http.send(this.#path, jsonRequest("PUT", creation)).catch((error) => {
+      if (isOneOf(error, ["START_REQUIRED"])) throw amended(error, { message: `the streams of ${this.id} ${START_ADVICE}` })
       if (!isOneOf(error, ["SUBSCRIPTION_ALREADY_EXISTS"])) throw error
       if (options.update) return undefined
       throw amended(error, { message: `${this.id} exists with other settings: pass \`update: true\` to change them` })
@@ -79,8 +81,8 @@ export class Subscription<T = unknown> {
   }
 
   /** Changes these settings, and keeps the others and all pending work. Creates a missing dead-letter stream. */
-  async update(changes: SubscriptionChanges): Promise<void> {
-    const patch = patchOf(changes)
+  async update({ clearMissed, ...changes }: SubscriptionUpdate): Promise<void> {
+    const patch = { ...patchOf(changes), missed: clearMissed ? null : undefined }
     if (changes.deadLetter) {
       // Fails before the stream is created if the subscription is missing, or the gateway is older.
       await this.#patch({}, "`update`")

@@ -23,7 +23,7 @@ async function runExamples(t: TestContext, path: string, times: number): Promise
     )
   // What the commands of the first README do.
   await clientOf(server).stream("wakes").create()
-  const subscription = { type: "pull-wake", pattern: "mail/*", wake_stream: "wakes" }
+  const subscription = { type: "pull-wake", pattern: "mail/*", wake_stream: "wakes", from: "start" }
   await subscribe(server, "mail", subscription)
   const program = fileURLToPath(new URL("readme.mjs", import.meta.url))
   writeFileSync(program, blocks("js").replaceAll("http://127.0.0.1:4437", server.url))

@@ -5,16 +5,18 @@ import { before, suite, test } from "node:test"
 import { Retry } from "ursula-client"
 import type { Ursula } from "ursula-client"
 
-import { Server, clientOf, suiteOwner } from "./lib/processes.js"
+import { Server, clientOf, eventually, suiteOwner } from "./lib/processes.js"
 
 const HOUR_MS = 3_600_000
 
 suite("settings of subscriptions", () => {
   const owner = suiteOwner()
+  let server: Server
   let u: Ursula
 
   before(async () => {
-    u = clientOf(await Server.start(owner))
+    server = await Server.start(owner)
+    u = clientOf(server)
   })
 
   test("create with update changes the named settings and keeps pauses", async () => {
@@ -43,8 +45,45 @@ suite("settings of subscriptions", () => {
     const changes = { leaseTtlMs: 90_000, update: true }
     await assert.rejects(fixed.create({ ...changes, streams: ["b"] }), /pattern cannot be changed/)
     await assert.rejects(fixed.create({ ...changes, pattern: "a/*" }), /streams cannot be changed/)
-    await assert.rejects(fixed.create({ ...changes, ...both, from: "start" }), /from cannot be changed/)
+    await assert.rejects(fixed.create({ ...changes, ...both, from: "now" }), /from cannot be changed/)
     assert.equal((await fixed.info()).leaseTtlMs, 30_000)
+  })
+
+  test("existing messages need a choice of the start, which later calls need not repeat", async () => {
+    await u.stream("early/1").append(1)
+    for (const [from, expected] of [["start", [1]], ["now", []]] as const) {
+      const early = u.subscription(`early-${from}`)
+      await assert.rejects(early.create({ pattern: "early/*" }), { code: "START_REQUIRED", message: /`from: "start"`.*`from: "now"`/ })
+      assert.equal(await early.create({ pattern: "early/*", from }), true)
+      assert.equal(await early.create({ pattern: "early/*" }), false)
+      assert.equal(await early.create({ pattern: "early/*", leaseTtlMs: 90_000, update: true }), false)
+
+      const seen: unknown[] = []
+      await early.work(({ data }) => seen.push(data), { untilIdle: true })
+      assert.deepEqual(seen, expected)
+    }
+  })
+
+  test("work that has expired is counted until that is cleared", async () => {
+    const late = u.subscription("late")
+    await late.create({ pattern: "late/*" })
+    await u.stream("late/1", { ttlSeconds: 1 }).append(1)
+    const state = () => late.info().then(({ status, missed }) => [status, missed])
+
+    await eventually(async () => (await late.info()).missed > 0)
+    assert.deepEqual(await state(), ["failed", 1])
+
+    await late.update({ clearMissed: true })
+    assert.deepEqual(await state(), ["active", 0])
+  })
+
+  test("dead letters outlast the default lifetime of their bucket", async () => {
+    const brief = clientOf(server, { bucket: "brief" })
+    await brief.createBucket({ defaultTtlSeconds: 60 })
+    await brief.subscription("jobs").create({ pattern: "jobs/*", deadLetter: "dead" })
+    await brief.subscription("jobs").update({ deadLetter: "failed" })
+
+    for (const name of ["dead", "failed"]) assert.equal((await brief.stream(name).info()).ttlSeconds, undefined)
   })
 
   test("a description has reasons and counts dead letters", async () => {

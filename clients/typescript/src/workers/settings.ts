@@ -22,6 +22,12 @@ export interface SubscriptionChanges {
   pendingOnly?: boolean
 }
 
+/** The changes of `update`. */
+export interface SubscriptionUpdate extends SubscriptionChanges {
+  /** Resets `missed`, and the status `failed` that it causes. */
+  clearMissed?: boolean
+}
+
 /** The settings of a new subscription. It needs `pattern`, `streams` or both. */
 export interface SubscriptionOptions extends SubscriptionChanges {
   /** Links all streams that match, also later ones. `*` is one segment, `**` any number. */
@@ -30,7 +36,7 @@ export interface SubscriptionOptions extends SubscriptionChanges {
   streams?: readonly string[]
   /** The JSON stream that gets an event for each wake: `wakes` by default. */
   wakeStream?: string
-  /** With `start`, the work includes what the streams hold already. */
+  /** Whether the work includes what the streams hold already (`start`) or not (`now`). Required if they hold messages. */
   from?: "start" | "now"
   /** If the subscription exists with other values of the named settings, they are changed instead of being an error. */
   update?: boolean
@@ -52,6 +58,8 @@ export interface SubscriptionInfo {
   status: string
   /** Why the status is `failed`. */
   failure: string | undefined
+  /** How often work has expired or was trimmed before a worker handled it. The status is `failed` until `clearMissed`. */
+  missed: number
   /** Streams with work. With `hasBacklog` there may be more. */
   pending: PendingStream[]
   hasBacklog: boolean
@@ -101,7 +109,7 @@ export function creationOf(options: SubscriptionOptions): Body {
   if (changes.maxAttempts !== undefined && !changes.deadLetter) throw new TypeError("`maxAttempts` needs `deadLetter`")
   if (![undefined, "start", "now"].includes(from)) throw new RangeError(`\`from\` is "start" or "now", not ${from}`)
   // Programs create their subscription at each start, which must not end the pauses of failed messages.
-  const body = { ...Object.fromEntries(settings), pattern, streams, from, keep_pauses: true }
+  const body = { ...Object.fromEntries(settings), pattern, streams, from: from ?? "ask", keep_pauses: true }
   if (changes.webhook === undefined) return { ...body, type: "pull-wake", wake_stream: wakeStream ?? "wakes" }
   if (wakeStream !== undefined) throw new TypeError("a subscription has `webhook` or `wakeStream`, not both")
   return { ...body, type: "webhook", pending_only: changes.pendingOnly ?? true }
@@ -109,7 +117,7 @@ export function creationOf(options: SubscriptionOptions): Body {
 
 /** The patch that gives an existing subscription the named settings. The server compares those that cannot change. */
 export function revisionOf(options: SubscriptionOptions, { type, wake_stream }: Body): Body {
-  const { pattern = null, streams = null, from = null, wakeStream: _wakes, update: _update, ...changes } = options
+  const { pattern = null, streams = null, from, wakeStream: _wakes, update: _update, ...changes } = options
   if (!changes.webhook) delete changes.authorization
 
   return { ...patchOf(changes), type, pattern, streams, from, wake_stream }
@@ -179,6 +187,7 @@ export function infoOf(json: any): SubscriptionInfo {
     description: json.description,
     status: json.status,
     failure: json.failure,
+    missed: json.missed?.count ?? 0,
     pending: (json.streams ?? []).map(pendingOf),
     hasBacklog: json.has_backlog ?? false,
     retryingStreams: json.retrying_streams ?? 0,
