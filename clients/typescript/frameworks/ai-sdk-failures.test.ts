@@ -133,6 +133,39 @@ suite("ai-sdk: failures", () => {
     assert.deepEqual((await attributes(stream)).attributes, { framework: "ai-sdk" })
   })
 
+  test("a clear leaves the old messages in no event and no snapshot", async (t) => {
+    const { id, backend, stream, open } = await world(t, server)
+    await stream.create({ maxSnapshots: 5 })
+    await backend.chats.respond(question(id, "secret"), () => words(2000))
+    await backend.chats.flush()
+    assert.equal((await stream.snapshots()).length, 1)
+
+    const tab = open()
+    await backend.chats.respond(question(id, "hold"), backend.generate)
+    await shows([tab], ["secret", "x".repeat(2000), "hold", "re: hold"], "streaming")
+    await backend.chats.clear(id)
+    await backend.chats.flush()
+
+    assert.deepEqual((await stream.read()).map(({ data }) => data), [{ type: "chat-clear" }])
+    assert.deepEqual([(await stream.snapshots()).length, (await stream.snapshot())?.data], [1, { messages: [] }])
+    await shows([tab, open()], [])
+    assert.deepEqual([backend.errors, tab.errors], [[], []])
+  })
+
+  test("a chunk that JSON would change fails its turn", async (t) => {
+    const { id, backend, status } = await world(t, server)
+    await backend.chats.respond(question(id, "one"), () => (ReadableStream as any).from([{ type: "data-cart", data: new Map([["pen", 2]]) }]))
+    await status("failed")
+    assert.match(String(backend.errors), /"data" is of the type Map/)
+  })
+
+  test("the model gets no bigint for a large number in a stored chat", async (t) => {
+    const { id, backend, stream } = await world(t, server)
+    const { message } = question(id, "one")
+    await stream.append({ type: "chat-turn", turn: "t", timeoutMs: 1, message: { ...message, role: "user", metadata: 10n ** 20n } as UIMessage })
+    assert.equal((await backend.chats.messages(id))[0]?.metadata, 1e20)
+  })
+
   test("a deleted chat ends its answer, and begins again", async (t) => {
     const { backend, stream, open } = await world(t, server)
     const tab = open()
@@ -220,15 +253,19 @@ suite("ai-sdk: failures", () => {
     token("key", "key")
     const { url } = await Server.start(t, { URSULA_DEV_GATEWAY: `{token_keys=[${JSON.stringify(join(folder, "key.json"))}]}` })
     const client = (...grant: string[]) => ursula(url, { token: token("create", "--key", "key.pem", ...grant).trim() })
-    const backend = await Backend.start(t, client("--prefix", "chats/", "--allow", "read,append,create,snapshot"))
+    const backend = await Backend.start(t, client("--prefix", "chats/", "--allow", "read,append,create,snapshot,delete"))
     const tab = new Tab(t, client("--stream", "chats/mine", "--allow", "read"), { api: backend.api }, { id: "mine" })
     void tab.sendMessage({ text: "hold" })
     await shows([tab], ["hold", "re: hold"], "streaming")
     await tab.stop()
     await backend.chats.flush()
+    const limited = await Backend.start(t, client("--prefix", "chats/", "--allow", "read,append,create,snapshot"))
+    await assert.rejects(limited.chats.clear("mine"), { code: "forbidden" })
+    assert.deepEqual(lines(await limited.chats.messages("mine")), ["hold", "re: hold"])
     await tab.ursula.clear("mine")
     await shows([tab], [])
     const stranger = new Tab(t, url, { api: backend.api }, { id: "mine" })
+    await eventually(() => stranger.errors.length > 0)
     await stranger.sendMessage({ text: "two" })
     assert.deepEqual([stranger.status, stranger.errors.length, tab.errors, backend.calls.length], ["error", 1, [], 1])
   })

@@ -49,9 +49,8 @@ export class Answer {
   /** Resolves when the turn has ended. Rejects if the answer was not stored. */
   async run(generate: Generate): Promise<void> {
     const watch = new AbortController()
-    this.#watch(watch.signal).catch(() => {
-      // The writer meets the same error, or the end of the turn, with its next heartbeat.
-    })
+    // With a heartbeat, the writer meets the same error, or the clear whose trim has overtaken the watch.
+    this.#watch(watch.signal).catch(() => this.#push({ type: "chat-heartbeat" }))
     void this.#generate(generate)
     try {
       await this.#write()

@@ -4,7 +4,6 @@ import type { UIMessage } from "ai"
 
 import type { Ursula } from "../client.js"
 import { isOneOf } from "../errors.js"
-import { updateAttributes } from "../find/attributes.js"
 import type { StoredAttributes } from "../find/attributes.js"
 import { defaultsOf, label, runLabel } from "../labels.js"
 import { extendPatience, keepAlive } from "../liveness.js"
@@ -15,7 +14,8 @@ import type { Client, Id } from "../runs.js"
 import { Answer } from "./answer.js"
 import type { Generate } from "./answer.js"
 import { messagesOf } from "./assemble.js"
-import { Log, MISSING, chatStream, firstQuestion } from "./log.js"
+import { clear } from "./clear.js"
+import { Log, chatStream, firstQuestion } from "./log.js"
 import type { ChatRecord, Turn } from "./log.js"
 import { earlierResults, parseRequest, toolResults } from "./requests.js"
 
@@ -108,19 +108,11 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
     return this.#stop(id)
   }
 
-  /** Stops the answer, and lets the chat begin again. The stream keeps the old records. */
+  /** Stops the answer, removes all messages from the stream, and lets the chat begin again. */
   async clear(id: Id): Promise<void> {
     // A fork that has lost its history cannot be loaded before.
-    const stream = chatStream(this.#client, id, this.options.prefix)
-    try {
-      await stream.info()
-    } catch (error) {
-      if (isOneOf(error, MISSING)) return
-      throw error
-    }
-    await stream.append({ type: "chat-clear" })
-    await updateAttributes(stream, { title: null })
-    await this.#label(id, await this.#load(id))
+    const exists = await clear(chatStream(this.#client, id, this.options.prefix))
+    if (exists) await this.#label(id, await this.#load(id))
   }
 
   /** Waits for the answers of this object. Throws the first failure to store since the last call. */

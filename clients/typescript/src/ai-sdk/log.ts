@@ -232,6 +232,8 @@ export class Log {
       if (isOfFold(event)) throw new UrsulaError("offset_gone", `${this.stream.name} was trimmed while it was read`)
       if (!Array.isArray(event.data?.messages)) throw new TypeError(`the snapshot of ${this.stream.name} is not that of a chat`)
       await this.#end("stopped")
+      // The snapshot can stand for a clear.
+      if (this.messages[0]?.id !== event.data.messages[0]?.id) this.clearedQuestion = firstQuestion(this.messages) || this.clearedQuestion
       ;({ messages: this.messages, turn: this.turn, status: this.status } = event.data)
       this.#joiner.drop()
       this.#isCut = false
