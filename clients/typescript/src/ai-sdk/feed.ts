@@ -68,8 +68,9 @@ export class Feed {
       let log: Log | undefined
       try {
         let storedAt = Date.now()
-        log = await Log.load(this.client, this.stream, signal, (event) => {
+        log = await Log.load(this.client, this.stream, signal, (event, { running }) => {
           storedAt = (event.kind === "data" && Number(event.time)) || storedAt
+          if (running) this.#remember(running)
         })
         this.log = log
         this.failure = undefined
@@ -97,12 +98,16 @@ export class Feed {
     }
   }
 
+  #remember(turn: Turn): void {
+    if (this.recent.at(-1) !== turn) this.recent = [...this.recent.slice(1 - RECENT_TURNS_MAX), turn]
+  }
+
   #changed({ running }: Log, silenceMs: number): void {
     if (this.#closed.signal.aborted) return
     this.#cancelCheck()
     this.isSilent = false
     if (running) {
-      if (this.recent.at(-1) !== running) this.recent = [...this.recent.slice(1 - RECENT_TURNS_MAX), running]
+      this.#remember(running)
       const intervalMs = running.timeoutMs / CHECKS_PER_TIMEOUT
       const isOverdue = silenceMs >= running.timeoutMs
       const checks = isOverdue ? 1 : CHECKS_PER_TIMEOUT

@@ -42,7 +42,7 @@ export interface Saved {
 
 export type ChatStream = Stream<ChatRecord, Saved>
 
-type OnEvent = (event: Event<ChatRecord, Saved>) => void
+type OnEvent = (event: Event<ChatRecord, Saved>, log: Log) => void
 
 export interface Turn {
   readonly id: string
@@ -158,7 +158,7 @@ export class Log {
   async catchUp(signal?: AbortSignal, onEvent?: OnEvent): Promise<void> {
     for await (const event of this.stream.read({ from: this.next, snapshots: true, signal })) {
       await this.take(event)
-      onEvent?.(event)
+      onEvent?.(event, this)
     }
   }
 

@@ -53,12 +53,12 @@ function hasParts(message: any): boolean {
   return typeof message?.id === "string" && Array.isArray(message.parts) && message.parts.every((part: any) => typeof part?.type === "string")
 }
 
-/** The results of tools in the answers of a page that the stored messages lack. Those of the `running` answer are not known. */
-export function unsent(shown: UIMessage[], stored: UIMessage[], running: string | undefined): Results[] {
-  const byId = new Map(stored.map((message) => [message.id, message]))
+/** The results of tools in the answers of a page that the stored messages may lack: all, unless these are known, and all of the `running` answer. */
+export function unsent(shown: UIMessage[], stored: UIMessage[] | undefined, running: string | undefined): Results[] {
+  const byId = new Map(stored?.map((message) => [message.id, message]))
   return shown.flatMap(({ id, parts: all }) => {
     const known = byId.get(id)
-    const isNew = (part: UIMessage["parts"][number]) => id === running || (known && toolResults(known, { id, parts: [part] }).length > 0)
+    const isNew = (part: UIMessage["parts"][number]) => !stored || id === running || (known && toolResults(known, { id, parts: [part] }).length > 0)
     const parts = all.filter((part) => "toolCallId" in part && !part.state.startsWith("input-") && isNew(part))
     return parts.length > 0 ? [{ id, parts }] : []
   })

@@ -22,15 +22,18 @@ export interface FollowedChat<M extends UIMessage = UIMessage> {
 export interface Backend {
   /** The message that the request carries. */
   message: UIMessage
+  /** Whether that is a new question, which replaces nothing. */
+  isQuestion: boolean
   /** The last turn that the page showed in an earlier session. */
   seenBefore: string | undefined
-  /** Returns the id of the new turn, or nothing if the page was outdated. */
-  begin(seen: string | undefined, log: Log): Promise<string | undefined>
+  /** Returns the id of the new turn, or nothing if the page was outdated. Only a new question can lack the log. */
+  begin(seen: string | undefined, log: Log | undefined): Promise<string | undefined>
   stop(turn: string): Promise<unknown>
 }
 
 /** How long a stored question may take to appear in the stream. */
 const QUESTION_TIMEOUT_MS = 30_000
+const OUTDATED = "The chat has changed in another page. Load it again."
 
 /** One request of the `Chat`. */
 interface Request {
@@ -55,6 +58,8 @@ export class Session {
   #joining: { turn: Turn } | undefined
   /** Counts the ends of following. */
   #departures = 0
+  /** Requests that wait for the chat to load. They keep the session open. */
+  #unsent = 0
 
   constructor(
     client: Ursula,
@@ -93,25 +98,58 @@ export class Session {
         this.#setMessages(joined.before)
         return joined
       }
-      const feed = this.#feed
       const { abort } = request
-      await feed.until(() => feed.log, abort.signal)
-      const begun = (request.turn = backend.begin(this.#seen ?? assumeSeen(backend, feed.log!), feed.log!))
-      const id = await Promise.race([begun, feed.until(() => false, abort.signal)])
-      if (id === undefined) {
-        if (!this.#chat && backend.message.role === "user") throw new Error("The chat has changed in another page. Load it again.")
+      const begun = (request.turn = this.#begin(backend))
+      const id = await Promise.race([begun, this.#feed.until(() => false, abort.signal)]).catch((error) => {
+        if (abort.signal.aborted) this.#reportLoss(begun, backend)
+        throw error
+      })
+      if (id === undefined && !this.#chat && backend.message.role === "user") throw new Error(OUTDATED)
+
+      const turn = id === undefined ? undefined : await this.#awaitTurn(id, backend, abort)
+      if (!turn) {
         this.#shown = undefined
         // The `Chat` ends such a request without an error, and without another automatic one.
-        throw new DOMException("another page has continued the chat", "AbortError")
+        throw new DOMException("the chat has continued", "AbortError")
       }
-      const lost = new Error("The question is not in the stream of this page. Compare its address, prefix and token with the backend's.")
-      const timer = setTimeout(() => abort.abort(lost), QUESTION_TIMEOUT_MS)
-      let turn: Turn | undefined
-      await feed.until(() => (turn = feed.recent.find((turn) => turn.id === id)), abort.signal).finally(() => clearTimeout(timer))
+
       // The chat may have had messages that this page has not shown yet.
-      if (turn?.before.at(-1)?.role === "user") this.#setMessages(turn.before)
+      if (turn.before.at(-1)?.role === "user") this.#setMessages(turn.before)
       return turn
     }) as Promise<ReadableStream<UIMessageChunk>>
+  }
+
+  /** Sends a request, also if the page leaves meanwhile. Only a change of stored messages waits for the chat to load. */
+  async #begin(backend: Backend): Promise<string | undefined> {
+    const feed = this.#feed
+    if (feed.failure !== undefined) throw feed.failure
+    if (!feed.log && backend.isQuestion) return backend.begin(backend.seenBefore, undefined)
+
+    this.#unsent += 1
+    try {
+      await feed.until(() => feed.log, new AbortController().signal)
+      return backend.begin(this.#seen ?? assumeSeen(backend, feed.log!), feed.log)
+    } finally {
+      this.#afterTask(() => void (this.#unsent -= 1))
+    }
+  }
+
+  /** Reports a request that is refused after the `Chat` has stopped waiting for it. */
+  #reportLoss(begun: Promise<string | undefined>, { message }: Backend): void {
+    begun.then((id) => id === undefined && message.role === "user" && this.onError(new Error(OUTDATED)), this.onError)
+  }
+
+  /** Nothing if the turn has ended before the chat was loaded, and a snapshot has replaced its chunks. */
+  async #awaitTurn(id: string, { message, isQuestion }: Backend, abort: AbortController): Promise<Turn | undefined> {
+    const feed = this.#feed
+    await feed.until(() => feed.log, abort.signal)
+
+    const find = () => feed.recent.findLast((turn) => turn.id === id)
+    const isStored = () => isQuestion && feed.log!.messages.some((stored) => stored.id === message.id)
+    const lost = new Error("The question is not in the stream of this page. Compare its address, prefix and token with the backend's.")
+    const timer = setTimeout(() => abort.abort(lost), QUESTION_TIMEOUT_MS)
+    await feed.until(() => find() || isStored(), abort.signal).finally(() => clearTimeout(timer))
+    return find()
   }
 
   resume(backend: Pick<Backend, "stop">, signal: AbortSignal | undefined): Promise<ReadableStream<UIMessageChunk> | null> {
@@ -226,6 +264,7 @@ export class Session {
     const chat = this.#chat
     const { log, isSilent, failure } = this.#feed
     if (!chat) {
+      if (this.#unsent > 0) return
       this.#feed.close()
       return this.onClose(this.#seen)
     }

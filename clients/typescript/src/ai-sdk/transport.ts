@@ -27,7 +27,7 @@ export interface TransportOptions {
   credentials?: RequestCredentials
   /** Sends the requests to the backend. */
   fetch?: typeof fetch
-  /** Gets the failures to read a chat or to stop an answer: `console.error` by default. */
+  /** Gets the failures to read a chat, to stop an answer, or to send a question of a chat that was left: `console.error` by default. */
   onError?: (error: unknown) => void
 }
 
@@ -68,11 +68,13 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
     const id = idText(options.chatId)
     const [earlier, message] = [messages.slice(0, -1), messages.at(-1)]
     if (!message) throw new TypeError("the chat has no message to send")
-    const begin = async (seen: string | undefined, { messages: stored, running }: Log) => {
-      const results = unsent(earlier, stored, running?.chunks.find((chunk) => chunk.type === "start")?.messageId)
+    const begin = async (seen: string | undefined, log: Log | undefined) => {
+      const running = log?.running?.chunks.find((chunk) => chunk.type === "start")?.messageId
+      const results = unsent(earlier, log?.messages, running)
       return (await this.#post({ id, trigger, message, messageId, seen, results }, options)).turn
     }
-    const backend = { message, seenBefore: this.#seen.get(id), begin, stop: this.#stopper(id, options) }
+    const isQuestion = trigger === "submit-message" && message.role === "user" && messageId === undefined
+    const backend = { message, isQuestion, seenBefore: this.#seen.get(id), begin, stop: this.#stopper(id, options) }
     return this.#session(id).send(backend, metadata, abortSignal)
   }
 
