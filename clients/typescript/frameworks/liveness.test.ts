@@ -280,6 +280,18 @@ test("Claude: an aborted turn stops after a flush, unless it goes on", async () 
   await store.flush()
 })
 
+test("Claude: a turn that is aborted after a text without a stop reason does not stay running", async () => {
+  const key = keyOf(freshId())
+  const store = new UrsulaSessionStore(u)
+  const stream = u.stream(store.streamName(key))
+  await store.append(key, [prompt(), reply("text", null)])
+  await eventually(() => hasTimer(stream))
+  assert.deepEqual((await stream.timers()).timers[0]?.attributes, { status: "failed", error: "abandoned" })
+
+  await store.flush()
+  assert.ok(await willStop(stream))
+})
+
 test("Claude: the end of a turn leaves the timer of a later one", async () => {
   const key = keyOf(freshId())
   const store = new UrsulaSessionStore(u)
@@ -298,11 +310,11 @@ test("Claude: the end of a turn leaves the timer of a later one", async () => {
 })
 
 const ORDERLY_ENDS = [
-  ["an answer without a stop reason", reply("text", null), "running"],
-  ["the exit of the SDK's program", { type: "cost-state" }, "stopped"],
-  ["a stop by a hook", { type: "attachment", attachment: { type: "hook_stopped_continuation" } }, "stopped"],
+  ["the exit after an answer without a stop reason", [reply("text", null), { type: "cost-state" }], "done"],
+  ["the exit of the SDK's program", [{ type: "cost-state" }], "stopped"],
+  ["a stop by a hook", [{ type: "attachment", attachment: { type: "hook_stopped_continuation" } }], "stopped"],
 ] as const
-for (const [name, entry, status] of ORDERLY_ENDS) {
+for (const [name, entries, status] of ORDERLY_ENDS) {
   test(`Claude: ${name} cancels the timer, and only a message sets it again`, async () => {
     const key = keyOf(freshId())
     const wire = new Wire(server)
@@ -310,11 +322,11 @@ for (const [name, entry, status] of ORDERLY_ENDS) {
     const stream = u.stream(store.streamName(key))
     await store.append(key, [prompt()])
     await eventually(() => hasTimer(stream))
-    await store.append(key, [entry])
+    await store.append(key, [...entries])
     await store.append(key, [{ type: "last-prompt" }])
     await eventually(async () => !(await hasTimer(stream)))
     assert.equal(await statusOf(stream), status)
-    assert.deepEqual(wire.timerRequests, status === "running" ? ["PUT", "PUT"] : ["PUT"])
+    assert.deepEqual(wire.timerRequests, ["PUT"])
     await store.append(key, [reply("tool_use", null)])
     await eventually(() => hasTimer(stream))
     await store.flush()

@@ -18,9 +18,9 @@ export class Digest {
   status: Status | undefined
   /** The `uuid` of the last prompt, or else of the first entry that made the status `running`. */
   run = ""
-  /** Whether more entries must come. The status can be `running` without that, after an orderly end. */
-  isWorking = false
   summary: Summary | undefined
+  /** Whether more entries must come. A text without a stop reason can be the last answer. */
+  #needsMore = false
   #model = ""
   /** By the id of an answer, each of whose blocks is an entry that repeats them. */
   readonly #tokens = new Map<unknown, number>()
@@ -51,8 +51,8 @@ export class Digest {
       this.title ||= title(promptOf(entry))
       if (status) [this.status, this.#error] = [status, status === "failed" ? textOf(field(entry.message, "content")) : undefined]
       if (status === "running" && (entry.type === "user" || !this.run)) this.run = uuidOf(entry)
-      if (this.isWorking && endsTurn(entry)) this.status = "stopped"
-      this.isWorking = this.status === "running" && (needsMore(entry) ?? this.isWorking)
+      if (this.status === "running" && endsTurn(entry)) this.status = this.#needsMore ? "stopped" : "done"
+      this.#needsMore = this.status === "running" && (needsMore(entry) ?? this.#needsMore)
     }
     if (this.key.subpath === undefined) this.summary = this.fold(this.summary, this.key, [entry])
   }

@@ -99,7 +99,7 @@ export class Transcript {
   /** Only a message shows that the agent runs here: any process can add a title or a tag. */
   #updateTimer(hasMessage: boolean): void {
     const stored = this.#labelled?.attributes
-    if (this.digest.isWorking) {
+    if (this.digest.status === "running") {
       if (hasMessage && stored) this.liveness.keep(stored["run"])
     } else if (stored && stored["status"] !== "running") {
       this.liveness.stop()
