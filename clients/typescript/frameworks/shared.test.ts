@@ -1,6 +1,10 @@
 // What all modules do alike: the shared vectors of attributes and ids, conversations that stay apart, and large changes.
 import assert from "node:assert/strict"
+import { execFileSync } from "node:child_process"
 import { randomUUID } from "node:crypto"
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
 import { suite, test } from "node:test"
 
 import { Chat } from "@ai-sdk/react"
@@ -133,6 +137,20 @@ for (const { framework, folder = "", maintained = [], deletes, open } of MODULES
         assert.deepEqual(Object.fromEntries(found), { ...expected, framework, status: "done" })
       })
     }
+
+    test("a conversation outside the scope of the token is neither empty nor cleared", async (t) => {
+      const cwd = mkdtempSync(join(tmpdir(), "ursula-keys-"))
+      t.after(() => rmSync(cwd, { recursive: true }))
+      t.mock.method(console, "error", () => {})
+      const token = (...args: string[]) => execFileSync(process.env["URSULA_PROGRAM"]!, ["token", ...args], { cwd, encoding: "utf8" })
+      token("key", "key")
+      const { url } = await Server.start(t, { URSULA_DEV_GATEWAY: `{token_keys=[${JSON.stringify(join(cwd, "key.json"))}]}` })
+
+      const other = token("create", "--key", "key.pem", "--prefix", "other/", "--allow", "read,append,create,delete,snapshot")
+      const store = open(ursula(url, { token: other.trim() }), { prefix: "chats/" })
+      await assert.rejects(store.questions("one"), { code: "forbidden" })
+      await assert.rejects(store.clear("one"), { code: "forbidden" })
+    })
 
     test("a rename lasts that overtakes the first title", async () => {
       const prefix = `${freshName()}/`

@@ -62,13 +62,13 @@ suite("appends", () => {
     assert.deepEqual([await contents(run), (await run.info()).maxBytes], [[2], 5000])
   })
 
-  test("an error names a missing stream, and the token if there is one", async (t) => {
+  test("a stream outside the scope of the token is forbidden, and an error names a missing one", async (t) => {
     const folder = mkdtempSync(join(tmpdir(), "ursula-keys-"))
     t.after(() => rmSync(folder, { recursive: true }))
     const run = (...args: string[]) => execFileSync(process.env["URSULA_PROGRAM"]!, ["token", ...args], { cwd: folder, stdio: "pipe" })
     run("key", "key")
     const server = await Server.start(t, { URSULA_DEV_GATEWAY: `{ token_keys = ["${join(folder, "key.json")}"] }` })
-    const token = String(run("create", "--key", "key.pem", "--prefix", "ann/", "--allow", "read,append,create")).trim()
+    const token = String(run("create", "--key", "key.pem", "--prefix", "ann/", "--allow", "read,append,create,delete")).trim()
     const other = clientOf(server, { token }).stream("bob/chat")
     const calls = [
       () => other.append(1),
@@ -77,9 +77,10 @@ suite("appends", () => {
       () => other.create(),
       () => other.read(),
       () => other.info(),
+      () => other.follow().next(),
+      () => other.delete(),
     ]
-    const refused = { code: "stream_not_found", stack: /^(?=.*bob\/chat)(?=.*token)(?!.*PUT)/ }
-    for (const call of calls) await assert.rejects(async () => call(), refused)
+    for (const call of calls) await assert.rejects(async () => call(), { code: "forbidden" })
     await assert.rejects(direct.stream("bob/chat").info(), { message: /^the stream does not exist: .*bob\/chat; the client looked in the bucket default/ })
   })
 
