@@ -72,3 +72,11 @@ suite("offsets", () => {
     test(`refuses ${JSON.stringify(value)}`, () => assert.throws(() => place(value), RangeError))
   }
 })
+
+test("a time without a zone is local time", (t) => {
+  process.env["TZ"] = "Asia/Tokyo"
+  t.after(() => (process.env["TZ"] = "UTC"))
+
+  const expected = { at: Date.parse("2026-12-22T05:32:00Z") }
+  for (const time of ["14:32", "2026-12-22T14:32", "2026-12-22 14:32:00"]) assert.deepEqual(place(time, expected.at + 1), expected)
+})
