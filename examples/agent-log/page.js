@@ -11,10 +11,13 @@ addEventListener("hashchange", () => location.reload())
 const button = document.querySelector("button")
 button.addEventListener("click", () => run.append({ stop: true }))
 
+/** @type {(key: string, value: unknown) => unknown} */
+const withBigInts = (_, value) => (typeof value === "bigint" ? String(value) : value)
+
 for await (const { data, time } of run.follow()) {
   const line = document.createElement("li")
   line.dataset.time = time?.toLocaleTimeString() ?? ""
-  line.textContent = data.stop ? "stop!" : (data.text ?? data.end ?? JSON.stringify(data))
+  line.textContent = data.stop ? "stop!" : (data.text ?? data.end ?? JSON.stringify(data, withBigInts))
   document.querySelector("ol").append(line)
 
   if (!data.stop) button.disabled = "end" in data
