@@ -4,6 +4,7 @@ import type { Connection } from "./connection.js"
 
 /** An event stream without a response after this time may be held back by `fetch`. */
 const SUSPICIOUS_MS = 1000
+const NEVER_EMPTY = /^(application\/json|text\/event-stream)/
 
 /** The reason with which a live reader leaves an event stream that it would get only at its end. It polls instead. */
 export const BUFFERED = new Error("the responses of `fetch` have no `body`")
@@ -16,9 +17,12 @@ export class Streaming {
   /** @param probe sends a request whose response is short */
   constructor(private readonly probe: (signal: AbortSignal) => Promise<unknown>) {}
 
-  note({ status, body }: Response, method: string): void {
-    if (body?.getReader) this.isBuffered = false
-    else if (body !== null || (method === "GET" && ![204, 205, 304].includes(status))) this.isBuffered = true
+  note(response: Response, method: string): void {
+    if (this.isBuffered !== undefined) return
+
+    // The standard has `null` for a response without content.
+    const hasContent = method === "GET" && NEVER_EMPTY.test(response.headers.get("content-type") ?? "")
+    if (response.body !== null || hasContent) this.isBuffered = !response.body?.getReader
   }
 
   /** Opens an event stream with `request`. @throws BUFFERED */
