@@ -3,7 +3,9 @@
 
 import { ursula } from "./client.js"
 import type { Ursula } from "./client.js"
+import { Encoder } from "./encode.js"
 import { sources } from "./http.js"
+import { JSON_TYPE } from "./settings.js"
 import type { StreamOptions } from "./settings.js"
 import { sha256 } from "./sha256.js"
 import type { Stream } from "./stream.js"
@@ -26,10 +28,10 @@ export function clientOf(client: Client): Ursula {
   return client
 }
 
-/** The stream of a conversation. Frameworks pass their messages to `JSON.stringify`, so its readers return no `bigint`. */
+/** The stream of a conversation. Frameworks pass their messages to `JSON.stringify`, so they have no `bigint`. */
 export function streamOf<T, S>(client: Ursula, name: string, options?: StreamOptions): Stream<T, S> {
   const stream = client.stream<T, S>(name, options)
-  sources.get(stream)!.bigInts = false
+  Object.assign(sources.get(stream)!, { bigInts: false, encoder: new Encoder(JSON_TYPE, false) })
   return stream
 }
 
