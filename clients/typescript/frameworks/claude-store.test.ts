@@ -10,7 +10,7 @@ import { ursula } from "ursula-client"
 import { UrsulaSessionStore } from "ursula-client/claude"
 import { attributes, updateAttributes } from "ursula-client/find"
 
-import { Proxy, Server, eventually, freshName, generator, seedsOf, suiteOwner } from "./harness.js"
+import { Program, Proxy, Server, eventually, freshName, generator, seedsOf, suiteOwner } from "./harness.js"
 import type { Fault } from "./harness.js"
 
 const suite = suiteOwner()
@@ -171,6 +171,28 @@ test("a warning is not repeated for each turn", async (t) => {
     await store.load(KEY)
   }
   assert.deepEqual(warnings.calls.map((call) => /attributes|trimmed/.exec(call.arguments[0])?.[0]), ["attributes", "trimmed"])
+})
+
+test("a trim skips no stored entry, whatever snapshot the stream has", async (t) => {
+  t.mock.method(console, "warn", () => {})
+  const { open, main } = world(t)
+  await open().append(KEY, entries("a"))
+  const { next } = await main.info()
+  await open().append(KEY, entries("b"))
+  await main.publish((await main.info()).next, {} as never)
+  await main.trim(next)
+
+  assert.deepEqual(await open().load(KEY), entries("b"))
+})
+
+test("a program that ends with entries that are not stored exits with 1, unless flush has thrown", async (t) => {
+  const prefix = `${freshName()}/`
+  await ursula(server.url).stream(`${prefix}p/s`).create({ closed: true })
+  const code = `const store = new (await import("ursula-client/claude")).UrsulaSessionStore("${server.url}", { prefix: "${prefix}" })
+    await store.append({ projectKey: "p", sessionId: "s" }, [{ type: "user" }]).catch(() => {})`
+  const statusOf = (rest: string) => new Program(t, ["--input-type=module", "-e", `${code}\n${rest}`]).ended
+
+  assert.deepEqual([await statusOf(""), await statusOf("await store.flush().catch(() => {})")], [1, 0])
 })
 
 test("attributes follow the entries and keep a changed title", async (t) => {

@@ -78,7 +78,7 @@ export class Transcript {
     const isNew = this.failedBatch === undefined || this.failedBatch !== jsonOf(batch)
     if (isNew) this.backlog.push(...chunksOf(batch))
     this.failedBatch = undefined
-    hold(this)
+    if (this.backlog.length > 0) hold(this)
     return isNew
   }
 
