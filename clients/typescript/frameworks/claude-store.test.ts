@@ -34,7 +34,7 @@ function world(t: TestContext) {
   const main = client.stream(`${prefix}p/s`)
   const errors = t.mock.method(console, "error", () => {}).mock
   t.after(() => proxy.fail())
-  const open = (attributes = {}) => new UrsulaSessionStore(proxy.url, { prefix, attributes })
+  const open = (attributes = {}, partial?: boolean) => new UrsulaSessionStore(proxy.url, { prefix, attributes, partial })
   return { main, errors, open, store: open(), stored: async () => (await main.read()).map((event) => event.data) }
 }
 
@@ -150,31 +150,31 @@ test("an append and a list read no entries", async (t) => {
   assert.deepEqual((await proxy.report()).requests.slice(-4).map(({ method }) => method), ["PATCH", "POST", "PATCH", "GET"])
 })
 
-test("continues a trimmed stream with a warning", async (t) => {
+test("a trimmed session takes entries, but is loaded only on request", async (t) => {
   const { open, main } = world(t)
-  const warnings = t.mock.method(console, "warn", () => {}).mock
+  const refused = { code: "offset_gone", message: /`partial: true`/ }
   await open().append(KEY, entries("a"))
   await main.trim("now")
+  await assert.rejects(open().load(KEY), refused)
+
   await open().append(KEY, entries("b"))
-  assert.deepEqual(await open().load(KEY), entries("b"))
-  assert.match(warnings.calls[0]?.arguments[0], /was trimmed/)
+  await assert.rejects(open().load(KEY), refused)
+  assert.deepEqual(await open({}, true).load(KEY), entries("b"))
 })
 
 test("a warning is not repeated for each turn", async (t) => {
-  const { store, main } = world(t)
+  const { store } = world(t)
   const warnings = t.mock.method(console, "warn", () => {}).mock
   await store.append(KEY, entries("a"))
-  await main.trim("now")
   await proxy.fail({ ...REFUSED, method: "PATCH", times: 100 })
   for (const uuid of "bcd") {
     await store.append(KEY, entries(uuid))
     await store.load(KEY)
   }
-  assert.deepEqual(warnings.calls.map((call) => /attributes|trimmed/.exec(call.arguments[0])?.[0]), ["attributes", "trimmed"])
+  assert.deepEqual(warnings.calls.map((call) => /attributes/.exec(call.arguments[0])?.[0]), ["attributes"])
 })
 
 test("a trim skips no stored entry, whatever snapshot the stream has", async (t) => {
-  t.mock.method(console, "warn", () => {})
   const { open, main } = world(t)
   await open().append(KEY, entries("a"))
   const { next } = await main.info()
@@ -182,7 +182,7 @@ test("a trim skips no stored entry, whatever snapshot the stream has", async (t)
   await main.publish((await main.info()).next, {} as never)
   await main.trim(next)
 
-  assert.deepEqual(await open().load(KEY), entries("b"))
+  assert.deepEqual(await open({}, true).load(KEY), entries("b"))
 })
 
 test("a program that ends with entries that are not stored exits with 1, unless flush has thrown", async (t) => {

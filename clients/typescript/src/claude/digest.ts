@@ -12,6 +12,8 @@ const TOKENS = ["input_tokens", "cache_creation_input_tokens", "cache_read_input
 
 export class Digest {
   tail = "start"
+  /** Whether entries before the first known one were trimmed. */
+  isPartial = false
   readonly uuids = new Set<string>()
   readonly joiner = new Joiner()
   title = ""

@@ -26,6 +26,8 @@ export interface SessionStoreOptions {
   prefix?: string
   /** Attributes that each append adds to its stream where they are missing. */
   attributes?: Record<string, unknown>
+  /** Loads a trimmed session without its beginning, instead of failing with `offset_gone`. */
+  partial?: boolean
 }
 
 /**
@@ -37,6 +39,7 @@ export class UrsulaSessionStore {
   readonly #client: Ursula
   readonly #prefix: string
   readonly #attributes: object
+  readonly #isPartial: boolean
   /** By the name of the stream, the least recently used first. */
   readonly #transcripts = new Map<string, Transcript>()
   /** The transcripts whose backlog was dropped since the last `flush`, and the latest error. */
@@ -48,6 +51,7 @@ export class UrsulaSessionStore {
     this.#client = clientOf(client)
     this.#prefix = options.prefix ?? "claude/"
     this.#attributes = { ...options.attributes }
+    this.#isPartial = options.partial ?? false
   }
 
   /** Resolves when the entries are stored, except those with a `uuid` that the transcript has. */
@@ -71,7 +75,7 @@ export class UrsulaSessionStore {
   /** All entries, or `null` if there are none. */
   async load(key: SessionKey): Promise<Entry[] | null> {
     const transcript = this.#transcript(key, await loadFold())
-    return transcript.exclusively(() => transcript.load())
+    return transcript.exclusively(() => transcript.load(this.#isPartial))
   }
 
   /** The sessions of a project, each with the server's time of its last append. */

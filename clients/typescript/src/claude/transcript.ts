@@ -11,6 +11,7 @@ import type { StoredAttributes } from "../find/attributes.js"
 import { toJson } from "../json.js"
 import { defaultsOf, label, runLabel } from "../labels.js"
 import { VALUE_LENGTH_MAX, isTooLarge, split, tooLarge } from "../parts.js"
+import { START } from "../position.js"
 import type { Stream } from "../stream.js"
 import { hold, release } from "../unstored.js"
 import { Digest, PART, isMessage, isObject } from "./digest.js"
@@ -42,7 +43,7 @@ export class Transcript {
   /** Set if the backlog was dropped. Later entries would follow a gap. */
   loss: UrsulaError | undefined
   #labelled: StoredAttributes | undefined
-  readonly #warned = new Set<string>()
+  #hasWarned = false
   #last: Promise<unknown> = Promise.resolve()
 
   constructor(
@@ -108,12 +109,17 @@ export class Transcript {
     }
   }
 
-  async load(): Promise<Entry[] | null> {
+  async load(partial: boolean): Promise<Entry[] | null> {
     this.loss = undefined
     await this.drain()
     this.#forget()
     const entries: Entry[] = []
     await this.#catchUp(entries)
+    if (this.digest.isPartial && !partial) {
+      const advice = "give the store `partial: true` to resume without its beginning"
+      throw new UrsulaError("offset_gone", `${this.stream.name} was trimmed: ${advice}`, { status: 410 })
+    }
+
     return entries.length > 0 ? entries : null
   }
 
@@ -198,13 +204,16 @@ export class Transcript {
 
   async #read(entries: Entry[] | undefined): Promise<void> {
     for await (const event of this.stream.read({ from: this.digest.tail })) {
-      if (entries && event.afterTrim) this.#warnOnce(`${this.stream.name} was trimmed: the session continues without its beginning`)
-
+      if (event.afterTrim) this.digest.isPartial = true
       const entry = this.digest.add(event.data, event.next)
       if (entry !== undefined) entries?.push(entry)
     }
+    if (this.digest.tail !== "start") return
+
     // A stream that was trimmed completely has no event that tells its tail.
-    if (this.digest.tail === "start") this.digest.tail = (await this.stream.info()).earliest ?? "start"
+    const { earliest } = await this.stream.info()
+    this.digest.tail = earliest ?? "start"
+    this.digest.isPartial = (earliest ?? START) !== START
   }
 
   /** Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again. */
@@ -221,14 +230,10 @@ export class Transcript {
     try {
       this.#labelled = await label(this.stream, { maintained, defaults: defaultsOf(this.attributes.own, title) }, this.#labelled)
     } catch (error) {
-      this.#warnOnce(`the entries of ${this.stream.name} are stored, but not its attributes`, `: ${error}`)
+      // The cause usually lasts, and each turn would repeat the warning.
+      if (!this.#hasWarned) console.warn(`ursula: the entries of ${this.stream.name} are stored, but not its attributes: ${error}`)
+      this.#hasWarned = true
     }
-  }
-
-  /** The cause usually lasts, and each turn would repeat the warning. */
-  #warnOnce(message: string, details = ""): void {
-    if (!this.#warned.has(message)) console.warn(`ursula: ${message}${details}`)
-    this.#warned.add(message)
   }
 }
 
