@@ -9,7 +9,7 @@ import { START, place } from "./position.js"
 import { BUFFER_BYTES, Producer, randomName, writerFull } from "./producer.js"
 import type { Target } from "./producer.js"
 import { describe, isComparable, read } from "./reader.js"
-import { hold, release } from "./unstored.js"
+import { earlierAppends, hold, release } from "./unstored.js"
 
 export interface AppendOptions {
   /**
@@ -24,7 +24,7 @@ const idle: { id: string; epoch: number }[] = []
 const IDLE_MAX = 64
 
 export class Appender {
-  readonly #target: Target
+  readonly target: Target
   #producer: Producer | undefined
   /** Resolves when the next call may begin. */
   #turn: Promise<unknown> = Promise.resolve()
@@ -32,7 +32,7 @@ export class Appender {
   readonly #queued = { calls: 0, count: 0, length: 0 }
 
   constructor(target: Target) {
-    this.#target = target
+    this.target = target
   }
 
   async append(part: Part, { ifMatch }: AppendOptions): Promise<string> {
@@ -47,18 +47,26 @@ export class Appender {
 
   /** Closes the stream after the earlier appends. */
   close(): Promise<string> {
-    const { http, path } = this.#target
+    const { http, path } = this.target
     const request = { method: "POST", headers: { "stream-closed": "true" }, isHedged: true }
     return this.#inTurn({ content: "", count: 0 }, true, async () => nextOffset(await http.send(path, request)))
   }
 
-  /** Deletes the stream after the earlier appends, which would create it again. */
+  /** Deletes the stream after the earlier appends of all handles and writers of the client. */
   delete(): Promise<void> {
-    return this.#inTurn({ content: "", count: 0 }, true, () => this.#target.http.remove(this.#target.path))
+    const { http, path, name } = this.target
+    const earlier = earlierAppends(http, (other) => other === name)
+    return this.#inTurn({ content: "", count: 0 }, true, () => earlier.then(() => http.remove(path)))
+  }
+
+  /** Resolves when the calls so far have ended. */
+  async drained(): Promise<void> {
+    await this.#turn
+    await this.#producer?.drained()
   }
 
   get url(): string {
-    return this.#target.url()
+    return this.target.url()
   }
 
   unreported(): { count: number } {
@@ -93,27 +101,27 @@ export class Appender {
 
   async #send(part: Part): Promise<string> {
     // A producer stops after an error; the next message gets another one.
-    if (!this.#producer || this.#producer.hasFailed) this.#producer = new Producer(this.#target, undefined, {}, true)
+    if (!this.#producer || this.#producer.hasFailed) this.#producer = new Producer(this.target, undefined, {}, true)
     return this.#producer.append(part)
   }
 
   async #tail(): Promise<string> {
-    await this.#target.create()
-    return nextOffset(await describe(this.#target))
+    await this.target.create()
+    return nextOffset(await describe(this.target))
   }
 
   /** The server recognises a repeated append before it looks at the condition, so a retry never conflicts with itself. */
   async #sendIf(part: Part, offset: string): Promise<string> {
-    const { http, encoder } = this.#target
+    const { http, encoder } = this.target
     const producer = idle.pop() ?? { id: randomName(), epoch: -1 }
     producer.epoch += 1
     const append: Append = {
-      author: new Author(this.#target, producer.id),
+      author: new Author(this.target, producer.id),
       epoch: producer.epoch,
       seq: 0,
       body: encoder.body([part.content]),
       ifMatch: offset,
-      patienceMs: this.#target.patienceMs,
+      patienceMs: this.target.patienceMs,
     }
     const post = () => http.sender.send(append)
     let appended: Appended
@@ -121,7 +129,7 @@ export class Appender {
       appended = await post()
     } catch (error) {
       if (offset !== START || !isOneOf(error, ["stream_not_found"])) throw error
-      await this.#target.create().catch(withOutcome(error.mayBeApplied))
+      await this.target.create().catch(withOutcome(error.mayBeApplied))
       appended = await (error.mayBeApplied ? post().catch(withOutcome(true)) : post())
     } finally {
       if (idle.length < IDLE_MAX) idle.push(producer)
@@ -137,7 +145,7 @@ export class Appender {
   async #after(from: string, limit: number): Promise<string> {
     let [next, left] = [from, limit]
     try {
-      for await (const event of read(this.#target, { from, limit })) {
+      for await (const event of read(this.target, { from, limit })) {
         next = event.next
         left -= 1
       }

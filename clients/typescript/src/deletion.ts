@@ -8,6 +8,7 @@ import type { Http } from "./http.js"
 import { parseObject } from "./json.js"
 import { encodeName } from "./names.js"
 import { pages, query } from "./pages.js"
+import { earlierAppends } from "./unstored.js"
 
 /** The first pause between two requests for the status of an erasure, which doubles each time, and the longest one. */
 const POLL_MIN_MS = 100
@@ -105,6 +106,9 @@ export async function undelete(http: Http, name: string, { id, asName }: Undelet
 export async function erase(http: Http, options: EraseOptions): Promise<Erasure> {
   const selector = selectorOf(options)
   checkFolder(options)
+
+  const { stream, prefix, within } = options
+  await earlierAppends(http, (name) => (stream ? name === stream : name.startsWith(prefix ?? within ?? "")))
 
   let streams = 0
   let piece = await erasePiece(http, selector, undefined, options.signal)

@@ -123,7 +123,7 @@ interface FailedAttempt {
 
 /** Numbers, batches and repeats the appends of one writer. */
 export class Producer {
-  readonly #target: Target
+  readonly target: Target
   readonly name: string
   readonly #author: Author
   /** Negative until the writer has drawn one. */
@@ -159,7 +159,7 @@ export class Producer {
   readonly #fence: Fence | undefined
 
   constructor(target: Target, name: string | undefined, options: WriterOptions, recreates = false, fence?: Fence) {
-    this.#target = target
+    this.target = target
     this.#options = options
     this.#recreates = recreates
     this.#fence = fence
@@ -195,7 +195,7 @@ export class Producer {
   }
 
   get url(): string {
-    return this.#target.url()
+    return this.target.url()
   }
 
   /** The id and the epoch, once the server has accepted them. */
@@ -277,7 +277,7 @@ export class Producer {
   /** The batch for a message of this size. Streams of other types keep each message as a record of its own. */
   #batchFor(bytes: number): Batch {
     const last = this.#last
-    const { joins } = this.#target.encoder
+    const { joins } = this.target.encoder
     if (last && !last.isSent && last.bytes + bytes <= REQUEST_BYTES_MAX && joins) return last
     if (last) last.isDue = true
     const batch = this.#push()
@@ -312,7 +312,7 @@ export class Producer {
       const isAlone = !this.#isConfirmed || this.#isOutOfOrder || batch.closes || this.#recreates
       if (this.#inFlight >= (isAlone ? 1 : IN_FLIGHT_MAX)) return
       if (this.#inFlight > 0 && !batch.isDue) {
-        if (this.#target.http.sender.isSharing(this.#target.path)) return
+        if (this.target.http.sender.isSharing(this.target.path)) return
         batch.timer ??= setTimeout(() => {
           batch.isDue = true
           this.#pump()
@@ -342,7 +342,7 @@ export class Producer {
       this.#settle(batch, tail)
       this.#endFlight()
     }
-    const { http, encoder } = this.#target
+    const { http, encoder } = this.target
     try {
       this.#fence?.check()
       const append = this.#appendOf(epoch, batch.index - this.#base, encoder.body(batch.parts), batch.closes)
@@ -444,8 +444,8 @@ export class Producer {
   async #create(missing: UrsulaError): Promise<void> {
     if (this.#options.creates === false) throw missing
 
-    this.#creation = this.#author.wasLine && !this.#creation ? this.#target.creation() : undefined
-    if (!this.#creation) await this.#target.http.pacers.beginnings.run(() => this.#target.create(this.#options.signal))
+    this.#creation = this.#author.wasLine && !this.#creation ? this.target.creation() : undefined
+    if (!this.#creation) await this.target.http.pacers.beginnings.run(() => this.target.create(this.#options.signal))
   }
 
   /** Begins a new epoch with the first batch that is not stored. */
@@ -464,7 +464,7 @@ export class Producer {
 
   /** Draws an epoch after the one that the server knows. */
   async #start(): Promise<void> {
-    const { http, encoder } = this.#target
+    const { http, encoder } = this.target
     let first = 0
     try {
       // This number is never the next one, so the server refuses the append, and returns the state of the producer.

@@ -306,7 +306,7 @@ export class Stream<T = unknown, S = never> {
     await this.#target.http.remove(`${this.#target.path}?before=${encodeURIComponent(offset)}${loseState ? "&lose-state=true" : ""}`)
   }
 
-  /** Deletes the stream after the earlier appends of this handle, if it exists. */
+  /** Deletes the stream after the earlier appends of this client, if it exists. */
   async delete(): Promise<void> {
     try {
       await this.#appender.delete()

@@ -29,6 +29,9 @@ export interface Holder {
   readonly url: string
   /** How many of them no caller knows to be lost, and the failure, if there was one. */
   unreported(): { count: number; failure?: { error: unknown } | undefined }
+  /** Of a sender of appends: its stream, and the end of those that it has now. */
+  readonly target?: { http: object; name: string }
+  drained?(): Promise<void>
 }
 
 interface Process {
@@ -62,6 +65,12 @@ export function reportAtExit(): void {
 
 export function release(holder: Holder): void {
   holders.delete(holder)
+}
+
+/** Waits for the appends that a client has now for some streams. After a removal, they would create the streams again. */
+export async function earlierAppends(http: object, selects: (name: string) => boolean): Promise<void> {
+  const selected = [...holders].filter(({ target }) => target?.http === http && selects(target.name))
+  await Promise.all(selected.map((holder) => holder.drained?.()))
 }
 
 /** Notes that a caller has got the failure, also after the warning. */

@@ -129,6 +129,17 @@ suite("operations", () => {
     assert.deepEqual(await contents(chat), [4])
   })
 
+  test("a delete and an erasure come after the earlier appends of other handles and of writers", async () => {
+    const folder = `${freshName()}/`
+    const chat = () => u.stream(`${folder}chat`)
+
+    for (const remove of [() => Promise.all([chat().delete(), chat().delete()]), () => u.erase({ prefix: folder })]) {
+      const [writer, handle] = [chat().writer("agent"), chat()]
+      await Promise.all([writer.append(1), handle.append(2), handle.appendMany([]), handle.append(3), remove()])
+      assert.deepEqual(await u.list(folder), [])
+    }
+  })
+
   test("stores what an error says", async () => {
     const run = u.stream(freshName())
     await run.append(new Error("boom"))
