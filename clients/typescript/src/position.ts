@@ -44,10 +44,11 @@ function clock(text: string, now: number): number | undefined {
   const [, hours, minutes, seconds = "0"] = /^(\d\d):(\d\d)(?::(\d\d))?$/.exec(text) ?? []
   if (!hours) return undefined
   if (Number(hours) > 23 || Number(minutes) > 59 || Number(seconds) > 59) return NaN
-  const date = new Date(now)
-  date.setHours(Number(hours), Number(minutes), Number(seconds), 0)
-  if (date.getTime() > now) date.setDate(date.getDate() - 1)
-  return date.getTime()
+
+  const today = new Date(now)
+  const on = (day: number) => new Date(today.getFullYear(), today.getMonth(), day, +hours, Number(minutes), +seconds).getTime()
+  const time = on(today.getDate())
+  return time <= now ? time : on(today.getDate() - 1)
 }
 
 /** The offset `skip` messages after `offset`. It sorts between the offsets of the server. */

@@ -79,4 +79,8 @@ test("a time without a zone is local time", (t) => {
 
   const expected = { at: Date.parse("2026-12-22T05:32:00Z") }
   for (const time of ["14:32", "2026-12-22T14:32", "2026-12-22 14:32:00"]) assert.deepEqual(place(time, expected.at + 1), expected)
+
+  // On this day the clocks skip that time.
+  process.env["TZ"] = "Europe/Berlin"
+  assert.deepEqual(place("02:30", Date.parse("2026-03-29T00:00:00Z")), { at: Date.parse("2026-03-28T01:30:00Z") })
 })
