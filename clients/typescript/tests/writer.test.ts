@@ -190,7 +190,7 @@ suite("writer", () => {
     for (const _ of range(127)) deep = [deep]
     assert.throws(() => writer.append("x".repeat(16 << 20)), { code: "body_too_large" })
     assert.throws(() => writer.append(undefined), TypeError)
-    assert.throws(() => writer.append(1n), TypeError)
+    assert.throws(() => writer.append(NaN), TypeError)
     assert.throws(() => writer.append(deep), RangeError)
     await writer.append("x".repeat((16 << 20) - 4))
     await writer.append([[]])
