@@ -108,7 +108,8 @@ suite("find", () => {
     await assert.rejects(last(stream, 1, { before: first!.next }), { code: "offset_gone" })
     await stream.publish(await stream.append(5), "state")
     await stream.append(6)
-    assert.deepEqual(await data(read(stream, { where: "=6" })), ["state", 6])
+    assert.deepEqual(await data(read(stream, { where: "=6" })), [6])
+    assert.deepEqual(await data(read(stream, { where: "=6", snapshots: true })), ["state", 6])
   })
 
   test("a follower begins with the last messages, and continues at its position after a lost connection", async () => {

@@ -182,7 +182,7 @@ suite("yjs", () => {
     await eventually(async () => (await stream.info()).earliest !== undefined, "a trim of old updates")
     assert.equal(await stream.folded(), undefined)
     await pushFold(server, name, "yjs")
-    assert.equal((await stream.folded())?.version, "yjs")
+    assert.equal((await stream.folded({ partial: true }))?.version, "yjs")
     const late = open(t, name)
     await late.provider.loaded
     assert.equal(late.text.toString(), "early")
