@@ -79,7 +79,9 @@ pub(crate) fn existing_reply(
     state.expire_if_due(&create.key, effects);
     let stream = state.stream(&create.key)?;
     let (tail, closed) = (stream.tail, stream.closed);
-    if stream.presence == Presence::Live && same_configuration(&stream, create, default_ttl(state, create)) {
+    let is_trimmed_enough = stream.earliest(state.now).bytes() >= create.trimmed_bytes;
+    let is_same = is_trimmed_enough && same_configuration(&stream, create, default_ttl(state, create));
+    if stream.presence == Presence::Live && is_same {
         Some(Ok(Reply::Created(Created { new: false, tail, closed, content_type: stream.content_type.clone() })))
     } else {
         Some(Err(Error::StreamExists { tail, closed }))
@@ -108,8 +110,7 @@ fn same_configuration(stream: &Stream, create: &Create, default_ttl: Option<u64>
         || stream.has_lifetime(&create.lifetime)
         || default_ttl.is_some_and(|seconds| stream.has_lifetime(&Lifetime::Ttl(seconds)));
     let same_retention = is_fork && create.retention == Retention::default() || stream.retention() == create.retention;
-    let is_trimmed_enough = stream.begins().bytes() >= create.trimmed_bytes;
-    same_fork && same_type && same_lifetime && same_retention && is_trimmed_enough && stream.closed == create.closed
+    same_fork && same_type && same_lifetime && same_retention && stream.closed == create.closed
 }
 
 fn start_fork(state: &mut State, create: Create, caller: Caller, effects: &mut Vec<Effect>) -> Answer {

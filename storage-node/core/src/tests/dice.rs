@@ -184,15 +184,16 @@ impl Dice {
                     ForkFrom { source: self.key(), offset, sub_offset }
                 });
                 let (content_type, lifetime, body) = (self.content_type(), self.lifetime(now), self.body());
+                let trimmed_bytes = if fork.is_none() && self.chance(15) { 1 + self.below(8) } else { 0 };
                 Op::Create(Create {
                     key,
                     content_type,
                     lifetime,
                     closed: self.chance(5),
-                    body,
+                    body: if trimmed_bytes > 0 { Default::default() } else { body },
                     fork,
                     numbered: self.chance(70),
-                    trimmed_bytes: 0,
+                    trimmed_bytes,
                     attributes: None,
                     retention: self.retention(),
                 })

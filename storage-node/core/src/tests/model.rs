@@ -247,7 +247,8 @@ impl Model {
         let same_retention = keeps_as_source || create.retention == stream.retention;
         let same = same_type && same_fork && same_lifetime && same_retention && create.closed == stream.closed;
         let closed = stream.closed;
-        Some(if same && stream.hidden.is_none() {
+        let is_trimmed_enough = stream.earliest.bytes() >= create.trimmed_bytes;
+        Some(if same && is_trimmed_enough && stream.hidden.is_none() {
             Ok(Reply::Created(Created { new: false, tail, closed, content_type: stream.content_type.clone() }))
         } else {
             Err(Error::StreamExists { tail, closed })
@@ -305,7 +306,8 @@ impl Model {
         }
         let before = self.firsts.insert(create.key.clone(), first);
         assert!(!create.numbered || before != Some(first), "{first} is where another stream of this name began");
-        let stream = Stream { first, earliest: first, ..self.blank(create) };
+        let (earliest, bytes) = (Offset(first.0 + create.trimmed_bytes), vec![0; create.trimmed_bytes as usize]);
+        let stream = Stream { first, earliest, bytes, ..self.blank(create) };
         Some(self.add(create, stream))
     }
 
