@@ -73,9 +73,9 @@ fn an_import_refuses_an_endless_input_before_its_end() {
 fn streams_expire_although_they_are_exported_and_searched() {
     let server = Server::dev();
     let url = &server.base_url;
-    assert_eq!(server.request("PUT", "/default/__ds/folds/count?prefix=folded", &[], "count").status, 201);
+    assert_eq!(server.request("PUT", "/default/__ds/folds/count?opt-in=true", &[], "count").status, 201);
     let ttl = ("Stream-TTL", "4");
-    let ends = fill(&server, "folded", &[JSON, ttl], &["1", "2"]);
+    let ends = fill(&server, "folded", &[JSON, ttl, ("Stream-Fold", "count")], &["1", "2"]);
     done(url, &["trim", "folded", "--before", &ends[0]]);
     let fork = [("Stream-Forked-From", "/v1/stream/folded"), ("Stream-Fold", "count"), ttl];
     assert_eq!(server.request("PUT", "/v1/stream/fork", &fork, "").status, 201);
