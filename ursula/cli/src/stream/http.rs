@@ -71,10 +71,6 @@ impl ServerFlags {
         ServerFlags { bucket, ..self.clone() }
     }
 
-    pub(crate) fn has_token(&self) -> bool {
-        self.token.is_some()
-    }
-
     /// Adds the flags with which an advised command reaches the same bucket.
     pub fn in_bucket(&self, advice: Advice) -> Advice {
         let advice = self.at_server(advice);
