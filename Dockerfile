@@ -49,7 +49,8 @@ RUN test -s /etc/ssl/certs/ca-certificates.crt || { \
 # New volumes get the owner of these folders. USER has the numbers, because `runAsNonRoot` of Kubernetes refuses a name.
 RUN groupadd --gid 4437 ursula && \
     useradd --uid 4437 --gid 4437 --no-create-home --home-dir /var/lib/ursula --shell /usr/sbin/nologin ursula && \
-    install --directory --owner ursula --group ursula /var/lib/ursula /etc/ursula
+    install --directory --owner ursula --group ursula --mode 700 /var/lib/ursula && \
+    install --directory --owner ursula --group ursula /etc/ursula
 COPY compose/image/ready /usr/local/bin/ready
 COPY --from=binaries /binaries/LICENSE* /usr/share/doc/ursula/
 # Stops accepting work and completes requests in flight.
@@ -73,10 +74,11 @@ USER 4437:4437
 HEALTHCHECK --interval=5s --timeout=3s --start-period=10m --retries=3 CMD ["ready", "4439"]
 ENTRYPOINT ["ursula-storage-node"]
 
-# The commands, and a server to try: `docker run --publish 127.0.0.1:4437:4437 ursula`.
+# The commands, and a single server: see docs/start/install.md.
 FROM base AS ursula
 # A pattern, because `prebuilt` may lack the engine.
 COPY --from=binaries /binaries/ursula /binaries/*.wasm /usr/local/bin/
+# Only for `dev`: URSULA_GATEWAY_LISTEN would also override the file of `ursula gateway --config`.
 ENV URSULA_DEV_GATEWAY='{listen="0.0.0.0:4437",operations_listen="0.0.0.0:4436"}' \
     URSULA_DEV_NODE='{operations_listen="0.0.0.0:4439"}'
 EXPOSE 4437

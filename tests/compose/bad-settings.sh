@@ -15,7 +15,8 @@ refused() {
 }
 full_volume() {
   local id
-  id=$(docker run --detach --network none --tmpfs /var/lib/ursula:size=16m,uid=4437 ursula-storage-node:local) || return 1
+  id=$(docker run --detach --network none -e URSULA_NODE_WITHOUT_TLS=true --tmpfs /var/lib/ursula:size=16m,uid=4437 \
+    ursula-storage-node:local) || return 1
   eventually 20 bash -c "docker logs $id 2>&1 | grep 'the disk is nearly full: appends are refused'" &&
     docker exec "$id" bash -c 'exec 3<>/dev/tcp/127.0.0.1/4439' && docker rm --force "$id"
 }
@@ -23,7 +24,7 @@ logged() { docker-compose logs --no-color "$1" | grep -E "$2"; }
 appends_go_on() { curl -sf -X POST "$url/v1/stream/steady" -H 'Content-Type: text/plain' -d more; }
 
 bad_settings() {
-  local run="docker run --rm --network none"
+  local run="docker run --rm --network none -e URSULA_NODE_WITHOUT_TLS=true"
   check "a stream to write to" curl -sf -X PUT "$url/v1/stream/steady" -H "Content-Type: text/plain"
   says "a gateway without storage nodes" "nodes" $run -e 'URSULA_GATEWAY_NODES=[]' ursula-gateway:local
   says "an address that is none" "socket address" $run -e URSULA_GATEWAY_LISTEN=nonsense ursula-gateway:local

@@ -17,6 +17,21 @@ modest() {
   done
 }
 
+# refuses IMAGE FLAG ...: without settings the image does not serve, and names the flags that permit it.
+refuses() {
+  local said flag
+  ! said=$(timeout 30 docker run --rm --network none "$1:local" 2>&1) || return 1
+  for flag in "${@:2}"; do
+    [[ $said == *"$flag"* ]] || { printf '%s does not name %s:\n%s\n' "$1" "$flag" "$said"; return 1; }
+  done
+}
+
+closed_by_default() {
+  refuses ursula-gateway --without-tokens --without-tls && refuses ursula --without-tokens --without-tls &&
+    refuses ursula-storage-node --without-tls &&
+    [ "$(docker run --rm --network none --entrypoint stat ursula:local --format %a /var/lib/ursula)" = 700 ]
+}
+
 promtool() {
   docker run --rm --interactive --volume "$PWD/compose/prometheus:/etc/prometheus:ro" --volume ursula_secrets:/etc/ursula:ro \
     --entrypoint promtool \
@@ -151,7 +166,8 @@ minimal() {
   export COMPOSE_PROFILES=minimal
   COMPOSE_FILE=compose.yaml:compose/open.yaml:tests/compose/earlier.yaml docker-compose up --detach &&
     eventually 30 docker-compose run --rm -T ursula cluster init --node 1=node:4438 --cluster-tls off &&
-    eventually 30 all_healthy && curl -q -sf -X PUT "${url/https/http}/v1/stream/older" -d kept || return 1
+    eventually 30 all_healthy && curl -q -sf -X PUT "${url/https/http}/v1/stream/older" -d kept &&
+    curl -q -sf -H 'Host: gateway:4437' "${url/https/http}/v1/stream/older" || return 1
   docker-compose up --detach && eventually 30 all_healthy && credentials && readme &&
     [ "$(curl -sf "$url/v1/stream/older")" = kept ] && [ "$(containers --quiet | wc -l)" = 3 ]
 }
@@ -171,6 +187,7 @@ start() {
 
 quick() {
   check "images are small, and do not run as root" modest
+  check "images do not serve without tokens or TLS, and keep their data private" closed_by_default
   check "Prometheus accepts its configuration, and alerts pass their tests" rules_are_right
   check "commands of the README work through the load balancer" readme
   check "Location has the public URL" location
