@@ -23,6 +23,9 @@ WORK = Path(os.environ["WORK"])
 LOGS = Path(os.environ["LOGS"])
 # Values that turn every feature on.
 EVERYTHING = HERE / "everything.yaml"
+# Values that accept every risk, so that a release needs no secret and no store.
+RISKS = ["store.allowNone", "gateway.settings.without_tokens", "gateway.settings.without_tls", "node.settings.without_tls"]
+TRIAL = ",".join(f"{risk}=true" for risk in RISKS)
 
 
 def attempt(*command: str | Path) -> subprocess.CompletedProcess[str]:
@@ -67,7 +70,9 @@ def package(version: str | None = None) -> Path:
 
 
 def template(*flags: str | Path, release: str = "ursula") -> list[str | Path]:
-    return ["helm", "template", release, package(), "--namespace", "streams", "--set", "image.repository=ursula", *flags]
+    """Without a file of values, the release is a trial."""
+    trial = [] if "--values" in flags else ["--set", TRIAL]
+    return ["helm", "template", release, package(), "--namespace", "streams", "--set", "image.repository=ursula", *trial, *flags]
 
 
 @functools.cache

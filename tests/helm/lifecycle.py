@@ -44,7 +44,7 @@ class Lifecycle:
     def follow(self, heading: str) -> None:
         """Runs a section of the page. Every writer must get on afterwards, and find all that it has written."""
         script, path = PRELUDE + self.scripts.pop(heading), LOGS / f"{heading}.log"
-        environment = os.environ | {"KEYS": str(KEYS), "REPOSITORY": "ursula", "TAG": "next"}
+        environment = os.environ | {"KEYS": str(KEYS), "REPOSITORY": "ursula", "STORE": "store.allowNone=true", "TAG": "next"}
         with open(path, "w") as log:
             shell = subprocess.Popen(["bash", "-euo", "pipefail", "-c", script], cwd=ROOT, env=environment, stdout=log, stderr=log)
         try:

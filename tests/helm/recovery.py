@@ -4,7 +4,7 @@ import os
 import subprocess
 from collections.abc import Callable
 
-from commands import ROOT, WORK, Object, assert_refused, eventually, package, page_scripts, run
+from commands import ROOT, TRIAL, WORK, Object, assert_refused, eventually, package, page_scripts, run
 from control_plane import ControlPlane
 from kubelet import ZONES, Kubelet, Pod
 
@@ -80,7 +80,7 @@ class Recovery:
     def repairs_a_wrong_store_and_image(self) -> None:
         run("kubectl", "create", "namespace", "recovery")
         self.kubelet.start()
-        notes = run(*self.upgrade(f"image.repository=typo,store.url=s3://typo/main,node.replicas={NODES}"))
+        notes = run(*self.upgrade(f"image.repository=typo,store.url=s3://typo/main,node.replicas={NODES},{TRIAL}"))
         assert FEW_ZONES in notes and NONE_READY not in notes, notes
         eventually("the pods are on machines", lambda: len(self.kubelet.nodes()) == NODES)
         assert_refused("set store.previousUrl=s3://typo/main", *self.upgrade("store.url=s3://streams/main"))

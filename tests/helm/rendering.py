@@ -5,9 +5,10 @@ import re
 import tomllib
 from pathlib import Path
 
-from commands import EVERYTHING, ROOT, SOURCE, WORK, Object, assert_refused, package, render, run, template
+from commands import EVERYTHING, RISKS, ROOT, SOURCE, TRIAL, WORK, Object, assert_refused, package, render, run, template
 
 PROGRAMS = {"node": "storage-node", "gateway": "gateway"}
+WORKLOADS = {"node": "StatefulSet/ursula-node", "gateway": "Deployment/ursula-gateway"}
 # Values, and words of their refusal.
 REFUSED = {
     "image.repository=": "image.repository is required",
@@ -24,12 +25,13 @@ REFUSED = {
     "node.settings.cache_byte=1": "cache_byte",
     "node.settings.cache_bytes=1Gi": "cache_bytes",
     "node.settings.data_dir=/data": "data_dir",
+    "node.settings.in_memory=true": "in_memory",
     "node.serviceAccount.create=false": "name is required",
     "node.removedPods={ursula-node-1}": "only the last pods can go",
     "gateway.settings.log_format=xml": "log_format",
     "gateway.settings.webhook_hosts={*}": "needs gateway.settings.public_url",
-    "gateway.service.type=LoadBalancer": "set tokens.existingSecret",
-    "gateway.ingress.enabled=true,gateway.ingress.host=example.com": "set tokens.existingSecret",
+    "gateway.service.type=LoadBalancer": "or tokens.allowOpen",
+    "gateway.ingress.enabled=true,gateway.ingress.host=example.com": "or tokens.allowOpen",
     "gateway.ingress.enabled=true,tokens.allowOpen=true": "host is required",
     "gateway.autoscaling.minReplicas=11": "above maxReplicas",
     "tls.clientCaSecret=clients": "needs tls.existingSecret",
@@ -38,24 +40,36 @@ REFUSED = {
     "store.existingSecret=store": "needs store.url",
     "monitoring.rules.enabled=true,monitoring.rules.disabled={NoLeaders}": "there is no alert NoLeaders",
 }
-# Settings that other values determine.
+# Settings that other values determine. There are always volumes, and at least three nodes.
 OF_THE_CHART = re.compile(r"(operations_)?listen|nodes|peers|node_id|zone|groups|data_dir|operations_token_file|(tls|cluster)_.*"
-                          r"|store(_endpoint|_region|_path_style|_encryption)?")
+                          r"|store(_endpoint|_region|_path_style|_encryption)?|in_memory|without_replication")
+
+
+def settings_file(tier: str, *flags: str | Path) -> str:
+    return str(render(*flags)[f"ConfigMap/ursula-{tier}"]["data"][f"{tier}.toml"])
+
+
+def program(tier: str, *flags: str | Path) -> list[str | Path]:
+    """The command of a tier, with its rendered file and its variables that are settings."""
+    file = WORK / f"{tier}.toml"
+    file.write_text(settings_file(tier, *flags))
+
+    (container,) = render(*flags)[WORKLOADS[tier]]["spec"]["template"]["spec"]["containers"]
+    of_tier = [each for each in container.get("env", []) if each["name"].startswith(f"URSULA_{tier.upper()}_")]
+    variables = [f"{each['name']}={each['value']}" for each in of_tier if "value" in each]
+    return ["env", *variables, "ursula", PROGRAMS[tier], "--config", file]
 
 
 def settings(tier: str, *flags: str | Path) -> Object:
-    """The settings that the program takes from its rendered file."""
-    text = render(*flags)[f"ConfigMap/ursula-{tier}"]["data"][f"{tier}.toml"]
-    file = WORK / f"{tier}.toml"
-    file.write_text(text)
-    read = tomllib.loads(run("ursula", PROGRAMS[tier], "--config", file, "--print-config"))
-    for key, value in tomllib.loads(text).items():
+    """The settings that the program takes from its pod."""
+    read = tomllib.loads(run(*program(tier, *flags), "--print-config"))
+    for key, value in tomllib.loads(settings_file(tier, *flags)).items():
         assert key == "token_providers" or read[key] == value, f"{key} is {read[key]}, not {value}"
     return read
 
 
 def passes_the_lint() -> None:
-    run("helm", "lint", "--strict", package(), "--set", "image.repository=ursula")
+    run("helm", "lint", "--strict", package(), "--set", f"image.repository=ursula,{TRIAL}")
     run("helm", "lint", "--strict", package(), "--values", EVERYTHING)
 
 
@@ -73,6 +87,32 @@ def refuses_typos_and_bad_values() -> None:
     render("--set", "gateway.service.type=LoadBalancer,tokens.allowOpen=true")
 
 
+def each_risk_needs_its_own_choice() -> None:
+    for risk in RISKS:
+        assert_refused(f"{risk}=true", "helm", "template", package(), "--set", "image.repository=ursula")
+        assert_refused(f"{risk}=true", *template("--set", f"{risk}=false"))
+
+    assert_refused("node.settings.without_tls=true", *template("--values", EVERYTHING, "--set", "clusterTls.mode=optional"))
+    only_certificates = "tls.existingSecret=server,tls.clientCaSecret=clients,gateway.settings.without_tokens=false"
+    assert_refused("gateway.settings.without_tokens=true", *template("--set", only_certificates))
+
+
+def programs_start_with_the_accepted_risks() -> None:
+    for tier in PROGRAMS:
+        run(*program(tier), "--check")
+        assert not re.search("without_|allowed_hosts", settings_file(tier)), "a container of 0.5.0 could not restart"
+
+
+def gateways_without_keys_accept_their_names() -> None:
+    service = ["ursula", "ursula.streams", "ursula.streams.svc", "ursula.streams.svc.cluster.local"]
+    assert settings("gateway")["allowed_hosts"] == service
+
+    ingress = "tokens.allowOpen=true,gateway.ingress.enabled=true,gateway.ingress.host=example.com"
+    hosts = settings("gateway", "--set", ingress, "--set", "gateway.settings.allowed_hosts={*.example.org}")["allowed_hosts"]
+    assert hosts == [*service, "example.com", "*.example.org"]
+    assert "allowed_hosts" not in settings("gateway", "--values", EVERYTHING), "with keys, every host is accepted"
+
+
 def programs_accept_the_settings() -> None:
     node, gateway = (settings(tier, "--values", EVERYTHING) for tier in PROGRAMS)
     assert (node["store"], node["log_retain_bytes"], node["cluster_tls"]) == ("s3://streams/main", 20 << 30, "required")
@@ -85,7 +125,7 @@ def programs_accept_the_settings() -> None:
 
 
 def nodes_accept_any_zone_and_none() -> None:
-    (variable,) = render()["StatefulSet/ursula-node"]["spec"]["template"]["spec"]["containers"][0]["env"]
+    variable, *_ = render()["StatefulSet/ursula-node"]["spec"]["template"]["spec"]["containers"][0]["env"]
     for zone in ("eu-west-1a", "1", ""):
         read = tomllib.loads(run("env", f"{variable['name']}={zone}", "ursula", "storage-node", "--print-config"))
         assert str(read.get("zone", "")) == zone
@@ -113,7 +153,8 @@ def schema_has_every_setting() -> None:
         allowed = schema["properties"][tier]["properties"]["settings"]["properties"]
         assert documented == set(allowed), f"values.schema.json differs from the program in {documented ^ set(allowed)}"
         defaults = tomllib.loads(run("ursula", PROGRAMS[tier], "--print-config"))
-        render("--set-json", f"{tier}.settings={json.dumps({key: defaults[key] for key in allowed if key in defaults})}")
+        values = json.dumps({key: defaults[key] for key in allowed if key in defaults})
+        render("--values", EVERYTHING, "--set-json", f"{tier}.settings={values}")
 
 
 def pods_have_time_to_start_and_to_drain() -> None:
@@ -147,6 +188,9 @@ CHECKS = [
     passes_the_lint,
     has_the_version_of_the_program,
     refuses_typos_and_bad_values,
+    each_risk_needs_its_own_choice,
+    programs_start_with_the_accepted_risks,
+    gateways_without_keys_accept_their_names,
     programs_accept_the_settings,
     nodes_accept_any_zone_and_none,
     settings_follow_the_resources,

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from commands import EVERYTHING, Object, assert_refused, eventually, package, run
+from commands import EVERYTHING, TRIAL, Object, assert_refused, eventually, package, run
 from control_plane import ControlPlane
 
 CORE = "/api/v1/namespaces/upgrades"
@@ -13,7 +13,7 @@ NODES = "events-ursula-node"
 
 def upgrade(*flags: str | Path, version: str | None = "99.0.0") -> list[str | Path]:
     return ["helm", "upgrade", "--install", "events", package(version), "--namespace", "upgrades", "--reset-then-reuse-values",
-            "--set", "image.repository=ursula,gateway.nodeSelector.machine=none", *flags]
+            "--set", f"image.repository=ursula,gateway.nodeSelector.machine=none,{TRIAL}", *flags]
 
 
 class Upgrades:

@@ -20,21 +20,23 @@ commonLabels: {}
 
 # The chart creates no secret. Processes read changed certificates, keys and tokens without a restart.
 
-# HTTPS for clients.
+# HTTPS for clients. Required, unless gateway.settings.without_tls is true, as behind an Ingress that terminates TLS.
 tls:
   # With tls.crt and tls.key.
   existingSecret: ""
   # With ca.crt. Every client then needs a certificate of this authority.
   clientCaSecret: ""
 
-# TLS between gateways, nodes and the commands of operators.
+# TLS between gateways, nodes and the commands of operators. Required, unless node.settings.without_tls is true.
 clusterTls:
   # With tls.crt for the DNS name ursula-cluster, tls.key and ca.crt.
   existingSecret: ""
-  # `optional` is the step between no TLS and `required` in a running cluster.
+  # `optional` is the step between no TLS and `required` in a running cluster. It also needs node.settings.without_tls.
   mode: required
 
 # Access tokens of clients. For an identity provider, set gateway.settings.token_providers.
+# Keys are required, unless gateway.settings.without_tokens is true. The gateways then accept only the names of their Service, the hosts of
+# the Ingress and of public_url, and gateway.settings.allowed_hosts.
 tokens:
   # With public keys: a JSON Web Key Set, or PEM.
   existingSecret: ""
@@ -42,15 +44,17 @@ tokens:
   # Permits an Ingress, a LoadBalancer or a NodePort although the gateways admit every client.
   allowOpen: false
 
-# The token for metrics, settings and logs on the operations ports.
+# The token for metrics, settings and logs on the operations ports. Without it, they serve only probes and metrics, to every pod.
 operationsToken:
   existingSecret: ""
   key: token
 
-# The object store for history and backups. Without it, all data stays on the volumes.
+# The object store for history and backups.
 store:
-  # s3://BUCKET or s3://BUCKET/PREFIX. No other cluster may use it.
+  # Required: s3://BUCKET or s3://BUCKET/PREFIX. No other cluster may use it.
   url: ""
+  # Permits an empty `url`. There is then no backup, and the volumes keep all history until they are full.
+  allowNone: false
   # Permits an upgrade that changes `url` from this value: if nothing was stored there, or all of it is copied.
   previousUrl: ""
   region: ""
@@ -67,6 +71,7 @@ networkPolicy:
   enabled: true
 
 node:
+  # At least 3.
   replicas: 3
   # Fixed after the installation. For the largest cluster that you expect: see docs/operate/production.md#processors.
   groups: 8

@@ -31,7 +31,7 @@
 {{- if gt (int $gateway.autoscaling.minReplicas) (int $gateway.autoscaling.maxReplicas) -}}
   {{- fail "gateway.autoscaling.minReplicas is above maxReplicas" -}}
 {{- end -}}
-{{- range $key, $value := omit $values.store "url" "previousUrl" -}}
+{{- range $key, $value := omit $values.store "url" "allowNone" "previousUrl" -}}
   {{- if and $value (not $values.store.url) }}{{ fail (printf "store.%s needs store.url" $key) }}{{ end -}}
 {{- end -}}
 {{- range $ordinal := until (int $values.node.replicas) -}}
@@ -40,6 +40,25 @@
     {{- fail (printf "node.removedPods names %s, which node.replicas includes: only the last pods can go, and growth needs an empty list" $pod) -}}
   {{- end -}}
 {{- end -}}
+{{- end -}}
+
+{{/* Names all risks that no value accepts. A pod would refuse most of them too, but only after it has replaced a running one. */}}
+{{- define "ursula.checkRisks" -}}
+{{- $values := .Values -}}
+{{- $risks := list -}}
+{{- if not (or $values.store.url $values.store.allowNone) -}}
+  {{- $risks = append $risks "there would be no backup, and history would fill the volumes: set store.url, or accept that with store.allowNone=true" -}}
+{{- end -}}
+{{- if not (or (include "ursula.hasKeys" .) $values.gateway.settings.without_tokens) -}}
+  {{- $risks = append $risks "every client of a gateway could read, write and delete all streams: set tokens.existingSecret, or accept that with gateway.settings.without_tokens=true" -}}
+{{- end -}}
+{{- if not (or $values.tls.existingSecret $values.gateway.settings.without_tls) -}}
+  {{- $risks = append $risks "the network could read the events and tokens of clients: set tls.existingSecret, or gateway.settings.without_tls=true if a proxy terminates TLS or the network is trusted" -}}
+{{- end -}}
+{{- if not (or (eq (include "ursula.clusterTls" .) "required") $values.node.settings.without_tls) -}}
+  {{- $risks = append $risks "every pod that reaches a node could read, write and delete all streams: set clusterTls.existingSecret with clusterTls.mode=required, or accept that with node.settings.without_tls=true" -}}
+{{- end -}}
+{{- with $risks }}{{ fail (printf "these values need a choice:\n- %s" (join "\n- " .)) }}{{ end -}}
 {{- end -}}
 
 {{/* What the next upgrade compares its values with. The ConfigMap of the nodes keeps it, because `kubectl scale` does not change that. */}}
@@ -66,7 +85,7 @@
   {{- fail (printf "store.url must stay %[1]s: the history of the streams is there. If nothing was stored there, or all of it is copied, also set store.previousUrl=%[1]s. For a restore, uninstall the release and delete its volumes" $before.store) -}}
 {{- end -}}
 {{- if has (list $before.clusterTls $now.clusterTls) (list (list "off" "required") (list "required" "off")) -}}
-  {{- fail "restarted pods could not reach the others: first upgrade with clusterTls.existingSecret and clusterTls.mode=optional" -}}
+  {{- fail "restarted pods could not reach the others: first upgrade with clusterTls.existingSecret, clusterTls.mode=optional and node.settings.without_tls=true" -}}
 {{- end -}}
 
 {{- /* Volumes outlive a release, so they also tell a new installation how many nodes the cluster has. */ -}}

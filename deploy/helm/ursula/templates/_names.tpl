@@ -62,8 +62,21 @@ metadata:
 {{- if .Values.clusterTls.existingSecret }}{{ .Values.clusterTls.mode }}{{ else }}off{{ end -}}
 {{- end -}}
 
+{{/* Not empty if the gateways check access tokens. */}}
+{{- define "ursula.hasKeys" -}}
+{{- $settings := .Values.gateway.settings -}}
+{{- if or .Values.tokens.existingSecret $settings.token_keys $settings.token_providers }}keys{{ end -}}
+{{- end -}}
+
 {{/* Not empty if the gateways admit every client. */}}
 {{- define "ursula.isOpen" -}}
-{{- $settings := .Values.gateway.settings -}}
-{{- if not (or .Values.tokens.existingSecret $settings.token_keys $settings.token_providers .Values.tls.clientCaSecret) }}open{{ end -}}
+{{- if not (or (include "ursula.hasKeys" .) .Values.tls.clientCaSecret) }}open{{ end -}}
+{{- end -}}
+
+{{/* The names under which clients reach the Service and the Ingress, separated by spaces. */}}
+{{- define "ursula.hosts" -}}
+{{- $name := include "ursula.name" . -}}
+{{- $qualified := printf "%s.%s" $name .Release.Namespace -}}
+{{- $name }} {{ $qualified }} {{ $qualified }}.svc {{ $qualified }}.svc.{{ .Values.clusterDomain -}}
+{{- with .Values.gateway.ingress }}{{ if .enabled }} {{ .host }}{{ end }}{{ end -}}
 {{- end -}}

@@ -45,10 +45,26 @@
 {{- if $.Values.operationsToken.existingSecret -}}
   {{- $_ := set $settings "operations_token_file" "/etc/ursula/operations/token" -}}
 {{- end -}}
-{{- range $key, $value := last . }}{{ $_ := set $settings $key $value }}{{ end -}}
+{{- range $key, $value := omit (last .) "without_tls" "without_tokens" "allowed_hosts" }}{{ $_ := set $settings $key $value }}{{ end -}}
 {{- range $key, $value := $settings -}}
 {{ $key }} = {{ include "ursula.tomlValue" $value }}
 {{ end -}}
+{{- end -}}
+
+{{/*
+The settings that are variables, for (list $ "node") or (list $ "gateway"). Variables change together with the image. The file changes
+at once, so during an upgrade from 0.5.0, which refuses these settings, a container that restarts would fail.
+*/}}
+{{- define "ursula.variables" -}}
+{{- $ := first . -}}
+{{- $tier := last . -}}
+{{- $settings := pick (get $.Values $tier).settings "without_tls" "without_tokens" "allowed_hosts" -}}
+{{- if and (eq $tier "gateway") (not (include "ursula.hasKeys" $)) -}}
+  {{- $_ := set $settings "allowed_hosts" (concat (include "ursula.hosts" $ | splitList " ") ($settings.allowed_hosts | default list)) -}}
+{{- end -}}
+{{- range $key, $value := $settings }}
+- { name: {{ printf "URSULA_%s_%s" $tier $key | upper }}, value: {{ toJson $value | quote }} }
+{{- end }}
 {{- end -}}
 
 {{/* `cores` has the rule of its default, which without a CPU limit would follow the processors of the machine. */}}

@@ -37,7 +37,7 @@ spec:
           ports:
             - { name: clients, containerPort: 4437 }
             - { name: operations, containerPort: 4436 }
-          {{- with $gateway.extraEnv }}
+          {{- with concat (include "ursula.variables" $tier | fromYamlArray) $gateway.extraEnv }}
           env: {{- toYaml . | nindent 12 }}
           {{- end }}
           {{- include "ursula.container" $tier | nindent 10 }}

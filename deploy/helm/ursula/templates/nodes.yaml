@@ -1,5 +1,6 @@
 {{- /* The storage nodes: their settings, their names in DNS, and their StatefulSet. */ -}}
 {{- include "ursula.checkValues" . -}}
+{{- include "ursula.checkRisks" . -}}
 {{- include "ursula.checkUpgrade" . -}}
 {{- $tier := list . "node" -}}
 {{- $node := .Values.node -}}
@@ -49,6 +50,7 @@ spec:
           env:
             - name: URSULA_NODE_ZONE
               valueFrom: { fieldRef: { fieldPath: {{ quote $node.zoneField }} } }
+            {{- with include "ursula.variables" $tier | fromYamlArray }}{{ toYaml . | nindent 12 }}{{ end }}
             {{- /* For the commands of operators in this pod. */}}
             {{- if .Values.clusterTls.existingSecret }}
             - { name: URSULA_CLUSTER_TLS, value: {{ .Values.clusterTls.mode }} }
