@@ -87,14 +87,14 @@ data "aws_iam_policy_document" "ec2" {
   }
 }
 
-# The minimal rights of storage nodes on the bucket.
+# The minimal rights of storage nodes on the bucket. Erasures delete versions, which a bucket keeps if it has ever had versioning.
 data "aws_iam_policy_document" "store" {
   statement {
-    actions   = ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"]
+    actions   = ["s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"]
     resources = ["${aws_s3_bucket.store.arn}/*"]
   }
   statement {
-    actions   = ["s3:ListBucket"]
+    actions   = ["s3:ListBucket", "s3:ListBucketVersions"]
     resources = [aws_s3_bucket.store.arn]
   }
 }

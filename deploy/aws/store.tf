@@ -29,7 +29,7 @@ resource "aws_s3_bucket_server_side_encryption_configuration" "store" {
   }
 }
 
-# Off by default, because versions keep erased data. Destroying this resource suspends versioning, and deletes nothing.
+# Off by default, because versions keep deleted data. Destroying this resource suspends versioning, and deletes nothing.
 resource "aws_s3_bucket_versioning" "store" {
   count  = var.store_version_days > 0 ? 1 : 0
   bucket = aws_s3_bucket.store.id
