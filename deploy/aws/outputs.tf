@@ -37,6 +37,12 @@ output "init" {
   value       = "${local.init_guard}sudo ursula cluster init ${join(" ", [for id, node in local.nodes : "--node ${id}=${node.address}:4438"])}"
 }
 
+# Boot scripts run only once. The units of nodes that 0.5.0 has created do not name the file, so the commands add it.
+output "configure_node" {
+  description = "Commands that give node_settings to an existing storage node, for its next start: run them on each node."
+  value       = templatefile("${path.module}/templates/configure.sh", { environment = local.node_environment })
+}
+
 output "token" {
   description = "Command that prints a token for all streams: run it on any storage node. `ursula token create --help` explains the flags."
   value       = "sudo ursula token create --key /etc/ursula/secrets/tokens.pem --bucket '*' --allow create,append,read,delete,erase,manage --expires-in 30d${var.token_audience == null ? "" : " --audience '${var.token_audience}'"}"

@@ -32,6 +32,12 @@ locals {
 
   secrets = templatefile("${path.module}/templates/secrets.sh", { region = data.aws_region.here.region })
 
+  # The lines of /etc/ursula/node.env.
+  node_environment = join("\n", concat(
+    [for name, value in var.node_settings : "URSULA_NODE_${upper(name)}=${value}"],
+    var.tls == "required" ? [] : ["URSULA_NODE_WITHOUT_TLS=true"],
+  ))
+
   node_scripts = {
     for id, node in local.nodes : id => templatefile("${path.module}/templates/node.sh", {
       docker = local.docker.node
@@ -44,6 +50,7 @@ locals {
       store  = local.store
       region = data.aws_region.here.region
 
+      environment    = local.node_environment
       tls            = var.tls
       secrets        = local.secrets
       node_secret    = aws_secretsmanager_secret.this["node"].id
@@ -72,6 +79,9 @@ locals {
     secret     = aws_secretsmanager_secret.this["gateway"].id
     tokens     = var.tokens
     token_keys = jsonencode(concat(["/etc/ursula/secrets/tokens.json"], var.token_keys))
+
+    hosts   = var.tokens ? "" : jsonencode([aws_lb.this.dns_name])
+    origins = var.allowed_origins == null ? "" : jsonencode(var.allowed_origins)
 
     token_audience  = var.token_audience == null ? "" : jsonencode(var.token_audience)
     token_providers = local.token_providers

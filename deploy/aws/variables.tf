@@ -73,6 +73,20 @@ variable "groups" {
   default     = 8
 }
 
+variable "node_settings" {
+  description = "Further settings of storage nodes, such as { feature_level_max = 4 }: see docs/reference/configuration.md. Existing nodes get them from the output configure_node."
+  type        = map(string)
+  default     = {}
+  validation {
+    condition     = alltrue([for name, value in var.node_settings : can(regex("^[a-z_]+$", name)) && can(regex("^.+$", value))])
+    error_message = "Each setting needs its name in lower case, such as feature_level_max, and a value of one line."
+  }
+  validation {
+    condition     = !anytrue([for name, value in var.node_settings : can(regex("^(node_id|peers|zone|groups|store|data_dir|(operations_)?listen|operations_token_file|cluster_.*|without_tls)$", name))])
+    error_message = "The module sets the id, peers, zone, groups, store, directory, addresses, secrets and TLS of a node: use its variables."
+  }
+}
+
 variable "store_prefix" {
   description = "Prefix of the offloaded data in the bucket. Change it only after the loss of every node."
   type        = string
@@ -80,7 +94,7 @@ variable "store_prefix" {
 }
 
 variable "store_version_days" {
-  description = "Days for which the bucket keeps deleted objects as versions, also those with erased data. With 0 it keeps none."
+  description = "Days for which the bucket keeps deleted objects as versions, unless an erasure deletes them sooner. With 0 it keeps none."
   type        = number
   default     = 0
   validation {
@@ -109,6 +123,12 @@ variable "tokens" {
   description = "Whether clients need a token. Without, everybody who reaches the load balancer can do everything."
   type        = bool
   default     = true
+}
+
+variable "allowed_origins" {
+  description = "Origins whose web pages may use the streams, such as https://app.example.com. By default all with tokens, and only local pages without."
+  type        = list(string)
+  default     = null
 }
 
 variable "token_keys" {
@@ -143,7 +163,7 @@ variable "certificate_arn" {
 }
 
 variable "public_url" {
-  description = "Base URL in Location headers, such as https://streams.example.com; by default the host that the client requested."
+  description = "Base URL in Location headers, such as https://streams.example.com; by default the host that the client requested. Without tokens, clients can use only this host and the name of the load balancer."
   type        = string
   default     = null
 }

@@ -161,6 +161,7 @@ class Guide(Deployment):
         self.install()
         self.check_instances()
         self.check_load_balancer()
+        self.check_rights_of_erasures()
         self.update_and_grow()
         self.replace_a_node()
         self.lose_all_nodes()
@@ -199,6 +200,14 @@ class Guide(Deployment):
         self.assertEqual(group["HealthCheckTimeoutSeconds"], 2)
         attributes = aws("elbv2").describe_target_group_attributes(TargetGroupArn=group["TargetGroupArn"])
         self.assertIn({"Key": "load_balancing.algorithm.type", "Value": "round_robin"}, attributes["Attributes"])
+
+    def check_rights_of_erasures(self) -> None:
+        statements = aws("iam").get_role_policy(RoleName="ursula-node", PolicyName="store")["PolicyDocument"]["Statement"]
+        actions = {statement["Resource"]: statement["Action"] for statement in statements}
+
+        bucket = f"arn:aws:s3:::{self.output('bucket')}"
+        self.assertIn("s3:ListBucketVersions", actions[bucket])
+        self.assertIn("s3:DeleteObjectVersion", actions[f"{bucket}/*"])
 
     def update_and_grow(self) -> None:
         images = {name: f"REGISTRY/{name}:2" for name in ("gateway", "storage_node", "ursula")}
@@ -254,6 +263,12 @@ class Guide(Deployment):
         refusal = " ".join(self.shell("terraform plan", status=1).split())
         self.assertIn("set node_instance", refusal)
         self.assertIn("set gateway_instance", refusal)
+
+    def test_plan_refuses_settings_that_a_node_would_not_get(self) -> None:
+        self.begin("eu-west-1")
+        for name, advice in (("URSULA_NODE_CORES", "its name in lower case"), ("groups", "use its variables")):
+            self.configure(node_settings={name: 2})
+            self.assertIn(advice, " ".join(self.shell("terraform plan", status=1).split()))
 
     def test_plan_warns_of_a_deployment_that_is_open_to_everybody(self) -> None:
         self.begin("eu-west-1")

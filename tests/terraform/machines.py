@@ -62,7 +62,9 @@ class Machines:
         self._tool_settings = self._settings_in(tool)
         self._boots += 1
 
+        (environment,) = re.findall(r"<<'SETTINGS'\n(.*?)\nSETTINGS\n", script, re.DOTALL)
         settings = {
+            **dict(line.split("=", 1) for line in environment.splitlines()),
             **self._settings_in(unit),
             "URSULA_NODE_DATA_DIR": str(self._folder / f"disk-{self._boots}"),
             "URSULA_NODE_LISTEN": f"{address}:4438",

@@ -4,6 +4,7 @@
 mod instance;
 mod module;
 mod operations;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -101,6 +102,7 @@ fn settings_for_new_nodes_replace_none() {
     for change in [
         json!({ "image": gateway_stays }),
         json!({ "ami": "ami-2" }),
+        json!({ "node_settings": { "feature_level_max": "4" } }),
         json!({ "node_instance": "i4i.xlarge" }),
         json!({ "nodes": [3, 1, 2] }),
         json!({ "zones": ["a", "b", "c"] }),
@@ -121,32 +123,7 @@ fn an_update_does_not_cut_off_a_cluster_without_tls() {
 }
 
 #[test]
-fn gateways_get_the_settings_of_identity_providers() {
-    let provider = json!({
-        "keys": "https://id.example/keys", "issuers": ["one", "two"], "audiences": null, "grants_claim": "https://a/grants",
-        "required_claims": { "token_use": "access" },
-    });
-    let module = module_with(&json!({ "token_audience": "streams", "token_providers": [provider, provider] }));
-    let script = module.local("gateway_script");
-    let script = script.as_str().expect("a script");
-    let settings =
-        script.split_once("<<'TOML'\n").and_then(|(_, rest)| rest.split_once("\nTOML\n")).expect("settings").0;
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&file, settings).expect("a file");
-    let output = ursula_tests::run(
-        "ursula-gateway",
-        &["--print-config".as_ref(), "--config".as_ref(), file.path().as_os_str()],
-        &[],
-    );
-    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    let count = |part| printed.matches(part).count();
-    let parts =
-        ["token_audience = \"streams\"", "\"two\"", "grants_claim = \"https://a/grants\"", "token_use = \"access\""];
-    assert_eq!(parts.map(count), [1, 2, 2, 2], "{printed}");
-}
-
-#[test]
-fn the_bucket_keeps_erased_data_only_on_request() {
+fn the_bucket_keeps_versions_only_on_request() {
     let versions = |settings: Value| {
         let module = module_with(&settings);
         (module.instances("aws_s3_bucket_versioning", "store").len(), module.local("noncurrent_days"))

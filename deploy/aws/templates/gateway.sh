@@ -19,6 +19,9 @@ drain_delay_ms = 15000
 %{ if public_url != "" ~}
 public_url = "${public_url}"
 %{ endif ~}
+%{ if origins != "" ~}
+allowed_origins = ${origins}
+%{ endif ~}
 %{ if tls != "off" ~}
 cluster_tls = "${tls}"
 cluster_certificate = "/etc/ursula/secrets/cluster.pem"
@@ -29,6 +32,8 @@ operations_token_file = "/etc/ursula/secrets/operations-token"
 %{ if tls == "required" ~}
 tls_certificate = "/etc/ursula/secrets/server.pem"
 tls_key = "/etc/ursula/secrets/server.key"
+%{ else ~}
+without_tls = true
 %{ endif ~}
 %{ if tokens ~}
 token_keys = ${token_keys}
@@ -41,6 +46,9 @@ token_audience = ${token_audience}
 ${line}
 %{ endfor ~}
 %{ endfor ~}
+%{ else ~}
+without_tokens = true
+allowed_hosts = ${hosts}
 %{ endif ~}
 TOML
 

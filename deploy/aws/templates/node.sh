@@ -19,6 +19,9 @@ cat > /etc/ursula/images <<'IMAGES'
 STORAGE_NODE=${image}
 URSULA=${ursula}
 IMAGES
+cat > /etc/ursula/node.env <<'SETTINGS'
+${environment}
+SETTINGS
 
 # In a folder that sudo searches.
 cat > /usr/bin/ursula <<'TOOL'
@@ -75,7 +78,8 @@ TimeoutStopSec=60
 Environment=HOME=/root
 EnvironmentFile=/etc/ursula/images
 ExecStartPre=-/usr/bin/docker rm --force ursula-storage-node
-ExecStart=/usr/bin/docker run --name ursula-storage-node --network host --ulimit nofile=1048576:1048576 \
+ExecStart=/usr/bin/docker run --name ursula-storage-node --env-file /etc/ursula/node.env \
+  --network host --ulimit nofile=1048576:1048576 \
   --log-driver json-file --log-opt max-size=10m --log-opt max-file=3 \
   --volume /var/lib/ursula/data:/var/lib/ursula \
   --env URSULA_NODE_NODE_ID=${id} \

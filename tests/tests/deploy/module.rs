@@ -192,6 +192,7 @@ fn stand_ins(ami: &Value) -> Map {
             "aws_region" = { "here" = { "region" = "eu-west-1" } }
             "aws_ssm_parameter" = { "ami" = { "name" = "ami", "value" = (ami.clone()) } }
         }
+        "aws_lb" = { "this" = { "dns_name" = "balancer.example" } }
         "aws_s3_bucket" = { "store" = { "id" = "bucket" } }
         "aws_secretsmanager_secret" = { "this" = { "node" = { "id" = "node" }, "gateway" = { "id" = "gateway" } } }
         "aws_vpc" = { "this" = { "id" = "network" } }
@@ -246,6 +247,7 @@ fn context() -> Context<'static> {
     declare("strcontains", 2, |args| Ok(text(&args[0])?.contains(text(&args[1])?).into()));
     declare("templatefile", 2, template_file);
     declare("tostring", 1, |args| Ok(args[0].to_string().into()));
+    declare("upper", 1, |args| Ok(text(&args[0])?.to_uppercase().into()));
     context
 }
 
