@@ -4,6 +4,7 @@
 //! all names, except in a large backlog; some streams ahead of it then get turns, too. Of many stalled streams it has only
 //! those whose retries are next. Until a subscription omits them, it also has the idle open streams.
 
+mod assess;
 mod bounds;
 mod classify;
 mod entry;
