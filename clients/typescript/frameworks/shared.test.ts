@@ -101,7 +101,13 @@ const MODULES: Module[] = [
       const store = new UrsulaSessionStore(client, options)
       const answer = { type: "assistant", message: { stop_reason: "end_turn" } }
       return {
-        turn: (sessionId, content) => store.append({ projectKey: "project", sessionId }, [{ type: "user", message: { content } }, answer]),
+        async turn(sessionId, content) {
+          try {
+            await store.append({ projectKey: "project", sessionId }, [{ type: "user", message: { content } }, answer])
+          } finally {
+            await store.flush()
+          }
+        },
         clear: (sessionId) => store.delete({ projectKey: "project", sessionId }),
         async questions(sessionId) {
           const entries = await store.load({ projectKey: "project", sessionId })
@@ -193,7 +199,7 @@ for (const { framework, folder = "", maintained = [], deletes, open } of MODULES
           const isCopy = init?.cache === "no-store"
           if (isPart && !isCopy && ++parts === 3) acted = act()
           // A hedged copy of the third part waits too.
-          return (isPart && (await acted)) || fetch(url, init)
+          return (isPart && ((await acted) as Response | undefined)?.clone()) || fetch(url, init)
         }
         parts = 0
         return open(ursula(server.url, { fetch: send }), { prefix })

@@ -64,10 +64,10 @@ suite("settings of subscriptions", () => {
     }
   })
 
-  test("work that has expired is counted until that is cleared", async () => {
+  test("work that a retention has removed is counted until that is cleared", async () => {
     const late = u.subscription("late")
     await late.create({ pattern: "late/*" })
-    await u.stream("late/1", { ttlSeconds: 1 }).append(1)
+    await u.stream("late/1", { maxAgeSeconds: 1 }).append(1)
     const state = () => late.info().then(({ status, missed }) => [status, missed])
 
     await eventually(async () => (await late.info()).missed > 0)
