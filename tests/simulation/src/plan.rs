@@ -371,7 +371,8 @@ impl Plan {
             let calm = Duration::from_millis(choose(&[300, 700, 1500, 3000]));
             plan.erasures = Some(Erasures { deadline_ms: choose(&[1000, 2000, 4000]), calm });
             let offloaded = plan.loss.is_some_and(|loss| loss.under_load);
-            plan.load.deletions = Some(DeletionOptions { offloaded });
+            let drafts = !plan.converts && !loads.contains(&Load::OldPacks);
+            plan.load.deletions = Some(DeletionOptions { offloaded, drafts });
             plan.load.mail = plan.loss.is_some();
             // The other load makes room, so that these seeds do not take much longer.
             let (rate, followers) = (plan.load.rate.map(|rate| rate.min(20.0)), plan.load.followers.min(1));

@@ -4,6 +4,7 @@
 //! The first three compare responses with one [`History`].
 
 mod deletion;
+mod drafts;
 mod finding;
 pub(crate) mod fork;
 mod history;
@@ -16,6 +17,7 @@ pub(crate) mod timer;
 
 pub(crate) use deletion::{Owned, Person, Step};
 pub use deletion::{PERSON, PERSON_DIGITS};
+pub(crate) use drafts::Draft;
 pub(crate) use finding::{Bound, Entry, Filter, Hit, Question, Run, Runs, check_list, check_search, compare};
 pub(crate) use history::{History, MESSAGE_BYTES, NewStream, Position, Record, Retention, StreamId, Tick};
 pub(crate) use lease::Leases;

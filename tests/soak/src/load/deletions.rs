@@ -3,6 +3,7 @@
 //! Each owner writes the streams of a few persons, and erases a person from time to time. A watcher waits until each erasure
 //! is done, and then reports the person, so that the simulation can search disks and objects.
 
+mod drafts;
 mod owner;
 
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ use crate::client::Request;
 use crate::load::caller::Caller;
 use crate::load::features::parse;
 use crate::load::{OUTAGE_MAX, Shared};
-use crate::model::{Person, Step, fail};
+use crate::model::{Draft, Person, Step, fail};
 use crate::violation::{Violation, ViolationKind};
 use owner::{Owner, Selector};
 
@@ -69,6 +70,7 @@ impl Shared {
             headers.extend(is_offloaded.then_some(("Bucket-Ack", "offloaded")));
             let mut owner = Owner::new(&self, 0);
             owner.caller.send(&Request { headers: &headers, ..Request::new("PUT", BUCKET) }, &[200, 201]).await?;
+            owner.caller.send(&Request::new("PUT", drafts::BUCKET), &[200, 201]).await?;
             let mut owners = JoinSet::new();
             for index in 0..OWNERS {
                 let shared = self.clone();
@@ -122,6 +124,11 @@ impl Shared {
             if own.len() > PERSONS_MAX || random.random_ratio(1, 2) {
                 let person = self.take_person(own.swap_remove(random.random_range(0..own.len())));
                 let selector = [Selector::Prefix, Selector::Name, Selector::Attribute][random.random_range(0..3)];
+
+                // The purge of the person, which is awaited, also serves this erasure.
+                if selector == Selector::Attribute && self.options.deletions.is_some_and(|options| options.drafts) {
+                    owner.erase_drafts(person.number, &Draft::family(&mut random)).await?;
+                }
                 self.erase(&mut owner, person, selector).await?;
             }
         }

@@ -82,6 +82,8 @@ impl Default for TimerOptions {
 pub struct DeletionOptions {
     /// Whether it has `Bucket-Ack: offloaded`. A loss of all nodes under load needs that.
     pub offloaded: bool,
+    /// Whether deleted sources are erased by their attributes, too. The cluster must begin at feature level 5.
+    pub drafts: bool,
 }
 
 /// What the models of many-stream reads and states may assume.
