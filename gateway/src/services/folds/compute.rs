@@ -32,7 +32,7 @@ use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
 use crate::platform::Executor;
 
-/// A built-in fold gets about this much in one turn.
+/// A program gets about this much at a time.
 const PAGE_BYTES: usize = 1 << 20;
 /// How long a page is read again when no storage node can serve it.
 const RETRY_TIME: Duration = Duration::from_secs(10);
@@ -119,6 +119,23 @@ impl Memory for Kept {
 struct Range {
     next: Offset,
     pieces: Vec<Bytes>,
+}
+
+impl Range {
+    /// Takes the rest of a large record. It can have millions of events, and a program needs memory for each event of a page.
+    fn split_off(&mut self, is_json: bool) -> Option<Range> {
+        if self.pieces.iter().map(Bytes::len).sum::<usize>() <= 2 * PAGE_BYTES {
+            return None;
+        }
+
+        let stored = pieces::join(&self.pieces);
+        let end = if is_json { json::message_ends(&stored).find(|end| *end >= PAGE_BYTES)? } else { PAGE_BYTES };
+        let rest = Some(stored.slice(end..)).filter(|rest| !rest.is_empty())?;
+
+        let next = self.next;
+        *self = Range { next: Offset(next.0 - rest.len() as u64), pieces: vec![stored.slice(..end)] };
+        Some(Range { next, pieces: vec![rest] })
+    }
 }
 
 impl Computer {
@@ -285,7 +302,9 @@ impl Computer {
         let has_advanced = |reached: Offset, instance: &Instance| reached.0 - instance.pending() > first.0;
         let is_preview = matches!(self.purpose, Purpose::Previews);
         let mut next = self.range(job, reached).await?;
-        while let Some(Range { next: end, pieces }) = next.take() {
+        while let Some(mut range) = next.take() {
+            let rest = range.split_off(job.info.content_type.is_json());
+            let Range { next: end, pieces } = range;
             let page = respond::part(&job.info.content_type, pieces, Part { is_first: true, is_last: true });
             let page = pieces::join(&page);
             let ends = must_end.clone();
@@ -294,7 +313,8 @@ impl Computer {
                 (instance, folded)
             });
             // Reads ahead while the program works.
-            let (folded, following) = tokio::join!(folding, self.range(job, end));
+            let following = async { if rest.is_some() { Ok(rest) } else { self.range(job, end).await } };
+            let (folded, following) = tokio::join!(folding, following);
             let (back, folded) = folded?;
             instance = back;
             let bytes = folded.as_ref().map_or_else(|error| error.folded, |()| u64::MAX).min(end.0 - reached.0);
