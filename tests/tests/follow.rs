@@ -25,7 +25,8 @@ impl Follower {
     fn connect(&mut self) -> Result<(), u16> {
         let mut http = Http::connect(&self.url);
         let last = self.last_id.iter().map(|id| format!("Last-Event-ID: {id}\r\n")).collect::<String>();
-        let request = format!("GET {} HTTP/1.1\r\nHost: h\r\nAccept: text/event-stream\r\n{last}\r\n", self.query);
+        let request =
+            format!("GET {} HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n{last}\r\n", self.query);
         let head = http.try_send(request).and_then(|()| http.try_head(false)).map_err(|_| 0u16)?;
         if head.status != 200 {
             return Err(head.status);

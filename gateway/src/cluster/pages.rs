@@ -251,7 +251,7 @@ impl PageReader {
     }
 
     /// Waits for memory in the share of a bucket.
-    async fn reserve(&self, bucket: &BucketName, bytes: usize) -> Result<Reservation, Error> {
+    pub(crate) async fn reserve(&self, bucket: &BucketName, bytes: usize) -> Result<Reservation, Error> {
         let reserved = self.budget.share(bucket).reserve(bytes);
         timeout(self.timeout, reserved).await.map_err(|_| Error::Overloaded)
     }

@@ -13,6 +13,7 @@ mod feeds;
 mod framing;
 pub(crate) mod index;
 mod missing;
+mod piece;
 mod read_index;
 mod reader;
 mod search;

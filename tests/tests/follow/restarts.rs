@@ -28,7 +28,7 @@ struct Seen {
 /// Retries a request until it succeeds. Each can be repeated.
 fn ask(front: &str, method: &str, path: &str, headers: &[(&str, &str)], body: &str) {
     eventually(&format!("{method} {path}"), || {
-        let mut request = format!("{method} {path} HTTP/1.1\r\nHost: h\r\nContent-Length: {}\r\n", body.len());
+        let mut request = format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n", body.len());
         headers.iter().for_each(|(name, value)| request.push_str(&format!("{name}: {value}\r\n")));
         let mut http = Http::connect(front);
         http.try_send(request + "\r\n" + body).ok()?;

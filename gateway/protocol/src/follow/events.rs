@@ -1,12 +1,14 @@
 //! The events of a connection that follows many streams. Each names its stream.
 //!
 //! An event here ends without an empty line: the last one of a piece gets the position of the client as its id, and the
-//! others none, so that a client never resumes between changes that were made together.
+//! others none, so that a client never resumes between changes that were made together. The events of a piece can be a hundred
+//! times as large as its changes, so they are made in parts.
 
+use std::collections::VecDeque;
 use std::fmt::Write;
 
 use bytes::Bytes;
-use ursula_common::work::Meter;
+use ursula_common::work::{Meter, SLICE};
 use ursula_common::{Attributes, Offset};
 
 use crate::content::DataKind;
@@ -15,6 +17,11 @@ use crate::{Filter, sse};
 
 /// The types of events that only these connections have.
 pub const FOLLOW_EVENTS: [&str; 6] = ["created", "attributes", "trimmed", "closed", "deleted", "skipped"];
+
+/// A part ends with the event that reaches this size,
+const PART_BYTES: usize = 64 << 10;
+/// or with the message that reaches this [work](ursula_common::work).
+const PART_WORK: usize = 128 * SLICE;
 
 /// Which events a connection has.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -26,10 +33,12 @@ pub struct EventChoice {
 }
 
 /// What happened to one stream, in the order of the fields.
-#[derive(Debug)]
+#[derive(Debug, Clone, Default)]
 pub struct StreamChange {
     /// The name of the stream.
     pub stream: String,
+    /// Whether records are left out, because their stored bytes are damaged.
+    pub is_damaged: bool,
     /// Where the own records of the new stream begin.
     pub created: Option<Offset>,
     /// Its attributes, if they may be new.
@@ -42,6 +51,32 @@ pub struct StreamChange {
     pub closed: Option<Offset>,
     /// The final offset of the deleted stream.
     pub deleted: Option<Offset>,
+}
+
+/// Changes whose events are still to be made.
+#[derive(Debug, Clone, Default)]
+pub struct Unframed {
+    changes: VecDeque<StreamChange>,
+    /// Whether the first change has had the events that come before its records.
+    has_begun: bool,
+}
+
+impl Unframed {
+    /// Whether all events are made.
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
+    /// The size of the records that are left.
+    pub fn stored_bytes(&self) -> usize {
+        self.changes.iter().filter_map(|change| change.records.as_ref()).map(|(_, items)| items.stored().len()).sum()
+    }
+}
+
+impl FromIterator<StreamChange> for Unframed {
+    fn from_iter<I: IntoIterator<Item = StreamChange>>(changes: I) -> Unframed {
+        Unframed { changes: changes.into_iter().collect(), has_begun: false }
+    }
 }
 
 /// Why a client cannot learn of some changes.
@@ -76,34 +111,34 @@ impl Events {
         }
     }
 
-    /// Adds the chosen events of a stream, in [slices](ursula_common::work).
-    pub async fn add(&mut self, change: StreamChange, choice: &EventChoice) {
-        let StreamChange { stream, created, attributes, trimmed, records, closed, deleted } = change;
-        let (stream, mut meter) = (stream.as_str(), Meter::default());
-        self.report("created", stream, created);
-        if let Some(attributes) = attributes.filter(|_| choice.has_attributes) {
-            self.begin();
-            let (stream, attributes) = (quoted(stream), sse::escape_separators(attributes.as_str().into()));
-            writeln!(self.0, "event: attributes\ndata:{{\"stream\":{stream},\"attributes\":{attributes}}}")
-                .expect("a string takes all");
-        }
-        self.report("trimmed", stream, trimmed);
-        if let Some((kind, items)) = records
-            && choice.filter.may_match(kind, items.stored(), &mut meter).await
-        {
-            for item in items {
-                if !choice.filter.matches(kind, &item.data, &mut meter).await {
-                    continue;
-                }
-                meter.spend(records::EVENT_WORK + item.data.len()).await;
-                self.begin();
-                self.0.push_str("event: data\ndata:");
-                sse::push_messages(&mut self.0, &records::object(kind, item, Some(stream)));
-                self.0.push('\n');
+    /// Adds the next part of the chosen events, in [slices](ursula_common::work). A part can end within a record, and with a filter
+    /// it can be empty.
+    pub async fn add_part(&mut self, unframed: &mut Unframed, choice: &EventChoice) {
+        let (mut meter, bytes_max) = (Meter::default(), self.len() + PART_BYTES);
+        let is_full = |events: &Events, meter: &Meter| events.len() >= bytes_max || meter.used() >= PART_WORK;
+
+        while let Some(change) = unframed.changes.front_mut().filter(|_| !is_full(self, &meter)) {
+            if !std::mem::replace(&mut unframed.has_begun, true) {
+                self.open_change(change, choice, &mut meter).await;
             }
+
+            if let Some((kind, items)) = &mut change.records {
+                while let Some(item) = items.next() {
+                    if choice.filter.matches(*kind, &item.data, &mut meter).await {
+                        meter.spend(records::EVENT_WORK + item.data.len()).await;
+                        self.data(&records::object(*kind, item, Some(&change.stream)));
+                    }
+                    if is_full(self, &meter) && !items.is_done() {
+                        return;
+                    }
+                }
+            }
+
+            self.report("closed", &change.stream, change.closed);
+            self.report("deleted", &change.stream, change.deleted);
+            unframed.changes.pop_front();
+            unframed.has_begun = false;
         }
-        self.report("closed", stream, closed);
-        self.report("deleted", stream, deleted);
     }
 
     /// Adds the event that the client has everything.
@@ -131,19 +166,6 @@ impl Events {
             .expect("a string takes all");
     }
 
-    /// Adds the event that records of a stream are left out, because their stored bytes are damaged.
-    pub fn skip_damaged(&mut self, stream: &str) {
-        let message =
-            quoted(&format!("records of {stream} are damaged and were left out: a read of the stream says which"));
-        self.begin();
-        let stream = quoted(stream);
-        writeln!(
-            self.0,
-            "event: skipped\ndata:{{\"code\":\"history_damaged\",\"message\":{message},\"stream\":{stream}}}"
-        )
-        .expect("a string takes all");
-    }
-
     /// The bytes to send. `position` is where the client resumes after them.
     pub fn finish(mut self, position: Option<&str>) -> Bytes {
         if let Some(position) = position {
@@ -156,6 +178,47 @@ impl Events {
     /// The events of `finished` with another position. `length` is their [size](Events::len) before they were finished.
     pub fn refinish(finished: &[u8], length: usize, position: Option<&str>) -> Bytes {
         [&finished[..length], &Events::default().finish(position)].concat().into()
+    }
+
+    /// Adds the events that come before the records of a change. Drops the records if none of them can match.
+    async fn open_change(&mut self, change: &mut StreamChange, choice: &EventChoice, meter: &mut Meter) {
+        let stream = change.stream.as_str();
+        if change.is_damaged {
+            self.skip_damaged(stream);
+        }
+        self.report("created", stream, change.created);
+        if let Some(attributes) = change.attributes.as_ref().filter(|_| choice.has_attributes) {
+            self.begin();
+            let (stream, attributes) = (quoted(stream), sse::escape_separators(attributes.as_str().into()));
+            writeln!(self.0, "event: attributes\ndata:{{\"stream\":{stream},\"attributes\":{attributes}}}")
+                .expect("a string takes all");
+        }
+        self.report("trimmed", stream, change.trimmed);
+
+        if let Some((kind, items)) = &change.records
+            && !choice.filter.may_match(*kind, items.stored(), meter).await
+        {
+            change.records = None;
+        }
+    }
+
+    fn data(&mut self, object: &str) {
+        self.begin();
+        self.0.push_str("event: data\ndata:");
+        sse::push_messages(&mut self.0, object);
+        self.0.push('\n');
+    }
+
+    fn skip_damaged(&mut self, stream: &str) {
+        let message =
+            quoted(&format!("records of {stream} are damaged and were left out: a read of the stream says which"));
+        self.begin();
+        let stream = quoted(stream);
+        writeln!(
+            self.0,
+            "event: skipped\ndata:{{\"code\":\"history_damaged\",\"message\":{message},\"stream\":{stream}}}"
+        )
+        .expect("a string takes all");
     }
 
     fn report(&mut self, event: &str, stream: &str, at: Option<Offset>) {

@@ -120,6 +120,11 @@ async fn send_changes(sink: &mut EventSink, reader: &mut Reader, opening: Events
             // With its position, the client need not repeat much after a reconnect.
             None => sink.keep_alive(reader.progress()).await?,
         }
+
+        // A piece may take longer than a response lasts, and the next response would begin it again.
+        while reader.is_within_piece() {
+            sink.send(reader.next().await?).await?;
+        }
     }
 }
 

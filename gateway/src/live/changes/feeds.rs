@@ -9,10 +9,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use ursula_common::metrics::OpenGauge;
-use ursula_common::{ClusterId, CommitPosition, Error, GroupId, Selection, work};
+use ursula_common::{ClusterId, CommitPosition, Error, GroupId, Selection};
 use ursula_proto::v1;
 
-use super::framing::{Change, PageEvents};
+use super::framing::{PageEvents, event_bytes, frame_whole};
 use super::selected::SelectedChanges;
 use super::table::FeedId;
 use super::{ChangeHub, KEEP_INTERVAL};
@@ -22,6 +22,8 @@ use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, TailSou
 const SELECT_PAUSE: Duration = Duration::from_millis(20);
 /// The most bytes of a page that a feed frames itself. Only a large append makes a page larger.
 const FRAMED_BYTES_MAX: usize = 512 << 10;
+/// The most bytes of events that a feed makes of a page, for all selections together.
+const FRAMED_EVENT_BYTES_MAX: usize = 4 << 20;
 
 /// Runs the feeds until no reader is left.
 pub(super) async fn run(hub: ChangeHub, groups: usize, run: u64) {
@@ -121,7 +123,9 @@ fn publish(
         let table = hub.table();
         changes.iter().map(|change| table.selecting(&change.bucket, &change.name)).collect()
     };
-    let is_small = changes.iter().map(|change| change.data.len()).sum::<usize>() <= FRAMED_BYTES_MAX;
+    let copies = changes.iter().zip(&selecting).map(|(change, selecting)| event_bytes(change) * selecting.len());
+    let is_small = changes.iter().map(|change| change.data.len()).sum::<usize>() <= FRAMED_BYTES_MAX
+        && copies.sum::<usize>() <= FRAMED_EVENT_BYTES_MAX;
     // Not under the lock, since large records take a while.
     let (mut pages, mut places) = (Vec::<(Arc<SelectedChanges>, PageEvents)>::new(), HashMap::new());
     for (change, selecting) in changes.into_iter().zip(selecting) {
@@ -140,7 +144,7 @@ fn publish(
                 PageEvents::Framed(events) => {
                     events.extend(by_choice.entry(selected.choice.clone()).or_insert_with(|| {
                         hub.0.metrics.tail_frames.increment(1);
-                        work::finish(Change::from((*change).clone()).add(Default::default(), &selected.choice))
+                        frame_whole((*change).clone(), &selected.choice)
                     }))
                 }
             }

@@ -1,5 +1,6 @@
-//! Turns changes into events. A filter or a large append can make that any amount of work, so it is done in turns, and never by the
-//! feed of a group: the first reader that needs such a frame computes it for all readers of its selection.
+//! Turns changes into events. A filter or a large append can make that any amount of work and memory, so it is done in turns and in
+//! parts, and never by the feed of a group. The first reader that needs such a frame computes its beginning for all readers of its
+//! selection. Each reader computes the rest as its client takes it.
 
 use std::sync::Arc;
 
@@ -7,9 +8,9 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use ursula_common::budget::Reservation;
-use ursula_common::{Attributes, BucketName, ContentType, Error, Offset};
+use ursula_common::{Attributes, BucketName, ContentType, Error, Offset, json};
 use ursula_proto::v1;
-use ursula_protocol::follow::events::{EventChoice, Events, StreamChange};
+use ursula_protocol::follow::events::{EventChoice, Events, StreamChange, Unframed};
 use ursula_protocol::records::Items;
 use ursula_protocol::sse::DataKind;
 
@@ -18,11 +19,17 @@ use super::selected::SelectedChanges;
 use crate::cluster::link::record_ends;
 use crate::platform::Turns;
 
-/// What happened to one stream.
-pub(super) struct Change {
-    change: StreamChange,
-    /// Whether records are left out.
-    is_damaged: bool,
+/// The shared beginning of a frame ends with the part that reaches this size, or that exceeds the budget.
+const SHARED_BYTES_MAX: usize = 1 << 20;
+/// About what an event adds to its message and the name of its stream.
+const EVENT_BYTES: usize = 192;
+
+/// Makes the events of one selection. Must not own the hub or the selection, which own frames.
+#[derive(Clone)]
+pub(super) struct Framer {
+    turns: Turns,
+    bucket: BucketName,
+    choice: EventChoice,
 }
 
 /// What a page of a group has for one selection.
@@ -51,63 +58,31 @@ pub(super) struct Framed {
     pub(super) events: Bytes,
     /// The length of `events` up to the id: 0 if nothing was chosen.
     pub(super) id_at: usize,
+    /// The changes after these events. If there are any, the events have no id.
+    pub(super) rest: Unframed,
 }
 
-impl Change {
-    /// Adds the chosen events, in [slices](ursula_common::work).
-    pub(super) async fn add(self, mut events: Events, choice: &EventChoice) -> Events {
-        if self.is_damaged {
-            events.skip_damaged(&self.change.stream);
-        }
-        events.add(self.change, choice).await;
-        events
+impl Framer {
+    pub(super) fn new(hub: &ChangeHub, selected: &SelectedChanges) -> Framer {
+        let bucket = selected.selection.bucket().clone();
+        Framer { turns: hub.0.turns.clone(), bucket, choice: selected.choice.clone() }
     }
 
-    /// The same, without keeping a thread for long.
+    /// Adds the next part of the events without keeping a thread for long, and returns the changes that are left.
     ///
     /// # Errors
     /// Those of [`Turns::filter`].
-    pub(super) async fn add_in_turns(
-        self,
-        events: Events,
-        turns: &Turns,
-        bucket: &BucketName,
-        choice: &EventChoice,
-    ) -> Result<Events, Error> {
-        if choice.filter.is_empty() {
-            return Ok(Turns::here(self.add(events, choice)).await);
-        }
-        let (bytes, choice) =
-            (self.change.records.as_ref().map_or(0, |(_, items)| items.stored().len()), choice.clone());
-        turns.filter(bucket, bytes, async move { self.add(events, &choice).await }).await
-    }
-}
-
-impl From<StreamChange> for Change {
-    fn from(change: StreamChange) -> Change {
-        Change { change, is_damaged: false }
-    }
-}
-
-impl From<v1::StreamChange> for Change {
-    fn from(change: v1::StreamChange) -> Change {
-        let v1::StreamChange { name, created, trimmed, content_type, start, data, records, closed, deleted, .. } =
-            change;
-        let records = (!data.is_empty()).then(|| {
-            let kind = DataKind::of(&ContentType::parse(&content_type));
-            (kind, Items::new(kind, Offset(start), data, record_ends(records)))
-        });
-        let is_damaged = change.is_damaged;
-        let change = StreamChange {
-            stream: name,
-            created: created.map(Offset),
-            attributes: change.attributes.and_then(|text| Attributes::from_stored(&text).ok()),
-            trimmed: trimmed.map(Offset),
-            records,
-            closed: closed.map(Offset),
-            deleted: deleted.map(Offset),
+    pub(super) async fn add_part(&self, mut events: Events, mut rest: Unframed) -> Result<(Events, Unframed), Error> {
+        let (bytes, choice) = (rest.stored_bytes(), self.choice.clone());
+        let framing = async move {
+            events.add_part(&mut rest, &choice).await;
+            (events, rest)
         };
-        Change { change, is_damaged }
+
+        match self.choice.filter.is_empty() {
+            true => Ok(Turns::here(framing).await),
+            false => self.turns.filter(&self.bucket, bytes, framing).await,
+        }
     }
 }
 
@@ -115,23 +90,23 @@ impl PageEvents {
     /// `token` is the id of the last event.
     pub(super) fn finish(self, hub: &ChangeHub, selected: &SelectedChanges, token: Option<&str>) -> FrameEvents {
         let changes = match self {
-            PageEvents::Framed(events) => return FrameEvents::Ready(Framed::new(events, token)),
+            PageEvents::Framed(events) => return FrameEvents::Ready(Framed::new(events, Unframed::default(), token)),
             PageEvents::Deferred(changes) => changes,
         };
         let bytes = changes.iter().map(|change| memory_bytes(change)).sum();
-        // Not the hub and the selection themselves, which own this frame.
-        let (turns, budget, metrics) = (hub.0.turns.clone(), hub.0.budget.clone(), hub.0.metrics.clone());
-        let (bucket, choice) = (selected.selection.bucket().clone(), selected.choice.clone());
-        let token = token.map(str::to_owned);
+        let (framer, metrics, token) = (Framer::new(hub, selected), hub.0.metrics.clone(), token.map(str::to_owned));
+        let mut reserved = hub.0.budget.share(&framer.bucket).open();
+
         let frame = async move {
-            let (mut events, mut reserved) = (Events::default(), budget.share(&bucket).open());
-            for change in changes {
-                metrics.tail_frames.increment(1);
-                let change = Change::from(Arc::unwrap_or_clone(change));
-                events = change.add_in_turns(events, &turns, &bucket, &choice).await?;
+            metrics.tail_frames.increment(changes.len() as u64);
+            let mut rest: Unframed = changes.into_iter().map(Arc::unwrap_or_clone).map(stream_change).collect();
+            let mut events = Events::default();
+            while !rest.is_empty() && events.len() < SHARED_BYTES_MAX && reserved.grow_to(events.len()) {
+                (events, rest) = framer.add_part(events, rest).await?;
             }
-            reserved.force_grow(events.len());
-            Ok::<_, Error>((Framed::new(events, token.as_deref()), Arc::new(reserved)))
+
+            reserved.force_resize(events.len());
+            Ok::<_, Error>((Framed::new(events, rest, token.as_deref()), Arc::new(reserved)))
         };
         FrameEvents::Deferred { events: frame.boxed().shared(), bytes }
     }
@@ -159,12 +134,51 @@ impl FrameEvents {
 }
 
 impl Framed {
-    fn new(events: Events, token: Option<&str>) -> Framed {
-        Framed { id_at: events.len(), events: events.finish(token) }
+    fn new(events: Events, rest: Unframed, token: Option<&str>) -> Framed {
+        Framed { id_at: events.len(), events: events.finish(token.filter(|_| rest.is_empty())), rest }
     }
 }
 
-fn memory_bytes(change: &v1::StreamChange) -> usize {
+/// All events of a small change at once.
+pub(super) fn frame_whole(change: v1::StreamChange, choice: &EventChoice) -> Events {
+    let (mut events, mut rest) = (Events::default(), Unframed::from_iter([stream_change(change)]));
+    while !rest.is_empty() {
+        ursula_common::work::finish(events.add_part(&mut rest, choice));
+    }
+    events
+}
+
+/// A change as a storage node reports it.
+pub(super) fn stream_change(change: v1::StreamChange) -> StreamChange {
+    let v1::StreamChange { name, created, trimmed, content_type, start, data, records, closed, deleted, .. } = change;
+    let records = (!data.is_empty()).then(|| {
+        let kind = DataKind::of(&ContentType::parse(&content_type));
+        (kind, Items::new(kind, Offset(start), data, record_ends(records)))
+    });
+
+    StreamChange {
+        stream: name,
+        is_damaged: change.is_damaged,
+        created: created.map(Offset),
+        attributes: change.attributes.and_then(|text| Attributes::from_stored(&text).ok()),
+        trimmed: trimmed.map(Offset),
+        records,
+        closed: closed.map(Offset),
+        deleted: deleted.map(Offset),
+    }
+}
+
+/// About the size of all events of a change. Passes over its data once.
+pub(super) fn event_bytes(change: &v1::StreamChange) -> usize {
+    let items = match ContentType::parse(&change.content_type).is_json() {
+        true => json::message_ends(&change.data).count(),
+        false => change.records.len(),
+    };
+    memory_bytes(change) + items * (EVENT_BYTES + change.name.len())
+}
+
+/// The memory of a change.
+pub(super) fn memory_bytes(change: &v1::StreamChange) -> usize {
     let texts = change.name.len() + change.attributes.as_ref().map_or(0, String::len);
     size_of_val(change) + texts + change.data.len() + size_of_val(&*change.records)
 }

@@ -13,10 +13,12 @@ use tokio::sync::watch;
 use ursula_common::{CommitPosition, Error, Millis};
 use ursula_protocol::follow::events::Events;
 use ursula_protocol::follow::{FollowPosition, Origin, SearchProgress};
+use ursula_protocol::sse;
 
 use super::ChangeHub;
-use super::framing::Framed;
-use super::missing::{Missing, MissingChanges, MissingPart};
+use super::framing::{Framed, Framer};
+use super::missing::Missing;
+use super::piece::{Part, Parts, Piece, Progress};
 use super::read_index::IndexRequests;
 use super::selected::{Dropped, Entry, Frame, Positions, SelectedChanges};
 use super::table::Joined;
@@ -48,8 +50,10 @@ pub(crate) struct Reader {
     ahead: BTreeSet<usize>,
     /// Groups that have to be read from storage nodes before the next entry, and how far.
     missing: BTreeMap<usize, CommitPosition>,
-    /// The group that is being read from storage nodes.
-    catch_up: Option<(usize, MissingChanges)>,
+    /// The group that is being read from storage nodes, or of which the rest of a frame is being sent.
+    catch_up: Option<(usize, Parts)>,
+    /// Whether the client has received events after its last id.
+    is_within_piece: bool,
     /// The rest of a search in that group.
     search: Option<SearchProgress>,
     /// `None` once every group has said how far the client must come to be up to date.
@@ -80,6 +84,7 @@ impl Reader {
             ahead: BTreeSet::new(),
             missing: BTreeMap::new(),
             catch_up: None,
+            is_within_piece: false,
             search,
             read_indexes,
             sent_up_to_date: false,
@@ -177,6 +182,11 @@ impl Reader {
         }
     }
 
+    /// Whether the last events had no id, and further ones belong to them. A client that reconnects now gets all of them again.
+    pub(crate) fn is_within_piece(&self) -> bool {
+        self.is_within_piece
+    }
+
     /// The event that the client is up to date, with its position. `None` if it is not. Unlike [`Reader::next`], this repeats
     /// the event.
     pub(crate) fn up_to_date(&mut self) -> Option<Bytes> {
@@ -207,7 +217,7 @@ impl Reader {
         Some(FollowPosition { groups, search: self.search.clone() }.text(&origin))
     }
 
-    /// The next events from storage nodes; `None` if nothing is missing.
+    /// The next events that are not shared with other readers; `None` if nothing is missing.
     async fn next_missing(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             let Some((group, parts)) = &mut self.catch_up else {
@@ -220,14 +230,20 @@ impl Reader {
             let group = *group;
             match parts.next().await.transpose()? {
                 None => (self.catch_up, self.search) = (None, None),
-                Some(MissingPart { events, at, search }) => {
+                Some(Part { events, end: Some(Progress { at, search }) }) => {
                     self.set(group, at);
                     self.search = search;
-                    if !events.is_empty() {
+                    if std::mem::take(&mut self.is_within_piece) || !events.is_empty() {
                         self.sent_up_to_date = false;
                         return Ok(Some(events.finish(self.token().as_deref())));
                     }
                 }
+                Some(Part { events, end: None }) if !events.is_empty() => {
+                    self.is_within_piece = true;
+                    return Ok(Some(events.finish(None)));
+                }
+                Some(Part { end: None, .. }) if self.is_within_piece => return Ok(Some(sse::HEARTBEAT)),
+                Some(Part { end: None, .. }) => {}
             }
         }
     }
@@ -242,8 +258,7 @@ impl Reader {
 
     fn read(&mut self, missing: Missing) {
         self.ahead.insert(missing.group);
-        self.catch_up =
-            Some((missing.group, self.hub.read_missing(&self.changes.selection, &self.changes.choice, missing)));
+        self.catch_up = Some((missing.group, self.hub.read_missing(&self.changes, missing)));
     }
 
     /// The events of the next entry, unless the client has some of them, or there are none. Cancel-safe.
@@ -255,9 +270,14 @@ impl Reader {
             return Ok(None);
         }
         self.awaited = Some(frame.clone());
-        let Framed { events, id_at } = events.get().await?;
+        let Framed { events, id_at, rest } = events.get().await?;
         (self.next, self.awaited) = (self.next + 1, None);
         match positions {
+            _ if !rest.is_empty() => {
+                let piece = Piece { changes: rest, end: Progress { at: *next, search: None }, ..Piece::default() };
+                self.catch_up = Some((*group, piece.parts(Framer::new(&self.hub, &self.changes))));
+                self.is_within_piece = true;
+            }
             Some(positions) => self.advance(positions),
             None => self.set(*group, *next),
         }
@@ -266,7 +286,7 @@ impl Reader {
         }
         self.hub.0.metrics.tail_deliveries.increment(1);
         self.hub.0.metrics.delivered_bytes.increment(events.len() as u64);
-        let has_own_id = positions.is_none() || !self.ahead.is_empty();
+        let has_own_id = !self.is_within_piece && (positions.is_none() || !self.ahead.is_empty());
         Ok(Some(if has_own_id { Events::refinish(&events, id_at, self.token().as_deref()) } else { events }))
     }
 

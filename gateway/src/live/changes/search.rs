@@ -7,15 +7,15 @@
 use std::collections::VecDeque;
 
 use tracing::debug;
+use ursula_common::budget::Reservation;
 use ursula_common::verb::{ReadFrom, Sieve, StreamInfo};
 use ursula_common::{CommitPosition, Error, Millis, Offset, Selection, StreamKey, StreamName, pieces};
 use ursula_protocol::Format;
 use ursula_protocol::follow::SearchProgress;
-use ursula_protocol::follow::events::{EventChoice, Events, StreamChange};
+use ursula_protocol::follow::events::StreamChange;
 
 use super::ChangeHub;
 use super::feeds::group_id;
-use super::framing::Change;
 use crate::cluster::ChangeSearch;
 use crate::cluster::pages::{Extent, Page};
 
@@ -29,6 +29,14 @@ pub(super) struct StreamSearch {
     rest: ChangeSearch,
 }
 
+/// What a search has found in one page of a stream.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    pub(super) change: Option<StreamChange>,
+    /// The memory of its records.
+    pub(super) reserved: Option<Reservation>,
+}
+
 impl StreamSearch {
     pub(super) fn new(progress: SearchProgress) -> StreamSearch {
         let rest = ChangeSearch::new(group_id(progress.group), progress.since, Sieve::All).starting_at(&progress.name);
@@ -40,14 +48,13 @@ impl StreamSearch {
         self.progress.clone()
     }
 
-    /// The next events; `None` at the end. Records that were committed after `until` are left out.
+    /// The next change; `None` at the end. Records that were committed after `until` are left out.
     pub(super) async fn next(
         &mut self,
         hub: &ChangeHub,
         selection: &Selection,
-        choice: &EventChoice,
         until: CommitPosition,
-    ) -> Result<Option<Events>, Error> {
+    ) -> Result<Option<Found>, Error> {
         loop {
             let Some((name, info)) = self.found.front() else {
                 let Some(page) = self.rest.next_page(&hub.0.cluster, selection).await? else { return Ok(None) };
@@ -63,7 +70,7 @@ impl StreamSearch {
                 (self.progress.name, self.progress.offset) = (name.to_string(), Offset::ZERO);
             }
             let key = StreamKey { bucket: selection.bucket().clone(), name: name.clone() };
-            let (events, next) = self.read(hub, &key, info, choice, until).await?;
+            let (found, next) = self.read(hub, &key, info, until).await?;
             match next {
                 Some(next) => self.progress.offset = next,
                 None => {
@@ -72,10 +79,7 @@ impl StreamSearch {
                     self.pass(format!("{}\0", key.name));
                 }
             }
-            // A filter may find nothing for longer than a response lasts, so the reader must learn the progress.
-            if !events.is_empty() || !choice.filter.is_empty() {
-                return Ok(Some(events));
-            }
+            return Ok(Some(found));
         }
     }
 
@@ -84,15 +88,14 @@ impl StreamSearch {
         (self.progress.name, self.progress.offset) = (name, Offset::ZERO);
     }
 
-    /// Reads a page of a stream. Returns its events, and where the next page begins if there is one.
+    /// Reads a page of a stream. Returns its change, and where the next page begins if there is one.
     async fn read(
         &self,
         hub: &ChangeHub,
         key: &StreamKey,
         info: &StreamInfo,
-        choice: &EventChoice,
         until: CommitPosition,
-    ) -> Result<(Events, Option<Offset>), Error> {
+    ) -> Result<(Found, Option<Offset>), Error> {
         let SearchProgress { since, offset, .. } = self.progress;
         // Readers of a fork do not get what it inherited.
         let own = info.fork.as_ref().map_or(info.tail.first(), |fork| fork.at).max(info.earliest);
@@ -106,34 +109,28 @@ impl StreamSearch {
         let trimmed = |earliest: Offset| (earliest > info.tail.first().max(offset)).then_some(earliest);
         let mut change = StreamChange {
             stream: key.name.to_string(),
-            created: None,
             attributes: info.attributes.clone().filter(|_| is_first),
             trimmed: trimmed(info.earliest),
-            records: None,
             closed: info.closed.then_some(info.tail),
-            deleted: None,
-        };
-        let mut events = Events::default();
-        let frame = |change: StreamChange| {
-            Change::from(change).add_in_turns(Events::default(), &hub.0.turns, &key.bucket, choice)
+            ..StreamChange::default()
         };
         if own == info.tail {
             change.created = (is_first && change.trimmed.is_none()).then_some(own);
-            return Ok((frame(change).await?, None));
+            return Ok((Found { change: Some(change), reserved: None }, None));
         }
-        let page = loop {
+        let mut page = loop {
             match hub.0.pages.read_within(key, from, false, Extent::of(Format::Records)).await {
-                Ok(page) if page.info.id() != info.id => return Ok((events, None)),
+                Ok(page) if page.info.id() != info.id => return Ok((Found::default(), None)),
                 Ok(page) if page.start < own => from = ReadFrom::At(own),
                 Ok(page) => break page,
                 // The feed reports what has happened to the stream since it was found.
-                Err(Error::StreamNotFound | Error::StreamGone) => return Ok((events, None)),
+                Err(Error::StreamNotFound | Error::StreamGone) => return Ok((Found::default(), None)),
                 Err(Error::OffsetGone { earliest, .. }) if from != ReadFrom::At(earliest) => {
                     (from, change.trimmed) = (ReadFrom::At(earliest), change.trimmed.max(trimmed(earliest)));
                 }
                 Err(Error::HistoryDamaged { until, .. }) if until > offset => {
-                    events.skip_damaged(key.name.as_str());
-                    return Ok((events, Some(until)));
+                    let damage = StreamChange { stream: change.stream, is_damaged: true, ..StreamChange::default() };
+                    return Ok((Found { change: Some(damage), reserved: None }, Some(until)));
                 }
                 Err(error) => return Err(error),
             }
@@ -144,13 +141,13 @@ impl StreamSearch {
         // The page can come from a replica that has not applied the trim.
         change.trimmed = change.trimmed.max(trimmed(page.info.earliest_at_least()));
         change.created = (is_first && page.start == own && change.trimmed.is_none()).then_some(own);
-        let next = page.next;
+        let (next, reserved) = (page.next, std::mem::replace(&mut page.reserved, hub.0.pages.reservation(&key.bucket)));
         let is_cut = add_records(&mut change, page, until);
         let has_more = !is_cut && next < info.tail;
         if is_cut || has_more {
             change.closed = None;
         }
-        Ok((frame(change).await?, has_more.then_some(next)))
+        Ok((Found { change: Some(change), reserved: Some(reserved) }, has_more.then_some(next)))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Readers of selections against fake nodes with one group.
 
 mod filtered;
+mod large;
 mod random;
 
 use std::time::Duration;
@@ -40,6 +41,17 @@ impl World {
 
     async fn follow(&self, parts: &[Part], start: Start) -> Client {
         Client::follow(&self.hub, parts, start).await
+    }
+
+    /// The events of the first page that a search from the start finds.
+    async fn search(&self) -> bytes::Bytes {
+        let until = ursula_common::CommitPosition::at(ursula_common::Millis(9000));
+        let mut search = search::StreamSearch::new(Default::default());
+        let found = search.next(&self.hub, &selection(&all()), until).await.expect("a search").expect("a page");
+
+        let mut events = ursula_protocol::follow::events::Events::default();
+        events.add_part(&mut found.change.into_iter().collect(), &Default::default()).await;
+        events.finish(None)
     }
 
     fn metric(&self, name: &str) -> f64 {
@@ -432,11 +444,7 @@ async fn damaged_records_are_not_left_out_silently() {
     world.changes.push(v1::StreamChange { bucket, name, is_damaged: true, ..Default::default() });
     assert_eq!(live.take().await, ["new:skipped"]);
 
-    let (hub, until) = (&world.hub, ursula_common::CommitPosition::at(ursula_common::Millis(9000)));
-    let mut search = search::StreamSearch::new(ursula_protocol::follow::SearchProgress::default());
-    let events =
-        search.next(hub, &selection(&all()), &Default::default(), until).await.expect("a search").expect("events");
-    assert_eq!(live.read(&events.finish(None)), ["old:skipped"]);
+    assert_eq!(live.read(&world.search().await), ["old:skipped"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -452,9 +460,5 @@ async fn a_search_reports_a_trim_that_the_replica_of_its_page_has_not_applied() 
     replicas[0].damage(Error::Unavailable);
     let mut client = world.follow(&all(), Start::Now).await;
 
-    let (hub, until) = (&world.hub, ursula_common::CommitPosition::at(ursula_common::Millis(9000)));
-    let mut search = search::StreamSearch::new(ursula_protocol::follow::SearchProgress::default());
-    let events =
-        search.next(hub, &selection(&all()), &Default::default(), until).await.expect("a search").expect("events");
-    assert_eq!(client.read(&events.finish(None)), ["old:trimmed", "old:kept"]);
+    assert_eq!(client.read(&world.search().await), ["old:trimmed", "old:kept"]);
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
+use ursula_common::budget::Reservation;
 use ursula_common::verb::Op;
 use ursula_common::{Attributes, CommitPosition, Error, Millis, Selection, pieces};
 
@@ -18,6 +19,8 @@ use crate::groups::hot::Ends;
 const KEEP: Duration = Duration::from_secs(60);
 /// A page ends with the entry that reaches this size.
 const PAGE_BYTES: u64 = 256 << 10;
+/// Only a large append makes a page larger.
+const USUAL_BYTES_MAX: u64 = 2 * PAGE_BYTES;
 /// How long a request waits for a change before it reports the position of the group.
 const WAIT: Duration = Duration::from_secs(1);
 
@@ -26,6 +29,8 @@ const WAIT: Duration = Duration::from_secs(1);
 pub(crate) struct ChangesPage {
     pub(crate) changes: Vec<(StreamChanges, Content)>,
     pub(crate) next: CommitPosition,
+    /// Must be kept until the page is sent.
+    pub(crate) memory: Option<Reservation>,
 }
 
 /// The type of a stream, and the bytes of its new records. Empty if the stream has ended meanwhile.
@@ -68,7 +73,8 @@ impl Group {
     /// has kept the earlier ones from the reader.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if they are no longer known, or if the bytes cannot be read.
+    /// [`Error::Unavailable`] if they are no longer known, or if the bytes cannot be read. [`Error::Overloaded`] if there is
+    /// no memory for a large page.
     pub(crate) async fn changes_after(
         &self,
         after: CommitPosition,
@@ -80,15 +86,29 @@ impl Group {
             debug!(situation = "lagging_feeds", group = %self.id, until, "a reader waits for this replica");
         }
         if until != u64::MAX && !self.await_changes(has_applied, |_| false).await? {
-            return Ok(ChangesPage { changes: Vec::new(), next: after });
+            return Ok(ChangesPage { changes: Vec::new(), next: after, memory: None });
         }
         let selected = self.selected_after(after, selections, until).await?;
+        // A gateway has one feed without an end, which serves all buckets. It has a further call for each reader that catches up.
+        let memory = if until == u64::MAX { None } else { self.reserve_if_large(&selected.streams).await? };
+
         let mut changes = Vec::with_capacity(selected.streams.len());
         for mut stream in selected.streams {
             let content = self.content(&mut stream).await?;
             changes.push((stream, content));
         }
-        Ok(ChangesPage { changes, next: selected.next })
+        Ok(ChangesPage { changes, next: selected.next, memory })
+    }
+
+    /// Waits for the memory of a large page and of its encoding.
+    async fn reserve_if_large(&self, streams: &[StreamChanges]) -> Result<Option<Reservation>, Error> {
+        let bytes_of = |stream: &StreamChanges| stream.records.last().map_or(0, |(end, _)| end.0 - stream.start.0);
+        let bytes: u64 = streams.iter().map(bytes_of).sum();
+
+        match streams.first().filter(|_| bytes > USUAL_BYTES_MAX) {
+            Some(first) => self.reserve_read_memory(&first.key, 2 * bytes as usize).await.map(Some),
+            None => Ok(None),
+        }
     }
 
     /// The same without the bytes.
@@ -103,7 +123,7 @@ impl Group {
     ) -> Result<ChangesPage, Error> {
         let selected = self.selected_after(after, selections, until).await?;
         let changes = selected.streams.into_iter().map(|stream| (stream, Content::default())).collect();
-        Ok(ChangesPage { changes, next: selected.next })
+        Ok(ChangesPage { changes, next: selected.next, memory: None })
     }
 
     async fn selected_after(

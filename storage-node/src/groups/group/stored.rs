@@ -43,8 +43,16 @@ impl Group {
         }
 
         let bytes = end.0.saturating_sub(from.0).min((bytes_max + APPEND_BYTES_MAX) as u64) as usize;
+        self.reserve_read_memory(key, bytes).await.map(Some)
+    }
+
+    /// Waits until the bucket of a stream has this much memory for reads.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`] after [`READ_MEMORY_WAIT`].
+    pub(super) async fn reserve_read_memory(&self, key: &StreamKey, bytes: usize) -> Result<Reservation, Error> {
         let reserved = self.read_memory.share(&key.bucket).reserve(bytes);
-        timeout(READ_MEMORY_WAIT, reserved).await.map(Some).map_err(|_| Error::Overloaded)
+        timeout(READ_MEMORY_WAIT, reserved).await.map_err(|_| Error::Overloaded)
     }
 
     /// The bytes of a stream from `from` to the first record boundary at or after `bytes_max` more, but not past

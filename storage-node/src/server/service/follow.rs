@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
 use tonic::Status;
+use ursula_common::budget::Reservation;
 use ursula_common::metrics::OpenGauge;
 use ursula_common::{CommitPosition, Error, GroupId, Selection};
 use ursula_proto::{to_status, v1};
@@ -42,6 +43,8 @@ struct Feed {
     without_data: bool,
     /// Messages of the last page.
     ready: VecDeque<v1::FollowEvent>,
+    /// The memory of that page.
+    memory: Option<Reservation>,
     has_failed: bool,
     directory: Directory,
     _open: OpenGauge,
@@ -58,6 +61,7 @@ pub(super) fn open(wanted: Wanted, directory: Directory, metrics: &Metrics) -> M
         until: if until == 0 { u64::MAX } else { until },
         without_data,
         ready: VecDeque::new(),
+        memory: None,
         has_failed: false,
         directory,
         _open: OpenGauge::new(metrics.change_feeds.clone()),
@@ -81,6 +85,8 @@ impl Feed {
             if let Some(event) = self.ready.pop_front() {
                 return Ok(Some(event));
             }
+            drop(self.memory.take());
+
             let Some(at) = self.at else {
                 let (wanted, selections) = (self.wanted, self.selections.clone());
                 let begin = self.directory.on(self.group, async move |group| begin(&group, wanted, &selections).await);
@@ -98,8 +104,8 @@ impl Feed {
                 true => group.changed_after(at, &selections, until).await,
                 false => group.changes_after(at, &selections, until).await,
             };
-            let page = self.directory.on(self.group, changes).await?.unwrap_or(Err(Error::NOT_HERE))?;
-            self.at = Some(page.next);
+            let mut page = self.directory.on(self.group, changes).await?.unwrap_or(Err(Error::NOT_HERE))?;
+            (self.at, self.memory) = (Some(page.next), page.memory.take());
             if page.next != at {
                 self.ready = messages(page);
             }

@@ -5,25 +5,17 @@ use ursula_common::{ContentType, Millis, RecordEnd};
 use super::*;
 
 fn change(stream: &str) -> StreamChange {
-    StreamChange {
-        stream: stream.to_owned(),
-        created: None,
-        attributes: None,
-        trimmed: None,
-        records: None,
-        closed: None,
-        deleted: None,
-    }
+    StreamChange { stream: stream.to_owned(), ..StreamChange::default() }
 }
 
 fn add(events: &mut Events, change: StreamChange) {
-    ursula_common::work::finish(events.add(change, &EventChoice::default()));
+    ursula_common::work::finish(events.add_part(&mut Unframed::from_iter([change]), &EventChoice::default()));
 }
 
-fn records(content_type: &str, stored: &'static str, ends: &[u64]) -> Option<(DataKind, Items)> {
+fn records(content_type: &str, stored: &str, ends: &[u64]) -> Option<(DataKind, Items)> {
     let kind = DataKind::of(&ContentType::parse(content_type));
     let ends = ends.iter().map(|end| RecordEnd { end: Offset(*end), time: Millis(1_893_456_000_123) });
-    Some((kind, Items::new(kind, Offset(0), stored.into(), ends.collect())))
+    Some((kind, Items::new(kind, Offset(0), stored.to_owned().into(), ends.collect())))
 }
 
 #[test]
@@ -58,6 +50,43 @@ fn each_event_names_its_stream() {
     assert_eq!(text, expected.join("\n") + "id:TOKEN\n\n");
 }
 
+/// The parts for a record of many messages, between other events.
+fn parts_of_a_record(messages: usize, choice: &EventChoice) -> Vec<Events> {
+    let (stored, end) = ("1,".repeat(messages - 1) + "2,", 2 * messages as u64);
+    let records = records("application/json", &stored, &[end]);
+    let large = StreamChange { created: Some(Offset(0)), records, closed: Some(Offset(end)), ..change("a") };
+    let mut unframed = Unframed::from_iter([large, StreamChange { created: Some(Offset(0)), ..change("b") }]);
+
+    let mut parts = Vec::new();
+    while !unframed.is_empty() {
+        let mut part = Events::default();
+        ursula_common::work::finish(part.add_part(&mut unframed, choice));
+        parts.push(part);
+    }
+    parts
+}
+
+fn types(parts: &[Events]) -> Vec<&str> {
+    parts.iter().flat_map(|part| part.0.lines()).filter_map(|line| line.strip_prefix("event: ")).collect()
+}
+
+#[test]
+fn a_part_ends_within_a_record() {
+    let parts = parts_of_a_record(2000, &EventChoice::default());
+
+    assert!(parts.iter().all(|part| part.len() < PART_BYTES + 1024));
+    assert_eq!(types(&parts), [&["created"][..], &["data"; 2000], &["closed", "created"]].concat());
+}
+
+#[test]
+fn a_part_without_matches_ends_after_some_work() {
+    let filter = Filter::parse(Some("contains=2")).expect("a filter");
+    let parts = parts_of_a_record(300_000, &EventChoice { filter, has_attributes: false });
+
+    assert!(parts.iter().any(Events::is_empty));
+    assert_eq!(types(&parts), ["created", "data", "closed", "created"]);
+}
+
 #[test]
 fn only_the_last_event_has_an_id() {
     let (mut one, mut other, mut all) = (Events::default(), Events::default(), Events::default());
@@ -90,7 +119,7 @@ fn every_type_is_in_the_table() {
     let source = include_str!("../events.rs");
     for name in FOLLOW_EVENTS {
         assert!(
-            source.contains(&format!("(\"{name}\", stream")) || source.contains(&format!("event: {name}\\n")),
+            source.contains(&format!("report(\"{name}\", ")) || source.contains(&format!("event: {name}\\n")),
             "{name}"
         );
     }
