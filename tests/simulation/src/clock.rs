@@ -36,6 +36,10 @@ impl SimulatedClock {
         self.adopt_system_time();
     }
 
+    pub(crate) fn error_ms(&self) -> i64 {
+        self.wrong_by_ms.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn set_error_ms(&self, ms: i64) {
         self.wrong_by_ms.store(ms, Ordering::Relaxed);
     }
@@ -51,7 +55,7 @@ impl Clock for SimulatedClock {
 
     fn system_time(&self) -> Millis {
         let elapsed = turmoil::sim_elapsed().unwrap_or_default();
-        let now = BEGIN_MS + elapsed.as_millis() as i64 + self.wrong_by_ms.load(Ordering::Relaxed);
+        let now = BEGIN_MS + elapsed.as_millis() as i64 + self.error_ms();
         Millis(now.unsigned_abs())
     }
 

@@ -366,6 +366,7 @@ impl Nemesis {
                 self.later(world, HOLD_MS, Action::EmptyDisk(index));
             }
             Kind::Clock => self.jump_one_clock(world),
+            Kind::GatewayClocksAhead => self.restart_gateways_ahead(world),
             Kind::JumpIsolatedClocks => self.jump_isolated_clocks(world),
             Kind::KillGateway => {
                 let index = self.random.random_range(0..self.plan.gateways);

@@ -135,6 +135,12 @@ fn passes_when_a_reader_catches_up_at_a_replica_that_lags() {
 
 #[test]
 #[ignore = "slow"]
+fn passes_when_a_reader_returns_that_began_at_a_time_which_the_groups_had_not_reached() {
+    reach("--load features --faults gateway-clocks-ahead", &["gateways_ahead", "searches_for_sleepers"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn passes_when_a_search_reads_from_a_follower_that_has_missed_a_trim() {
     reach("--accident lagging-follower", &["pages_before_trims"]);
 }
@@ -208,6 +214,12 @@ fn passes_when_an_erasure_follows_a_leader_whose_clock_was_ahead() {
 #[ignore = "slow"]
 fn passes_when_a_state_is_read_between_a_replaced_snapshot_and_the_next() {
     reach("--load features,times --faults slow-disk", &["retired_bases"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn passes_when_a_fork_of_a_trimmed_stream_is_read_before_its_latest_state() {
+    reach("--load features,store", &["forks_with_two_states", "earlier_states_of_trimmed_forks"]);
 }
 
 #[test]

@@ -8,9 +8,12 @@ use rand::seq::IndexedRandom as _;
 
 use super::{Action, CLOCK_JUMPS_MS, HOLD_MS, Nemesis, pairs};
 use crate::choice::Direction;
+use crate::gateway;
 use crate::simulation::{LoadControl, World};
 
 const DAY_MS: i64 = 86_400_000;
+/// An error with which clocks still count as agreeing.
+const TOLERATED_MS: i64 = 4000;
 /// Long enough for the other follower to miss entries.
 const LAG: Duration = Duration::from_secs(1);
 /// So long that the last entries say nothing about the time.
@@ -34,6 +37,22 @@ impl Nemesis {
             let index = index - world.machines.len();
             self.gateway_clocks[index].set_error_ms(ms);
             self.later(world, HOLD_MS, Action::GatewayClock(index));
+        }
+    }
+
+    /// Restarts the gateways with clocks that stay a little ahead, unless they are so already.
+    pub(super) fn restart_gateways_ahead(&mut self, world: &mut World) {
+        for (index, clock) in self.gateway_clocks.clone().into_iter().enumerate() {
+            if clock.error_ms() == TOLERATED_MS {
+                continue;
+            }
+
+            self.note(world, format!("gateway {index} restarts with a clock that is wrong by {TOLERATED_MS} ms"));
+            tracing::info!(situation = "gateways_ahead", "its clock stays wrong");
+            world.sim.crash(gateway::host(index));
+            clock.set_error_ms(TOLERATED_MS);
+            clock.start_process();
+            world.sim.bounce(gateway::host(index));
         }
     }
 

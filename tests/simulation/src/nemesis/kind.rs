@@ -41,6 +41,8 @@ pub(crate) enum Kind {
     SlowCalls,
     /// Unless it is named: only in a ninth of the seeds, and there beside each other fault.
     UnreadableSectors,
+    /// Only if it is named: all gateways restart with clocks that stay 4 s ahead.
+    GatewayClocksAhead,
 }
 
 impl Kind {

@@ -79,6 +79,11 @@ impl View {
         self.streams.iter_mut().for_each(|seen| seen.live = None);
     }
 
+    /// Whether the reader has received `skipped`.
+    pub(crate) fn has_skipped(&self) -> bool {
+        self.skipped > 0
+    }
+
     pub(crate) fn skipped(&mut self, history: &mut History) {
         self.reconnect();
         self.skipped = history.tick();

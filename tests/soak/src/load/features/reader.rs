@@ -1,5 +1,5 @@
 //! Readers of many streams. Each chooses a selection and a beginning, reconnects at any event and at any gateway, and begins
-//! anew when it is up to date.
+//! anew when it is up to date. Sleepers begin with the present, and continue only when the round is written.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
+use tokio::task::JoinSet;
 use ursula_tests::Event;
 
 use super::live::{Live, Next, Opened};
@@ -18,11 +19,17 @@ use crate::violation::{Violation, ViolationKind};
 /// How long an open response may lack an acknowledged change after the last fault.
 pub(super) const STALL_MAX: Duration = Duration::from_secs(40);
 const PREFIXES: [&str; 6] = ["s/", "s/stable/", "s/changing/", "s/stable/0/", "s/stable/1/", "s/stable/1/2"];
+/// The sleepers that a round keeps.
+const SLEEPERS_MAX: usize = 12;
+/// How far the clock of a sleeper is ahead. A gateway takes a time in the future for its own present.
+const AHEAD_MS: [u64; 4] = [0, 4000, 4000, 86_400_000];
 
 /// When a reader leaves a response.
 #[derive(Debug, Clone, Copy)]
 enum Leave {
     AfterEvents(usize),
+    /// With the first `upToDate`.
+    AtOnce,
     /// This time after `upToDate`.
     UpToDate(Duration),
 }
@@ -37,6 +44,15 @@ struct Reader {
 
 impl Round {
     pub(super) async fn read_many(self: Arc<Self>, index: usize) -> Result<(), Violation> {
+        let mut tasks = JoinSet::new();
+        tasks.spawn(self.clone().read_in_turn(index));
+        if index == 0 {
+            tasks.spawn(self.sleep_and_return());
+        }
+        tasks.join_all().await.into_iter().collect()
+    }
+
+    async fn read_in_turn(self: Arc<Self>, index: usize) -> Result<(), Violation> {
         let mut random = self.random(20 + index);
         while !self.is_written() {
             let reader = Reader {
@@ -53,6 +69,35 @@ impl Round {
         Reader { round: self, selection: Selection::default(), begin: Begin::Start, resume: None }
             .run(&mut random)
             .await
+    }
+
+    /// Sleepers keep the id of their first `upToDate` through all later faults, so nodes have often forgotten what they have missed.
+    async fn sleep_and_return(self: Arc<Self>) -> Result<(), Violation> {
+        let (mut random, mut sleepers) = (self.random(100), Vec::new());
+        while !self.is_written() {
+            let now = ((self.shared.options.time_of_day)().unix_timestamp_nanos() / 1_000_000) as u64;
+            let begin = Begin::Time(now + AHEAD_MS.choose(&mut random).expect("there are some"));
+            let mut sleeper = Reader { round: self.clone(), selection: self.select(&mut random), begin, resume: None };
+            sleeper.visit(&mut random, Leave::AtOnce).await?;
+
+            if sleepers.len() == SLEEPERS_MAX {
+                sleepers.swap_remove(random.random_range(0..SLEEPERS_MAX));
+            }
+            sleepers.push(sleeper);
+            pause(&mut random, 400).await;
+        }
+
+        let mut returns = JoinSet::new();
+        for (number, mut sleeper) in sleepers.into_iter().enumerate() {
+            let mut random = self.random(101 + number);
+            returns.spawn(async move {
+                sleeper.visit(&mut random, Leave::AtOnce).await?;
+                let has_searched = sleeper.resume.is_some_and(|(_, view)| view.has_skipped());
+                sleeper.round.count(if has_searched { "searches_for_sleepers" } else { "remembered_sleepers" });
+                Ok::<_, Violation>(())
+            });
+        }
+        returns.join_all().await.into_iter().collect()
     }
 
     fn select(&self, random: &mut StdRng) -> Selection {
@@ -87,18 +132,24 @@ impl Round {
 
 impl Reader {
     async fn run(mut self, random: &mut StdRng) -> Result<(), Violation> {
-        let path = self.path();
         for left in (0..random.random_range(1..=6)).rev() {
             let leave = match left > 0 && random.random_ratio(2, 3) {
                 true => Leave::AfterEvents(random.random_range(1..=8)),
                 false => Leave::UpToDate(Duration::from_millis(random.random_range(0..1000))),
             };
-            while !self.read(random, &path, leave).await.map_err(|violation| violation.seen(&path))? {
-                self.round.retry(|| format!("{path} is not up to date")).await?;
-            }
+            self.visit(random, leave).await?;
             // Gateways drop a selection after a second without readers.
             let away = if random.random_ratio(1, 10) && !self.round.is_written() { 2000 } else { 50 };
             pause(random, away).await;
+        }
+        Ok(())
+    }
+
+    /// Reads responses until it leaves one as planned.
+    async fn visit(&mut self, random: &mut StdRng, leave: Leave) -> Result<(), Violation> {
+        let path = self.path();
+        while !self.read(random, &path, leave).await.map_err(|violation| violation.seen(&path))? {
+            self.round.retry(|| format!("{path} is not up to date")).await?;
         }
         Ok(())
     }
@@ -150,7 +201,9 @@ impl Reader {
                 Next::Silent => {}
                 Next::Ended => return Ok(false),
             }
-            if matches!(leave, Leave::AfterEvents(count) if events >= count) {
+            if matches!(leave, Leave::AfterEvents(count) if events >= count)
+                || matches!((leave, leave_at), (Leave::AtOnce, Some(_)))
+            {
                 return Ok(true);
             }
             if leave_at.is_some_and(|at| round.now() >= at) {
