@@ -1,5 +1,7 @@
 //! Following many streams on one connection: events, positions, and what a client may select.
 
+mod clocks;
+mod large_appends;
 mod restarts;
 
 use serde_json::{Value, json};

@@ -26,8 +26,9 @@ use crate::cluster::{Tail, TailSource, WantedChanges};
 /// How long a node may be silent at first before another one is asked: a replica may lag, or be cut off from its group. The time
 /// doubles with each silence, since the bytes may also be slow to read.
 const SILENCE: Range<Duration> = Duration::from_secs(2)..Duration::from_secs(32);
-/// How long a search waits for the time of its group to move on. That takes longer only if the leader's clock is behind.
-const NEW_TIME_WAIT: Duration = Duration::from_secs(2);
+/// How long a search waits for the time of its group to move on. A group that is up to 5 s ahead of the clocks stands still until they
+/// have reached it, and gives all its entries the same time.
+const NEW_TIME_WAIT: Duration = Duration::from_secs(7);
 
 /// Changes of a group between the position of a reader and the feed.
 #[derive(Debug, Clone)]

@@ -58,6 +58,8 @@ pub(crate) struct Reader {
     search: Option<SearchProgress>,
     /// `None` once every group has said how far the client must come to be up to date.
     read_indexes: Option<IndexRequests>,
+    /// Groups that have not reached the time at which the client begins: that time, and the read index of each.
+    unreached: BTreeMap<usize, (CommitPosition, CommitPosition)>,
     sent_up_to_date: bool,
     started_at: Millis,
 }
@@ -87,6 +89,7 @@ impl Reader {
             is_within_piece: false,
             search,
             read_indexes,
+            unreached: BTreeMap::new(),
             sent_up_to_date: false,
         };
         // A resume token holds only one search, so the interrupted search must finish before another group catches up.
@@ -191,9 +194,13 @@ impl Reader {
     /// the event.
     pub(crate) fn up_to_date(&mut self) -> Option<Bytes> {
         self.meet_new_feeds();
-        if self.catch_up.is_some() || !self.missing.is_empty() || self.read_indexes.is_some() {
+        if self.has_read_missing() {
+            self.begin_unreached_groups();
+        }
+        if !self.has_read_missing() {
             return None;
         }
+
         let newest = self.hub.table().positions(&self.changes, self.next)?;
         self.advance(&newest);
         let mut events = Events::default();
@@ -331,18 +338,34 @@ impl Reader {
 
     /// Takes the read index of a group.
     fn meet_index(&mut self, group: usize, index: CommitPosition) {
-        // The client began at a time that this group has not reached. The group can stay behind it for long, if a wrong clock has
-        // moved another group ahead, and the client must not miss the changes from now on.
-        if let Some(own) = self.own(group)
-            && own.index == 0
-            && own.time > index.time
-        {
-            // The time stays. A token has the lowest time of all groups, and the last entry of an idle group can be hours old.
-            // After a reconnect, the groups that are not read yet would begin there.
-            self.set(group, CommitPosition { index: index.index, time: own.time });
+        if let Some(own) = self.own(group).filter(|own| own.index == 0 && own.time > index.time) {
+            self.unreached.insert(group, (own, index));
         }
 
         self.require(group, index);
+    }
+
+    /// Whether the client has everything up to the read indexes, and up to the next entry.
+    fn has_read_missing(&self) -> bool {
+        self.catch_up.is_none() && self.missing.is_empty() && self.read_indexes.is_none()
+    }
+
+    /// Moves the client to the read index of each group that is behind its time. A wrong clock can keep a group there for long, and
+    /// the client must get all changes from now on, also those that only a search by time finds.
+    ///
+    /// This must wait until all other groups are read. A token has the lowest time of all groups, and the last entry of an idle
+    /// group can be hours old. After a reconnect, the unread groups would begin there.
+    fn begin_unreached_groups(&mut self) {
+        for (group, (time, index)) in std::mem::take(&mut self.unreached) {
+            if self.own(group) != Some(time) {
+                continue;
+            }
+
+            self.set(group, index);
+            // The frames that the feed has had meanwhile were passed over.
+            let feed = self.hub.table().position(group);
+            self.meet(group, feed.unwrap_or(index));
+        }
     }
 
     /// The client needs the changes of a group up to a position before the next entry.

@@ -120,7 +120,7 @@ impl SelectionTable {
                 false => Selection::new(bucket.clone(), vec![Part::prefix("")]),
             }
         });
-        (self.version, selections.collect(), self.positions.get(group).copied().flatten())
+        (self.version, selections.collect(), self.position(group))
     }
 
     /// Lets an open feed with the selections `open` serve the new ones, if it has all their changes already. Returns their version.
@@ -212,6 +212,11 @@ impl SelectionTable {
             let events = events.finish(hub, &changes, token);
             changes.push(Entry::Events(Arc::new(Frame { group, after, next, positions, events })));
         }
+    }
+
+    /// How far the feed of a group has come.
+    pub(super) fn position(&self, group: usize) -> Option<CommitPosition> {
+        self.positions.get(group).copied().flatten()
     }
 
     /// The positions of all groups, if the reader has received every entry.

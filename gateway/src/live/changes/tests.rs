@@ -253,6 +253,24 @@ async fn a_group_whose_time_is_before_that_of_a_client_reports_new_changes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_id_of_up_to_date_has_no_time_that_the_group_has_not_reached() {
+    let world = World::new();
+    // The feed of this gateway is at a replica that lags.
+    let mut neighbour = world.follow(&all(), Start::Now).await;
+    world.changes.append(BUCKET, "a", 0, "old");
+    assert_eq!(neighbour.take().await, ["a:old"]);
+    let id = table::FeedId { run: 1, group: 0 };
+    world.hub.table().publish(id, ursula_common::CommitPosition::default(), Vec::new(), None, &world.hub);
+
+    let later = Start::After(FollowPosition::at(ursula_common::Millis(9000), 1));
+    let mut client = world.follow(&all(), later).await;
+    assert_eq!(client.take().await, [""; 0]);
+
+    let Start::After(position) = client.resume() else { panic!("no position") };
+    assert_eq!(position.groups, [ursula_common::CommitPosition { index: 1, time: ursula_common::Millis(10) }]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lagging_reader_catches_up_without_gaps() {
     let world = World::with_budget(10_000);
     let (mut slow, mut fast) = (world.follow(&all(), Start::Now).await, world.follow(&all(), Start::Now).await);
