@@ -158,6 +158,7 @@ struct Run {
 }
 
 impl Run {
+    #[expect(clippy::disallowed_methods, reason = "the commands run in real time")]
     fn start(site: &Site, name: &str, token: &str) -> Run {
         assert_eq!(site.request("PUT", name, token).status, 201);
         let reader = Process::spawn("a reader", site.command(&["tail", name, "--offset", "-1"], token));
