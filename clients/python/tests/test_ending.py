@@ -159,11 +159,14 @@ class Ending(ServerTest):
         stream.close()
         file = Path(self.folder()) / "report"
 
-        for last_call, status in (("nothing", 120), ("flush", 0), ("close", 0)):
+        for last_call, status in (("flush", 0), ("close", 0), ("nothing", 120)):
             with self.subTest(last_call):
                 program = self.python(LOSING, self.server.url, stream.name, last_call, "main", str(file))
                 output, errors = self.output_of(program)
-                self.assertEqual((program.returncode, output, file.read_text()), (status, "handler\n", "buffered"), errors)
+                self.assertEqual((program.returncode, output), (status, "handler\n"), errors)
+
+        # Only of the failed run. After a caught error, a cycle of references can keep Python from flushing an open file.
+        self.assertEqual(file.read_text(), "buffered")
 
     def test_a_loss_fails_a_child_process(self) -> None:
         stream = self.stream()

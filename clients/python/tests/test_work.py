@@ -275,7 +275,7 @@ class Workers(ServerTest):
             if event.data == "new":
                 raise Bad
             subscription.delete()
-            subscription.create(pattern=f"{subscription.name}/*")
+            subscription.create(pattern=f"{subscription.name}/*", start="now")
             stream.append("new")
 
         self.assertRaises(Bad, in_background(lambda: subscription.work(handle)))
