@@ -1,7 +1,7 @@
 //! Folds and states: invalid names, bodies, positions and streams.
 
 use super::row::{NO_CODE, Request, Row, ask, row};
-use super::world::{FOLDED, FOLDED_BYTES, FOLDS, GONE, MISSING_BUCKET, offset};
+use super::world::{FOLD_STOPPED, FOLDED, FOLDED_BYTES, FOLDS, GONE, MISSING_BUCKET, offset};
 
 pub(crate) fn rows() -> Vec<Row> {
     let mut rows = pushes();
@@ -113,10 +113,13 @@ fn states() -> Vec<Row> {
         rows.push(row(format!("a state {what}"), request, 400, "offset_invalid"));
     }
     let of = |stream: &str| ask("GET", format!("/bad-folds/__ds/state/{stream}"));
+    let trim_of_all = format!("{FOLD_STOPPED}?before={}", offset(10));
     rows.extend([
         row("the state of a missing stream", of("sums/missing"), 404, "stream_not_found"),
         row("the state of a stream without a fold", of("other"), 404, "state_not_found"),
         row("the state of a stream that the fold does not support", of("sums/text"), 409, "fold_failed"),
+        row("the state of a stopped fold", of("sums/stopped"), 409, "state_incomplete"),
+        row("a trim after a stopped fold", ask("DELETE", trim_of_all), 409, "state_not_saved"),
         row("the state of a snapshot", of("sums/json/snapshot"), 400, "invalid_name"),
         row("the state of nothing", of(""), 400, "invalid_name"),
         row("the state of a deleted stream", ask("GET", GONE.replace("/bad/", "/__ds/state/bad/")), 410, "stream_gone"),

@@ -41,6 +41,8 @@ pub(crate) const FOLDS: &str = "/bad-folds/__ds/folds";
 /// A stream of that fold, and its stored bytes: `1,2,`.
 pub(crate) const FOLDED: &str = "/bad-folds/sums/json";
 pub(crate) const FOLDED_BYTES: u64 = 4;
+/// A stream in which that fold stops after the first message. Its stored bytes are `1,"two",3,`.
+pub(crate) const FOLD_STOPPED: &str = "/bad-folds/sums/stopped";
 /// A subscription without work, and one whose work a worker has.
 pub(crate) const IDLE: &str = "/bad-subscribed/__ds/subscriptions/idle";
 pub(crate) const HELD: &str = "/bad-subscribed/__ds/subscriptions/held";
@@ -83,7 +85,7 @@ fn chain(depth: usize) -> String {
 }
 
 /// Requests that show the whole state.
-const STREAMS: [&str; 22] = [
+const STREAMS: [&str; 23] = [
     TEXT,
     JSON,
     BYTES,
@@ -103,6 +105,7 @@ const STREAMS: [&str; 22] = [
     BUCKET_STREAM,
     FULL,
     FOLDED,
+    FOLD_STOPPED,
     FOLDS,
     IDLE,
     HELD,
@@ -134,6 +137,7 @@ pub(crate) fn build(http: &mut Http) {
         (201, "PUT", "/bad-folds", &[], ""),
         (201, "PUT", &format!("{FOLDS}/sums?prefix=sums/"), &[], "sum"),
         (201, "PUT", FOLDED, &[json], "[1,2]"),
+        (201, "PUT", FOLD_STOPPED, &[json], "[1,\"two\",3]"),
         (201, "PUT", "/bad-folds/sums/text", &[plain], "1"),
         (201, "PUT", "/bad-folds/other", &[json], "[1]"),
         (201, "PUT", TEXT, &[plain], "hello "),
