@@ -61,12 +61,13 @@ the nodes are in only two zones, so the loss of one stops groups: add a node in 
 
 #[test]
 fn the_check_fails_only_for_what_an_operator_can_mend() {
-    for (letters, groups) in [("---", 1), ("----", 4), ("abc", 8), ("aaa", 8), ("a", 1), ("ab", 1)] {
+    for (letters, groups) in [("---", 1), ("----", 4), ("abc", 8), ("aaa", 8), ("a", 1)] {
         assert_eq!(status::problems(&in_zones(letters, groups)), [""; 0], "{letters}");
     }
     for (letters, groups, words) in [
         ("aabc", 4, "too many replicas share a zone in groups meta, "),
         ("aab", 4, "only two zones"),
+        ("ab", 1, "a single replica"),
         ("ab-", 4, "no zone is known for node 3,"),
         ("------", 2, "too few groups for the nodes: only 2 of 6 nodes can lead"),
     ] {

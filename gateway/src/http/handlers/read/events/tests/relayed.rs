@@ -34,7 +34,7 @@ impl World {
 }
 
 async fn follow(connection: &mut SendRequest<Body>) -> Client {
-    let request = Request::get(PATH).header("host", "here").body(Body::empty()).expect("a request");
+    let request = Request::get(PATH).header("host", "localhost").body(Body::empty()).expect("a request");
     connection.ready().await.expect("an open connection");
     let response = connection.send_request(request).await.expect("a response");
     Client { body: Body::new(response.into_body()), ended: false }
@@ -157,7 +157,7 @@ async fn announced_heartbeats_are_frequent_only_while_events_flow() {
     let world = World::new(TEXT);
     for (mode, seconds) in [("active", 5), ("idle", 0)] {
         let path = format!("/v1/stream/stream?live=sse&offset=now&heartbeat={mode}");
-        let request = Request::get(path).header("host", "here").body(Body::empty()).expect("a request");
+        let request = Request::get(path).header("host", "localhost").body(Body::empty()).expect("a request");
         let response = world.connect(4096).await.send_request(request).await.expect("a response");
         let mut client = Client { body: Body::new(response.into_body()), ended: false };
         assert_eq!(frequent_heartbeats(&mut client).await, seconds);
