@@ -100,7 +100,8 @@ suite("changes behind a proxy", () => {
   let buckets = 0
 
   before(async () => {
-    server = await Server.start(owner)
+    // After a redirect to another origin, a browser sends the origin `null`.
+    server = await Server.start(owner, { URSULA_GATEWAY_ALLOWED_ORIGINS: '["*"]' })
     proxy = await Proxy.start(owner, server.url)
   })
 
