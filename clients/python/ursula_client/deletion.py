@@ -71,8 +71,6 @@ class Erasure:
     deadline: datetime
     streams: int | None
     """Only from `erase`: how many streams it has removed, without those of requests that had to be retried."""
-    store_keeps_versions: bool = False
-    """Whether the object store is known to keep versions of deleted objects. These have the data until they expire."""
 
 
 @dataclass(slots=True)
@@ -244,8 +242,7 @@ def erasure_of(answer: Answer) -> Erasure:
     with parsing("erasure"):
         found = answer.json()
         times = parse_time(found["requested_at"]), parse_time(found["deadline"])
-        keeps_versions = found.get("store_keeps_versions", False)
-        return Erasure(found["id"], found["status"] == "done", *times, found.get("streams"), keeps_versions)
+        return Erasure(found["id"], found["status"] == "done", *times, found.get("streams"))
 
 
 def query(**values: str | None) -> str:

@@ -85,8 +85,6 @@ export interface Erasure {
   deadline: Date
   /** Only from `erase`: how many streams it has removed, without those of requests that had to be retried. */
   streams: number | undefined
-  /** The object store is known to keep versions of deleted objects. These have the data until they expire. */
-  storeKeepsVersions?: true
 }
 
 export async function* listDeleted(http: Http, prefix: string, signal: AbortSignal): AsyncGenerator<DeletedStream, void> {
@@ -192,7 +190,7 @@ export async function waitForErasure(http: Http, id: string, signal?: AbortSigna
   }
 }
 
-function erasureOf({ id, status, requested_at, deadline, streams, store_keeps_versions }: Record<string, any>): Erasure {
+function erasureOf({ id, status, requested_at, deadline, streams }: Record<string, any>): Erasure {
   if (!id || !status) throw malformed("no erasure")
 
   return {
@@ -201,6 +199,5 @@ function erasureOf({ id, status, requested_at, deadline, streams, store_keeps_ve
     requestedAt: new Date(requested_at),
     deadline: new Date(deadline),
     streams,
-    ...(store_keeps_versions && { storeKeepsVersions: true }),
   }
 }
