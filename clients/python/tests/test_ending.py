@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import signal
 import subprocess
 import sys
 import threading
+import weakref
+from collections.abc import Callable
 from pathlib import Path
 from types import FrameType
 from unittest import mock
 
-from ursula_client import AsyncUrsula, ClosedError, Ursula, ending, outbox
+from ursula_client import AsyncUrsula, ClosedError, Ursula, UrsulaError, ending, outbox
+from ursula_client.errors import log
 from ursula_client.portal import portal
 
 from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, refusal
@@ -159,14 +163,56 @@ class Ending(ServerTest):
         stream.close()
         file = Path(self.folder()) / "report"
 
-        for last_call, status in (("flush", 0), ("close", 0), ("nothing", 120)):
+        for last_call, status in (("nothing", 120), ("flush", 0), ("close", 0)):
             with self.subTest(last_call):
                 program = self.python(LOSING, self.server.url, stream.name, last_call, "main", str(file))
                 output, errors = self.output_of(program)
-                self.assertEqual((program.returncode, output), (status, "handler\n"), errors)
+                self.assertEqual((program.returncode, output, file.read_text()), (status, "handler\n", "buffered"), errors)
 
-        # Only of the failed run. After a caught error, a cycle of references can keep Python from flushing an open file.
-        self.assertEqual(file.read_text(), "buffered")
+    def test_a_caught_error_keeps_no_variable_of_its_caller_alive(self) -> None:
+        stream = self.stream()
+        stream.close()
+
+        def close_with_a_loss() -> None:
+            client = Ursula(self.server.url)
+            client.stream(stream.name).writer().append(1)
+            client.close()
+
+        def variable_after(call: Callable[[], object]) -> weakref.ref[threading.Event]:
+            variable = threading.Event()
+            try:
+                call()
+            except UrsulaError:
+                return weakref.ref(variable)
+            raise AssertionError("the call has raised no error")
+
+        calls: dict[str, Callable[[], object]] = {
+            "close": close_with_a_loss,
+            "append": lambda: stream.append(1),
+            "info": lambda: self.stream().info(),
+            "read": lambda: list(self.stream().read()),
+        }
+        gc.disable()
+        self.addCleanup(gc.enable)
+
+        for name, call in calls.items():
+            with self.subTest(name), mock.patch.object(log, "error"):
+                self.assertIsNone(variable_after(call)())
+
+    def test_a_handler_of_sigterm_that_exits_lets_a_writer_store_its_messages(self) -> None:
+        program = """
+            import signal, sys
+            from ursula_client import Ursula
+
+            signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+            Ursula(sys.argv[1]).stream(sys.argv[2]).writer().append(1)
+            signal.raise_signal(signal.SIGTERM)
+        """
+        stream = self.stream()
+
+        errors = self.ended(self.python(program, self.server.url, stream.name), 143)
+
+        self.assertEqual(data_of(stream.read()), [1], errors)
 
     def test_a_loss_fails_a_child_process(self) -> None:
         stream = self.stream()

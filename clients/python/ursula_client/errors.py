@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import copy
 import logging
 from collections.abc import Iterable, Iterator, Mapping
+from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import cached_property
+from typing import TypeVar
+
+T = TypeVar("T")
 
 log = logging.getLogger("ursula_client")
 
@@ -139,3 +144,24 @@ def parsing(what: str) -> Iterator[None]:
         yield
     except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
         raise malformed(f"cannot read the {what} ({type(error).__name__}: {str(error)[:200]})") from error
+
+
+def result_of(future: Future[T]) -> T:
+    """Waits in a thread for the outcome of work in another one. Raises a copy of an `UrsulaError`.
+
+    The future and its task keep the original. With the caller's frames in its traceback, it would keep all their variables alive, and
+    Python might end without writing the buffers of their files.
+    """
+    error = future.exception()
+    if isinstance(error, UrsulaError):
+        raise _copy_with_history(error)
+
+    return future.result()
+
+
+def _copy_with_history(error: UrsulaError) -> UrsulaError:
+    copied = copy.copy(error)
+    copied.__cause__ = error.__cause__
+    copied.__context__ = error.__context__
+    copied.__suppress_context__ = error.__suppress_context__
+    return copied.with_traceback(error.__traceback__)

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from . import generation
 from .cohort import Cohort, start_sender, uncancel
 from .encoding import body_of
-from .errors import UnavailableError, UrsulaError, log
+from .errors import UnavailableError, UrsulaError, log, result_of
 from .events import is_json, is_text
 from .losses import Loss
 from .producer import Fence, Producer, Target
@@ -183,7 +183,7 @@ class Outbox:
             # The thread that sends has ended.
             self.abandon()
         try:
-            return future.result()
+            return result_of(future)
         except BaseException as error:
             self._leave(future, error)
             raise

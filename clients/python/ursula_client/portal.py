@@ -13,7 +13,7 @@ from concurrent.futures import Future
 from typing import Any, Generic, TypeVar
 
 from . import generation
-from .errors import UnavailableError
+from .errors import UnavailableError, result_of
 
 T = TypeVar("T")
 
@@ -34,7 +34,12 @@ class Call(Generic[T]):
         self._task = asyncio.current_task()
         if self._is_cancelled:
             self.cancel()
-        return await self._work
+
+        try:
+            return await self._work
+        finally:
+            # The task keeps an exception, whose traceback has this object.
+            self._task = None
 
     def cancel(self) -> None:
         """Must run in the event loop."""
@@ -67,7 +72,7 @@ class Portal:
             raise UnavailableError("the client cannot wait in its own thread, or after the end of the program", code="abandoned")
         loop, call = self._running(), Call(work)
         try:
-            return asyncio.run_coroutine_threadsafe(call.run(), loop).result()
+            return result_of(asyncio.run_coroutine_threadsafe(call.run(), loop))
         except BaseException:
             # After Ctrl-C, no thread waits for the result.
             loop.call_soon_threadsafe(call.cancel)
