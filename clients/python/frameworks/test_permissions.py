@@ -76,6 +76,7 @@ class Permissions(FrameworkTest):
         self.assertEqual(run(UrsulaSession(self.reader, "s").get_items()), [user("one")])
         run(UrsulaSession(self.allowing("read,append,delete"), "s").clear_session())
         self.assertEqual(run(session.get_items()), [])
+        self.assertEqual(list(self.reader.list("openai/traces/")), [])
 
     def test_claude_store(self) -> None:
         key: SessionKey = {"project_key": "p", "session_id": "s"}
@@ -93,6 +94,18 @@ class Permissions(FrameworkTest):
 
 
 class Scope(FrameworkTest):
+    def test_a_session_whose_traces_are_outside_the_token_is_not_cleared(self) -> None:
+        allowing = self.server_with_tokens()
+        session = UrsulaSession(allowing("read,append,create,delete", "--prefix", "openai/"), "s")
+        traces = UrsulaTracingProcessor(allowing("append,create"), prefix="traces/")
+        set_trace_processors([traces])
+        self.addCleanup(set_trace_processors, [])
+        run(Runner.run(openai_agent(), "one", session=session))
+
+        self.assertRaisesRegex(UrsulaError, "forbidden", run, session.clear_session())
+
+        self.assertEqual(run(session.get_items())[0], user("one"))
+
     def test_a_conversation_outside_the_token_is_neither_empty_nor_deleted(self) -> None:
         client = self.server_with_tokens()("read,append,create,delete,snapshot", "--prefix", "other/")
         saver = UrsulaSaver(client)

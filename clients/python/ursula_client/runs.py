@@ -36,6 +36,8 @@ SHORTENED_BYTES = 128
 TITLE_LENGTH_MAX = 80
 # How often a change of attributes begins again because another program has changed them at the same moment.
 LABEL_ATTEMPTS_MAX = 10
+# A conversation has the attribute `runs:PREFIX`, with a bucket as its value, for each place of its recorded runs.
+PLACE = "runs:"
 RESERVED = frozenset((".", "..", "__ds", "bootstrap", "snapshot", "state"))
 ESCAPED = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff/\\%~]")
 BLANKS = re.compile(r"[\x00-\x20\x7f-\xa0\u2028\u2029]+")
@@ -140,6 +142,23 @@ async def check_readable(client: AsyncUrsula, prefix: str) -> None:
     """Raises `forbidden` unless the token covers a prefix. A list or a search would only leave out its streams."""
     with suppress(NotFoundError):
         await client.stream(prefix + segment("")).info()
+
+
+async def places_of(client: AsyncUrsula, conversation: str) -> dict[str, str]:
+    """The bucket for each prefix that has recorded runs of a stream."""
+    try:
+        stored = await client.stream(conversation).attributes()
+    except NotFoundError:
+        return {}
+
+    return {key.removeprefix(PLACE): str(bucket) for key, bucket in stored.data.items() if key.startswith(PLACE)}
+
+
+def in_bucket(client: AsyncUrsula, bucket: str) -> AsyncUrsula:
+    """The same client for another bucket."""
+    other = copy.copy(client)
+    other.bucket = bucket
+    return other
 
 
 def missing(package: str, extra: str) -> ImportError:

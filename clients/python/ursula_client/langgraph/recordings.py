@@ -5,7 +5,6 @@ A thread has the attribute `runs:PREFIX` with a bucket for each place of its run
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -15,18 +14,16 @@ from ..descriptions import StreamDetails
 from ..errors import NotFoundError
 
 DEFAULT_PREFIX = "langgraph-runs/"
-MARK = "runs:"
 # The attribute of a run with the digest of the id that its checkpoints have.
 CHECKPOINT_RUN = "checkpoint_run"
 
 
 async def delete(client: AsyncUrsula, thread: str, segment: str, selects: Callable[[StreamDetails], bool]) -> None:
     """Deletes selected runs of the stream `thread`, whose id has this segment."""
-    places = await places_of(client, thread)
+    places = await runs.places_of(client, thread)
     found = []
     for prefix, bucket in {DEFAULT_PREFIX: client.bucket, **places}.items():
-        in_bucket = copy.copy(client)
-        in_bucket.bucket = bucket
+        in_bucket = runs.in_bucket(client, bucket)
         folder = f"{prefix}{segment}/"
 
         # A program that records no runs needs no permission for them.
@@ -37,16 +34,6 @@ async def delete(client: AsyncUrsula, thread: str, segment: str, selects: Callab
     for stream in found:
         with suppress(NotFoundError):
             await stream.delete()
-
-
-async def places_of(client: AsyncUrsula, thread: str) -> dict[str, str]:
-    """The bucket for each prefix."""
-    try:
-        attributes = await client.stream(thread).attributes()
-    except NotFoundError:
-        return {}
-
-    return {key.removeprefix(MARK): str(bucket) for key, bucket in attributes.data.items() if key.startswith(MARK)}
 
 
 async def runs_in(client: AsyncUrsula, folder: str, thread: str) -> list[StreamDetails]:

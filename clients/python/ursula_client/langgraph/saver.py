@@ -177,7 +177,7 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
             if is_shown and (thread.labelled is None or "title" not in attributes):
                 attributes = self._described(messages.question_in(values))
             if run := self._recorded.get(thread.name):
-                attributes = {**attributes, recordings.MARK + run.prefix: run.bucket}
+                attributes = {**attributes, runs.PLACE + run.prefix: run.bucket}
             with thread.group.take(build) as together:
                 thread.append(together, attributes)
             thread.label(attributes, self._warned)

@@ -21,6 +21,7 @@ from ..aio import AsyncUrsula
 from ..aio_stream import AsyncStream
 from ..encoding import JSON
 from ..errors import ConflictError, NotFoundError, TrimmedError, UrsulaError, log
+from . import links
 from .history import History, is_stale
 from .items import FRAMEWORK, first_user_text, is_compaction
 
@@ -36,12 +37,14 @@ class Conversation:
 
     def __init__(self, client: AsyncUrsula, name: str, attributes: Mapping[str, Any]) -> None:
         self.name = name
+        self.link = links.link_of(client, name)
         self._client, self._attributes = client, attributes
         self._stream = client.stream(name)
         self._lock = asyncio.Lock()
         self._history = History(self._stream)
         self._is_labelled = False
         """Whether the current turn has checked the attributes."""
+        self._places: Mapping[str, str] = {}
         self._cleared_title: object = None
 
     async def get(self, limit: int | None) -> list[TResponseInputItem]:
@@ -50,9 +53,10 @@ class Conversation:
             self._is_labelled = False
             return [json.loads(item) for item in await self._history.newest(limit)]
 
-    async def add(self, items: list[TResponseInputItem]) -> None:
+    async def add(self, items: list[TResponseInputItem], places: Mapping[str, str]) -> None:
+        """`places` are the attributes that say where the trace of this run is."""
         text = first_user_text(items)
-        attributes = runs.attributes(FRAMEWORK, self._attributes, text=text)
+        attributes = runs.attributes(FRAMEWORK, {**self._attributes, **places}, text=text)
         record = self._client._shared.encoder.encode(JSON, {"type": "add", "items": items})
         async with self._lock:
             # The attributes come first: after an error, a caller may add the same items again.
@@ -61,9 +65,10 @@ class Conversation:
                 # The SDK compacts a session by clearing it, but the conversation goes on.
                 if self._cleared_title is not None and any(map(is_compaction, items)):
                     await self._stream.update_attributes({"title": self._cleared_title})
-                if text or not self._is_labelled:
+                if text or not self._is_labelled or places != self._places:
                     await runs.label(self._stream, attributes)
             self._is_labelled, self._cleared_title = True, None
+            self._places = places
             stream = self._client.stream(self.name, attributes=attributes)
             if pieces := parts.split(record):
                 await self._add_parts(stream, pieces)
@@ -145,13 +150,16 @@ class Conversation:
                     return item
             return None
 
-    async def clear(self) -> None:
+    async def clear(self, keeps_traces: bool) -> None:
         # A trim keeps the name usable, which a deleted stream with forks would block.
         async with self._lock:
             self._is_labelled = False
             try:
                 # This removes nothing. A token that may not trim is refused before the items are gone.
                 await self._stream.trim("start")
+                if not keeps_traces:
+                    await links.delete_traces(self._client, self.name)
+
                 while not await self._append_at(tail := (await self._stream.info()).tail, {"type": "clear"}):
                     pass
                 # The stream may have been replaced since.

@@ -10,6 +10,8 @@ from typing import Any
 from agents.tracing import Span, Trace
 
 from .. import runs
+from ..errors import log
+from . import links
 from .items import FRAMEWORK, Item, answered_call, calls_in, first_user_text, is_from_model
 
 # Function calls of one trace that have no result yet.
@@ -57,6 +59,20 @@ class Recording:
     def _begin(self, owner: object, id: str) -> None:
         self.owner = weakref.ref(owner)
         self.attributes = {"run": runs.segment(id), **self.attributes, "status": "running"}
+
+    def link(self, link: str) -> list[Record]:
+        """Adds the attribute of a session."""
+        if sum(map(links.is_link, self.attributes)) < links.LINKS_MAX:
+            self.attributes = {**self.attributes, link: True}
+        else:
+            log.warning("a trace has more than %d sessions, and clearing the later ones will not delete it", links.LINKS_MAX)
+        return []
+
+    def forget_title(self) -> None:
+        """The rest of a deleted trace must not have a cleared message as its title."""
+        if not self._is_title_given:
+            self.attributes = {key: value for key, value in self.attributes.items() if key != "title"}
+            self._needs_title = True
 
     def end(self, exception: BaseException | None) -> list[Record]:
         """`exception` is the one that is on its way through the caller: the SDK does not say how a trace has ended."""

@@ -12,6 +12,7 @@ from agents.memory.session import _CompactionSnapshot, await_session_mutation
 
 from .. import runs
 from ..errors import TrimmedError, log
+from . import links, tracing
 from .conversation import Conversation, Expired
 
 T = TypeVar("T")
@@ -72,15 +73,21 @@ class UrsulaSession(SessionABC):
     async def add_items(self, items: list[TResponseInputItem]) -> None:
         """Returns when the items are stored: all of them or none, and nothing between them."""
         if items:
-            await self._change(self._conversation.add(list(items)))
+            places = tracing.link_current_trace(self._conversation.link)
+            await self._change(self._conversation.add(list(items), places))
 
     async def pop_item(self) -> TResponseInputItem | None:
         """Removes the newest item and returns it. No other caller gets the same one."""
         return await self._change(self._conversation.pop())
 
     async def clear_session(self) -> None:
-        """Removes all items, and frees their space. The session can be continued."""
-        await self._change(self._conversation.clear())
+        """Removes all items, and deletes the traces of the runs that have added them. The session can be continued."""
+        conversation = self._conversation
+        keeps_traces = links.is_called_by_compaction()
+        if not keeps_traces:
+            await tracing.prepare_deletion(conversation.link)
+
+        await self._change(conversation.clear(keeps_traces))
 
     async def _get_compaction_snapshot(self, limit: int, *, prune_prefix: Expired = None) -> _CompactionSnapshot | None:
         """Without this, the SDK's automatic compaction clears and adds, which loses what another process adds meanwhile."""

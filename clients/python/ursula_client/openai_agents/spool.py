@@ -19,6 +19,7 @@ from ..errors import UnavailableError, UrsulaError, log
 from ..keepalive import runs as keepalive
 from ..losses import Loss
 from ..outbox import BATCH_BYTES, Outbox
+from . import links
 
 # Streams with something to store, and how many of them have a request in flight.
 STREAMS_MAX = 10_000
@@ -132,9 +133,12 @@ class Spool:
         self._raise(bool(late))
 
     async def flush_async(self) -> None:
-        if waiting := [asyncio.wrap_future(batch.done) for batch in self._unfinished()]:
-            await asyncio.wait(waiting)
+        await _wait_for(self._unfinished())
         self._raise(False)
+
+    async def settle(self, link: str) -> None:
+        """Waits for what was put before for the traces of one session. Leaves errors to a flush."""
+        await _wait_for([batch for batch in self._unfinished() if link in batch.attributes])
 
     def finish(self) -> None:
         """Like `flush`, but gives up what is left after the time that the end of a program allows."""
@@ -228,8 +232,9 @@ class Spool:
             self.report(name, 0, error)
 
     async def _label(self, stream: AsyncStream, batch: Batch) -> None:
+        maintained = {*self._maintained, *filter(links.is_link, batch.attributes)}
         try:
-            await runs.label(stream, {"error": None, **batch.attributes}, self._maintained, batch.provisional)
+            await runs.label(stream, {"error": None, **batch.attributes}, maintained, batch.provisional)
             if batch.owner is None:
                 keepalive.stop(stream)
         finally:
@@ -237,6 +242,11 @@ class Spool:
                 keepalive.begin(stream, batch.attributes.get("run"), batch.owner)
             else:
                 keepalive.conclude(stream, batch.attributes)
+
+
+async def _wait_for(batches: list[Batch]) -> None:
+    if batches:
+        await asyncio.wait([asyncio.wrap_future(batch.done) for batch in batches])
 
 
 _spools: weakref.WeakSet[Spool] = weakref.WeakSet()

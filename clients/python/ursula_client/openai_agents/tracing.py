@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import sys
+import weakref
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from agents.tracing import Span, Trace, TracingProcessor
+from agents.tracing import Span, Trace, TracingProcessor, get_current_trace
 
 from .. import parts, runs
 from .records import Record, Recording
@@ -47,6 +48,8 @@ class UrsulaTracingProcessor(TracingProcessor):
         maintained = {"workflow", "group_id", "run", "error"} - self._attributes.keys()
         self._spool = Spool(connection, buffer_bytes, maintained)
         self._running: dict[str, Recording] = {}
+        self._place = {runs.PLACE + prefix: connection.client.bucket}
+        _processors.add(self)
 
     def stream_name(self, trace_id: str) -> str:
         """The name of the stream of a trace."""
@@ -88,6 +91,25 @@ class UrsulaTracingProcessor(TracingProcessor):
         self._write(span.trace_id, recording, lambda: recording.span_end(span))
         if recording.root == span.span_id:
             self._end(span.trace_id)
+
+    # For sessions
+
+    def _link(self, trace_id: str, link: str) -> dict[str, str]:
+        """Returns the attribute by which the session finds the trace. Nothing if this processor does not record it."""
+        recording = self._running.get(trace_id)
+        if recording is None:
+            return {}
+
+        if link not in recording.attributes:
+            self._write(trace_id, recording, lambda: recording.link(link))
+        return self._place
+
+    async def _prepare_deletion(self, link: str) -> None:
+        for recording in self._running.copy().values():
+            if link in recording.attributes:
+                recording.forget_title()
+
+        await self._spool.settle(link)
 
     def _recording(self, trace_id: str) -> Recording:
         """A span can outlive its trace."""
@@ -139,3 +161,24 @@ class UrsulaTracingProcessor(TracingProcessor):
         except (TypeError, ValueError):
             return repr(value)
         return value
+
+
+_processors: weakref.WeakSet[UrsulaTracingProcessor] = weakref.WeakSet()
+
+
+def link_current_trace(link: str) -> dict[str, str]:
+    """Gives the trace of the caller the attribute of a session. Returns the attributes by which the session finds it."""
+    trace = get_current_trace()
+    if trace is None:
+        return {}
+
+    places: dict[str, str] = {}
+    for processor in list(_processors):
+        places |= processor._link(trace.trace_id, link)
+    return places
+
+
+async def prepare_deletion(link: str) -> None:
+    """Returns when this process holds nothing of a session that would create one of its deleted traces again."""
+    for processor in list(_processors):
+        await processor._prepare_deletion(link)
