@@ -1,11 +1,14 @@
-// `clear` of `ursula-client/ag-ui` beside folds that cannot help, missing permissions, and initial values.
+// `clear` of `ursula-client/ag-ui` beside folds that cannot help, missing permissions, initial values, and stale clients.
 import assert from "node:assert/strict"
 import { test } from "node:test"
 
+import { AbstractAgent } from "@ag-ui/client"
+import type { BaseEvent, RunAgentInput } from "@ag-ui/client"
+import type { Observable } from "rxjs"
 import { ursula } from "ursula-client"
 import { UrsulaAgent } from "ursula-client/ag-ui"
 
-import { Scripted, say, texts } from "./ag-ui-script.js"
+import { Scripted, pushAgUiFold, say, texts } from "./ag-ui-script.js"
 import { Proxy, Server } from "./harness.js"
 
 const threadId = "thread"
@@ -65,4 +68,68 @@ test("the initial instructions, and no others, begin a thread again that another
   await new UrsulaAgent(server.url, { threadId }).clear()
   await say(agent, "two")
   assert.deepEqual(await stored(server), ["be brief", "two", "re: two"])
+})
+
+/** A client whose server passes each input to a new `UrsulaAgent`. */
+class Remote extends AbstractAgent {
+  readonly model = new Scripted()
+
+  constructor(readonly server: Server) {
+    super({ threadId })
+  }
+
+  override run(input: RunAgentInput): Observable<BaseEvent> {
+    return new UrsulaAgent(this.server.url, { agent: this.model }).run(input)
+  }
+}
+
+const clear = ({ url }: Server) => new UrsulaAgent(url, { threadId }).clear()
+
+for (const hasFold of [false, true]) {
+  test(`a stale client brings no cleared message or state back, ${hasFold ? "with" : "without"} the fold`, async (t) => {
+    const server = await Server.start(t)
+    if (hasFold) await pushAgUiFold(server, "ag-ui/")
+
+    const stale = new Remote(server)
+    stale.addMessage({ id: "summary", role: "system", content: "private summary" })
+    await say(stale, "private one")
+    await say(stale, "private two")
+    await clear(server)
+
+    await say(stale, "three")
+
+    assert.deepEqual(await stored(server), ["three", "re: three"])
+    assert.deepEqual([texts(stale), stale.state], [["three", "re: three"], { turns: 1 }])
+    const events = await new UrsulaAgent(server.url, { threadId }).stream.read()
+    assert.doesNotMatch(JSON.stringify([events, stale.model.inputs.at(-1)]), /private/)
+  })
+}
+
+test("a client that has missed two clears continues the current conversation", async (t) => {
+  const server = await Server.start(t)
+  const stale = new Remote(server)
+  await say(stale, "one")
+  await clear(server)
+  await say(new Remote(server), "two")
+  await clear(server)
+  await say(new Remote(server), "three")
+
+  await say(stale, "four")
+
+  assert.deepEqual(await stored(server), ["three", "re: three", "four", "re: four"])
+})
+
+test("a new client can use the ids of cleared messages again", async (t) => {
+  const server = await Server.start(t)
+
+  for (const _ of ["first", "second"]) {
+    await clear(server)
+    const client = new Remote(server)
+    client.addMessage({ id: "rules", role: "system", content: "be brief" })
+
+    await say(client, "one")
+    await say(client, "two")
+
+    assert.deepEqual(await stored(server), ["be brief", "one", "re: one", "two", "re: two"])
+  }
 })

@@ -3,7 +3,6 @@ import { AbstractAgent } from "@ag-ui/client"
 import type { BaseEvent, RunAgentInput } from "@ag-ui/client"
 import { from, mergeMap } from "rxjs"
 import type { Observable } from "rxjs"
-import type { UrsulaAgent } from "ursula-client/ag-ui"
 
 /** An event whose type is a plain text. */
 export type Loose = { type: string; [field: string]: any }
@@ -91,7 +90,7 @@ export function gate(): { wait: () => Promise<void>; open: () => void } {
   return { wait: () => opened, open }
 }
 
-export function say(agent: UrsulaAgent, content: string): Promise<unknown> {
+export function say(agent: AbstractAgent, content: string): Promise<unknown> {
   agent.addMessage({ id: `user-${content}`, role: "user", content })
   return agent.runAgent()
 }

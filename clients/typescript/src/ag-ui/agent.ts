@@ -131,7 +131,7 @@ export class UrsulaAgent extends AbstractAgent {
       const hasSeen = isOwn && this.seen?.threadId === input.threadId
       const seen = hasSeen ? await this.seen!.view() : { messages: [], state: initialState }
       const instructions = new Set(initialMessages.filter(isInstruction).map(({ id }) => id))
-      await record({ ...work, agent, input, messages, seen, instructions, attributes, leaseMs })
+      await record({ ...work, agent, input, messages, isOwn, seen, instructions, attributes, leaseMs })
     })
   }
 

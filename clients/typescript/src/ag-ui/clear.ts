@@ -6,6 +6,7 @@ import type { BaseEvent } from "@ag-ui/client"
 import { isOneOf } from "../errors.js"
 import { updateAttributes } from "../find/attributes.js"
 import { START } from "../position.js"
+import { addRemoved, readRemoved } from "./cleared.js"
 import { emptying, heartbeat, runError } from "./events.js"
 import type { Thread } from "./thread.js"
 
@@ -14,6 +15,8 @@ export async function clear(thread: Thread, threadId: string): Promise<void> {
     const ids = { threadId, runId: randomUUID() }
     return [{ type: EventType.RUN_STARTED, ...ids, metadata }, ...events, { type: EventType.RUN_FINISHED, ...ids }]
   }
+  let removed: string[] = []
+
   for (;;) {
     try {
       await thread.refresh()
@@ -25,12 +28,17 @@ export async function clear(thread: Thread, threadId: string): Promise<void> {
     if (thread.next === "start") return
     // This removes nothing, but fails before any change if the token may not trim.
     await thread.stream.trim(START, { loseState: true })
+
+    const earlier = await readRemoved(thread)
+    const { messages } = await thread.transcript.view()
+    removed = addRemoved([...earlier, ...removed], messages)
+
     try {
       // The fold must understand these events, and it may have another view than this copy.
       await thread.appendWhole([...(thread.transcript.isRunning ? [runError("cleared")] : []), ...run(emptying())])
       // The trim comes after the emptying run, so that the state which a fold publishes for it has no messages.
       const { next } = thread
-      await thread.append(run([], { ursula: { cleared: true } }))
+      await thread.append(run([], { ursula: { cleared: true, removed } }))
       await updateAttributes(thread.stream, { title: null, status: null, run: null, error: null })
       await thread.stream.trim(next, { loseState: true })
       // A fold that has stopped leaves its last state, with the old messages.

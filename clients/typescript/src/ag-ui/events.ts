@@ -35,7 +35,7 @@ export function isEnd({ type }: BaseEvent): boolean {
 }
 
 /** What this module has noted in the metadata of a `RUN_STARTED` or of a stand-in. */
-export function notesOf(event: BaseEvent | undefined): { leaseMs?: unknown; cleared?: unknown; standsFor?: unknown } {
+export function notesOf(event: BaseEvent | undefined): { leaseMs?: unknown; cleared?: unknown; removed?: unknown; standsFor?: unknown } {
   return event?.metadata?.["ursula"] ?? {}
 }
 

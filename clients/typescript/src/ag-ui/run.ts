@@ -10,6 +10,7 @@ import { defaultsOf, isAbandoned, label } from "../labels.js"
 import { extendPatience, keepAlive } from "../liveness.js"
 import { outcome, sum, textOf } from "../runs.js"
 import type { Status } from "../runs.js"
+import { withoutCleared } from "./cleared.js"
 import { isEnd, isEqual, replace, replaceMessages, runError } from "./events.js"
 import type { View } from "./events.js"
 import { merge } from "./merge.js"
@@ -23,6 +24,8 @@ export interface Run {
   input: RunAgentInput
   /** The messages that the caller has, with those of the role `activity`. */
   messages: Message[]
+  /** Whether the input is that of the agent object, and not of a client of a server. */
+  isOwn: boolean
   /** The thread as the caller last received it. */
   seen: View
   /** The ids of the initial instructions, which also begin a thread that another caller has emptied. */
@@ -81,14 +84,17 @@ function failed(error: unknown): BaseEvent {
 }
 
 /** Waits until no run is open or its lease has expired, and stores the start of this run. */
-async function claim({ thread, input, seen, instructions, leaseMs, signal }: Run): Promise<{ started: BaseEvent; view: View }> {
+async function claim(run: Run): Promise<{ started: BaseEvent; view: View }> {
+  const { thread, input, isOwn, seen, instructions, leaseMs, signal } = run
+
   for (;;) {
     await thread.refresh(signal)
     await thread.yield(signal)
     if ((await thread.watch({ signal, leaseMs, until: () => !thread.transcript.isRunning })) === "lost") continue
     const stored = await thread.transcript.view()
     const known = stored.messages.length > 0 ? seen.messages : seen.messages.filter(({ id }) => !instructions.has(id))
-    const view = merge({ ...seen, messages: known }, stored, { messages: input.messages, state: input.state })
+    const given = isOwn ? input : await withoutCleared(run)
+    const view = merge({ ...seen, messages: known }, stored, { messages: given.messages, state: given.state })
     const isExtended = stored.messages.every((message, n) => isEqual(message, view.messages[n]))
     // Frameworks pass credentials in `forwardedProps`.
     const { state: _state, forwardedProps: _props, ...rest } = input
