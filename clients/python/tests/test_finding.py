@@ -267,7 +267,7 @@ class Scripted(ServerTest):
         page = lines(RECORDS[1:], stream_has_more="true", stream_start_offset=PLACES[1])
         self.scripted.script(page, {**refusal(410, "offset_gone"), "headers": {"stream-earliest-offset": PLACES[2]}})
         self.assertEqual([(event.offset, event.after_trim) for event in self.client.stream("s").last(2)], [(PLACES[1], True)])
-        self.scripted.script(page, {**refusal(410, "offset_gone"), "headers": {"stream-earliest-offset": f"1{ZERO[1:]}"}})
+        self.scripted.script(page, {**refusal(410, "offset_gone"), "headers": {"stream-earliest-offset": f"{1:016}{ZERO[16:]}"}})
         self.assertRaises(TrimmedError, self.client.stream("s").last, 2)
 
     def test_a_search_skips_repeats_and_reports_damage_after_the_matches_before_it(self) -> None:

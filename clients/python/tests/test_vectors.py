@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from ursula_client import events, retries
+from ursula_client import events, offsets, retries
 from ursula_client.sse import Parser
 
 VECTORS = Path(__file__).parents[2] / "testing" / "vectors"
@@ -61,6 +61,10 @@ class Vectors(unittest.TestCase):
             first_summer_morning = events.parse_time("2030-03-31T08:00:00Z")
             for local in ("14:32", "2030-03-30T14:32:00"):
                 self.assertEqual(events.parse_position(local, first_summer_morning), events.parse_time("2030-03-30T13:32:00Z"))
+
+    def test_compares_offsets_by_their_incarnation(self) -> None:
+        for case in vectors("offsets")["comparable"]:
+            self.assertEqual(offsets.are_comparable(case["one"], case["other"]), case["expected"], case)
 
     def test_orders_offsets_and_reads_positions(self) -> None:
         found = vectors("offsets")

@@ -12,9 +12,10 @@ from . import ending, generation
 from .encoding import body_of
 from .errors import ConflictError, UrsulaError
 from .events import ZERO, is_json
+from .offsets import are_comparable
 from .outbox import BUFFER_BYTES, Entry, Outbox, busy
 from .producer import Target, error_of, random_id, send
-from .reader import Reader, are_comparable
+from .reader import Reader
 from .session import Attempts, Session
 from .wire import Append, Refused, Stamp
 

@@ -218,7 +218,7 @@ def from_page(content_type: str, body: bytes, end: str, stream: str) -> list[Eve
 
 def earlier(offset: str, size: int) -> str:
     """The offset that is `size` bytes before `offset`."""
-    incarnation, _, position = offset.rpartition("_")
+    stream, _, position = offset.rpartition("_")
     if size > int(position):
         raise ValueError(f"{size} bytes cannot end at {offset}")
-    return f"{incarnation}_{int(position) - size:016}"
+    return f"{stream}_{int(position) - size:016}"

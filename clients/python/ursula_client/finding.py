@@ -18,6 +18,7 @@ from .descriptions import StreamDetails, stream_details
 from .errors import TrimmedError, malformed, parsing
 from .events import NOW, START, ZERO, Event, Position
 from .filters import Filter, has_more
+from .offsets import incarnation, is_start
 from .session import Session
 
 # The most that one request can ask for.
@@ -77,16 +78,12 @@ async def last(session: Session, path: str, name: str, count: int, end: Position
         with parsing("record"):
             newest_first += [events.from_record(json.loads(line), name) for line in reversed(answer.body.splitlines())]
     if 0 < len(newest_first) < count:
-        newest_first[-1].after_trim = start.rpartition("_")[2].strip("0") != ""
+        newest_first[-1].after_trim = not is_start(start)
     return newest_first[::-1], reached
 
 
 def before(offset: str) -> str:
     return f"&before={quote(offset, safe='')}"
-
-
-def incarnation(offset: str) -> str:
-    return offset.partition("_")[0]
 
 
 async def names(session: Session, bucket: str, prefix: str) -> AsyncGenerator[list[str], None]:

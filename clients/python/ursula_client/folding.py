@@ -14,7 +14,7 @@ from . import events
 from .encoding import exact_json
 from .errors import TrimmedError
 from .events import NOW, START, ZERO, Event, Position
-from .reader import are_comparable
+from .offsets import are_comparable
 from .state import Change, compare
 
 S = TypeVar("S")

@@ -17,6 +17,7 @@ from .filters import has_more
 from .hedging.heartbeats import SILENCE_SECONDS
 from .http import Lost, Response
 from .live import connections
+from .offsets import are_comparable, have_same_mark, without_mark
 from .session import Attempts, Session
 from .sse import EVENT_BYTES_MAX, ServerEvent
 
@@ -26,13 +27,6 @@ PAGE = 1_000_000
 MISSING_CODES = ("stream_not_found", "bucket_not_found")
 # How often a reader asks for a missing stream for which the server does not wait.
 POLL_SECONDS = 0.5
-
-
-def are_comparable(one: str, other: str) -> bool:
-    """After a restore, and in a new stream of the same name, offsets begin with another number."""
-    if ZERO in (one, other) or "_" not in one or "_" not in other:
-        return True
-    return one.split("_")[0] == other.split("_")[0]
 
 
 class Reader:
@@ -45,6 +39,7 @@ class Reader:
         self._is_at_start = start == START
         """Whether the reader begins wherever the stream does, and has returned nothing yet."""
         self._after_trim = False
+        self._has_checked_end = False
         self._has_snapshots = has_snapshots
         self._snapshot: str | None = None
         """The offset of the last snapshot that replaced trimmed events."""
@@ -58,7 +53,7 @@ class Reader:
     async def read(self, end: str | None, limit: int | None, is_live: bool = False) -> AsyncGenerator[list[Event], None]:
         """The events up to an offset or the tail, in parts. If it is live, up to the end of a closed stream."""
         end = await self._comparable(end, self._position)
-        while (limit is None or limit > 0) and (end is None or self._position < end):
+        while (limit is None or limit > 0) and (end is None or without_mark(self._position) < without_mark(end)):
             size = "live=long-poll" if is_live else f"limit={PAGE if limit is None else min(limit, PAGE)}"
             # Without matches, nothing in the response would show that the scan has passed the end.
             until = f"&until={quote(end, safe='')}" if self._filter and end else ""
@@ -80,7 +75,7 @@ class Reader:
                 is_scanned = bool(self._filter) and not has_more(response.headers)
                 async for batch in self._records(response, end):
                     self._attempts.succeeded()
-                    end = await self._comparable(end, batch[0].offset)
+                    end = await self._comparable(end, batch[0].offset, batch[-1].next)
                     is_last = end is not None and batch[-1].next >= end
                     if end is not None and is_last:
                         batch = [event for event in batch if event.offset < end]
@@ -99,14 +94,20 @@ class Reader:
             self._position = response.headers["stream-next-offset"]
             if is_scanned or response.headers.get("stream-closed" if is_live else "stream-up-to-date") == "true":
                 return
-            if self._position <= start != NOW and response.status != 204:
+            if without_mark(self._position) <= without_mark(start) != NOW and response.status != 204:
                 raise malformed(f"the offset does not advance from {start}")
             self._attempts.succeeded()
 
-    async def _comparable(self, end: str | None, offset: str) -> str | None:
-        """An end that can be compared with an offset."""
-        if end is None or are_comparable(end, offset):
+    async def _comparable(self, end: str | None, *offsets: str) -> str | None:
+        """An end that can be compared with offsets. Only the server knows whether another mark belongs to the stream, so it is asked."""
+        if end is None:
+            return None
+
+        has_known_mark = self._has_checked_end or all(have_same_mark(end, offset) for offset in offsets)
+        if has_known_mark and all(are_comparable(end, offset) for offset in offsets):
             return end
+
+        self._has_checked_end = True
         return await first_offset(self._session, f"{self._path}?offset={quote(end, safe='')}")
 
     async def follow(self) -> AsyncGenerator[list[Event], None]:
@@ -189,9 +190,9 @@ class Reader:
         """Moves behind these events. Removes those before the position: some servers begin with the append that contains it."""
         if not batch:
             return batch
-        start, self._position = self._position, batch[-1].next
-        if batch[0].offset < start != NOW:
-            batch = [event for event in batch if event.offset >= start]
+        start, self._position = without_mark(self._position), batch[-1].next
+        if without_mark(batch[0].offset) < start != NOW:
+            batch = [event for event in batch if without_mark(event.offset) >= start]
         if batch:
             batch[0].after_trim, self._after_trim, self._is_at_start = self._after_trim, False, False
         return batch

@@ -9,7 +9,7 @@ import { nextOffset, pause } from "./http.js"
 import type { Answer, Requests, Retries, Source } from "./http.js"
 import { parseObject } from "./json.js"
 import { EventParser, Lines } from "./lines.js"
-import { START, begin, end, place, plus, query, text } from "./position.js"
+import { START, begin, end, place, plus, query, text, withoutMark } from "./position.js"
 import type { Place, Position } from "./position.js"
 import { readSnapshot } from "./snapshots.js"
 import { BUFFERED } from "./streaming.js"
@@ -107,6 +107,7 @@ export async function* read<T, S>(
   let left = limit
   let page = PAGE
   let inner = innerMessages(cursor.at, until)
+  let isEndChecked = false
   while (left > 0) {
     const connection = retries.connect()
     const { at } = cursor
@@ -131,10 +132,12 @@ export async function* read<T, S>(
         for (const record of part) {
           retries.reset()
           if (skip-- > 0) continue
-          if (until && !isComparable(until, record.offset)) {
+          // Only the server knows whether another mark belongs to the stream, so it is asked once.
+          if (until && !isComparable(until, record.next, isEndChecked)) {
             isTranslating = true
             until = await translate(source, until, signal)
             isTranslating = false
+            isEndChecked = true
           }
           if (until && !isBefore(record, until) && inner-- <= 0) return { next: record.offset, isClosed: false }
           cursor.at = place(record.next)
@@ -158,10 +161,10 @@ export async function* read<T, S>(
   return { next: String(text(cursor.at)), isClosed: false }
 }
 
-/** After a restore, and in a new stream of the same name, offsets begin with another number. Their order says nothing then. */
-export function isComparable(until: Place, offset: string): boolean {
+/** After a restore, and in a new stream of the same name, offsets have another number. Their order says nothing then. */
+export function isComparable(until: Place, offset: string, ignoresMarks = true): boolean {
   if ("at" in until || until.offset === START || offset === START) return true
-  const [own, other] = [until.offset, offset].map((text) => /^(.*?)_/.exec(text)?.[1])
+  const [own, other] = [until.offset, offset].map((text) => /^(.*?)_/.exec(ignoresMarks ? withoutMark(text) : text)?.[1])
   return own === undefined || other === undefined || own === other
 }
 

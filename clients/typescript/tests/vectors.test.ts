@@ -5,6 +5,7 @@ import { suite, test } from "node:test"
 import { decide, lost, pauseMs, refusal, retryAfterMs, unsent } from "../dist/errors.js"
 import { EventParser } from "../dist/lines.js"
 import { place } from "../dist/position.js"
+import { isComparable } from "../dist/reader.js"
 import { vectors } from "./lib/processes.js"
 
 process.env["TZ"] = "UTC"
@@ -60,8 +61,11 @@ function errorOf(failure: Failure) {
 }
 
 suite("offsets", () => {
-  const { order, positions, refused } = vectors("offsets")
+  const { order, comparable, positions, refused } = vectors("offsets")
   test("offsets have the order of texts", () => assert.deepEqual(order.toReversed().toSorted(), order))
+  test("offsets are compared by their incarnation", () => {
+    for (const { one, other, expected } of comparable) assert.equal(isComparable(place(one), other), expected, `${one} ${other}`)
+  })
   for (const { value, offset, at_ms, now } of positions) {
     test(`${value} ${now ?? ""}`, () => {
       const expected = offset === undefined ? { at: at_ms } : { offset, skip: 0 }

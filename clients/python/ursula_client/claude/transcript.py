@@ -25,6 +25,7 @@ from ..aio import AsyncStream
 from ..encoding import JSON
 from ..errors import ConflictError, TrimmedError, UrsulaError
 from ..keepalive import runs as keepalive
+from ..offsets import is_start
 from ..outbox import BATCH_BYTES
 from . import summaries
 from .digest import PART, Digest, Entry, is_message
@@ -192,7 +193,7 @@ class Transcript:
         if self.digest.tail == "start":
             # A stream that was trimmed completely has no event that tells its tail.
             self.digest.tail = (await self.stream.info()).earliest
-            self._is_cut = int(self.digest.tail.rpartition("_")[2]) > 0
+            self._is_cut = not is_start(self.digest.tail)
 
     async def _label(self) -> None:
         """Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again."""

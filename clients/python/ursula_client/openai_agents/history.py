@@ -11,6 +11,7 @@ from typing import Any
 from ..aio_stream import AsyncStream
 from ..errors import NotFoundError, TrimmedError, UrsulaError
 from ..events import ZERO, Event
+from ..offsets import is_start
 
 # What a session keeps between two calls. Older items are read again when they are needed.
 CACHE_BYTES_MAX = 32 << 20
@@ -98,7 +99,7 @@ class History:
         if (known := self._last) is None:
             return False
         try:
-            # Forks of one source share offsets, so only the last known record shows that the name still has the same stream.
+            # A stream without marks can have the offsets of an earlier one, so only the last known record shows that it is the same.
             async with aclosing(self._stream.read(known.offset)) as events:
                 first = await anext(events, None)
                 if first is None or (first.next, first.time, first.data) != (known.next, known.time, known.data):
@@ -133,7 +134,7 @@ class History:
             events, tail = await self._stream._last(wanted, None, "")
             self._forget()
             beginning = events[0].offset if events else tail
-            self._is_complete = beginning.rpartition("_")[2].strip("0") == ""
+            self._is_complete = is_start(beginning)
             for event in events:
                 self._apply(event)
             if self._has(count) or len(events) < wanted:
