@@ -36,6 +36,7 @@ class Model {
   constructor(dev, seed) {
     const { matches, ...filter } = FILTERS[seed % FILTERS.length]
     Object.assign(this, { dev, matches, filter, chance: new Chance(seed), name: `model/${seed}` })
+    this.isFork = seed % 3 === 0
   }
 
   get matching() {
@@ -63,12 +64,17 @@ class Model {
   async create() {
     this.records = []
     this.rank = ++this.#life * 1e9
-    await this.dev.create(this.name)
-    const { headers } = await this.dev.send("HEAD", this.name)
+    const first = this.isFork ? `${this.name}-source-${this.#life}` : this.name
+    await this.dev.create(first)
+    const { headers } = await this.dev.send("HEAD", first)
     this.start = this.tail = headers.get("stream-next-offset")
+    if (!this.isFork) return
+
+    await this.append(1 + this.chance.below(2000), first)
+    await this.dev.create(this.name, [], { "Stream-Forked-From": `/${BUCKET}/${first}` })
   }
 
-  async append(count) {
+  async append(count, name = this.name) {
     const events = Array.from({ length: count }, (_, index) => {
       const event = { type: this.chance.below(40) ? this.chance.pick(["a", "a", "b"]) : "rare", n: this.written.size }
       if (this.chance.below(300) === 0) event.error = index + 1
@@ -76,8 +82,8 @@ class Model {
       return event
     })
     const from = this.tail
-    this.tail = await this.dev.append(this.name, events)
-    this.records = this.records.concat(await this.dev.records(this.name, from))
+    this.tail = await this.dev.append(name, events)
+    this.records = this.records.concat(await this.dev.records(name, from))
   }
 
   /** Waits until the player knows the stream as it is, and its playhead is at an offset, or follows. */

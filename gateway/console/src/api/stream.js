@@ -117,6 +117,8 @@ const pageQuery = (filter) => ({ ...filterQuery(filter), join: filter?.contains.
 export class Stream {
   /** Known after `describe`. */
   isJson = true
+  /** The start of a fork, with its own mark and as the server names it. */
+  #start = { own: "", inherited: "" }
 
   /** @param {Server} server @param {string} bucket @param {string} name */
   constructor(server, bucket, name) {
@@ -147,9 +149,13 @@ export class Stream {
     const [type, tail] = [headers.get("content-type") ?? "", header("next-offset")]
     if (tail === undefined) throw new ApiError(400, "invalid_name", "this is not the name of a stream")
     this.isJson = isJsonType(type)
+
+    const isFork = header("source-offset") !== undefined
+    const start = header("earliest-offset") ?? (isFork ? await this.#inheritedStart(tail, signal) : offsetAt(0, tail))
+
     return {
       type,
-      start: header("earliest-offset") ?? offsetAt(0, tail),
+      start,
       tail,
       isClosed: header("closed") === "true",
       createdAt: timeOf(header("created-at")),
@@ -157,6 +163,26 @@ export class Stream {
       source: header("source")?.slice(1),
       forkOffset: header("source-offset"),
       snapshotOffset: header("snapshot-offset"),
+    }
+  }
+
+  /**
+   * The start of a fork has the mark of its oldest source, which only the server knows.
+   * @param {string} tail
+   * @param {AbortSignal} signal
+   */
+  async #inheritedStart(tail, signal) {
+    const own = offsetAt(0, tail)
+    if (this.#start.own === own) return this.#start.inherited
+
+    try {
+      const { end } = await this.backwards(own, 1, signal)
+      this.#start = { own, inherited: end }
+      return end
+    } catch (error) {
+      // The fork was trimmed or replaced after its description.
+      if (error instanceof ApiError && error.code === "offset_gone") return own
+      throw error
     }
   }
 

@@ -2,7 +2,7 @@
 
 import { isFiltering } from "../api/stream.js"
 import { count, lasted, number, oneLine, patternOf, size } from "../lib/format.js"
-import { bytesAt } from "../lib/offsets.js"
+import { bytesAt, isBefore } from "../lib/offsets.js"
 import { totalsOf, workflowTotalsOf } from "../run/model.js"
 import { axisOf, flatten, treeOf } from "../run/tree.js"
 import { KeyedList, div, h, render, span } from "../ui/dom.js"
@@ -53,7 +53,7 @@ export function runView(player, marks, redraw, inspect) {
     const { steps, failedAttempts, waitedMs } = workflowTotalsOf(run)
     const hasCalls = calls + results > 0 || !run.isWorkflow
     const { progress, range } = reader
-    const isPart = !!log.info && (range.start > log.info.start || reader.isFull)
+    const isPart = !!log.info && (isBefore(log.info.start, range.start) || reader.isFull)
     // A trace can last longer than the run of its agent, which the table shows.
     const tookMs = (player.isTrace && player.durationMs) || durationMs
     const facts = [

@@ -2,7 +2,7 @@
 
 import { hasStatus } from "../api/server.js"
 import { pick, stringOf } from "../lib/json.js"
-import { bytesAt, offsetAt } from "../lib/offsets.js"
+import { bytesAt, isBefore, offsetAt } from "../lib/offsets.js"
 import { detach, sleep } from "../lib/tasks.js"
 import { History } from "./history.js"
 import { readUpdate } from "./update.js"
@@ -40,6 +40,7 @@ export class DocumentReader {
   error
   /** For each version from 1 on, the bytes of the stream up to its end. @type {number[]} */
   #ends = []
+  #tail = ""
   #stream
   #changed
   #signal
@@ -71,12 +72,14 @@ export class DocumentReader {
 
   /** The offset after the event of a version. @param {number} version */
   offsetOf(version) {
-    return offsetAt(this.#ends[version - 1] ?? bytesAt(this.start), this.start)
+    return offsetAt(this.#ends[version - 1] ?? bytesAt(this.start), this.#tail)
   }
 
   /** Begins a read if the stream has more than the history. @param {Info} info */
   update(info) {
-    const isTrimmedAway = this.end < info.start
+    this.#tail = info.tail
+
+    const isTrimmedAway = this.end === "" || isBefore(this.end, info.start)
     if (this.isBusy || this.error) return
     if (!isTrimmedAway && (this.isFull || this.end >= info.tail)) return
 

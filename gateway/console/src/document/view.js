@@ -2,7 +2,7 @@
 
 import { count, number, oneLine } from "../lib/format.js"
 import { pick, stringOf } from "../lib/json.js"
-import { bytesAt } from "../lib/offsets.js"
+import { bytesAt, isBefore } from "../lib/offsets.js"
 import { sleep } from "../lib/tasks.js"
 import { div, h, render, span } from "../ui/dom.js"
 import { button, failure, iconButton, loading } from "../ui/parts.js"
@@ -111,7 +111,8 @@ export class DocumentView {
     const { reader } = this
     if (reader.lacksBeginning) return undefined
     if (offset === undefined) return reader.isLoaded ? reader.history.latest : undefined
-    return reader.start <= offset && offset <= reader.end ? reader.versionAt(offset) : undefined
+    const isRead = reader.end !== "" && reader.start <= offset && !isBefore(reader.end, offset)
+    return isRead ? reader.versionAt(offset) : undefined
   }
 
   /** @param {number} version */

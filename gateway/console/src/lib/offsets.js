@@ -1,7 +1,8 @@
 // Arithmetic on offsets, for the bar and for bisecting. Other clients must treat offsets as opaque; the console may know their
-// form, `<incarnation>_<bytes>`, because it is released with the server.
+// form, `<mark><incarnation>_<bytes>`, because it is released with the server. The mark changes at the fork point of a fork.
 
 const DIGITS = 16
+const MARK_DIGITS = 12
 
 /** @param {string} text */
 export const isOffset = (text) => /^\d{16}_\d{16}$/.test(text)
@@ -10,9 +11,10 @@ export const isOffset = (text) => /^\d{16}_\d{16}$/.test(text)
 export const bytesAt = (offset) => Number(offset.slice(DIGITS + 1))
 
 /**
- * The offset after so many bytes, in the stream of another offset.
+ * An offset after so many bytes that the server accepts. In a fork, the server can have another text for the same position, so
+ * compare it only with `isBefore`.
  * @param {number} bytes
- * @param {string} other
+ * @param {string} other An offset of the stream at that position or later.
  */
 export const offsetAt = (bytes, other) => other.slice(0, DIGITS + 1) + String(Math.floor(bytes)).padStart(DIGITS, "0")
 
@@ -21,7 +23,10 @@ export const offsetAt = (bytes, other) => other.slice(0, DIGITS + 1) + String(Ma
  * @param {string} a
  * @param {string} b
  */
-export const areRelated = (a, b) => a.slice(0, DIGITS) === b.slice(0, DIGITS)
+export const areRelated = (a, b) => a.slice(MARK_DIGITS, DIGITS) === b.slice(MARK_DIGITS, DIGITS)
+
+/** Compares positions in one stream, whatever their marks. @param {string} a @param {string} b */
+export const isBefore = (a, b) => bytesAt(a) < bytesAt(b)
 
 /** @param {string} a @param {string} b */
 export const earlier = (a, b) => (a < b ? a : b)

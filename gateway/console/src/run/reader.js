@@ -1,7 +1,7 @@
 // Reads a whole stream into the model of its run, and keeps that current. It holds items, not events, and knows no page elements.
 
 import { hasStatus } from "../api/server.js"
-import { bytesAt, later, offsetAt } from "../lib/offsets.js"
+import { bytesAt, isBefore, offsetAt } from "../lib/offsets.js"
 import { Latest, detach } from "../lib/tasks.js"
 import { addEvents, runOf } from "./formats.js"
 import { Run } from "./model.js"
@@ -20,9 +20,9 @@ const PROBE = { events: 100, times: 50 }
  * @param {AbortSignal} signal @param {(end: string) => void} [progress]
  */
 export async function readRun(stream, run, offset, until, signal, progress) {
-  while (offset < until) {
+  while (isBefore(offset, until)) {
     const { entries, end } = await stream.forwards(offset, PAGE, signal)
-    if (end <= offset) break
+    if (!isBefore(offset, end)) break
     addEvents(run, entries)
     offset = end
     progress?.(end)
@@ -86,9 +86,9 @@ export class RunReader {
     }
     if (!this.isWanted) return
     const { run, range, isFull } = this
-    const isOutside = (at ?? info.tail) < range.start || (isFull && (at ?? info.tail) > range.end)
+    const isOutside = isBefore(at ?? info.tail, range.start) || (isFull && (at ?? info.tail) > range.end)
     // The first step changes what the events before it mean.
-    const isOutdated = run?.isWorkflow !== this.#wasWorkflow || range.start < info.start
+    const isOutdated = run?.isWorkflow !== this.#wasWorkflow || isBefore(range.start, info.start)
     if (!run || isOutside || isOutdated) return this.#start((signal) => this.#load(info, at, signal))
     if (isFull || range.end >= info.tail) return
     if (this.isFiltered || window.start > range.end || window.end <= range.end) {
@@ -121,11 +121,11 @@ export class RunReader {
   async #load({ start: earliest, tail }, at, signal) {
     const isLong = bytesAt(tail) - bytesAt(earliest) > RUN_BYTES_MAX
     const before = (/** @type {string} */ offset, /** @type {number} */ bytes) =>
-      later(earliest, offsetAt(Math.max(0, bytesAt(offset) - bytes), tail))
+      offsetAt(Math.max(bytesAt(earliest), bytesAt(offset) - bytes), tail)
     const start = isLong ? before(at ?? tail, RUN_BYTES_MAX / 2) : earliest
     const until = offsetAt(Math.min(bytesAt(tail), bytesAt(start) + RUN_BYTES_MAX), tail)
     if (!this.run) this.progress = 0
-    if (!this.run && at === undefined && before(tail, 2 * PREVIEW_BYTES) > start) {
+    if (!this.run && at === undefined && isBefore(start, before(tail, 2 * PREVIEW_BYTES))) {
       const preview = new Run()
       await readRun(this.stream, preview, before(tail, PREVIEW_BYTES), tail, signal)
       preview.items = preview.items.filter((item) => !item.isCut && (item.kind !== "tool" || item.input !== undefined))

@@ -6,7 +6,7 @@ import { ApiError, hasStatus } from "../api/server.js"
 import { isFiltering } from "../api/stream.js"
 import { letterOf, retriesOf, subscriptionsNear } from "../api/subscriptions.js"
 import { count, oneLine } from "../lib/format.js"
-import { areRelated, bytesAt, isOffset, offsetAt } from "../lib/offsets.js"
+import { areRelated, bytesAt, isBefore, isOffset, offsetAt } from "../lib/offsets.js"
 import { Latest, detach, sleep } from "../lib/tasks.js"
 import { stateAt } from "../run/formats.js"
 import { causesIn } from "../run/model.js"
@@ -19,6 +19,7 @@ import { ERROR_WORDS, meaningOf } from "./meaning.js"
  * @typedef {import("../run/model.js").Item} Item
  */
 
+const FOREIGN_POSITION = "The position in the link is not in this stream: it was trimmed, or belongs to an earlier stream of this name."
 /** Playing keeps the pauses between events within these bounds, so that idle time collapses. */
 const PLAY_PAUSE_MS = { min: 40, same: 350, max: 900 }
 /** An event that was appended within this time of its item was written as it happened. */
@@ -168,15 +169,21 @@ export class Player extends EventTarget {
     this.at = at
     const open = async () => {
       const signal = this.#moves.parent
+      let position
       try {
         const info = await this.stream.describe(signal)
-        if (isOffset(at) && areRelated(at, info.tail) && at >= info.start) this.#entry = await this.stream.entryBefore(at, signal)
-        else this.notice = "The position in the link is not in this stream: it was trimmed, or belongs to an earlier stream of this name."
+        if (isOffset(at) && areRelated(at, info.tail) && !isBefore(at, info.start)) {
+          this.#entry = await this.stream.entryBefore(at, signal)
+          position = this.#entry?.next ?? info.start
+        } else {
+          this.notice = FOREIGN_POSITION
+        }
       } catch (error) {
         if (!hasStatus(error, 400, 403, 404, 410)) throw error
-        this.notice = hasStatus(error, 400) ? "The position in the link is not the end of an event of this stream." : ""
+        if (error instanceof ApiError && error.code === "offset_gone") this.notice = FOREIGN_POSITION
+        else this.notice = hasStatus(error, 400) ? "The position in the link is not the end of an event of this stream." : ""
       }
-      this.#set(this.notice === undefined ? at : undefined, this.#entry)
+      this.#set(position, this.#entry)
       this.log.start(this.at)
     }
     detach(open(), (error) => {
@@ -238,7 +245,7 @@ export class Player extends EventTarget {
     const [start, tail] = [bytesAt(info.start), bytesAt(info.tail)]
     const position = offsetAt(Math.min(tail - 1, start + (tail - start) * fraction), info.tail)
     const known = window?.entries[window.countUntil(position)]
-    if (known && known.offset <= position) return this.select(known)
+    if (known && !isBefore(position, known.offset)) return this.select(known)
     this.seekAfter(position)
   }
 
@@ -276,7 +283,7 @@ export class Player extends EventTarget {
       // The call at the playhead comes first if its failure is still ahead.
       const index =
         this.at === undefined ? items.length : items.findIndex(({ key }) => key === item?.key) + Number((item?.last ?? "") <= from)
-      const isWhole = !reader.isFull && reader.range.start <= log.info.start
+      const isWhole = !reader.isFull && !isBefore(log.info.start, reader.range.start)
       const causes = causesIn(items)
       const failed = [...items.slice(index), ...(isWhole ? items : [])].find((one) => causes.has(one))
       if (failed) return this.selectItem(failed, true)
@@ -405,7 +412,8 @@ export class Player extends EventTarget {
 
   /** @param {string} at @param {AbortSignal} signal */
   async #jump(at, signal) {
-    await this.#reveal(at, await this.stream.entryBefore(at, signal))
+    const entry = await this.stream.entryBefore(at, signal)
+    await this.#reveal(entry?.next ?? at, entry)
   }
 
   /**

@@ -1,5 +1,7 @@
 // The events of a stream that are in memory: all that match between two offsets, in order. Pure.
 
+import { isBefore } from "../lib/offsets.js"
+
 /** @typedef {import("../api/stream.js").Entry} Entry */
 
 export const ENTRIES_MAX = 5000
@@ -71,7 +73,7 @@ export class EventWindow {
     let [low, high] = [0, this.entries.length]
     while (low < high) {
       const middle = (low + high) >> 1
-      if ((this.entries[middle]?.next ?? "") <= offset) low = middle + 1
+      if (!isBefore(offset, this.entries[middle]?.next ?? "")) low = middle + 1
       else high = middle
     }
     return low
