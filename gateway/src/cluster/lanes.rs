@@ -355,6 +355,9 @@ impl Dispatcher {
                 self.metrics.resent_not_leader.increment(self.sessions[index].mark_not_leader(lane.node, now) as u64);
                 self.follow_leader(index, now);
             }
+            if action.clears_suspect {
+                self.follow_leader(index, now);
+            }
             if action.found_leader {
                 let term = self.views.confirm_leader(group, lane.node);
                 self.view = self.views.get();

@@ -202,6 +202,12 @@ impl Session {
             pending.unknown_attempts = pending.unknown_attempts.saturating_sub(1);
         }
         let certain = pending.unknown_attempts == 0;
+        // A new leader may refuse every op, so no applied probe would end the suspicion from the time of its election.
+        let clears_suspect = was_probe && self.target.is_none() && matches!(kind, ReplyKind::Refused(_));
+        if clears_suspect {
+            self.clear_suspect(lane.node);
+        }
+
         match kind {
             ReplyKind::Final(result) => {
                 self.window.finish_applied(seq, result);
@@ -217,7 +223,9 @@ impl Session {
                 self.last_answer = Some(now);
                 ReplyAction::default()
             }
-            ReplyKind::Refused(_) | ReplyKind::Unknown => self.retry(seq, expected, now),
+            ReplyKind::Refused(_) | ReplyKind::Unknown => {
+                ReplyAction { clears_suspect, ..self.retry(seq, expected, now) }
+            }
         }
     }
 
@@ -303,6 +311,8 @@ pub(super) struct ReplyAction {
     pub(super) not_leader: bool,
     /// The node that replied leads, which was not known.
     pub(super) found_leader: bool,
+    /// The node that replied may become the target again.
+    pub(super) clears_suspect: bool,
     /// The op is retried.
     pub(super) retried: bool,
 }

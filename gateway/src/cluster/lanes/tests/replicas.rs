@@ -141,6 +141,28 @@ async fn follows_a_leader_hint_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn returns_to_a_new_leader_that_refuses_every_op() {
+    let mut cluster = Cluster::new().await;
+    let caller = cluster.submit(append(1));
+    let (sent, _) = cluster.next(1).await;
+    cluster.answer(1, &sent, not_leader(Some(3), 2));
+
+    // The successor is still a candidate. It then wins the same term.
+    let (early, _) = cluster.next(3).await;
+    cluster.answer(3, &early, not_leader(None, 2));
+    quiet().await;
+    cluster.announce(&topology_of(1, &[1, 2, 3], Some(3), 2));
+
+    while !caller.is_finished() {
+        for (node, result) in [(1, not_leader(Some(3), 2)), (2, not_leader(Some(3), 2)), (3, Err(Error::WritesStopped))]
+        {
+            cluster.sent(node).await.iter().for_each(|op| cluster.answer(node, op, result.clone()));
+        }
+    }
+    assert_eq!(caller.await.expect("no panic"), Err(Error::WritesStopped));
+}
+
+#[tokio::test(start_paused = true)]
 async fn probes_the_other_replicas_without_a_hint() {
     let mut cluster = Cluster::new().await;
     let callers: Vec<_> = (0..3).map(|_| cluster.submit(append(1))).collect();
