@@ -324,7 +324,7 @@ pub(crate) fn retry(rejection: &ProtocolError) -> Retry {
         | ProtocolError::StatePending
         | ProtocolError::OtlpOverloaded
         | ProtocolError::QuotaExceeded(_) => Retry::Later,
-        ProtocolError::Hidden(error) => error.retry(),
+        ProtocolError::Cluster(error) => error.retry(),
         _ => Retry::Never,
     }
 }

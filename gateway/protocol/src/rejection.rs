@@ -56,9 +56,9 @@ pub enum ProtocolError {
         "the token does not permit this: nothing was erased, because it lacks the permission erase on a fork of these streams"
     )]
     ForkForbidden,
-    /// The client may not know whether the resource exists, so it looks missing.
+    /// The cluster failed while the token of a worker was checked.
     #[error(transparent)]
-    Hidden(Error),
+    Cluster(Error),
     /// The token permits nothing on a path. That depends only on the token, so it does not reveal whether the path exists.
     #[error("the token permits nothing on {path}: check the bucket and the prefix or stream in the token")]
     OutOfScope {
@@ -289,7 +289,7 @@ impl ProtocolError {
             ProtocolError::Forbidden { .. } | ProtocolError::ForkForbidden | ProtocolError::OutOfScope { .. } => {
                 "forbidden"
             }
-            ProtocolError::Hidden(error) => error.code(),
+            ProtocolError::Cluster(error) => error.code(),
             ProtocolError::Name(_) => "invalid_name",
             ProtocolError::SnapshotPath | ProtocolError::FoldName => "invalid_name",
             ProtocolError::FoldNotFound => "fold_not_found",

@@ -152,7 +152,7 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         | ProtocolError::ForkForbidden
         | ProtocolError::OutOfScope { .. }
         | ProtocolError::OriginNotAllowed => StatusCode::FORBIDDEN,
-        ProtocolError::Hidden(hidden) => error(hidden, Context::default()),
+        ProtocolError::Cluster(cause) => error(cause, Context::default()),
         ProtocolError::NotFound
         | ProtocolError::OtlpPath
         | ProtocolError::FoldNotFound

@@ -45,7 +45,7 @@ pub struct Claims {
     pub limits: TokenLimits,
 }
 
-/// The claims that wide grants need. They stand beside the grants, so that one claim serves grants in any place.
+/// The claims that confirm a wide grant. They are top-level claims, and hold for all grants of the token.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Confirmed {
     /// The buckets whose grants may name no streams, as the grants spell them.

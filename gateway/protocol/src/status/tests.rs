@@ -157,8 +157,8 @@ fn next(rejection: &ProtocolError) -> Option<ProtocolError> {
         ProtocolError::TokenRefused { code: "token_algorithm", .. } => refused_token("token_unsigned"),
         ProtocolError::TokenRefused { code: "token_unsigned", .. } => refused_token("token_malformed"),
         ProtocolError::TokenRefused { code: "token_malformed", .. } => refused_token("token_too_large"),
-        // A hidden resource has the code of a missing one.
-        ProtocolError::TokenRefused { .. } | ProtocolError::Hidden(_) | ProtocolError::OutOfScope { .. } => {
+        // The last two have the codes of other errors.
+        ProtocolError::TokenRefused { .. } | ProtocolError::Cluster(_) | ProtocolError::OutOfScope { .. } => {
             return None;
         }
     })

@@ -60,7 +60,7 @@ pub(super) async fn admit(gateway: &App, parts: &ControlParts, caller: &Caller) 
             let key = SubscriptionKey { bucket: parts.bucket.clone(), id: id.clone() };
             admit_worker(gateway, &key, parts.token.as_deref()).await.map_err(|failed| match failed {
                 RequestError::Refused(refusal) => ProtocolError::Subscription(refusal),
-                RequestError::Cluster(error) => ProtocolError::Hidden(error),
+                RequestError::Cluster(error) => ProtocolError::Cluster(error),
             })
         }
     }

@@ -1,6 +1,6 @@
 //! Removes the names of erased streams from a wake stream, by a trim after the last event that has one.
 //!
-//! Earlier wakes are of no use, unless one still waits for a worker. That one is appended again, and so is every message
+//! The trim also removes earlier events. So wakes that still wait for a worker are appended again, and so is every message
 //! of a client. Any step can be repeated after a failure.
 
 use std::collections::BTreeSet;
