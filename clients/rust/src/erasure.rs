@@ -168,9 +168,6 @@ pub struct Erasure {
     /// Whether no file of a node and no object has the data any more.
     #[serde(rename = "status", deserialize_with = "is_done")]
     pub is_done: bool,
-    /// Whether the object store is known to keep versions of deleted objects. These have the data until they expire.
-    #[serde(default)]
-    pub store_keeps_versions: bool,
     /// When it was requested.
     #[serde(deserialize_with = "time::deserialize")]
     pub requested_at: SystemTime,

@@ -225,7 +225,7 @@ async fn finish(
             output.progress(&text(&erasure));
             wait(client, &erasure.id, flags.timeout.map_or(Duration::MAX, Duration::from_secs)).await
         };
-        let done = until_stopped(waiting, async || "interrupted".to_owned()).await.map_err(|mut stopped| {
+        until_stopped(waiting, async || "interrupted".to_owned()).await.map_err(|mut stopped| {
             if matches!(stopped.end, End::Late | End::Interrupted) {
                 let wait = server.in_bucket(Advice::new("stream erasure --wait").operand(&erasure.id));
                 stopped.text += &format!("; the erasure continues: `{wait}`");
@@ -233,7 +233,6 @@ async fn finish(
             stopped
         })?;
         erasure.is_done = true;
-        erasure.store_keeps_versions = done.store_keeps_versions;
     }
     let mut value = json!({
         "id": erasure.id,
@@ -243,11 +242,6 @@ async fn finish(
     });
     if let Some(streams) = erasure.streams {
         value["streams"] = json!(streams);
-    }
-    if erasure.store_keeps_versions {
-        value["store_keeps_versions"] = json!(true);
-        output
-            .warning("the object store keeps versions of deleted objects: they have the erased data until they expire");
     }
     Ok((text(&erasure), value))
 }
