@@ -49,7 +49,7 @@ use ursula_common::{BucketName, Clock, Error, FeatureLevel, Millis};
 use ursula_protocol::in_seconds;
 use ursula_subscriptions::{
     AddBody, Config, Kind, Linked, Listed, Patch, ReplayBody, Replayed, Sizes, State, SubscriptionError,
-    SubscriptionId, View,
+    SubscriptionId, Transition, View,
 };
 
 use crate::cluster::Cluster;
@@ -89,6 +89,8 @@ pub(crate) enum ReadAccess {
     Denied,
     WhilePublic,
     Granted,
+    /// The client may also append to them.
+    WithAppend,
 }
 
 fn check_readable(may_read: MayRead<'_>, linked: &Linked) -> Result<(), SubscriptionError> {
@@ -210,10 +212,12 @@ impl Subscriptions {
     pub(crate) async fn create(
         &self,
         key: &SubscriptionKey,
-        config: Config,
+        mut config: Config,
         may_read: MayRead<'_>,
     ) -> Result<(bool, View), RequestError> {
         check_linkable(may_read, &config.linked(), access_for_links(&config))?;
+        config.read_only = config.dead_letter.is_some() && may_read(&config.linked()) < ReadAccess::WithAppend;
+
         let check = |state: &State| check_readable(may_read, &state.linked());
         loop {
             match self.store.decide(key, Needs::Tails, check, |transition| transition.confirm(&config)).await {
@@ -248,14 +252,15 @@ impl Subscriptions {
     pub(crate) async fn update(
         &self,
         key: &SubscriptionKey,
-        patch: &Patch,
+        patch: Patch,
         may_read: MayRead<'_>,
     ) -> Result<View, RequestError> {
+        let known = self.store.load(key).await?.ok_or(SubscriptionError::NotFound)?;
+        let patch = &patch.of_client(may_read(&known.state.linked()) == ReadAccess::WithAppend);
         let check = |state: &State| {
             check_readable(may_read, &state.linked())?;
             check_linkable(may_read, &state.linked(), access_for_links(&patch.apply(&state.config)?))
         };
-        let known = self.store.load(key).await?.ok_or(SubscriptionError::NotFound)?;
         check(&known.state)?;
         let before = &known.state.config;
         let after = patch.apply(before)?;
@@ -414,10 +419,13 @@ impl Subscriptions {
         let added = Linked::of_names(&add.0);
         check_linkable(may_read, &added, ReadAccess::WhilePublic)?;
         let check = |state: &State| check_linkable(may_read, &added, access_for_links(&state.config));
-        self.store
-            .decide(key, Needs::TailsWith(&add.0), check, |transition| transition.link(add.clone()))
-            .await
-            .map(drop)
+        let may_append = may_read(&added) == ReadAccess::WithAppend;
+        let link = |transition: &mut Transition<'_>| {
+            transition.link(add.clone())?;
+            if may_append { Ok(()) } else { transition.set_read_only() }
+        };
+
+        self.store.decide(key, Needs::TailsWith(&add.0), check, link).await.map(drop)
     }
 
     pub(crate) async fn unlink(&self, key: &SubscriptionKey, stream: &str) -> Result<(), RequestError> {

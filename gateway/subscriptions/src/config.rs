@@ -73,6 +73,9 @@ pub struct Config {
     /// Where messages go that workers fail on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetterConfig>,
+    /// Whether the client that asked for dead letters could not append to the linked streams. Their attributes then stay.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_only: bool,
     /// What a lease is for.
     #[serde(default, skip_serializing_if = "Leases::is_default")]
     pub leases: Leases,
@@ -249,6 +252,7 @@ impl Config {
             lease_ttl_ms: body.lease_ttl_ms.unwrap_or(DEFAULT_LEASE_MS),
             description: body.description,
             dead_letter: body.dead_letter,
+            read_only: false,
             leases: body.leases.unwrap_or_default(),
             from: start.unwrap_or(Start::Start),
             pending_only: body.pending_only.unwrap_or_default(),

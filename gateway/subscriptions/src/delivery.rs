@@ -84,6 +84,8 @@ pub struct DeadLetter {
     pub attempts: u32,
     /// Why its last attempt has failed.
     pub reason: Option<Arc<str>>,
+    /// Whether the run of its stream may be marked as failed.
+    pub ends_run: bool,
     /// A producer for this message alone, so that a repeated move stores it once.
     pub producer: String,
 }
@@ -187,6 +189,7 @@ impl State {
             cursor: stalled.cursor,
             attempts: stalled.attempts,
             reason: stalled.reason.clone(),
+            ends_run: !self.config.read_only,
             producer,
         })
     }

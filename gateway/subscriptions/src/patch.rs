@@ -29,6 +29,8 @@ pub struct Patch {
     streams: Field<List<String>>,
     wake_stream: Field<String>,
     from: Field<StartField>,
+    #[serde(skip)]
+    read_only: Option<bool>,
 }
 
 #[derive(Default, Deserialize)]
@@ -76,6 +78,18 @@ impl Patch {
         Some(stream.trim_matches('/'))
     }
 
+    /// The patch of a client that may or may not append to the linked streams. See [`Config::read_only`].
+    #[must_use]
+    pub fn of_client(self, may_append: bool) -> Patch {
+        let names_dead_letter = matches!(self.dead_letter, Field::Given(_));
+        Patch { read_only: names_dead_letter.then_some(!may_append), ..self }
+    }
+
+    /// The patch that only sets [`Config::read_only`].
+    pub(crate) fn read_only() -> Patch {
+        Patch { read_only: Some(true), ..Patch::default() }
+    }
+
     /// The settings after the change.
     ///
     /// # Errors
@@ -102,6 +116,7 @@ impl Patch {
         if let Field::Given(patch) = &self.dead_letter {
             config.dead_letter = patch.as_ref().map(|patch| patch.apply(before.dead_letter.as_ref())).transpose()?;
         }
+        config.read_only = config.dead_letter.is_some() && self.read_only.unwrap_or(before.read_only);
         match (&self.webhook, &mut config.kind) {
             (Field::Absent, _) | (Field::Given(None), Kind::PullWake(_)) => {}
             (Field::Given(Some(webhook)), Kind::Webhook(url)) => webhook.apply(url, &mut config.authorization)?,

@@ -150,6 +150,13 @@ impl Token {
         self.grants.iter().any(|grant| grant.permissions.contains(&permission) && grant.covers(bucket, stream))
     }
 
+    /// Whether the holder has a permission on every stream whose name begins with a prefix.
+    pub fn permits_all(&self, permission: Permission, bucket: &BucketName, prefix: &str) -> bool {
+        let covers =
+            |grant: &Grant| !matches!(grant.scope, crate::Scope::Stream(_)) && grant.covers(bucket, Some(prefix));
+        self.grants.iter().any(|grant| grant.permissions.contains(&permission) && covers(grant))
+    }
+
     /// Whether the holder may know that a stream or bucket exists: the token permits anything there.
     pub fn knows(&self, bucket: &BucketName, stream: Option<&str>) -> bool {
         let in_bucket = |grant: &Grant| grant.bucket.as_ref().is_none_or(|own| own == bucket);

@@ -97,6 +97,50 @@ fn subscriptions_keep_nothing_of_public_access() {
 }
 
 #[test]
+fn a_dead_letter_ends_a_run_only_for_a_token_that_may_append_to_it() {
+    let server = Guarded::start("");
+    let grant =
+        |prefix, permissions: &[&str]| json!({ "bucket": "default", "prefix": prefix, "permissions": permissions });
+    let own = ["own/", "__ds/subscriptions/"].map(|prefix| grant(prefix, &["read", "append", "subscribe"]));
+    let token = |permissions| bearer(json!({ "grants": [own[0], own[1], grant("runs/", permissions)] }));
+    let (reader, writer) = (token(&["read"]), token(&["read", "append"]));
+    server.must("PUT", "/default/own/dead", &[], "");
+
+    // The tokens that create the subscription, link the stream, and ask for dead letters.
+    let cases = [
+        ([&writer, &writer, &writer], "failed"),
+        ([&reader, &reader, &reader], "running"),
+        ([&writer, &reader, &writer], "running"),
+    ];
+    for (number, ([creator, linker, setter], status)) in cases.into_iter().enumerate() {
+        let (run, subscription) = (format!("runs/{number}"), format!("/default/__ds/subscriptions/s{number}"));
+        let ask = |token: &str, method, path, body: Value| {
+            let response = server.ask(token, method, &format!("{subscription}{path}"), &[], &body.to_string());
+            assert!(response.status < 300, "{method} {path}: {}", response.text());
+        };
+        server.must("PUT", &format!("/default/{run}"), &[("Stream-Attributes", r#"{"status":"running"}"#)], "");
+        ask(creator, "PUT", "", json!({ "type": "pull-wake", "wake_stream": "own/wakes", "streams": ["runs/none"] }));
+        ask(setter, "PATCH", "", json!({ "dead_letter": { "stream": "own/dead", "max_attempts": 1 } }));
+        ask(linker, "POST", "/streams", json!({ "streams": [run] }));
+
+        server.must("POST", &format!("/default/{run}"), &[], "1");
+        let claim = server.must("POST", &format!("{subscription}/claim"), &[], WORKER);
+        let (lease, ack) = done(&claim);
+        let mut failure: Value = serde_json::from_str(&ack).expect("JSON");
+        failure["acks"] = json!([]);
+        failure["failed"] = json!([{ "stream": run, "retry_after_ms": 0 }]);
+        ask(&lease, "POST", "/ack", failure);
+
+        eventually("the dead letter", || {
+            let shown: Value = serde_json::from_slice(&server.must("GET", &subscription, &[], "").body).expect("JSON");
+            (shown["dead_letters"]["count"] == 1 && shown["retrying_streams"].is_null()).then_some(())
+        });
+        let attributes = server.must("GET", &format!("/default/__ds/attributes/{run}"), &[], "").text();
+        assert!(attributes.contains(&format!(r#""status":"{status}""#)), "{number}: {attributes}");
+    }
+}
+
+#[test]
 fn a_stream_that_the_token_cannot_read_does_not_hide_a_state() {
     let server = Guarded::start("");
     server.must("PUT", "/default/__ds/folds/n?prefix=", &[], "count");

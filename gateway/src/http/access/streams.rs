@@ -111,16 +111,25 @@ impl Access {
         let limited = caller.token().filter(|token| !token.permits(Permission::Read, bucket, None));
         let is_public = limited.is_some() && self.cluster.is_public(bucket).await;
         move |linked| {
-            let Some(token) = limited else { return ReadAccess::Granted };
+            let granted = if may_append(caller, bucket, linked) { ReadAccess::WithAppend } else { ReadAccess::Granted };
+            let Some(token) = limited else { return granted };
             let access = |Part { text, is_name }| match is_name {
-                true if token.permits(Permission::Read, bucket, Some(&text)) => ReadAccess::Granted,
+                true if token.permits(Permission::Read, bucket, Some(&text)) => granted,
                 true if is_public => ReadAccess::WhilePublic,
-                false if caller.readable(bucket, &text) == [Readable { prefix: text.clone(), is_name }] => {
-                    ReadAccess::Granted
-                }
+                false if caller.readable(bucket, &text) == [Readable { prefix: text.clone(), is_name }] => granted,
                 _ => ReadAccess::Denied,
             };
-            linked.exact_parts().map(access).min().unwrap_or(ReadAccess::Granted)
+            linked.exact_parts().map(access).min().unwrap_or(granted)
         }
     }
+}
+
+/// Whether the caller may append to all these streams.
+fn may_append(caller: &Caller, bucket: &BucketName, linked: &Linked) -> bool {
+    let Some(token) = caller.token() else { return true };
+
+    linked.exact_parts().all(|Part { text, is_name }| match is_name {
+        true => token.permits(Permission::Append, bucket, Some(&text)),
+        false => token.permits_all(Permission::Append, bucket, &text),
+    })
 }

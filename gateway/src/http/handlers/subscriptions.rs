@@ -104,7 +104,7 @@ pub(super) async fn serve(gateway: &App, parts: ControlParts, caller: &Caller, h
             if let Some(stream) = patch.dead_letter_stream() {
                 caller.permit_on(Permission::Append, &bucket, stream)?;
             }
-            Ok(control::subscription(&all.update(&key(id), &patch, may_read).await?, false))
+            Ok(control::subscription(&all.update(&key(id), patch, may_read).await?, false))
         }
         ControlAction::Replay(id) => {
             Ok(control::replayed(&all.replay(&key(id), ReplayBody::parse(body)?, may_read).await?))

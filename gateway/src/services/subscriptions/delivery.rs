@@ -148,7 +148,9 @@ impl Deliverer {
             // The stream may have been created after the subscription.
             targets::check(&self.cluster, &key.bucket, Target::DeadLetters, target).await?;
             let next = self.copy(key, letter).await?;
-            failed_run::mark(&self.cluster, &key.bucket, letter).await?;
+            if letter.ends_run {
+                failed_run::mark(&self.cluster, &key.bucket, letter).await?;
+            }
             Ok(next)
         };
         let next = copy.await.map_err(|error: RequestError| {

@@ -12,6 +12,15 @@ use crate::patch::Patch;
 use crate::snapshot::Erased;
 
 impl Transition<'_> {
+    /// Notes that a client has linked streams that it cannot append to. See [`Config::read_only`](crate::Config::read_only).
+    ///
+    /// # Errors
+    /// Those of [`Transition::update`].
+    pub fn set_read_only(&mut self) -> Result<(), SubscriptionError> {
+        let is_needed = self.state.config.dead_letter.is_some() && !self.state.config.read_only;
+        if is_needed { self.update(&Patch::read_only()) } else { Ok(()) }
+    }
+
     /// Confirms that a subscription exists with this configuration. What failed is tried again at once, unless the
     /// request keeps the pauses.
     ///
@@ -19,7 +28,7 @@ impl Transition<'_> {
     /// [`SubscriptionError::Exists`].
     pub fn confirm(&mut self, config: &Config) -> Result<(), SubscriptionError> {
         let from = if config.asks_for_start { self.state.config.from } else { config.from };
-        if *self.state.config != (Config { from, ..config.clone().stored() }) {
+        if *self.state.config != (Config { from, read_only: self.state.config.read_only, ..config.clone().stored() }) {
             return Err(SubscriptionError::Exists);
         }
         if config.keep_pauses {
