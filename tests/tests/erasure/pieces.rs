@@ -169,6 +169,11 @@ fn a_condition_selects_a_source_that_has_ended_and_so_reaches_its_forks() {
     let forks = json!(["shop/deleted-edited", "shop/expired-edited", "shop/kept-edited"]);
     assert_eq!(body(&shop.piece(ADA))["error"]["forks"], forks);
 
+    let selected = ["(deleted)", "(expired)", "(kept)", "deleted-edited", "expired-edited", "kept-edited"];
+    let mut previewed = shop.preview(&format!("{ADA}&forks=true"));
+    previewed.sort();
+    assert_eq!(previewed, selected);
+
     // The soft-deleted and the expired source count, too, unless upkeep has ended them before their forks go.
     let erased = shop.erase(&format!("{ADA}&forks=true"));
     assert!((3..=5).contains(&erased), "{erased}");
