@@ -64,6 +64,17 @@ class Readers(ServerTest):
         proxy.script({"fault": "status", "path": f"offset={end}", "status": 200, "headers": headers})
         self.assertEqual(data_of(stream.read("start", end)), [1, 2])
 
+    def test_asks_for_a_lower_end_from_before_a_restore_when_it_has_skipped_a_trim(self) -> None:
+        proxy = self.proxy()
+        stream = self.connect(proxy.url).stream(self.name())
+        first, second, _ = [stream.append(number) for number in (1, 2, 3)]
+        stream.trim(first)
+
+        end = f"{int(second[:16]) - 1:016}{second[16:]}"
+        headers = {"content-type": "application/x-ndjson", "stream-next-offset": second}
+        proxy.script({"fault": "status", "path": f"offset={end}", "status": 200, "headers": headers})
+        self.assertEqual(data_of(stream.read("start", end)), [2])
+
     def test_reads_on_after_a_response_that_breaks_off(self) -> None:
         stream, proxy = self.filled(3000), self.proxy()
         cuts = [{"fault": "cut", "method": "GET", "bytes": size} for size in (0, 1, 5000, 20, 9000)]

@@ -67,6 +67,7 @@ class Reader:
                     if snapshot := await self._replace(trimmed, end):
                         limit = None if limit is None else limit - 1
                         yield [snapshot]
+                    end = await self._comparable(end, self._position)
                 continue
             start = self._position
             try:
