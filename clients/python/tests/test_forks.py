@@ -1,4 +1,4 @@
-"""Forks, whose offsets have another mark after the fork point."""
+"""Forks, whose offsets have another check after the fork point."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ class Forks(ServerTest):
                 with self.subTest(start=start, stop=stop):
                     self.assertEqual(data_of(self.fork.read(start, stop)), ALL[first:last])
 
-    def test_reads_with_the_mark_of_the_tail_or_without_a_mark(self) -> None:
+    def test_reads_with_the_check_of_the_tail_or_without_a_check(self) -> None:
         tail = self.events[-1].next
-        for mark in (tail[:12], "0" * 12):
+        for check in (tail[:12], "0" * 12):
             for count, event in enumerate(self.events, 1):
-                offset = mark + event.next[12:]
+                offset = check + event.next[12:]
                 with self.subTest(offset):
                     self.assertEqual(data_of(self.fork.read(until=offset)), ALL[:count])
                     self.assertEqual(data_of(self.fork.read(offset)), ALL[count:])

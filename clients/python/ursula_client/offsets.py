@@ -1,24 +1,24 @@
-"""What the library knows about the form of an offset: `MARK` and `INCARNATION` in 12 and 4 digits, `_`, and the bytes before it.
+"""What the library knows about the form of an offset: `CHECK` and `INCARNATION` in 12 and 4 digits, `_`, and the bytes before it.
 
-The mark identifies the stream that stored those bytes, so it changes at the fork point of a fork. Offsets of another form are opaque.
+The check identifies the stream that stored those bytes, so it changes at the fork point of a fork. Offsets of another form are opaque.
 """
 
 from __future__ import annotations
 
 from .events import ZERO
 
-MARK_DIGITS = 12
-NO_MARK = ZERO[:MARK_DIGITS]
+CHECK_DIGITS = 12
+NO_CHECK = ZERO[:CHECK_DIGITS]
 
 
-def without_mark(offset: str) -> str:
-    """An offset that also sorts among those of an earlier stream with the same name. Marks have no order between streams."""
-    return NO_MARK + offset[MARK_DIGITS:] if len(offset) == len(ZERO) else offset
+def without_check(offset: str) -> str:
+    """An offset that sorts by its position, whichever check the server would give it."""
+    return NO_CHECK + offset[CHECK_DIGITS:] if len(offset) == len(ZERO) else offset
 
 
 def incarnation(offset: str) -> str:
     """A restore changes this number, and so does a new stream with the same name, unless it is a fork."""
-    return without_mark(offset).partition("_")[0]
+    return without_check(offset).partition("_")[0]
 
 
 def are_comparable(one: str, other: str) -> bool:
@@ -28,11 +28,11 @@ def are_comparable(one: str, other: str) -> bool:
     return incarnation(one) == incarnation(other)
 
 
-def have_same_mark(one: str, other: str) -> bool:
-    """Also true if one of them has no mark to compare."""
+def have_same_check(one: str, other: str) -> bool:
+    """Also true if one of them has no check to compare."""
     if ZERO in (one, other) or not len(one) == len(other) == len(ZERO):
         return True
-    return one[:MARK_DIGITS] == other[:MARK_DIGITS]
+    return one[:CHECK_DIGITS] == other[:CHECK_DIGITS]
 
 
 def is_start(offset: str) -> bool:

@@ -17,7 +17,7 @@ from .filters import has_more
 from .hedging.heartbeats import SILENCE_SECONDS
 from .http import Lost, Response
 from .live import connections
-from .offsets import are_comparable, have_same_mark, without_mark
+from .offsets import are_comparable, have_same_check, without_check
 from .session import Attempts, Session
 from .sse import EVENT_BYTES_MAX, ServerEvent
 
@@ -53,7 +53,7 @@ class Reader:
     async def read(self, end: str | None, limit: int | None, is_live: bool = False) -> AsyncGenerator[list[Event], None]:
         """The events up to an offset or the tail, in parts. If it is live, up to the end of a closed stream."""
         end = await self._comparable(end, self._position)
-        while (limit is None or limit > 0) and (end is None or without_mark(self._position) < without_mark(end)):
+        while (limit is None or limit > 0) and (end is None or without_check(self._position) < without_check(end)):
             size = "live=long-poll" if is_live else f"limit={PAGE if limit is None else min(limit, PAGE)}"
             # Without matches, nothing in the response would show that the scan has passed the end.
             until = f"&until={quote(end, safe='')}" if self._filter and end else ""
@@ -95,17 +95,17 @@ class Reader:
             self._position = response.headers["stream-next-offset"]
             if is_scanned or response.headers.get("stream-closed" if is_live else "stream-up-to-date") == "true":
                 return
-            if without_mark(self._position) <= without_mark(start) != NOW and response.status != 204:
+            if without_check(self._position) <= without_check(start) != NOW and response.status != 204:
                 raise malformed(f"the offset does not advance from {start}")
             self._attempts.succeeded()
 
     async def _comparable(self, end: str | None, *offsets: str) -> str | None:
-        """An end that can be compared with offsets. Only the server knows whether another mark belongs to the stream, so it is asked."""
+        """An end that can be compared with offsets. Only the server knows whether another check belongs to the stream, so it is asked."""
         if end is None:
             return None
 
-        has_known_mark = self._has_checked_end or all(have_same_mark(end, offset) for offset in offsets)
-        if has_known_mark and all(are_comparable(end, offset) for offset in offsets):
+        has_known_check = self._has_checked_end or all(have_same_check(end, offset) for offset in offsets)
+        if has_known_check and all(are_comparable(end, offset) for offset in offsets):
             return end
 
         self._has_checked_end = True
@@ -191,9 +191,9 @@ class Reader:
         """Moves behind these events. Removes those before the position: some servers begin with the append that contains it."""
         if not batch:
             return batch
-        start, self._position = without_mark(self._position), batch[-1].next
-        if without_mark(batch[0].offset) < start != NOW:
-            batch = [event for event in batch if without_mark(event.offset) >= start]
+        start, self._position = without_check(self._position), batch[-1].next
+        if without_check(batch[0].offset) < start != NOW:
+            batch = [event for event in batch if without_check(event.offset) >= start]
         if batch:
             batch[0].after_trim, self._after_trim, self._is_at_start = self._after_trim, False, False
         return batch

@@ -1,7 +1,4 @@
-"""What a reader of many streams has received, by which it recognises repeats and gaps.
-
-It compares offsets of different streams, so it keeps them without the marks of their streams.
-"""
+"""What a reader of many streams has received, by which it recognises repeats and gaps."""
 
 from __future__ import annotations
 
@@ -13,7 +10,6 @@ from typing import Any, NamedTuple
 
 from .events import Event, Place
 from .gaps import STREAMS_MAX, Gaps, OpenGaps
-from .offsets import without_mark
 
 # The key of the open gaps in a token. No stream has an empty name.
 GAPS = "\n"
@@ -123,36 +119,34 @@ class Received:
     def add_message(self, message: Event) -> bool:
         """Returns whether it is new. One with an old offset and a later time belongs to a new stream with the same name."""
         stream = message.stream
-        after = without_mark(message.next)
         end, time = self._last.get(stream, ("", None))
-        is_new = after > end or bool(time and message.time and message.time > time)
-        if after <= self._awaited.deletion(stream):
+        is_new = message.next > end or bool(time and message.time and message.time > time)
+        if message.next <= self._awaited.deletion(stream):
             return False
-        if is_new or after == end:
+        if is_new or message.next == end:
             self._awaited.ends.pop(stream, None)
         if is_new:
-            self._last[stream] = (after, message.time)
+            self._last[stream] = (message.next, message.time)
             self._last.move_to_end(stream)
             if len(self._last) > STREAMS_MAX:
                 self._last.popitem(last=False)
-            self._marks.ends[stream] = after
-            self._history.append((stream, after))
+            self._marks.ends[stream] = message.next
+            self._history.append((stream, message.next))
         return is_new
 
     def ends_gap(self, message: Event, is_filtered: bool) -> bool:
         """Whether a new message is the first one after messages that were trimmed before they arrived."""
         end = self._gaps.close(message.stream)
-        return bool(end) and (without_mark(message.offset) <= end or is_filtered)
+        return bool(end) and (message.offset <= end or is_filtered)
 
     def add_change(self, change: Event, is_wanted: bool) -> bool:
         """Returns whether it is new. Of the changes that the program does not want, only deletions need a mark."""
         stream = change.stream
-        offset = without_mark(change.offset)
         if change.kind != "trimmed":
             self._gaps.close(stream)
-        elif offset > self._last.get(stream, ("", None))[0]:
-            self._gaps.open(stream, offset)
-        mark = Change(change.kind, offset)
+        elif change.offset > self._last.get(stream, ("", None))[0]:
+            self._gaps.open(stream, change.offset)
+        mark = Change(change.kind, change.offset)
         if self._awaited.remove_change(stream, mark):
             return False
         if change.kind == "deleted":

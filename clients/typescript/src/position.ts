@@ -17,12 +17,12 @@ export type Place = { offset: string; skip: number } | { at: number }
 /** The start of every stream. */
 export const START = "0000000000000000_0000000000000000"
 
-/** An offset begins with the mark of the stream that stored the bytes before it. A fork has another one after its fork point. */
-const MARK = /^\d{12}(?=\d{4}_)/
+/** An offset begins with the check of the stream that stored the bytes before it. A fork has another one after its fork point. */
+const CHECK = /^\d{12}(?=\d{4}_)/
 
-/** Marks have no order between streams. Without them, offsets also sort among those of an earlier stream with the same name. */
-export function withoutMark(offset: string): string {
-  return offset.replace(MARK, START.slice(0, 12))
+/** The offset with zeros for its check. */
+export function withoutCheck(offset: string): string {
+  return offset.replace(CHECK, START.slice(0, 12))
 }
 
 /** Where a read from `position` begins. @throws RangeError if it is neither an offset nor a time. */

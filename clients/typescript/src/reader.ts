@@ -9,7 +9,7 @@ import { nextOffset, pause } from "./http.js"
 import type { Answer, Requests, Retries, Source } from "./http.js"
 import { parseObject } from "./json.js"
 import { EventParser, Lines } from "./lines.js"
-import { START, begin, end, place, plus, query, text, withoutMark } from "./position.js"
+import { START, begin, end, place, plus, query, text, withoutCheck } from "./position.js"
 import type { Place, Position } from "./position.js"
 import { readSnapshot } from "./snapshots.js"
 import { BUFFERED } from "./streaming.js"
@@ -132,7 +132,7 @@ export async function* read<T, S>(
         for (const record of part) {
           retries.reset()
           if (skip-- > 0) continue
-          // Only the server knows whether another mark belongs to the stream, so it is asked once.
+          // Only the server knows whether another check belongs to the stream, so it is asked once.
           if (until && !isComparable(until, record.next, isEndChecked)) {
             isTranslating = true
             until = await translate(source, until, signal)
@@ -162,9 +162,9 @@ export async function* read<T, S>(
 }
 
 /** After a restore, and in a new stream of the same name, offsets have another number. Their order says nothing then. */
-export function isComparable(until: Place, offset: string, ignoresMarks = true): boolean {
+export function isComparable(until: Place, offset: string, ignoresChecks = true): boolean {
   if ("at" in until || until.offset === START || offset === START) return true
-  const [own, other] = [until.offset, offset].map((text) => /^(.*?)_/.exec(ignoresMarks ? withoutMark(text) : text)?.[1])
+  const [own, other] = [until.offset, offset].map((text) => /^(.*?)_/.exec(ignoresChecks ? withoutCheck(text) : text)?.[1])
   return own === undefined || other === undefined || own === other
 }
 

@@ -1,10 +1,8 @@
 // What a reader of many streams has received, by which it recognises repeats and gaps.
-// It compares offsets of different streams, so it keeps them without the marks of their streams.
 
 import type { RecordJson } from "./events.js"
 import { Gaps, STREAMS_MAX } from "./gaps.js"
 import type { OpenGaps } from "./gaps.js"
-import { withoutMark } from "./position.js"
 
 type Change = [kind: string, offset: string]
 
@@ -83,8 +81,7 @@ export class Received {
   }
 
   /** Returns whether a message is new. One with an old offset and a later time is of a new stream with the same name. */
-  add(stream: string, { next: after, time = "" }: RecordJson): boolean {
-    const next = withoutMark(after)
+  add(stream: string, { next, time = "" }: RecordJson): boolean {
     const deletion = this.#awaited.get(stream)?.changes?.find(([kind]) => kind === "deleted")
     if (deletion && next <= deletion[1]) return false
     const last = this.#last.get(stream)
@@ -103,12 +100,11 @@ export class Received {
   afterTrim(stream: string, offset: string, isFiltered: boolean): boolean {
     const end = this.#gaps.close(stream)
     // With a filter, the first match can come any number of messages after the gap.
-    return end !== "" && (isFiltered || withoutMark(offset) <= end)
+    return end !== "" && (isFiltered || offset <= end)
   }
 
   /** Returns whether a change is new. Of the changes that the program does not want, only deletions need a mark. */
-  change(kind: string, stream: string, at: string, isWanted?: boolean): boolean {
-    const offset = withoutMark(at)
+  change(kind: string, stream: string, offset: string, isWanted?: boolean): boolean {
     if (kind !== "trimmed") this.#gaps.close(stream)
     else if (offset > (this.#last.get(stream)?.next ?? "")) this.#gaps.open(stream, offset)
     const awaited = this.#awaited.get(stream)?.changes ?? []

@@ -1,4 +1,4 @@
-// Forks, whose offsets have another mark after the fork point.
+// Forks, whose offsets have another check after the fork point.
 import assert from "node:assert/strict"
 import { before, suite, test } from "node:test"
 
@@ -51,12 +51,12 @@ suite("forks", () => {
     }
   })
 
-  test("a position can have the mark of the tail, or none", async () => {
+  test("a position can have the check of the tail, or none", async () => {
     const { fork, tail, events } = await family()
 
-    for (const mark of [tail.slice(0, 12), "0".repeat(12)]) {
+    for (const check of [tail.slice(0, 12), "0".repeat(12)]) {
       for (const [n, { next }] of events.entries()) {
-        const offset = mark + next.slice(12)
+        const offset = check + next.slice(12)
         assert.deepEqual(dataOf(await fork.read({ to: offset })), ALL.slice(0, n + 1), offset)
         assert.deepEqual(dataOf(await fork.read({ from: offset })), ALL.slice(n + 1), offset)
       }

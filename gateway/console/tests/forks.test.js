@@ -1,4 +1,4 @@
-// The parts that compute with offsets, in forks. The offsets of a fork have another mark after its fork point.
+// The parts that compute with offsets, in forks. The offsets of a fork have another check after its fork point.
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
@@ -47,7 +47,7 @@ test("a fork begins at the offset of its first event", async (t) => {
   assert.equal(start, records[0].offset)
 })
 
-test("a link opens an inherited event, also with the mark of the tail", async (t) => {
+test("a link opens an inherited event, also with the check of the tail", async (t) => {
   const { play, records } = await family(t, 2)
   const { next } = records[0]
 

@@ -99,7 +99,7 @@ class History:
         if (known := self._last) is None:
             return False
         try:
-            # A stream without marks can have the offsets of an earlier one, so only the last known record shows that it is the same.
+            # A stream without checks can have the offsets of an earlier one, so only the last known record shows that it is the same.
             async with aclosing(self._stream.read(known.offset)) as events:
                 first = await anext(events, None)
                 if first is None or (first.next, first.time, first.data) != (known.next, known.time, known.data):

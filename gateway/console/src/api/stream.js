@@ -117,7 +117,7 @@ const pageQuery = (filter) => ({ ...filterQuery(filter), join: filter?.contains.
 export class Stream {
   /** Known after `describe`. */
   isJson = true
-  /** The start of a fork, with its own mark and as the server names it. */
+  /** The start of a fork, with its own check and as the server names it. */
   #start = { own: "", inherited: "" }
 
   /** @param {Server} server @param {string} bucket @param {string} name */
@@ -167,7 +167,7 @@ export class Stream {
   }
 
   /**
-   * The start of a fork has the mark of its oldest source, which only the server knows.
+   * The start of a fork has the check of its oldest source, which only the server knows.
    * @param {string} tail
    * @param {AbortSignal} signal
    */

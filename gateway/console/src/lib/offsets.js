@@ -1,8 +1,8 @@
 // Arithmetic on offsets, for the bar and for bisecting. Other clients must treat offsets as opaque; the console may know their
-// form, `<mark><incarnation>_<bytes>`, because it is released with the server. The mark changes at the fork point of a fork.
+// form, `<check><incarnation>_<bytes>`, because it is released with the server. The check changes at the fork point of a fork.
 
 const DIGITS = 16
-const MARK_DIGITS = 12
+const CHECK_DIGITS = 12
 
 /** @param {string} text */
 export const isOffset = (text) => /^\d{16}_\d{16}$/.test(text)
@@ -23,9 +23,9 @@ export const offsetAt = (bytes, other) => other.slice(0, DIGITS + 1) + String(Ma
  * @param {string} a
  * @param {string} b
  */
-export const areRelated = (a, b) => a.slice(MARK_DIGITS, DIGITS) === b.slice(MARK_DIGITS, DIGITS)
+export const areRelated = (a, b) => a.slice(CHECK_DIGITS, DIGITS) === b.slice(CHECK_DIGITS, DIGITS)
 
-/** Compares positions in one stream, whatever their marks. @param {string} a @param {string} b */
+/** Compares positions in one stream, whatever their checks. @param {string} a @param {string} b */
 export const isBefore = (a, b) => bytesAt(a) < bytesAt(b)
 
 /** @param {string} a @param {string} b */
