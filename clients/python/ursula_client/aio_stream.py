@@ -25,7 +25,7 @@ from .finding import checked_count
 from .folding import Folding
 from .outbox import BUFFER_BYTES, Entry, Outbox
 from .producer import Target, check_creation
-from .reader import Reader, offset_of, or_start, read_snapshot
+from .reader import Place, Reader, or_start, place_of, read_snapshot
 from .session import Answer
 from .settings import StreamOptions, header_text, override, stream_headers
 from .state import MISSING, Missing
@@ -339,7 +339,9 @@ class AsyncStream(Generic[T]):
         # The reader compares offsets with the end, which the server may never see.
         if end is not None and end not in (START, NOW) and "_" not in end:
             raise ValueError(f"the end of a read is an event, an offset, or a time such as 2030-01-31T12:00:00Z, not {end!r}")
-        reader = Reader(self._session, self._path, self.name, await self._start(start), snapshots, filter)
+
+        place = await self._start(start)
+        reader = self._reader(place, snapshots, filter)
         async with aclosing(reader.read(None if end == NOW else end, limit)) as batches:
             async for batch in batches:
                 yield batch
@@ -347,14 +349,15 @@ class AsyncStream(Generic[T]):
     async def _follow(self, start: Position, snapshots: bool, last: int | None, filter: str) -> AsyncGenerator[list[Event], None]:
         found: list[Event] = []
 
-        async def position() -> str:
+        async def position() -> Place:
             if last is None:
                 return await self._start(start)
             # One response has a limited size and budget, so `last` in the live request could return too few.
             found[:], reached = await self._last(last, None, filter)
-            return reached
+            return Place(reached)
 
-        reader = Reader(self._session, self._path, self.name, await or_start(position()), snapshots, filter)
+        place = await or_start(position())
+        reader = self._reader(place, snapshots, filter)
         if found:
             yield found
         async with aclosing(reader.follow()) as batches:
@@ -364,21 +367,30 @@ class AsyncStream(Generic[T]):
     async def _last(self, count: int, end: Position | None, filter: str) -> tuple[list[Event], str]:
         return await finding.last(self._session, self._path, self.name, count, end, filter)
 
-    async def _start(self, position: Position) -> str:
-        return position.next if isinstance(position, Event) else await self._offset(position)
+    def _reader(self, start: Place, snapshots: bool, filter: str) -> Reader:
+        return Reader(self._session, self._path, self.name, start.offset, snapshots, filter, after_trim=start.after_trim)
+
+    async def _start(self, position: Position) -> Place:
+        return Place(position.next) if isinstance(position, Event) else await self._place(position)
+
+    async def _place(self, position: Position) -> Place:
+        """The place before which everything is earlier than the position."""
+        if isinstance(position, Event):
+            return Place(position.offset)
+        return await place_of(self._session, self._path, events.parse_position(position))
 
     async def _offset(self, position: Position) -> str:
-        """The offset before which everything is earlier than the position."""
-        if isinstance(position, Event):
-            return position.offset
-        return await offset_of(self._session, self._path, events.parse_position(position))
+        place = await self._place(position)
+        return place.offset
 
     async def _cut(self, position: Position) -> str:
         """The offset of a fork or a trim, for which the server takes neither the start nor now."""
-        offset = await self._offset(position)
-        if offset == NOW:
+        place = await self._place(position)
+        if place.offset == NOW:
             return (await self.info()).tail
-        return events.ZERO if offset == events.START else offset
+
+        # A time that may be trimmed counts as the start, where the server refuses a fork and a trim changes nothing.
+        return ZERO if place.offset == START or place.after_trim else place.offset
 
     async def _publish_encoded(self, body: bytes, position: Event | str, content_type: str, if_match: str | None) -> str:
         offset = position.next if isinstance(position, Event) else position
@@ -407,7 +419,8 @@ class StreamSource:
         return self._stream._read(start, stop, None, False)
 
     async def offset_of(self, position: str | datetime, later_ms: int) -> str:
-        return await offset_of(self._stream._session, self._stream._path, position, later_ms)
+        place = await place_of(self._stream._session, self._stream._path, position, later_ms)
+        return place.offset
 
     async def checkpoint(self, content_type: str, before: str | None) -> Event | None:
         found = await read_snapshot(self._stream._session, self._stream._path, self._stream.name, before)

@@ -6,6 +6,7 @@ import asyncio
 import json
 from collections.abc import AsyncGenerator, Awaitable
 from contextlib import aclosing, closing
+from dataclasses import dataclass
 from datetime import datetime
 from urllib.parse import quote
 
@@ -29,16 +30,27 @@ MISSING_CODES = ("stream_not_found", "bucket_not_found")
 POLL_SECONDS = 0.5
 
 
+@dataclass(slots=True, frozen=True)
+class Place:
+    """The offset of a position."""
+
+    offset: str
+    after_trim: bool = False
+    """Whether the position is a time that has led to the earliest offset of a trimmed stream. It may lie among the trimmed events."""
+
+
 class Reader:
     """A position in a stream, which moves with what was read."""
 
-    def __init__(self, session: Session, path: str, name: str, start: str, has_snapshots: bool, filter: str = "") -> None:
+    def __init__(
+        self, session: Session, path: str, name: str, start: str, has_snapshots: bool, filter: str = "", *, after_trim: bool = False
+    ) -> None:
         self._session, self._path, self._name, self._filter = session, path, name, filter
         # From "-1" the server would leave out a trimmed beginning without a word.
         self._position = ZERO if start == START else start
         self._is_at_start = start == START
         """Whether the reader begins wherever the stream does, and has returned nothing yet."""
-        self._after_trim = False
+        self._after_trim = after_trim
         self._has_checked_end = False
         self._has_snapshots = has_snapshots
         self._snapshot: str | None = None
@@ -109,7 +121,8 @@ class Reader:
             return end
 
         self._has_checked_end = True
-        return await first_offset(self._session, f"{self._path}?offset={quote(end, safe='')}")
+        offset, _ = await first_offset(self._session, f"{self._path}?offset={quote(end, safe='')}")
+        return offset
 
     async def follow(self) -> AsyncGenerator[list[Event], None]:
         """The events up to the end of a closed stream, in parts, as they are stored."""
@@ -262,28 +275,33 @@ async def read_snapshot(session: Session, path: str, name: str, before: str | No
     return Event(data, offset, after, None, name, "snapshot", etag=answer.headers.get("etag"), content_type=content_type)
 
 
-async def offset_of(session: Session, path: str, position: str | datetime, later_ms: int = 0) -> str:
-    """The offset of a position: for a time, that of the first event at or after it."""
+async def place_of(session: Session, path: str, position: str | datetime, later_ms: int = 0) -> Place:
+    """The place of a position: for a time, that of the first stored event at or after it."""
     if isinstance(position, str):
-        return position
-    return await first_offset(session, f"{path}?at={events.to_ms(position) + later_ms}")
+        return Place(position)
+
+    offset, earliest = await first_offset(session, f"{path}?at={events.to_ms(position) + later_ms}")
+    return Place(offset, after_trim=offset == earliest)
 
 
-async def first_offset(session: Session, target: str) -> str:
-    """The offset where a read begins."""
+async def first_offset(session: Session, target: str) -> tuple[str, str | None]:
+    """The offset where a read begins, and the earliest offset if the stream is trimmed."""
     answer = await session.ask("GET", f"{target}&format=records&limit=1")
     if events.media_type(answer.headers.get("content-type", "")) != RECORDS:
         raise UnsupportedError("the server does not know when events were stored: use an offset instead of a time")
+
     first = answer.body.partition(b"\n")[0]
     with parsing("record"):
-        return str(json.loads(first)["offset"]) if first else answer.header("stream-next-offset")
+        offset = str(json.loads(first)["offset"]) if first else answer.header("stream-next-offset")
+
+    return offset, answer.headers.get("stream-earliest-offset")
 
 
-async def or_start(offset: Awaitable[str]) -> str:
-    """The offset that is being looked up, or the start if the stream does not exist yet."""
+async def or_start(place: Awaitable[Place]) -> Place:
+    """The place that is being looked up, or the start if the stream does not exist yet."""
     try:
-        return await offset
+        return await place
     except NotFoundError as error:
         if error.code not in MISSING_CODES:
             raise
-        return START
+        return Place(START)
