@@ -46,6 +46,8 @@ export interface ReadOptions extends FollowOptions {
 interface End {
   next: string
   isClosed: boolean
+  /** Whether a message at `next` would have had `afterTrim`. */
+  afterTrim?: boolean
 }
 
 /** Where a reader is. */
@@ -53,7 +55,7 @@ class Cursor {
   at: Place
   /** Whether the reader began at the start and has returned nothing. Only then it may leave out trimmed messages. */
   isAtStart: boolean
-  /** Whether it has done so. */
+  /** Whether it has done so, or began at a time that may lie among trimmed messages. */
   afterTrim = false
   readonly takesSnapshots: boolean
 
@@ -70,6 +72,12 @@ class Cursor {
   rewind(): void {
     this.at = place("start")
     this.isAtStart = true
+  }
+
+  /** Notes the first offset of a response. A time that leads to the earliest offset may lie among the trimmed messages. */
+  begin(headers: Headers, offset: string): void {
+    // With a filter, the response can begin before its first message.
+    if ("at" in this.at) this.afterTrim = (headers.get("stream-start-offset") ?? offset) === headers.get("stream-earliest-offset")
   }
 
   /** The event for the next message. */
@@ -140,14 +148,16 @@ export async function* read<T, S>(
             isEndChecked = true
           }
           if (until && !isBefore(record, until) && inner-- <= 0) return { next: record.offset, isClosed: false }
+          cursor.begin(headers, record.offset)
           cursor.at = place(record.next)
           yield cursor.take<T, S>(record)
           left -= 1
           if (left <= 0) return { next: record.next, isClosed: false }
         }
       }
+      cursor.begin(headers, next)
       cursor.at = { offset: next, skip: Math.max(skip, 0) }
-      if (isComplete(headers)) return { next, isClosed: headers.has("stream-closed") }
+      if (isComplete(headers)) return { next, isClosed: headers.has("stream-closed"), afterTrim: cursor.afterTrim }
     } catch (error) {
       // No snapshot replaces an end that is gone.
       if (isTranslating) throw error
@@ -316,8 +326,17 @@ async function* followEvents<T, S>(source: Source, options: FollowOptions, wait:
   retries.isLive = true
   const heartbeats = new Heartbeats(http)
   const cursor = new Cursor(options)
+
+  try {
+    // An event stream does not tell whether a time was trimmed, so a plain read gets the first message.
+    if ("at" in cursor.at) yield* read<T, S>(source, { signal, limit: 1 }, undefined, cursor)
+  } catch (error) {
+    if (!isOneOf(error, MISSING)) throw error
+    cursor.rewind()
+  }
+
   // A reader may come before the writer that creates the stream.
-  let isWaiting = "at" in cursor.at || cursor.isAt("-1") || cursor.isAt("now")
+  let isWaiting = cursor.isAt("-1") || cursor.isAt("now")
   for (;;) {
     const connection = retries.connect()
     let waitMs = 0
