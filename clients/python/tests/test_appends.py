@@ -11,7 +11,7 @@ from functools import partial
 
 from ursula_client import AsyncUrsula, ClosedError, ConflictError, NotFoundError, Stream, TooLargeError, UrsulaError
 
-from .support import ServerTest, data_of, eventually, in_background, refusal
+from .support import Server, ServerTest, data_of, eventually, in_background, refusal
 
 POPPER = """
 import json, sys
@@ -46,6 +46,27 @@ def is_missing(stream: Stream) -> bool:
 
 
 class Appends(ServerTest):
+    def test_continues_in_a_stream_that_went_back_to_an_earlier_epoch(self) -> None:
+        proxy = self.proxy()
+
+        def lead_to(server: Server) -> None:
+            proxy.lead_to(server.url)
+            # An open connection stays with its server.
+            proxy.script({"method": "POST", "fault": "drop-before"})
+
+        # The first server stands for the restore of a backup: it lacks all that the second one has stored.
+        stream = self.connect(proxy.url).stream(self.name())
+        stream.append("kept")
+
+        lead_to(self.own_server())
+        stream.append("lost")
+        stream.append("lost")
+
+        lead_to(self.server)
+        stream.append("new")
+
+        self.assertEqual(data_of(self.client.stream(stream.name).read()), ["kept", "new"])
+
     def test_a_removal_does_not_overtake_earlier_appends(self) -> None:
         proxy = self.proxy()
         proxy.script({"method": "POST", "path": "/(s|__ds/append)", "fault": "delay", "delay_ms": 100, "times": 1000})

@@ -31,8 +31,8 @@ CLOCK = 1 << 40
 CLAIMS_MAX = 10
 # How often one append creates a stream that disappears again at once.
 CREATIONS_MAX = 5
-# The answers to a producer whose stream was deleted, or deleted and created again.
-REPLACED = ("stream_not_found", "producer_gap")
+# The answers to a producer whose stream was deleted, deleted and created again, or restored from a backup.
+REPLACED = ("stream_not_found", "producer_gap", "producer_epoch_start")
 # With these names the server would not refuse a request, but apply it to a bucket, a snapshot or a fold.
 OTHER_RESOURCE = re.compile(r"(^|/)\.{0,2}(/|$)|^__ds(/|$)|/snapshot(/[^/]*)?$|/bootstrap$")
 
@@ -157,7 +157,7 @@ class Producer:
         if error.code == "producer_epoch_stale" and self._fence:
             self._fence.note_fenced()
         if error.code in REPLACED and not creates and not self._outlives_stream:
-            reason = f"the stream {self._target.name} was deleted or has expired since the last append"
+            reason = f"the stream {self._target.name} was deleted, has expired or was restored from a backup since the last append"
             return error.again(f"{reason}: open a new writer ({error.code})")
         return error
 

@@ -13,7 +13,7 @@ from .retries import Answer, Failure
 # For batches and shared requests. Proxies often limit a body to 1 MB.
 REQUEST_BYTES = 512 << 10
 # The errors that describe the stream or the producer.
-REFUSALS = ("offset_mismatch", "producer_epoch_stale", "producer_gap", "stream_closed", "stream_not_found")
+REFUSALS = ("offset_mismatch", "producer_epoch_stale", "producer_epoch_start", "producer_gap", "stream_closed", "stream_not_found")
 # Programs find these members of a result in `UrsulaError.headers`, whichever way their append was sent.
 PUBLIC_HEADERS = {
     "next_offset": "stream-next-offset",
