@@ -99,7 +99,7 @@ impl Missed {
             count => format!("{count} times"),
         };
 
-        let advice = "`ursula subscription update --clear-missed` clears this";
+        let advice = "`ursula subscription update ID --clear-missed` clears this";
         Some(format!("work has expired or was trimmed before a worker handled it ({times}); {advice}"))
     }
 
