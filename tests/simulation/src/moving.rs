@@ -42,7 +42,7 @@ pub(crate) struct Move {
 impl Move {
     /// Forms the new cluster, and starts the copy.
     pub(crate) fn begin(world: &mut World, plan: &Plan, loss: Loss) -> Move {
-        let after = Plan { converts: false, ..plan.after(loss) };
+        let after = plan.after(loss);
         let objects = Arc::<Objects>::default();
         let machines = world.start_nodes(&after, "heir", objects.clone());
         let hosts: Vec<String> = machines.iter().map(|machine| machine.host.clone()).collect();

@@ -451,14 +451,13 @@ impl Plan {
     pub(crate) fn after(&self, loss: Loss) -> Plan {
         let seed = self.seed | 1 << 63;
         let packs = self.packs.map(|packs| Packs { upgrades: false, ..packs });
-        // Only a cluster with the latest feature level can take timers.
-        let converts = self.converts && self.load.timers.is_none();
         Plan {
             seed,
             nodes: loss.nodes,
             groups: loss.groups + u32::from(loss.is_move && loss.groups == self.groups),
             packs,
-            converts,
+            // Only a cluster with the latest feature level can take the offsets of new streams.
+            converts: false,
             loss: None,
             accident: None,
             ..self.clone()
