@@ -79,12 +79,14 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: Ht
     };
     let audited = parsed.as_ref().ok().filter(|_| gateway.config.has_audit_log());
     let line = audited.and_then(|request| AuditLine::of(request, &head.headers, &caller, &exchange.info));
-    let answer = match (start_span(gateway, exchange.operation, &head.headers), line) {
+    // Boxed, because it would take room in the future of every append.
+    let span = start_span(gateway, exchange.operation, &head.headers).map(Box::new);
+    let answer = match (span, line) {
         (None, None) => dispatch(gateway, parsed, quotas, peer, &caller, head, body).await,
         (span, line) => {
             let app = gateway.clone();
             let answer = Box::pin(async move { dispatch(&app, parsed, quotas, peer, &caller, head, body).await });
-            Box::pin(gateway.audit.record(line, trace(span, answer), effect_of)).await
+            Box::pin(gateway.audit.record(line, trace(span.map(|span| *span), answer), effect_of)).await
         }
     };
 
