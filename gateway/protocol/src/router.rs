@@ -9,7 +9,7 @@ use crate::console::ConsoleParts;
 use crate::deletion::{self, DeletedParts};
 use crate::erasure::EraseParts;
 use crate::fold::{PreviewParts, PushFoldParts, StateParts};
-use crate::headers::{self, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
+use crate::headers::{self, CONTENT_LENGTH, CONTENT_RANGE, HOST, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use crate::list::DetailsParts;
 use crate::multi_append::MultiAppendParts;
 use crate::otlp::OtlpParts;
@@ -79,7 +79,7 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
             Method::GET => ReadParts::parse(key, uri.query(), headers).map(Request::Read),
             Method::PUT => CreateParts::parse(key, headers).map(Request::Create),
             Method::HEAD => Ok(Request::Head(key)),
-            Method::DELETE => delete_or_trim(key, uri.query()),
+            Method::DELETE => delete_or_trim(key, uri.query(), headers),
             _ => unsupported,
         },
         Route::Snapshot(key, at) => match *method {
@@ -197,7 +197,13 @@ fn check_conditions(method: &Method, route: &Route, headers: &HeaderMap) -> Resu
     Ok(())
 }
 
-fn delete_or_trim(key: StreamKey, text: Option<&str>) -> Result<Request, ProtocolError> {
+fn delete_or_trim(key: StreamKey, text: Option<&str>, headers: &HeaderMap) -> Result<Request, ProtocolError> {
+    // A trim with its offset in the body would delete the whole stream.
+    if headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0") {
+        let problem = "must be 0: a DELETE removes the whole stream, and only ?before=OFFSET makes it a trim";
+        return Err(headers::invalid(CONTENT_LENGTH, problem));
+    }
+
     let wrong = |problem| Err(ProtocolError::InvalidQuery { name: "before", problem });
     let mut before = query::pairs(text).filter(|(name, _)| *name == "before");
     match (before.next(), before.next()) {
