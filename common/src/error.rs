@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::{ContentType, NodeId, Offset};
+use crate::{ClientOffset, ContentType, NodeId};
 
 /// Whether a failed request changed anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub enum Error {
     #[error("a stream of this name exists with other settings: send the same settings, or choose another name")]
     StreamExists {
         /// Its tail.
-        tail: Offset,
+        tail: ClientOffset,
         /// Whether it is closed.
         closed: bool,
     },
@@ -104,7 +104,7 @@ pub enum Error {
     #[error("the stream is closed and accepts no more appends: append to another stream")]
     StreamClosed {
         /// Its final offset.
-        tail: Offset,
+        tail: ClientOffset,
         /// The epoch and the last sequence number of the append's producer, if the stream knows it. They tell whether a
         /// copy of the append was stored before the close.
         producer: Option<(u64, u64)>,
@@ -138,7 +138,7 @@ pub enum Error {
     #[error("Stream-Seq must be greater than that of the last append, compared by bytes")]
     StreamSeqConflict {
         /// The tail.
-        tail: Offset,
+        tail: ClientOffset,
     },
     /// The tail is not the expected offset.
     #[error(
@@ -146,7 +146,7 @@ pub enum Error {
     )]
     OffsetMismatch {
         /// The tail.
-        tail: Offset,
+        tail: ClientOffset,
     },
     /// The stream cannot remember another producer.
     #[error("the stream has reached its limit of active producers: reuse a Producer-Id, or try again later")]
@@ -158,9 +158,9 @@ pub enum Error {
     )]
     OffsetGone {
         /// The earliest retained offset.
-        earliest: Offset,
+        earliest: ClientOffset,
         /// The offset of the newest snapshot, which replaces everything before it. Only reads know this.
-        snapshot: Option<Offset>,
+        snapshot: Option<ClientOffset>,
     },
     /// The offset is inside a message.
     #[error("the offset is not one that this stream returned: use -1 to read from the start")]
@@ -177,7 +177,7 @@ pub enum Error {
     #[error("the stream has a newer snapshot, at {newest}: read that one, or publish a newer one")]
     SnapshotStale {
         /// The offset of the newest snapshot.
-        newest: Offset,
+        newest: ClientOffset,
     },
     /// The snapshot at this offset does not meet the condition of the request.
     #[error(
@@ -211,7 +211,7 @@ pub enum Error {
     )]
     ForkOffsetInvalid {
         /// The tail of the source.
-        tail: Offset,
+        tail: ClientOffset,
     },
     /// The sub-offset is after the end of the source.
     #[error("Stream-Fork-Sub-Offset is after the end of the source, or counts over 64 MiB of JSON: send a smaller one")]
@@ -264,9 +264,9 @@ pub enum Error {
     )]
     HistoryDamaged {
         /// The offset of the read.
-        from: Offset,
+        from: ClientOffset,
         /// Where readable bytes begin again, as far as is known.
-        until: Offset,
+        until: ClientOffset,
         /// Whether an operator has accepted the loss, so that these bytes never return.
         is_lost: bool,
     },
@@ -393,6 +393,6 @@ impl Error {
     }
 }
 
-fn or_from_snapshot(snapshot: &Option<Offset>) -> String {
+fn or_from_snapshot(snapshot: &Option<ClientOffset>) -> String {
     snapshot.map_or_else(String::new, |at| format!(", or begin with the snapshot at {at}"))
 }

@@ -75,7 +75,7 @@ pub use feature_level::FeatureLevel;
 pub use fingerprint::{Fingerprint, Fingerprints};
 pub use ids::{GroupId, NodeId, SagaId, SessionId, Slot, StreamId};
 pub use name::{BucketName, InternalKind, StreamKey, StreamKind, StreamName};
-pub use offset::{Former, Offset};
+pub use offset::{Check, ClientOffset, Former, Inherited, Lineage, Offset};
 pub use pack_set::PackSet;
 pub use record::{Record, RecordEnd};
 pub use selection::Selection;

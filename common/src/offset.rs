@@ -1,24 +1,26 @@
 //! Offsets: positions in a stream. Clients treat them as opaque text and can compare them as strings.
 
 mod former;
+mod lineage;
 
 use std::fmt;
 use std::str::FromStr;
 
 pub use former::Former;
+pub use lineage::{Check, Inherited, Lineage};
 
 /// A position in a stream: the number of the stream's incarnation, and the count of stored bytes before the position.
 ///
-/// The text form is `<number>_<bytes>`, 16 digits each. The fixed width makes the order of the strings the order of the
-/// positions. The value is the number that the 32 digits form. So offsets of one incarnation can be added and
-/// subtracted, and all offsets of another incarnation are smaller or larger. `0000000000000000_0000000000000000` means
-/// the start of any stream.
+/// The value is the number times 10^16, plus the bytes. So offsets of one incarnation can be added and subtracted, and all
+/// offsets of another incarnation are smaller or larger. Clients know it as a [`ClientOffset`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Offset(pub u64);
 
 /// Digits in each half of the text form.
 const DIGITS: usize = 16;
 const TEXT_LEN: usize = 2 * DIGITS + 1;
+/// The value of the lowest digit of the check, in the first half of the text form.
+const CHECK_UNIT: u64 = 10_000;
 /// Positions of one incarnation.
 const POSITIONS: u64 = 10_000_000_000_000_000;
 
@@ -55,14 +57,6 @@ impl Offset {
         if self == Self::ZERO { tail.first() } else { self }
     }
 
-    /// The text form; only ASCII.
-    pub fn text(self) -> [u8; TEXT_LEN] {
-        let mut text = [b'_'; TEXT_LEN];
-        write_digits(&mut text[..DIGITS], self.number());
-        write_digits(&mut text[DIGITS + 1..], self.bytes());
-        text
-    }
-
     /// The position `bytes` later, or `None` if an incarnation cannot have so many bytes.
     pub fn checked_add(self, bytes: u64) -> Option<Offset> {
         self.bytes().checked_add(bytes).filter(|at| *at < POSITIONS)?;
@@ -70,7 +64,43 @@ impl Offset {
     }
 }
 
+/// An offset as clients know it: with the check of the stream that stored the bytes before it. See [`Lineage`].
+///
+/// The text form is `<check><number>_<bytes>`, with 12, 4 and 16 digits. The fixed width makes the order of the strings the
+/// order of the positions. `0000000000000000_0000000000000000` means the start of any stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub struct ClientOffset {
+    /// The position.
+    pub at: Offset,
+    /// The check.
+    pub check: Check,
+}
+
+impl ClientOffset {
+    /// The text form; only ASCII.
+    pub fn text(self) -> [u8; TEXT_LEN] {
+        let mut text = [b'_'; TEXT_LEN];
+        write_digits(&mut text[..DIGITS], self.check.0 * CHECK_UNIT + self.at.number());
+        write_digits(&mut text[DIGITS + 1..], self.at.bytes());
+        text
+    }
+}
+
+impl From<Offset> for ClientOffset {
+    /// The position without a check.
+    fn from(at: Offset) -> ClientOffset {
+        ClientOffset { at, check: Check::NONE }
+    }
+}
+
+/// For logs and stored texts. Clients get a [`ClientOffset`].
 impl fmt::Display for Offset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        ClientOffset::from(*self).fmt(f)
+    }
+}
+
+impl fmt::Display for ClientOffset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(str::from_utf8(&self.text()).map_err(|_| fmt::Error)?)
     }
@@ -81,7 +111,7 @@ impl fmt::Display for Offset {
 #[error("not an offset of this server: use one that it returned, or -1, or now")]
 pub struct InvalidOffset;
 
-impl FromStr for Offset {
+impl FromStr for ClientOffset {
     type Err = InvalidOffset;
 
     fn from_str(text: &str) -> Result<Self, InvalidOffset> {
@@ -89,8 +119,14 @@ impl FromStr for Offset {
         if bytes.len() != TEXT_LEN || bytes[DIGITS] != b'_' {
             return Err(InvalidOffset);
         }
-        let (number, position) = (digits(&bytes[..DIGITS])?, digits(&bytes[DIGITS + 1..])?);
-        if number < Self::NUMBERS { Ok(Offset(number * POSITIONS + position)) } else { Err(InvalidOffset) }
+
+        let (stream, position) = (digits(&bytes[..DIGITS])?, digits(&bytes[DIGITS + 1..])?);
+        let (check, number) = (stream / CHECK_UNIT, stream % CHECK_UNIT);
+        if check > Check::MAX.0 || number >= Offset::NUMBERS {
+            return Err(InvalidOffset);
+        }
+
+        Ok(ClientOffset { at: Offset(number * POSITIONS + position), check: Check(check) })
     }
 }
 

@@ -21,8 +21,8 @@ use bytes::Bytes;
 use crate::cluster::ClusterOp;
 use crate::packs::PackRef;
 use crate::{
-    AttributePatch, Attributes, BucketName, ContentType, Error, Fingerprints, Millis, Offset, SagaId, StreamId,
-    StreamKey,
+    AttributePatch, Attributes, BucketName, Check, ClientOffset, ContentType, Error, Fingerprints, Millis, Offset,
+    SagaId, StreamId, StreamKey,
 };
 
 pub use bucket::{BucketChange, BucketLimits, BucketSettings, ConfigureBucket};
@@ -135,8 +135,9 @@ pub enum Op {
     /// Takes the server's own streams out of the quotas of their buckets. Proposed by the leader to its own group, once every
     /// replica knows this op.
     ExemptInternalStreams,
-    /// Lets deleted and expired sources of forks keep their attributes, by which an erasure finds them. Proposed by the leader.
-    KeepSourceAttributes,
+    /// Starts the rules of feature level 5: new streams get a [`Check`], and deleted and expired sources of forks keep their
+    /// attributes, by which an erasure finds them. Proposed by the leader.
+    BeginLevelFive,
     /// Starts or restarts the import of streams from packs of another cluster. Sent by `ursula restore`.
     BeginImport(ImportRun),
     /// Imports streams, and packs with their bytes. Sent by `ursula restore`.
@@ -374,6 +375,8 @@ pub struct Append {
     pub stream_seq: Option<Arc<str>>,
     /// Must equal the tail.
     pub expected_offset: Option<Offset>,
+    /// The check that came with that offset. The stream must [accept](crate::Lineage::accepts) it.
+    pub expected_check: Check,
 }
 
 /// A producer, and the position of an append in its sequence.
@@ -453,10 +456,19 @@ pub struct Created {
     pub new: bool,
     /// Its tail.
     pub tail: Offset,
+    /// The check of the tail.
+    pub check: Check,
     /// Whether it is closed.
     pub closed: bool,
     /// Its type, which a fork may have inherited.
     pub content_type: ContentType,
+}
+
+impl Created {
+    /// The tail as clients get it.
+    pub fn end(&self) -> ClientOffset {
+        ClientOffset { at: self.tail, check: self.check }
+    }
 }
 
 /// The stream after an append.
@@ -464,10 +476,19 @@ pub struct Created {
 pub struct Appended {
     /// The tail after the append.
     pub tail: Offset,
+    /// The check of the tail.
+    pub check: Check,
     /// Whether the stream is closed.
     pub closed: bool,
     /// Whether the producer had sent the append before, so that this one changed nothing.
     pub duplicate: bool,
     /// Epoch and highest accepted sequence number of the producer, if the append named one.
     pub producer: Option<(u64, u64)>,
+}
+
+impl Appended {
+    /// The tail as clients get it.
+    pub fn end(&self) -> ClientOffset {
+        ClientOffset { at: self.tail, check: self.check }
+    }
 }

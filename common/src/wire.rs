@@ -193,6 +193,7 @@ message! {
         producer: Option<Producer> = 5 (message, optional),
         stream_seq: Option<String> = 6 (string, optional),
         expected_offset: Option<u64> = 7 (uint64, optional),
+        expected_check: u64 = 8 (uint64),
     } if is_valid_append
 }
 

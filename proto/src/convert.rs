@@ -6,8 +6,8 @@ use ursula_common::placement::SlotTable;
 use ursula_common::selection::Part;
 use ursula_common::verb::{ForkLink, Lifetime, ReadFrom, Retention, SnapshotInfo, StreamInfo};
 use ursula_common::{
-    Attributes, BucketName, CommitPosition, ContentType, Error, Former, GroupId, Millis, Offset, Selection, Stamp,
-    StreamId, StreamKey,
+    Attributes, BucketName, Check, CommitPosition, ContentType, Error, Former, GroupId, Inherited, Lineage, Millis,
+    Offset, Selection, Stamp, StreamId, StreamKey,
 };
 
 use crate::v1;
@@ -79,6 +79,7 @@ impl From<StreamInfo> for v1::StreamInfo {
             retention_max_snapshots: info.retention.max_snapshots.map(u32::from),
             snapshot: info.snapshot.map(|snapshot| v1::Snapshot::from(*snapshot)),
             former: info.former.iter().map(|former| v1::Former { id: former.id.0, tail: former.tail.0 }).collect(),
+            lineage: Some(info.lineage.into()),
             created: info.created.0,
             appended: info.appended.0,
             timers: info.timers,
@@ -114,11 +115,26 @@ impl TryFrom<v1::StreamInfo> for StreamInfo {
             fork: info.fork.map(fork_link).transpose()?,
             offloaded: None,
             former: info.former.iter().map(|one| Former { id: StreamId(one.id), tail: Offset(one.tail) }).collect(),
+            lineage: info.lineage.unwrap_or_default().into(),
             created: Stamp(info.created),
             appended: Stamp(info.appended),
             timers: info.timers,
             attributes: info.attributes.as_deref().map(Attributes::from_stored).transpose()?,
         })
+    }
+}
+
+impl From<Lineage> for v1::Lineage {
+    fn from(lineage: Lineage) -> v1::Lineage {
+        let inherited = lineage.parts().iter().map(|part| v1::Inherited { end: part.end, check: part.check.0 });
+        v1::Lineage { check: lineage.check.0, inherited: inherited.collect() }
+    }
+}
+
+impl From<v1::Lineage> for Lineage {
+    fn from(lineage: v1::Lineage) -> Lineage {
+        let inherited = lineage.inherited.into_iter().map(|part| Inherited { end: part.end, check: Check(part.check) });
+        Lineage::new(Check(lineage.check), inherited)
     }
 }
 

@@ -4,10 +4,29 @@
 //! Code that only serves a running server of an earlier release has a comment that begins with "Fallback for" and that
 //! release. A test finds those that are below the floor.
 
+use tonic::Request;
+use tonic::metadata::AsciiMetadataValue;
+use ursula_common::FeatureLevel;
+
 use crate::admin::v1::NodeStatus;
 
 /// The floor.
 pub const OLDEST_PEER: &str = "0.4.0";
+
+/// Metadata of a lane: the highest feature level that its gateway supports.
+const GATEWAY_LEVEL: &str = "ursula-feature-level";
+
+/// Adds the feature level of this release to the request for a lane.
+pub fn with_gateway_level<T>(mut request: Request<T>) -> Request<T> {
+    request.metadata_mut().insert(GATEWAY_LEVEL, AsciiMetadataValue::from(FeatureLevel::LATEST.0));
+    request
+}
+
+/// Whether the request for a lane comes from a gateway that lacks the feature level of this release.
+pub fn is_of_old_gateway<T>(request: &Request<T>) -> bool {
+    let level = request.metadata().get(GATEWAY_LEVEL).and_then(|level| level.to_str().ok()?.parse().ok());
+    level.is_none_or(|level| FeatureLevel(level) < FeatureLevel::LATEST)
+}
 
 /// Why a server is refused, and what its operator can do. `server` names it, and `release` says what it runs.
 pub fn below_floor(server: &str, release: &str) -> String {

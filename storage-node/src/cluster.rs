@@ -71,6 +71,8 @@ struct Inner {
     reported_cluster: Mutex<Option<Arc<Cluster>>>,
     /// Set before a node that stops transfers its groups.
     is_stopping: AtomicBool,
+    /// Each lane of an old gateway has a clone.
+    old_lanes: Arc<()>,
 }
 
 /// How long a replica stays excluded, unless the request is repeated.
@@ -104,6 +106,7 @@ impl ClusterController {
             joining: tokio::sync::Mutex::default(),
             reported_cluster: Mutex::default(),
             is_stopping: AtomicBool::new(false),
+            old_lanes: Arc::default(),
         }));
         let agent = spawn(agent::run(controller.clone())).abort_handle();
         *controller.0.agent.lock() = Some(agent);
@@ -113,6 +116,16 @@ impl ClusterController {
     /// A handle that does not keep the node alive.
     pub(crate) fn downgrade(&self) -> WeakController {
         WeakController(Arc::downgrade(&self.0))
+    }
+
+    /// Keeps the feature level from rising while the result lives.
+    pub(crate) fn hold_level_for_gateway(&self) -> Arc<()> {
+        self.0.old_lanes.clone()
+    }
+
+    /// Whether a gateway that lacks the feature level of this release is connected.
+    pub(crate) fn has_old_gateway(&self) -> bool {
+        Arc::strong_count(&self.0.old_lanes) > 1
     }
 
     /// Stops the controller. Replicas keep running.

@@ -40,6 +40,7 @@ mod many_appends;
 mod many_runs;
 mod membership;
 mod metrics;
+mod offsets;
 mod operations_token;
 mod operator;
 mod otlp;

@@ -61,7 +61,8 @@ fn a_compressed_body_is_stored_decompressed() {
     let mut http = server.connect();
     let gzip = [TEXT, ("Content-Encoding", "gzip")];
     let made = http.request("PUT", PATH, &gzip, LINE);
-    assert_eq!((made.status, made.header("stream-next-offset")), (201, Some("0000000000000000_0000000000000009")));
+    assert_eq!(made.status, 201);
+    assert!(made.header("stream-next-offset").is_some_and(|offset| offset.ends_with("0000_0000000000000009")));
     assert_eq!(http.request("POST", PATH, &gzip, LINE).status, 204);
     assert_eq!(http.request("GET", PATH, &[], "").text(), "log line\nlog line\n");
     // A digest describes the bytes on the wire. One of the original bytes is accepted too.

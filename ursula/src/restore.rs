@@ -217,11 +217,16 @@ struct Needs {
     level_of_buckets: FeatureLevel,
     /// The number of pending timers.
     timers: usize,
+    has_checks: bool,
 }
 
 impl Needs {
     fn of(backup: &Backup) -> Needs {
-        Needs { level_of_buckets: backup.level_of_buckets(), timers: backup.pending_timers }
+        Needs {
+            level_of_buckets: backup.level_of_buckets(),
+            timers: backup.pending_timers,
+            has_checks: backup.has_checks,
+        }
     }
 
     fn check(&self, level: FeatureLevel) -> Result<(), Failure> {
@@ -229,6 +234,8 @@ impl Needs {
             format!("the settings of a bucket need feature level {}", self.level_of_buckets.0)
         } else if self.timers > 0 && level < FeatureLevel::UPKEEP {
             format!("pending timers ({}) need feature level {}", self.timers, FeatureLevel::UPKEEP.0)
+        } else if self.has_checks && level < FeatureLevel::FIFTH {
+            format!("the offsets of the streams need feature level {}", FeatureLevel::FIFTH.0)
         } else {
             return Ok(());
         };

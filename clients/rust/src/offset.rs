@@ -47,10 +47,22 @@ impl Offset {
         if number.is_empty() { "0" } else { number }
     }
 
-    /// Whether the order of two offsets means something. A restore gives a stream offsets that begin with another number.
+    /// Whether the order of two offsets means something. A restore gives a stream offsets with another number.
     pub(crate) fn is_comparable(&self, other: &Offset) -> bool {
-        let [own, others] = [self, other].map(|offset| offset.known().split_once('_').map(|(number, _)| number));
+        let [own, others] = [self, other].map(|offset| offset.number());
         own == others || [self, other].contains(&&Offset::start())
+    }
+
+    /// Whether both begin alike. If not, only the server knows whether they belong to one stream.
+    pub(crate) fn has_same_check(&self, other: &Offset) -> bool {
+        let [own, others] = [self, other].map(|offset| offset.known().split_once('_').map(|(stream, _)| stream));
+        own == others || [self, other].contains(&&Offset::start())
+    }
+
+    /// The last four digits before the position. The check in front of them changes at the start of a fork's own events.
+    fn number(&self) -> Option<&str> {
+        let (stream, _) = self.known().split_once('_')?;
+        stream.get(stream.len().saturating_sub(4)..)
     }
 
     /// Messages after the known offset that come before this position.

@@ -1,7 +1,7 @@
 //! Forks of streams: the messages between the group of a fork and the group of its source.
 
 use super::{Incarnation, Lifetime, Retention};
-use crate::{ContentType, Former, Offset, StreamId, StreamKey};
+use crate::{ContentType, Former, Inherited, Offset, StreamId, StreamKey};
 
 /// Where a fork begins, as the client requests it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,6 +79,8 @@ pub struct ForkPoint {
     pub depth: u32,
     /// The offsets of the inherited bytes before restores.
     pub former: Vec<Former>,
+    /// The checks of the inherited bytes.
+    pub inherited: Vec<Inherited>,
 }
 
 /// Where the inherited bytes of a fork are stored.

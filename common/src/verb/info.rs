@@ -2,7 +2,7 @@
 
 use super::{ForkLink, Lifetime, Retention, SnapshotInfo};
 use crate::packs::OffloadWatermark;
-use crate::{Attributes, ContentType, Error, Former, Millis, Offset, Stamp, StreamId};
+use crate::{Attributes, Check, ClientOffset, ContentType, Error, Former, Lineage, Millis, Offset, Stamp, StreamId};
 
 /// Where a read begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +42,8 @@ pub struct StreamInfo {
     pub offloaded: Option<OffloadWatermark>,
     /// Its offsets before restores, oldest first.
     pub former: Vec<Former>,
+    /// The checks of its offsets.
+    pub lineage: Lineage,
     /// Its creation; 0 if that is not known.
     pub created: Stamp,
     /// Its last append with content, or else its creation; 0 if it is not known.
@@ -56,6 +58,27 @@ impl StreamInfo {
     /// What an offset of a client means in this stream: see [`Offset::resolve`].
     pub fn resolve(&self, offset: Offset) -> Offset {
         offset.resolve(self.tail, &self.former)
+    }
+
+    /// A position as clients get it.
+    pub fn show(&self, at: Offset) -> ClientOffset {
+        self.lineage.show(at)
+    }
+
+    /// The position in an offset of a client.
+    ///
+    /// # Errors
+    /// [`Error::OffsetGone`] if the offset has the check of another stream.
+    pub fn accept(&self, offset: ClientOffset) -> Result<Offset, Error> {
+        if self.lineage.accepts(offset) { Ok(offset.at) } else { Err(self.offset_gone()) }
+    }
+
+    /// The same for the start of a read, and the check that came with it.
+    ///
+    /// # Errors
+    /// Those of [`StreamInfo::accept`].
+    pub fn check_start(&self, from: ReadFrom, check: Check) -> Result<(), Error> {
+        if self.lineage.accepts_start(from, check) { Ok(()) } else { Err(self.offset_gone()) }
     }
 
     /// Resolves where a read begins. The result may be after the tail. For a time it is where the search for the record
@@ -77,6 +100,6 @@ impl StreamInfo {
     pub fn offset_gone(&self) -> Error {
         let is_usable = |at: &Offset| *at >= self.earliest && *at > self.tail.first();
         let snapshot = self.snapshot.as_ref().map(|newest| newest.at).filter(is_usable);
-        Error::OffsetGone { earliest: self.earliest, snapshot }
+        Error::OffsetGone { earliest: self.show(self.earliest), snapshot: snapshot.map(|at| self.show(at)) }
     }
 }

@@ -1,7 +1,7 @@
 //! The feature level that each op needs.
 
 use super::{Lifetime, Op, PurgeStep};
-use crate::FeatureLevel;
+use crate::{Check, FeatureLevel};
 
 impl Op {
     /// The level that the cluster needs before a gateway sends this op, and before a leader proposes it.
@@ -9,7 +9,8 @@ impl Op {
         match self {
             Op::Cluster(op) => op.change.feature_level(),
             Op::Create(create) if create.trimmed_bytes > 0 => FeatureLevel::FIFTH,
-            Op::KeepSourceAttributes => FeatureLevel::FIFTH,
+            Op::Append(append) if append.expected_check != Check::NONE => FeatureLevel::FIFTH,
+            Op::BeginLevelFive => FeatureLevel::FIFTH,
             Op::RecordClock(_) => FeatureLevel::CLOCKS,
             Op::RequestErasure(_) | Op::MarkErasure(_) | Op::Garbage(_) => FeatureLevel::GARBAGE,
             Op::Purge(PurgeStep::EndWith(..)) => FeatureLevel::GARBAGE,

@@ -11,7 +11,7 @@ use super::field::Field;
 use super::{Op, is_valid_append, is_valid_producer};
 use crate::limits::CONTENT_TYPE_BYTES_MAX;
 use crate::verb::{self, Append, Producer};
-use crate::{BucketName, ContentType, Error, Offset, StreamKey, StreamName};
+use crate::{BucketName, Check, ContentType, Error, Offset, StreamKey, StreamName};
 
 /// The field of an op that has an append.
 const APPEND: u8 = 2;
@@ -23,6 +23,7 @@ const CLOSE: u8 = 4;
 const PRODUCER: u8 = 5;
 const STREAM_SEQ: u8 = 6;
 const EXPECTED_OFFSET: u8 = 7;
+const EXPECTED_CHECK: u8 = 8;
 /// The fields of its key.
 const BUCKET: u8 = 1;
 const NAME: u8 = 2;
@@ -78,9 +79,11 @@ impl OpDecoder {
         };
         let stream_seq = fields.bytes(STREAM_SEQ).map(str::from_utf8).transpose().ok()?.map(Arc::from);
         let expected_offset = fields.number(EXPECTED_OFFSET).map(Offset::from_wire).transpose().ok()?;
+        let expected_check = Check::from_wire(fields.number(EXPECTED_CHECK).unwrap_or(0)).ok()?;
         fields.end()?;
 
-        Some(Append { key, content_type, body, close, producer, stream_seq, expected_offset }).filter(is_valid_append)
+        let append = Append { key, content_type, body, close, producer, stream_seq, expected_offset, expected_check };
+        Some(append).filter(is_valid_append)
     }
 
     fn key(&mut self, mut fields: Reader<'_>) -> Option<StreamKey> {
@@ -189,6 +192,9 @@ impl Fields for Append {
         }
         if let Some(offset) = self.expected_offset {
             writer.number(EXPECTED_OFFSET, offset.0);
+        }
+        if self.expected_check != Check::NONE {
+            writer.number(EXPECTED_CHECK, self.expected_check.0);
         }
     }
 }

@@ -1,12 +1,15 @@
 //! The numbers of errors in [`Failure`]. They are stored and sent: a number is never reused or changed.
 
 use super::reply::Failure;
-use crate::{ContentType, Error, NodeId, Offset};
+use crate::{Check, ClientOffset, ContentType, Error, NodeId, Offset};
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         let code = |error| Failure { error, ..Failure::default() };
         let number = |error, a| Failure { error, a, ..Failure::default() };
+        let offset = |error, a: ClientOffset| Failure { check_a: a.check.0, ..number(error, a.at.0) };
+        let offsets = |error, a, b: ClientOffset| Failure { b: b.at.0, check_b: b.check.0, ..offset(error, a) };
+
         match error {
             Error::Malformed => code(1),
             Error::Unavailable => code(2),
@@ -17,7 +20,7 @@ impl From<Error> for Failure {
             Error::ResultForgotten => code(7),
             Error::DiskFull => code(8),
             Error::Restoring => code(9),
-            Error::HistoryDamaged { from, until, is_lost } => Failure { b: until.0, is_lost, ..number(10, from.0) },
+            Error::HistoryDamaged { from, until, is_lost } => Failure { is_lost, ..offsets(10, from, until) },
             Error::StoreUnavailable => code(11),
             Error::UpgradePending => code(12),
             Error::QuotaPending => code(13),
@@ -32,25 +35,23 @@ impl From<Error> for Failure {
             Error::ByteQuotaExceeded => code(23),
             Error::StreamNotFound => code(32),
             Error::StreamGone => code(33),
-            Error::StreamExists { tail, closed } => Failure { b: u64::from(closed), ..number(34, tail.0) },
-            Error::StreamClosed { tail, producer: None } => number(35, tail.0),
+            Error::StreamExists { tail, closed } => Failure { b: u64::from(closed), ..offset(34, tail) },
+            Error::StreamClosed { tail, producer: None } => offset(35, tail),
             Error::StreamClosed { tail, producer: Some((epoch, seq)) } => {
-                Failure { b: seq, epoch: Some(epoch), ..number(35, tail.0) }
+                Failure { b: seq, epoch: Some(epoch), ..offset(35, tail) }
             }
             Error::ContentTypeMismatch { expected } => Failure { text: expected.to_string(), ..code(36) },
             Error::StaleEpoch { current } => number(37, current),
             Error::EpochStart => code(38),
             Error::ProducerGap { expected, received } => Failure { b: received, ..number(39, expected) },
-            Error::StreamSeqConflict { tail } => number(40, tail.0),
-            Error::OffsetMismatch { tail } => number(41, tail.0),
+            Error::StreamSeqConflict { tail } => offset(40, tail),
+            Error::OffsetMismatch { tail } => offset(41, tail),
             Error::TooManyProducers => code(42),
-            Error::OffsetGone { earliest, snapshot } => {
-                Failure { b: snapshot.map_or(0, |at| at.0), ..number(43, earliest.0) }
-            }
+            Error::OffsetGone { earliest, snapshot } => offsets(43, earliest, snapshot.unwrap_or_default()),
             Error::OffsetInvalid => code(44),
             Error::StreamFull => code(45),
             Error::SnapshotNotFound => code(46),
-            Error::SnapshotStale { newest } => number(47, newest.0),
+            Error::SnapshotStale { newest } => offset(47, newest),
             Error::SnapshotMismatch { current } => {
                 Failure { digest: current.map_or(Vec::new(), Vec::from), ..code(48) }
             }
@@ -68,7 +69,7 @@ impl From<Error> for Failure {
             Error::ForkSourceNotFound => code(64),
             Error::ForkSourceGone => code(65),
             Error::ForkContentTypeMismatch { expected } => Failure { text: expected.to_string(), ..code(66) },
-            Error::ForkOffsetInvalid { tail } => number(67, tail.0),
+            Error::ForkOffsetInvalid { tail } => offset(67, tail),
             Error::ForkSubOffsetInvalid => code(68),
             Error::TooManyForks => code(69),
             Error::ClusterRefused { reason } => Failure { text: reason.to_string(), ..code(80) },
@@ -79,7 +80,9 @@ impl From<Error> for Failure {
 impl From<Failure> for Error {
     /// An unknown number becomes [`Error::Malformed`].
     fn from(failure: Failure) -> Error {
-        let Failure { error, a, b, text, digest, epoch, is_lost } = failure;
+        let Failure { error, a, b, text, digest, epoch, is_lost, check_a, check_b } = failure;
+        let offset_a = ClientOffset { at: Offset(a), check: Check(check_a) };
+        let offset_b = ClientOffset { at: Offset(b), check: Check(check_b) };
         let content_type = || ContentType::parse(&text);
         match error {
             2 => Error::Unavailable,
@@ -90,7 +93,7 @@ impl From<Failure> for Error {
             7 => Error::ResultForgotten,
             8 => Error::DiskFull,
             9 => Error::Restoring,
-            10 => Error::HistoryDamaged { from: Offset(a), until: Offset(b), is_lost },
+            10 => Error::HistoryDamaged { from: offset_a, until: offset_b, is_lost },
             11 => Error::StoreUnavailable,
             12 => Error::UpgradePending,
             13 => Error::QuotaPending,
@@ -105,20 +108,20 @@ impl From<Failure> for Error {
             23 => Error::ByteQuotaExceeded,
             32 => Error::StreamNotFound,
             33 => Error::StreamGone,
-            34 => Error::StreamExists { tail: Offset(a), closed: b != 0 },
-            35 => Error::StreamClosed { tail: Offset(a), producer: epoch.map(|epoch| (epoch, b)) },
+            34 => Error::StreamExists { tail: offset_a, closed: b != 0 },
+            35 => Error::StreamClosed { tail: offset_a, producer: epoch.map(|epoch| (epoch, b)) },
             36 => Error::ContentTypeMismatch { expected: content_type() },
             37 => Error::StaleEpoch { current: a },
             38 => Error::EpochStart,
             39 => Error::ProducerGap { expected: a, received: b },
-            40 => Error::StreamSeqConflict { tail: Offset(a) },
-            41 => Error::OffsetMismatch { tail: Offset(a) },
+            40 => Error::StreamSeqConflict { tail: offset_a },
+            41 => Error::OffsetMismatch { tail: offset_a },
             42 => Error::TooManyProducers,
-            43 => Error::OffsetGone { earliest: Offset(a), snapshot: (b != 0).then_some(Offset(b)) },
+            43 => Error::OffsetGone { earliest: offset_a, snapshot: (b != 0).then_some(offset_b) },
             44 => Error::OffsetInvalid,
             45 => Error::StreamFull,
             46 => Error::SnapshotNotFound,
-            47 => Error::SnapshotStale { newest: Offset(a) },
+            47 => Error::SnapshotStale { newest: offset_a },
             48 => Error::SnapshotMismatch { current: digest.try_into().ok() },
             49 => Error::SnapshotDiffers,
             50 => Error::SnapshotIncomplete,
@@ -134,7 +137,7 @@ impl From<Failure> for Error {
             64 => Error::ForkSourceNotFound,
             65 => Error::ForkSourceGone,
             66 => Error::ForkContentTypeMismatch { expected: content_type() },
-            67 => Error::ForkOffsetInvalid { tail: Offset(a) },
+            67 => Error::ForkOffsetInvalid { tail: offset_a },
             68 => Error::ForkSubOffsetInvalid,
             69 => Error::TooManyForks,
             80 => Error::ClusterRefused { reason: text.into() },

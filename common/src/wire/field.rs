@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::limits::CONTENT_TYPE_BYTES_MAX;
-use crate::{BucketName, ContentType, Error, GroupId, Millis, NodeId, Offset, SagaId, StreamId};
+use crate::{BucketName, Check, ContentType, Error, GroupId, Millis, NodeId, Offset, SagaId, StreamId};
 
 /// A value that a message contains as `W`. Decoding checks everything that the type promises.
 pub(super) trait Field<W>: Sized {
@@ -131,6 +131,7 @@ fields! {
     SagaId as u64: |id| id.0, |id| Some(SagaId(id));
     StreamId as u64: |id| id.0, |id| Some(StreamId(id));
     Offset as u64: |offset| offset.0, |offset| Some(Offset(offset)).filter(|offset| *offset <= Offset::MAX);
+    Check as u64: |check| check.0, |check| Some(Check(check)).filter(|check| *check <= Check::MAX);
     BucketName as String: |name| name.as_str().to_owned(), |name| BucketName::parse(&name).ok();
     ContentType as String: |content_type| content_type.as_str().to_owned(),
         |text| (text.len() <= CONTENT_TYPE_BYTES_MAX).then(|| ContentType::parse(&text));

@@ -144,7 +144,7 @@ pub enum Kind {
     #[prost(message, tag = 101)]
     Garbage(GarbageStep),
     #[prost(message, tag = 102)]
-    KeepSourceAttributes(Empty),
+    BeginLevelFive(Empty),
 }
 
 impl From<verb::Op> for Op {
@@ -194,7 +194,7 @@ impl From<verb::Op> for Op {
             verb::Op::SagaStep(step) => Kind::SagaStep(step.into_wire()),
             verb::Op::Cluster(op) => Kind::Cluster((*op).into()),
             verb::Op::EnableOffload => Kind::EnableOffload(Empty {}),
-            verb::Op::KeepSourceAttributes => Kind::KeepSourceAttributes(Empty {}),
+            verb::Op::BeginLevelFive => Kind::BeginLevelFive(Empty {}),
             verb::Op::EvictProducers => Kind::EvictProducers(Empty {}),
             verb::Op::EnableBucketSettings => Kind::EnableBucketSettings(Empty {}),
             verb::Op::EnablePackTimes => Kind::EnablePackTimes(Empty {}),
@@ -268,7 +268,7 @@ impl TryFrom<Op> for verb::Op {
             Kind::SagaStep(step) => verb::Op::SagaStep(Field::from_wire(step)?),
             Kind::Cluster(op) => verb::Op::Cluster(Box::new(op.try_into()?)),
             Kind::EnableOffload(Empty {}) => verb::Op::EnableOffload,
-            Kind::KeepSourceAttributes(Empty {}) => verb::Op::KeepSourceAttributes,
+            Kind::BeginLevelFive(Empty {}) => verb::Op::BeginLevelFive,
             Kind::EvictProducers(Empty {}) => verb::Op::EvictProducers,
             Kind::EnableBucketSettings(Empty {}) => verb::Op::EnableBucketSettings,
             Kind::EnablePackTimes(Empty {}) => verb::Op::EnablePackTimes,

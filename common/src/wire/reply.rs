@@ -5,6 +5,7 @@ use prost::{Message, Oneof};
 
 use super::field::{Field, fields, message};
 use super::{Allotment, BucketSettings, Empty, Lifetime, Retention, import, snapshot, timer};
+use crate::limits::FORK_DEPTH_MAX;
 use crate::verb::{self, Reply};
 use crate::{Error, Millis, Offset};
 
@@ -77,6 +78,7 @@ message! {
         tail: u64 = 2 (uint64),
         closed: bool = 3 (bool),
         content_type: String = 4 (string),
+        check: u64 = 5 (uint64),
     }
 }
 
@@ -98,6 +100,9 @@ pub struct Appended {
     /// Its highest accepted sequence number.
     #[prost(uint64, tag = 5)]
     pub producer_seq: u64,
+    /// The check of the tail.
+    #[prost(uint64, tag = 6)]
+    pub check: u64,
 }
 
 message! {
@@ -111,7 +116,16 @@ message! {
         retention: Option<Retention> = 7 (message, optional),
         earliest: u64 = 8 (uint64),
         former: Vec<Former> = 9 (message, repeated),
-    } if |point| point.former.len() <= crate::Former::MAX
+        inherited: Vec<Inherited> = 10 (message, repeated),
+    } if |point| point.former.len() <= crate::Former::MAX && point.inherited.len() <= FORK_DEPTH_MAX as usize
+}
+
+message! {
+    #[derive(Copy)]
+    Inherited = crate::Inherited {
+        end: u64 = 1 (uint64),
+        check: u64 = 2 (uint64),
+    }
 }
 
 message! {
@@ -146,6 +160,12 @@ pub struct Failure {
     /// Whether damaged bytes are lost for good.
     #[prost(bool, tag = 7)]
     pub is_lost: bool,
+    /// The check of the first number, if that is an offset.
+    #[prost(uint64, tag = 8)]
+    pub check_a: u64,
+    /// The same for the second number.
+    #[prost(uint64, tag = 9)]
+    pub check_b: u64,
 }
 
 fields! {
@@ -166,6 +186,7 @@ impl From<Result<Reply, Error>> for Outcome {
                 duplicate: appended.duplicate,
                 producer_epoch: appended.producer.map(|(epoch, _)| epoch),
                 producer_seq: appended.producer.map_or(0, |(_, seq)| seq),
+                check: appended.check.0,
             }),
             Ok(Reply::ForkAcquired(point)) => Kind::ForkAcquired(point.into_wire()),
             Ok(Reply::Trimmed(earliest)) => Kind::Trimmed(earliest.0),
@@ -196,6 +217,7 @@ impl TryFrom<Outcome> for Result<Reply, Error> {
             Kind::Created(created) => Ok(Reply::Created(Field::from_wire(created)?)),
             Kind::Appended(appended) => Ok(Reply::Appended(verb::Appended {
                 tail: Offset(appended.tail),
+                check: Field::from_wire(appended.check)?,
                 closed: appended.closed,
                 duplicate: appended.duplicate,
                 producer: appended.producer_epoch.map(|epoch| (epoch, appended.producer_seq)),

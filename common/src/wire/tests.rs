@@ -2,7 +2,9 @@
 
 mod attributes;
 mod buckets;
+mod checks;
 mod clusters;
+mod commits;
 mod erasures;
 mod kept_snapshots;
 mod timers;
@@ -11,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use super::*;
+use crate::Check;
 use crate::cluster::{Cluster, ClusterChange, ClusterOp, Form, GroupRecord, NewNode, NodeRecord, NodeState};
 use crate::limits::MERGED_OBJECTS_MAX;
 use crate::packs::PackRef;
@@ -64,6 +67,7 @@ fn append() -> Append {
         producer: Some(Producer { id: "p".into(), epoch: 1, seq: 2 }),
         stream_seq: Some("q".into()),
         expected_offset: Some(Offset(5)),
+        expected_check: Check::NONE,
     }
 }
 
@@ -215,11 +219,19 @@ fn replies() -> Vec<Result<Reply, Error>> {
         earliest: Offset::ZERO,
         depth: 2,
         former: Vec::new(),
+        inherited: Vec::new(),
     };
-    let appended = Appended { tail: Offset(11), closed: true, duplicate: true, producer: Some((1, 2)) };
+    let appended =
+        Appended { tail: Offset(11), closed: true, duplicate: true, producer: Some((1, 2)), check: Check::NONE };
     vec![
         Ok(Reply::Bucket(true)),
-        Ok(Reply::Created(Created { new: true, tail: Offset(3), closed: true, content_type: text() })),
+        Ok(Reply::Created(Created {
+            new: true,
+            tail: Offset(3),
+            closed: true,
+            content_type: text(),
+            check: Check::NONE,
+        })),
         Ok(Reply::Appended(appended)),
         Ok(Reply::Appended(Appended { producer: None, closed: false, duplicate: false, ..appended })),
         Ok(Reply::ForkAcquired(point.clone())),
@@ -233,7 +245,7 @@ fn replies() -> Vec<Result<Reply, Error>> {
         Ok(Reply::SnapshotPublished { new: true, at: Offset(300) }),
         Ok(Reply::ImportBegun { newest: None, pack_times: false }),
         Ok(Reply::ImportBegun { newest: Some(pack()), pack_times: false }),
-        Err(Error::StreamExists { tail: Offset(4), closed: true }),
+        Err(Error::StreamExists { tail: Offset(4).into(), closed: true }),
         Ok(Reply::BucketSettings(buckets::settings())),
         Ok(Reply::BucketSettings(BucketSettings::default())),
         Ok(Reply::Allotment(buckets::allotment())),
@@ -257,20 +269,20 @@ fn errors() -> Vec<Error> {
         Error::StoreUnavailable,
         Error::StreamNotFound,
         Error::StreamGone,
-        Error::StreamExists { tail, closed: false },
-        Error::StreamClosed { tail, producer: None },
+        Error::StreamExists { tail: tail.into(), closed: false },
+        Error::StreamClosed { tail: tail.into(), producer: None },
         Error::ContentTypeMismatch { expected: expected.clone() },
         Error::StaleEpoch { current: 3 },
         Error::EpochStart,
         Error::ProducerGap { expected: 1, received: 2 },
-        Error::StreamSeqConflict { tail },
-        Error::OffsetMismatch { tail },
+        Error::StreamSeqConflict { tail: tail.into() },
+        Error::OffsetMismatch { tail: tail.into() },
         Error::TooManyProducers,
-        Error::OffsetGone { earliest: tail, snapshot: None },
+        Error::OffsetGone { earliest: tail.into(), snapshot: None },
         Error::OffsetInvalid,
         Error::StreamFull,
         Error::SnapshotNotFound,
-        Error::SnapshotStale { newest: tail },
+        Error::SnapshotStale { newest: tail.into() },
         Error::SnapshotMismatch { current: None },
         Error::SnapshotMismatch { current: Some([0xab; 32]) },
         Error::SnapshotDiffers,
@@ -278,14 +290,14 @@ fn errors() -> Vec<Error> {
         Error::ForkSourceNotFound,
         Error::ForkSourceGone,
         Error::ForkContentTypeMismatch { expected },
-        Error::ForkOffsetInvalid { tail },
+        Error::ForkOffsetInvalid { tail: tail.into() },
         Error::ForkSubOffsetInvalid,
         Error::TooManyForks,
         Error::ClusterRefused { reason: "no".into() },
         Error::MemoryFull,
         Error::DiskFull,
         Error::Restoring,
-        Error::HistoryDamaged { from: tail, until: Offset(tail.0 + 7), is_lost: false },
+        Error::HistoryDamaged { from: tail.into(), until: Offset(tail.0 + 7).into(), is_lost: false },
         Error::Overloaded,
         Error::Unavailable,
         Error::OutcomeUnknown,
@@ -297,7 +309,7 @@ fn errors() -> Vec<Error> {
         Error::QuotaPending,
         Error::StreamQuotaExceeded,
         Error::ByteQuotaExceeded,
-        Error::OffsetGone { earliest: tail, snapshot: Some(Offset(300)) },
+        Error::OffsetGone { earliest: tail.into(), snapshot: Some(Offset(300).into()) },
         Error::WritesStopped,
         Error::NotKept,
         Error::NameInUse,
@@ -423,64 +435,6 @@ fn refuses_values_that_break_a_limit_or_a_rule() {
         assert_eq!(decode_op(Bytes::from_static(bytes)), Err(Error::Malformed));
         assert_eq!(reply::decode(bytes), Err(Error::Malformed));
     }
-}
-
-#[test]
-fn refuses_invalid_packs() {
-    let change = |change: &dyn Fn(&mut packs::CommitPack)| {
-        let mut wire = packs::CommitPack::from(commit());
-        change(&mut wire);
-        let encoded = super::Op { kind: Some(op::Kind::CommitPack(wire)) }.encode_to_vec();
-        decode_op(encoded.into())
-    };
-    assert!(change(&|_| {}).is_ok());
-    let wrong: [&dyn Fn(&mut packs::CommitPack); 13] = [
-        &|commit| commit.turns[0] = 0,
-        &|commit| commit.turns[1] = 0,
-        &|commit| commit.turns[2] = u64::MAX,
-        &|commit| commit.turns.truncate(2),
-        &|commit| commit.streams.truncate(2),
-        &|commit| commit.bytes.push(0),
-        &|commit| commit.skipped.push(0),
-        &|commit| commit.floors.push(0),
-        &|commit| commit.named.push(true),
-        &|commit| commit.floors = vec![0, 0, u64::MAX],
-        &|commit| commit.pack.first = 0,
-        &|commit| commit.pack.last = 3,
-        &|commit| commit.pack.hash.truncate(31),
-    ];
-    for (place, wrong) in wrong.iter().enumerate() {
-        assert_eq!(change(wrong), Err(Error::Malformed), "{place}");
-    }
-    for (more, fits) in [(0, true), (1, false)] {
-        let count = crate::limits::PACK_STREAMS_MAX + more;
-        let many = |commit: &mut packs::CommitPack| {
-            (commit.turns, commit.streams, commit.bytes) = (vec![1; count], vec![-1; count], vec![0; count]);
-        };
-        assert_eq!(change(&many).is_ok(), fits, "{count} streams");
-    }
-}
-
-#[test]
-fn refuses_to_replace_no_or_too_many_objects() {
-    for (count, fits) in [(0, false), (1, true), (MERGED_OBJECTS_MAX, true), (MERGED_OBJECTS_MAX + 1, false)] {
-        let packs = vec![pack(); count];
-        let merge = Op::MergePacks(Box::new(MergePacks { replaced: packs.clone(), object: pack() }));
-        for op in [merge, Op::ConfirmDeleted(packs)] {
-            assert_eq!(decode_op(encode_op(&op).into()).is_ok(), fits, "{count} objects");
-        }
-    }
-}
-
-/// A pack can have very many streams, so each must take only a few bytes.
-#[test]
-fn encodes_a_commit_in_few_bytes() {
-    let packed =
-        |n: u64| PackedStream { bytes: 100, ..PackedStream::removed(1_000_000 + 2 * n, StreamId(5_000_000 + n)) };
-    let streams = (0..60_000).map(packed).collect();
-    let op = Op::CommitPack(Box::new(CommitPack { streams, ..commit() }));
-    let len = encode_op(&op).len();
-    assert!(len < 60_000 * 3 + 100, "{len} bytes");
 }
 
 #[test]

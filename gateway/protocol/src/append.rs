@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Response, StatusCode};
 use ursula_common::limits::{PRODUCER_ID_BYTES_MAX, PRODUCER_NUMBER_MAX, STREAM_SEQ_BYTES_MAX};
 use ursula_common::verb::{Append, Appended, Op, Producer};
-use ursula_common::{ContentType, Offset, StreamKey};
+use ursula_common::{Check, ClientOffset, ContentType, StreamKey};
 
 use crate::body::{self, StoredBody};
 use crate::headers::{
@@ -25,7 +25,7 @@ pub struct AppendParts {
     pub(crate) close: bool,
     pub(crate) producer: Option<Producer>,
     pub(crate) stream_seq: Option<Arc<str>>,
-    pub(crate) expected_offset: Option<Offset>,
+    pub(crate) expected_offset: Option<ClientOffset>,
     pub(crate) if_match: bool,
 }
 
@@ -121,7 +121,8 @@ impl AppendParts {
             close: self.close,
             producer: self.producer,
             stream_seq: self.stream_seq,
-            expected_offset: self.expected_offset,
+            expected_offset: self.expected_offset.map(|offset| offset.at),
+            expected_check: self.expected_offset.map_or(Check::NONE, |offset| offset.check),
         });
         AppendOp { op, context }
     }
@@ -165,7 +166,7 @@ fn check_text(name: HeaderName, text: &str, bytes_max: usize) -> Result<(), Prot
 }
 
 /// The offset, and whether it was sent as `If-Match`.
-fn expected_offset(headers: &HeaderMap) -> Result<(Option<Offset>, bool), ProtocolError> {
+fn expected_offset(headers: &HeaderMap) -> Result<(Option<ClientOffset>, bool), ProtocolError> {
     let problem = "must be an offset that this stream returned";
     let if_match = headers::single(headers, IF_MATCH)?;
     let expected = headers::single(headers, STREAM_EXPECTED_OFFSET)?;
@@ -191,7 +192,7 @@ pub fn appended(reply: &Appended, context: Context, request: &HeaderMap) -> Resp
     let new = if request.contains_key(ORIGIN) { response::new } else { response::short };
     let mut response = new(status::appended(reply, context), Bytes::new());
     let headers = response.headers_mut();
-    position(headers, reply.tail, reply.closed);
+    position(headers, reply.end(), reply.closed);
     if let Some((epoch, seq)) = reply.producer {
         headers.insert(PRODUCER_EPOCH, epoch.into());
         headers.insert(PRODUCER_SEQ, seq.into());

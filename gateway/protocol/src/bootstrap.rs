@@ -15,8 +15,8 @@ use bytes::Bytes;
 use encoding_rs::{Decoder, UTF_8};
 use http::Response;
 use serde::Serialize;
-use ursula_common::ContentType;
 use ursula_common::verb::SnapshotInfo;
+use ursula_common::{ContentType, Lineage};
 
 use crate::content::DataKind;
 use crate::fold_name::plain_type;
@@ -136,12 +136,12 @@ impl Bootstrap {
     }
 
     /// Begins the snapshot, which must come first. `is_json` is the result of the check.
-    pub fn snapshot(&mut self, info: &SnapshotInfo, is_json: bool) -> Bytes {
+    pub fn snapshot(&mut self, info: &SnapshotInfo, lineage: &Lineage, is_json: bool) -> Bytes {
         match self {
-            Bootstrap::Multipart(multipart) => multipart.part(&snapshot_part(info)),
+            Bootstrap::Multipart(multipart) => multipart.part(&snapshot_part(info, lineage)),
             Bootstrap::Json(json) => {
                 let content_type = info.content_type.as_str();
-                let head = SnapshotHead { offset: info.at.to_string(), content_type };
+                let head = SnapshotHead { offset: lineage.show(info.at).to_string(), content_type };
                 json.has_snapshot = true;
                 let content = match Content::of(&info.content_type) {
                     Content::Json if is_json => Content::Unchecked(UTF_8.new_decoder_without_bom_handling()),
@@ -163,7 +163,8 @@ impl Bootstrap {
                     true => json.finish() + ",\"stream\":",
                     false => "{\"snapshot\":null,\"stream\":".to_owned(),
                 };
-                let head_of_stream = StreamHead { content_type, next: head.next.to_string(), closed: head.closed };
+                let next = head.lineage.show(head.next).to_string();
+                let head_of_stream = StreamHead { content_type, next, closed: head.closed };
                 json.begin(&start, &head_of_stream, Content::of(&head.content_type))
             }
         }

@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use ursula_common::limits::{EXPIRES_AT_BYTES_MAX, RETENTION_BYTES_MAX, SNAPSHOTS_MAX, TTL_SECONDS_MAX};
 use ursula_common::verb::{Create, Created, ForkFrom, Lifetime, Op, Retention};
-use ursula_common::{Attributes, ContentType, Millis, Offset, StreamKey};
+use ursula_common::{Attributes, Check, ClientOffset, ContentType, Millis, StreamKey};
 
 use crate::body::{self, StoredBody};
 use crate::fold_name::{FoldName, stored_type};
@@ -30,6 +30,8 @@ pub struct CreateParts {
     retention: Retention,
     closed: bool,
     fork: Option<ForkFrom>,
+    /// The check of the offset of the fork.
+    fork_check: Check,
     attributes: Option<Attributes>,
     trimmed_bytes: u64,
 }
@@ -39,7 +41,8 @@ impl CreateParts {
         headers::check_length(headers)?;
         let (content_type, lifetime, mut retention) =
             (body::content_type(headers)?, lifetime(headers)?, retention(headers)?);
-        let (closed, fork) = (headers::closed(headers)?, fork(headers)?);
+        let closed = headers::closed(headers)?;
+        let (fork, fork_check) = fork(headers)?;
         // A fork may differ from its source, and any other stream retains one snapshot by default.
         if fork.is_none() && retention.max_snapshots == Some(1) {
             retention.max_snapshots = None;
@@ -50,7 +53,18 @@ impl CreateParts {
         if trimmed_bytes > 0 && fork.is_some() {
             return Err(headers::invalid(STREAM_TRIMMED_BYTES, "cannot be combined with Stream-Forked-From"));
         }
-        Ok(CreateParts { key, fold, content_type, lifetime, retention, closed, fork, attributes, trimmed_bytes })
+        Ok(CreateParts {
+            key,
+            fold,
+            content_type,
+            lifetime,
+            retention,
+            closed,
+            fork,
+            fork_check,
+            attributes,
+            trimmed_bytes,
+        })
     }
 
     /// The attributes of the new stream.
@@ -65,6 +79,12 @@ impl CreateParts {
     /// The source of a fork.
     pub fn source(&self) -> Option<&StreamKey> {
         self.fork.as_ref().map(|fork| &fork.source)
+    }
+
+    /// The source of a fork with the offset that the client has named.
+    pub fn fork_offset(&self) -> Option<(&StreamKey, ClientOffset)> {
+        let fork = self.fork.as_ref()?;
+        Some((&fork.source, ClientOffset { at: fork.offset?, check: self.fork_check }))
     }
 
     /// Refuses a stream that has expired at `now`.
@@ -197,18 +217,18 @@ fn point_in_time(text: &str) -> Option<Millis> {
     Some(Millis(u64::try_from(nanos / 1_000_000).unwrap_or(0)))
 }
 
-fn fork(headers: &HeaderMap) -> Result<Option<ForkFrom>, ProtocolError> {
+fn fork(headers: &HeaderMap) -> Result<(Option<ForkFrom>, Check), ProtocolError> {
     let source = headers::single(headers, STREAM_FORKED_FROM)?;
     let offset = headers::single(headers, STREAM_FORK_OFFSET)?;
     let sub_offset = headers::single(headers, STREAM_FORK_SUB_OFFSET)?;
     let Some(source) = source else {
         return match (offset, sub_offset) {
-            (None, None) => Ok(None),
+            (None, None) => Ok((None, Check::NONE)),
             (Some(_), _) => Err(headers::invalid(STREAM_FORK_OFFSET, "needs Stream-Forked-From")),
             _ => Err(headers::invalid(STREAM_FORK_SUB_OFFSET, "needs Stream-Forked-From")),
         };
     };
-    let offset: Option<Offset> = match offset.map(str::parse) {
+    let offset: Option<ClientOffset> = match offset.map(str::parse) {
         None => None,
         Some(Ok(offset)) => Some(offset),
         Some(Err(_)) => return Err(headers::invalid(STREAM_FORK_OFFSET, "must be an offset of the source")),
@@ -221,7 +241,9 @@ fn fork(headers: &HeaderMap) -> Result<Option<ForkFrom>, ProtocolError> {
             return Err(headers::invalid(STREAM_FORK_SUB_OFFSET, problem));
         }
     };
-    Ok(Some(ForkFrom { source: source_key(source)?, offset, sub_offset }))
+
+    let fork = ForkFrom { source: source_key(source)?, offset: offset.map(|offset| offset.at), sub_offset };
+    Ok((Some(fork), offset.map_or(Check::NONE, |offset| offset.check)))
 }
 
 /// Parses the path of a stream, or a whole URL of this server.
@@ -238,7 +260,7 @@ pub fn created(reply: &Created, location: Option<HeaderValue>) -> Response<Bytes
     let mut response = response::new(status::created(reply.new), Bytes::new());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, content_type(&reply.content_type));
-    position(headers, reply.tail, reply.closed);
+    position(headers, reply.end(), reply.closed);
     if let Some(location) = location.filter(|_| reply.new) {
         headers.insert(LOCATION, location);
     }

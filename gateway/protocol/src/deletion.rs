@@ -5,7 +5,7 @@ use http::Response;
 use serde::Serialize;
 use ursula_common::limits::STREAM_NAME_BYTES_MAX;
 use ursula_common::verb::StreamInfo;
-use ursula_common::{BucketName, Millis, Offset, StreamId, StreamKey, StreamName};
+use ursula_common::{BucketName, ClientOffset, Millis, StreamId, StreamKey, StreamName};
 
 use crate::fold_name::plain_type;
 use crate::headers::{self, STREAM_EARLIEST_OFFSET};
@@ -131,7 +131,7 @@ pub fn deleted(bucket: &BucketName, streams: &[DeletedStream], has_more: bool) -
 }
 
 /// The beginning of the stream was removed.
-pub fn trimmed(earliest: Offset) -> Response<Bytes> {
+pub fn trimmed(earliest: ClientOffset) -> Response<Bytes> {
     let mut response = response::new(status::NO_CONTENT, Bytes::new());
     response.headers_mut().insert(STREAM_EARLIEST_OFFSET, offset(earliest));
     response

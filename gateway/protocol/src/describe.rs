@@ -27,8 +27,8 @@ pub fn head(info: &StreamInfo, group: GroupId, uri: &Uri, sent: &HeaderMap) -> R
     }
     headers.insert(CONTENT_TYPE, content_type(&info.content_type));
     headers.insert(CACHE_CONTROL, NO_STORE);
-    position(headers, info.tail, info.closed);
-    beginning(headers, info.earliest);
+    position(headers, info.show(info.tail), info.closed);
+    beginning(headers, info.show(info.earliest));
     if let Some(seconds) = info.retention.max_age {
         headers.insert(STREAM_RETENTION_MAX_AGE, seconds.into());
     }
@@ -45,7 +45,7 @@ pub fn head(info: &StreamInfo, group: GroupId, uri: &Uri, sent: &HeaderMap) -> R
         headers.insert(STREAM_FOLD, fold);
     }
     if let Some(snapshot) = &info.snapshot {
-        headers.insert(STREAM_SNAPSHOT_OFFSET, offset(snapshot.at));
+        headers.insert(STREAM_SNAPSHOT_OFFSET, offset(info.show(snapshot.at)));
     }
     match &info.lifetime {
         Lifetime::Forever | Lifetime::NoDefault => {}
@@ -70,7 +70,7 @@ pub fn add_history(headers: &mut HeaderMap, info: &StreamInfo, may_name: impl Fn
         (STREAM_APPENDED_AT, at::in_millis(info.appended.time())),
         // The protocol forbids the headers of a request for a fork in responses.
         (STREAM_SOURCE, fork.filter(|fork| may_name(&fork.source)).map(|fork| path::of(&fork.source))),
-        (STREAM_SOURCE_OFFSET, fork.map(|fork| fork.at.to_string())),
+        (STREAM_SOURCE_OFFSET, fork.map(|fork| info.show(fork.at).to_string())),
     ];
     headers.extend(values.into_iter().filter_map(|(name, text)| Some((name, HeaderValue::try_from(text?).ok()?))));
     expose(headers, "stream-created-at, stream-appended-at, stream-source, stream-source-offset");

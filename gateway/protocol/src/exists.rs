@@ -51,7 +51,7 @@ fn differences(create: &Create, found: &StreamInfo) -> Vec<Difference> {
     let source = found.fork.as_ref().map(|fork| fork.source.to_string());
     compare("Stream-Forked-From", source, create.fork.as_ref().map(|fork| fork.source.to_string()));
     if let (Some(there), Some(wanted)) = (&found.fork, &create.fork) {
-        let anchor = |offset: Offset| Some(found.resolve(offset).to_string());
+        let anchor = |offset: Offset| Some(found.show(found.resolve(offset)).to_string());
         compare("Stream-Fork-Offset", anchor(there.anchor), anchor(wanted.offset.unwrap_or(there.anchor)));
         compare("Stream-Fork-Sub-Offset", text(there.sub_offset), text(wanted.sub_offset));
     }

@@ -13,7 +13,7 @@ use http::{HeaderMap, HeaderValue};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use ursula_common::limits::{LINE_BYTES_MAX, LINES_MAX};
-use ursula_common::{BucketName, ContentType, Offset, StreamName};
+use ursula_common::{BucketName, ClientOffset, ContentType, Offset, StreamName};
 
 use crate::append::{checked_producer, checked_stream_seq};
 use crate::body::StoredBody;
@@ -151,7 +151,7 @@ impl MultiAppendParts {
         let offset = |text: String| {
             text.parse().map_err(|_| headers::invalid(IF_MATCH, "must be an offset that this stream returned"))
         };
-        let expected_offset: Option<Offset> = members.if_match.map(offset).transpose()?;
+        let expected_offset: Option<ClientOffset> = members.if_match.map(offset).transpose()?;
         let append = AppendParts {
             key,
             content_type: Some(json.clone()),
@@ -169,7 +169,7 @@ impl MultiAppendParts {
         };
         // A stream that is new would refuse the others, and stay empty.
         let can_be_first = append.producer.as_ref().is_none_or(|producer| producer.seq == 0)
-            && expected_offset.is_none_or(|offset| offset == Offset::ZERO);
+            && expected_offset.is_none_or(|offset| offset == ClientOffset::from(Offset::ZERO));
         let create = members.create.map(|settings| creation(&append, settings)).transpose()?;
         let envelope_bytes = (text.len() + 1 - members.data.map_or(0, |data| data.get().len())).min(ENVELOPE_BYTES_MAX);
         Ok(Line { append, data, create: create.filter(|_| can_be_first), envelope_bytes })

@@ -57,7 +57,7 @@ impl Request {
     /// What a request that removes data answers to a parameter that the server does not know. `None` for other requests.
     fn refusal_of_unknown(&self) -> Option<ProtocolError> {
         let (name, problem) = match self {
-            Request::Delete(_) | Request::Trim(_) => (
+            Request::Delete(_) | Request::Trim(..) => (
                 "before",
                 "selects what a DELETE trims, which without it removes the whole stream: remove the unknown parameter",
             ),
@@ -68,7 +68,7 @@ impl Request {
                 ("where", "and before are the only conditions, and GET is the dry run: remove the unknown parameter")
             }
             Request::DeleteBucket(_)
-            | Request::RemoveSnapshot(_)
+            | Request::RemoveSnapshot(..)
             | Request::RemoveFold(..)
             | Request::Control(ControlParts { action: ControlAction::Delete(_) | ControlAction::Unlink(..), .. }) => (
                 ACCESS_TOKEN,
@@ -93,7 +93,7 @@ impl Request {
             Request::Preflight | Request::Console(_) | Request::Health | Request::Ready => return None,
             Request::MultiAppend(_) => only!("wait"),
             Request::Otlp(_) => NONE,
-            Request::Trim(_) => only!("before", "lose-state"),
+            Request::Trim(..) => only!("before", "lose-state"),
             Request::ListBuckets(_) | Request::ListDeleted(_) => only!("prefix", "after", "limit"),
             Request::DescribeBucket(_) => Taken {
                 problem: "does not apply to the description of a bucket: send GET with list, live or a filter",
@@ -197,7 +197,7 @@ impl Request {
             | Request::PatchAttributes(_)
             | Request::DescribeErasure(..)
             | Request::PublishSnapshot(_)
-            | Request::RemoveSnapshot(_)
+            | Request::RemoveSnapshot(..)
             | Request::ListFolds(_)
             | Request::DescribeFold(..)
             | Request::RemoveFold(..) => NONE,

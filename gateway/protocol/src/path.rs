@@ -6,7 +6,7 @@ mod otlp;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ursula_common::name::{DEFAULT_BUCKET, InvalidName};
-use ursula_common::{BucketName, Offset, StreamKey, StreamName};
+use ursula_common::{BucketName, ClientOffset, StreamKey, StreamName};
 
 use crate::ProtocolError;
 use crate::fold_name::FoldName;
@@ -37,7 +37,7 @@ pub enum Route {
     /// The newest snapshot of a stream.
     NewestSnapshot(StreamKey),
     /// The snapshot of a stream at an offset.
-    Snapshot(StreamKey, Offset),
+    Snapshot(StreamKey, ClientOffset),
     /// The newest snapshot of a stream, and the page after it.
     Bootstrap(StreamKey),
     /// The folds of a bucket.

@@ -6,7 +6,7 @@ pub(crate) mod whole;
 
 use http::HeaderMap;
 use ursula_common::verb::{ReadFrom, StreamInfo};
-use ursula_common::{Millis, Offset, StreamKey};
+use ursula_common::{Check, ClientOffset, Millis, Offset, StreamKey};
 
 use crate::headers::{self, ACCEPT, LAST_EVENT_ID};
 use crate::query::{self, invalid};
@@ -19,6 +19,8 @@ pub struct ReadParts {
     pub key: StreamKey,
     /// Where the read begins.
     pub from: ReadFrom,
+    /// The check that came with that position.
+    pub check: Check,
     /// How many of the newest messages or records the read begins with. Then `from` is the start.
     pub last: Option<u64>,
     /// Where the read ends, if not at the tail.
@@ -49,7 +51,7 @@ pub struct ReadParts {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Until {
     /// At the offset in the parameter of this name.
-    Offset(&'static str, Offset),
+    Offset(&'static str, ClientOffset),
     /// Before the first record of this time or later.
     Time(Millis),
 }
@@ -93,7 +95,7 @@ impl ReadParts {
                 "offset" if from.is_some() => return Err(invalid("offset", "must be given only once, and without at")),
                 "offset" => from = Some(read_from(&value)?),
                 "at" if from.is_some() => return Err(invalid("at", "must be given only once, and without offset")),
-                "at" => from = Some(ReadFrom::Time(at::parse(&value)?)),
+                "at" => from = Some((ReadFrom::Time(at::parse(&value)?), Check::NONE)),
                 "live" => {
                     live = match &*value {
                         "long-poll" => Live::LongPoll,
@@ -156,15 +158,17 @@ impl ReadParts {
                 None => {}
                 Some(sse::END_ID) => reconnect = Reconnect::AfterEnd { is_polyfill: header.is_none() },
                 Some(seen) => {
-                    (from, last) = (Some(ReadFrom::At(seen.parse().map_err(|_| invalid)?)), None);
+                    (from, last) = (Some(read_at(seen.parse().map_err(|_| invalid)?)), None);
                     reconnect =
                         if accepts_events(headers) { Reconnect::EventSourceClient } else { Reconnect::FetchClient };
                 }
             }
         }
+        let (from, check) = from.unwrap_or((ReadFrom::Start, Check::NONE));
         Ok(ReadParts {
             key,
-            from: from.unwrap_or(ReadFrom::Start),
+            from,
+            check,
             last,
             until,
             filter,
@@ -215,16 +219,16 @@ fn until(text: Option<&str>) -> Result<Option<Until>, ProtocolError> {
 /// Where the response to a `GET` with this query begins, if it ends at the tail. `None` if the metadata of the stream does not
 /// tell, or if the query is invalid.
 pub(crate) fn whole_start(text: Option<&str>, info: &StreamInfo) -> Option<Offset> {
-    let mut from = ReadFrom::Start;
+    let (mut from, mut check) = (ReadFrom::Start, Check::NONE);
     for (name, value) in query::pairs(text) {
         match name {
-            "offset" => from = read_from(&value).ok()?,
+            "offset" => (from, check) = read_from(&value).ok()?,
             "at" | "contains" | "format" | "last" | "limit" | "live" | "until" | "where" => return None,
             _ => {}
         }
     }
     // A response to `offset=now` depends on the time of the request.
-    info.start_of(from).ok().filter(|_| from != ReadFrom::Now)
+    info.start_of(from).ok().filter(|_| from != ReadFrom::Now && info.lineage.accepts_start(from, check))
 }
 
 /// Whether the request accepts `text/event-stream` by name, as every `EventSource` does.
@@ -233,15 +237,20 @@ pub fn accepts_events(headers: &HeaderMap) -> bool {
     accepted.flat_map(|types| types.split(',')).any(|kind| kind.trim_start().starts_with("text/event-stream"))
 }
 
-pub(crate) fn read_from(text: &str) -> Result<ReadFrom, ProtocolError> {
+/// Parses the parameter `offset`.
+pub(crate) fn read_from(text: &str) -> Result<(ReadFrom, Check), ProtocolError> {
     match text {
-        "-1" => Ok(ReadFrom::Start),
-        "now" => Ok(ReadFrom::Now),
+        "-1" => Ok((ReadFrom::Start, Check::NONE)),
+        "now" => Ok((ReadFrom::Now, Check::NONE)),
         _ => text
             .parse()
-            .map(ReadFrom::At)
+            .map(read_at)
             .map_err(|_| invalid("offset", "must be -1, now, or an offset that the stream returned")),
     }
+}
+
+fn read_at(offset: ClientOffset) -> (ReadFrom, Check) {
+    (ReadFrom::At(offset.at), offset.check)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use std::vec;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use ursula_common::{Millis, Offset, RecordEnd, json};
+use ursula_common::{ClientOffset, Lineage, Millis, Offset, RecordEnd, json};
 
 use crate::content::DataKind;
 use crate::{Format, at, sse};
@@ -31,9 +31,9 @@ pub const EVENT_WORK: usize = 512;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Item {
     /// Its position.
-    pub offset: Offset,
+    pub offset: ClientOffset,
     /// The position after it.
-    pub next: Offset,
+    pub next: ClientOffset,
     /// When its record was committed; 0 if that is not known.
     pub time: Millis,
     /// The bytes as stored, without the comma after a message.
@@ -46,6 +46,7 @@ pub struct Item {
 #[derive(Debug, Clone)]
 pub struct Items {
     is_json: bool,
+    lineage: Lineage,
     next: Offset,
     stored: Bytes,
     records: Peekable<vec::IntoIter<RecordEnd>>,
@@ -54,9 +55,9 @@ pub struct Items {
 impl Items {
     /// `stored` begins at `start`, for JSON between messages. `records` lists the records that end in it, in order.
     /// Bytes after the last of them are one more record.
-    pub fn new(kind: DataKind, start: Offset, stored: Bytes, records: Vec<RecordEnd>) -> Items {
+    pub fn new(kind: DataKind, lineage: Lineage, start: Offset, stored: Bytes, records: Vec<RecordEnd>) -> Items {
         let records = records.into_iter().peekable();
-        Items { is_json: kind == DataKind::Json, next: start, stored, records }
+        Items { is_json: kind == DataKind::Json, lineage, next: start, stored, records }
     }
 
     /// The position of the next item.
@@ -84,6 +85,7 @@ impl Items {
         self.next = Offset(start.0 + length as u64);
         Items {
             is_json: self.is_json,
+            lineage: self.lineage.clone(),
             next: start,
             stored: self.stored.split_to(length),
             records: records.into_iter().peekable(),
@@ -118,7 +120,7 @@ impl Iterator for Items {
             data.truncate(length - 1);
         }
         self.next = Offset(offset.0 + length as u64);
-        Some(Item { offset, next: self.next, time, data, joined: None })
+        Some(Item { offset: self.lineage.show(offset), next: self.lineage.show(self.next), time, data, joined: None })
     }
 }
 

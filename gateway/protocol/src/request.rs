@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ursula_common::verb::{BucketChange, RemoveSnapshot, Trim};
-use ursula_common::{BucketName, StreamKey};
+use ursula_common::{BucketName, Check, StreamKey};
 
 use crate::attributes::PatchParts;
 use crate::console::ConsoleParts;
@@ -87,7 +87,7 @@ pub enum Request {
     /// Ask whether an erasure is done.
     DescribeErasure(BucketName, ErasureId),
     /// Remove the beginning of a stream.
-    Trim(Trim),
+    Trim(Trim, Check),
     /// Describe a stream.
     Head(StreamKey),
     /// Read a stream.
@@ -95,7 +95,7 @@ pub enum Request {
     /// Publish the body as a snapshot of a stream.
     PublishSnapshot(PublishParts),
     /// Remove the snapshot of a stream.
-    RemoveSnapshot(RemoveSnapshot),
+    RemoveSnapshot(RemoveSnapshot, Check),
     /// Describe a snapshot.
     HeadSnapshot(SnapshotParts),
     /// Read a snapshot.
@@ -150,10 +150,10 @@ impl Request {
             Request::Undelete(parts) => Some(&parts.key.bucket),
             Request::Erase(parts) | Request::PreviewErasure(parts) => Some(&parts.bucket),
             Request::DescribeErasure(bucket, _) => Some(bucket),
-            Request::Trim(trim) => Some(&trim.key.bucket),
+            Request::Trim(trim, _) => Some(&trim.key.bucket),
             Request::Read(parts) => Some(&parts.key.bucket),
             Request::PublishSnapshot(parts) => Some(&parts.key.bucket),
-            Request::RemoveSnapshot(remove) => Some(&remove.key.bucket),
+            Request::RemoveSnapshot(remove, _) => Some(&remove.key.bucket),
             Request::HeadSnapshot(parts) | Request::ReadSnapshot(parts) => Some(&parts.key.bucket),
             Request::ListFolds(bucket) | Request::DescribeFold(bucket, _) | Request::RemoveFold(bucket, _) => {
                 Some(bucket)

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri};
 use serde::Serialize;
-use ursula_common::{ContentType, Offset};
+use ursula_common::{ClientOffset, ContentType};
 
 use crate::fold_name::plain_type;
 use crate::headers::{
@@ -106,7 +106,7 @@ pub fn location(public_url: Option<&str>, scheme: Option<&str>, uri: &Uri, heade
     HeaderValue::try_from(text).ok()
 }
 
-pub(crate) fn offset(offset: Offset) -> HeaderValue {
+pub(crate) fn offset(offset: ClientOffset) -> HeaderValue {
     HeaderValue::from_bytes(&offset.text()).expect("digits and an underscore are valid in a header")
 }
 
@@ -114,7 +114,7 @@ pub(crate) fn content_type(content_type: &ContentType) -> HeaderValue {
     HeaderValue::from_str(plain_type(content_type)).unwrap_or(HeaderValue::from_static(ContentType::DEFAULT))
 }
 
-pub(crate) fn position(headers: &mut HeaderMap, next: Offset, closed: bool) {
+pub(crate) fn position(headers: &mut HeaderMap, next: ClientOffset, closed: bool) {
     headers.insert(STREAM_NEXT_OFFSET, offset(next));
     if closed {
         headers.insert(STREAM_CLOSED, TRUE);
@@ -122,8 +122,8 @@ pub(crate) fn position(headers: &mut HeaderMap, next: Offset, closed: bool) {
 }
 
 /// The earliest retained offset, if the stream was trimmed.
-pub(crate) fn beginning(headers: &mut HeaderMap, earliest: Offset) {
-    if earliest > earliest.first() {
+pub(crate) fn beginning(headers: &mut HeaderMap, earliest: ClientOffset) {
+    if earliest.at > earliest.at.first() {
         headers.insert(STREAM_EARLIEST_OFFSET, offset(earliest));
     }
 }

@@ -2,7 +2,7 @@
 
 use http::{HeaderMap, HeaderName, Method, Uri};
 use ursula_common::verb::Trim;
-use ursula_common::{BucketName, StreamKey};
+use ursula_common::{BucketName, ClientOffset, StreamKey};
 
 use crate::attributes::PatchParts;
 use crate::console::ConsoleParts;
@@ -86,7 +86,7 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
             Method::PUT => PublishParts::parse(key, at, headers).map(Request::PublishSnapshot),
             Method::GET => Ok(Request::ReadSnapshot(SnapshotParts::new(key, WantedSnapshot::At(at), headers))),
             Method::HEAD => Ok(Request::HeadSnapshot(SnapshotParts::new(key, WantedSnapshot::At(at), headers))),
-            Method::DELETE => snapshot::remove(key, at, headers).map(Request::RemoveSnapshot),
+            Method::DELETE => Ok(Request::RemoveSnapshot(snapshot::remove(key, at, headers)?, at.check)),
             _ => unsupported,
         },
         Route::NewestSnapshot(key) => match *method {
@@ -210,7 +210,7 @@ fn delete_or_trim(key: StreamKey, text: Option<&str>, headers: &HeaderMap) -> Re
         (None, _) => Ok(Request::Delete(key)),
         (Some(_), Some(_)) => wrong("must be given only once"),
         (Some((_, offset)), None) => match offset.parse() {
-            Ok(to) => Ok(Request::Trim(Trim { key, to, cut: None })),
+            Ok(ClientOffset { at, check }) => Ok(Request::Trim(Trim { key, to: at, cut: None }, check)),
             Err(_) => wrong("must be an offset that the stream returned"),
         },
     }

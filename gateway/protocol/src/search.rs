@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use http::{HeaderValue, Response};
-use ursula_common::{BucketName, ClusterId, Condition, Millis, Offset};
+use ursula_common::{BucketName, ClientOffset, ClusterId, Condition, Millis};
 
 use crate::content::DataKind;
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_NEXT_PAGE, STREAM_SEARCHED, STREAM_SEARCHED_TO};
@@ -82,7 +82,7 @@ pub enum Finding {
     /// A message or record that matches.
     Match(DataKind, Item),
     /// Records that cannot be read.
-    Damage(Range<Offset>),
+    Damage(Range<ClientOffset>),
 }
 
 impl Line {

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName};
 use ursula_common::verb::{Op, PublishSnapshot, RemoveSnapshot, SnapshotCondition};
-use ursula_common::{ContentType, Millis, Offset, StreamKey};
+use ursula_common::{ClientOffset, ContentType, Millis, StreamKey};
 
 use crate::headers::{self, CONTENT_DIGEST, CONTENT_LENGTH, IF_MATCH, IF_NONE_MATCH, REPR_DIGEST};
 use crate::{IfNoneMatch, ProtocolError, at, body, etag, query};
@@ -20,7 +20,7 @@ pub struct PublishParts {
     /// The stream.
     pub key: StreamKey,
     /// The offset of the snapshot.
-    pub at: Offset,
+    pub at: ClientOffset,
     content_type: ContentType,
     condition: SnapshotCondition,
     /// The expected SHA-256 of the body, with the header that names it.
@@ -30,7 +30,7 @@ pub struct PublishParts {
 }
 
 impl PublishParts {
-    pub(crate) fn parse(key: StreamKey, at: Offset, headers: &HeaderMap) -> Result<Self, ProtocolError> {
+    pub(crate) fn parse(key: StreamKey, at: ClientOffset, headers: &HeaderMap) -> Result<Self, ProtocolError> {
         let mut digests = Vec::new();
         for name in [CONTENT_DIGEST, REPR_DIGEST] {
             digests.extend(sha_256(headers, &name)?.map(|digest| (name, digest)));
@@ -73,7 +73,7 @@ impl PublishParts {
         }
         Ok(Op::PublishSnapshot(PublishSnapshot {
             key: self.key,
-            at: self.at,
+            at: self.at.at,
             cut: None,
             upload,
             content_type: self.content_type,
@@ -101,9 +101,9 @@ pub enum WantedSnapshot {
     /// The newest one.
     Newest,
     /// The one at this offset.
-    At(Offset),
+    At(ClientOffset),
     /// The newest one at or before this offset.
-    Before(Offset),
+    Before(ClientOffset),
     /// The newest one that was uploaded at or before this time.
     AsOf(Millis),
 }
@@ -148,10 +148,10 @@ impl WantedSnapshot {
 }
 
 /// Parses a request that removes a snapshot.
-pub(crate) fn remove(key: StreamKey, at: Offset, headers: &HeaderMap) -> Result<RemoveSnapshot, ProtocolError> {
+pub(crate) fn remove(key: StreamKey, at: ClientOffset, headers: &HeaderMap) -> Result<RemoveSnapshot, ProtocolError> {
     match condition(headers)? {
         SnapshotCondition::Absent => Err(headers::invalid(IF_NONE_MATCH, "is not supported here: send If-Match")),
-        condition => Ok(RemoveSnapshot { key, at, condition }),
+        condition => Ok(RemoveSnapshot { key, at: at.at, condition }),
     }
 }
 

@@ -16,7 +16,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderValue, Response};
 use ursula_common::json::outside_strings;
-use ursula_common::{Error, Offset};
+use ursula_common::{ClientOffset, Error};
 
 pub use crate::content::DataKind;
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE, STREAM_SSE_DATA_ENCODING, X_ACCEL_BUFFERING};
@@ -57,7 +57,7 @@ pub fn retry(pause: Duration) -> String {
 }
 
 /// Sets the position at which an `EventSource` reconnects. It has no data, so programs see no event.
-pub fn position(next: Offset) -> Bytes {
+pub fn position(next: ClientOffset) -> Bytes {
     format!("id:{next}\n\n").into()
 }
 
@@ -120,14 +120,14 @@ pub fn event_bytes(kind: DataKind, stored: &[u8]) -> usize {
 
 /// The event for `stored`, which is not empty and ends at `next`. JSON begins and ends between messages, text at a
 /// [`boundary`].
-pub fn data(kind: DataKind, stored: &[u8], next: Offset) -> Bytes {
+pub fn data(kind: DataKind, stored: &[u8], next: ClientOffset) -> Bytes {
     let mut event = String::new();
     push_data(&mut event, kind, stored, next);
     event.into()
 }
 
 /// Appends the event of [`data`].
-pub fn push_data(events: &mut String, kind: DataKind, stored: &[u8], next: Offset) {
+pub fn push_data(events: &mut String, kind: DataKind, stored: &[u8], next: ClientOffset) {
     match kind {
         DataKind::Base64 => {
             const LINE: usize = LINE_BYTES / 4 * 3;
@@ -178,14 +178,14 @@ pub(crate) fn push_messages(event: &mut String, json: &str) {
 /// The event with the position of the reader: sent after each data event, and once at the tail.
 ///
 /// `closed` means that the stream is closed and all data was sent. Then the event has no cursor, and the response ends.
-pub fn control(next: Offset, cursor: Option<u64>, up_to_date: bool, closed: bool) -> Bytes {
+pub fn control(next: ClientOffset, cursor: Option<u64>, up_to_date: bool, closed: bool) -> Bytes {
     let mut event = String::with_capacity(3 * FRAME_BYTES);
     push_control(&mut event, next, cursor, up_to_date, closed);
     event.into()
 }
 
 /// Appends the event of [`control`].
-pub fn push_control(event: &mut String, next: Offset, cursor: Option<u64>, up_to_date: bool, closed: bool) {
+pub fn push_control(event: &mut String, next: ClientOffset, cursor: Option<u64>, up_to_date: bool, closed: bool) {
     event.push_str("event: control\ndata:{\"streamNextOffset\":\"");
     push_offset(event, next);
     event.push('"');
@@ -210,23 +210,23 @@ pub fn push_control(event: &mut String, next: Offset, cursor: Option<u64>, up_to
 }
 
 /// The last event of a read with `until`, unless that is the end of a closed stream.
-pub fn until_reached(next: Offset) -> Bytes {
+pub fn until_reached(next: ClientOffset) -> Bytes {
     format!("event: control\ndata:{{\"streamNextOffset\":\"{next}\"}}\nid:{END_ID}\n\n").into()
 }
 
-pub(crate) fn finish(mut event: String, next: Offset) -> Bytes {
+pub(crate) fn finish(mut event: String, next: ClientOffset) -> Bytes {
     push_id(&mut event, next);
     event.into()
 }
 
-fn push_id(event: &mut String, next: Offset) {
+fn push_id(event: &mut String, next: ClientOffset) {
     event.push_str("\nid:");
     push_offset(event, next);
     event.push_str("\n\n");
 }
 
 /// Each token has three offsets and a cursor, for which `write!` takes longer than for all its other text.
-fn push_offset(event: &mut String, offset: Offset) {
+fn push_offset(event: &mut String, offset: ClientOffset) {
     event.push_str(str::from_utf8(&offset.text()).expect("invariant: an offset is ASCII"));
 }
 

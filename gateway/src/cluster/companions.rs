@@ -8,7 +8,7 @@ use ursula_common::verb::{
     Append, Appended, Create, Created, Lifetime, Op, PublishSnapshot, ReadFrom, Reply, Retention, SnapshotCondition,
     SnapshotInfo,
 };
-use ursula_common::{Error, Offset, StreamKey, pieces};
+use ursula_common::{Check, Error, Offset, StreamKey, pieces};
 
 use crate::cluster::Cluster;
 use crate::cluster::pages::{Page, PageReader};
@@ -49,6 +49,7 @@ pub(crate) async fn add(
             producer: None,
             stream_seq: None,
             expected_offset: tail,
+            expected_check: Check::NONE,
         }),
     };
     match cluster.submit(&op).await {

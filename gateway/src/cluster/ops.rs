@@ -51,8 +51,13 @@ impl Cluster {
         let capacity = 2 * ops.len() / view.groups().count().max(1) + 1;
         let mut by_group: BTreeMap<GroupId, Appends<'_>> = BTreeMap::new();
         let mut batches = Vec::new();
+        let mut waiting_for_level = Vec::new();
 
         for (number, op) in ops.enumerate() {
+            if op.feature_level() > view.feature_level {
+                waiting_for_level.push((number, op));
+                continue;
+            }
             let Some(group) = group_of(&view, op) else {
                 on_result(number, Err(Error::Unavailable));
                 continue;
@@ -70,6 +75,9 @@ impl Cluster {
         let submit =
             |(group, batch)| self.submit_batch((group, class), view.core_of(group), batch, deadline, on_result);
         join_all(batches.into_iter().map(submit)).await;
+
+        let submit_alone = |(number, op)| async move { on_result(number, self.submit_until(op, deadline).await) };
+        join_all(waiting_for_level.into_iter().map(submit_alone)).await;
     }
 
     async fn submit_batch(

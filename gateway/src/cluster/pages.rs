@@ -70,6 +70,7 @@ impl Page {
         PageHead {
             group: self.group,
             stream: self.info.id(),
+            lineage: self.info.lineage().clone(),
             content_type: self.info.content_type().clone(),
             format: self.format,
             from,
@@ -105,7 +106,7 @@ impl Page {
     /// Takes its messages or records.
     pub(crate) fn take_items(&mut self) -> Items {
         let stored = pieces::join(&std::mem::take(&mut self.pieces));
-        Items::new(self.kind(), self.start, stored, std::mem::take(&mut self.records))
+        Items::new(self.kind(), self.info.lineage().clone(), self.start, stored, std::mem::take(&mut self.records))
     }
 
     /// Takes its messages or records as lines.
@@ -301,8 +302,8 @@ async fn assemble_records(
             first_range(cluster, key, from, touch, extent).await?;
         let mut page = Page { group, info, start, next, pieces, format: extent.format, records, used: 0, reserved };
         match continue_fork(cluster, key, &mut page, extent).await {
-            Err(Error::OffsetGone { earliest, .. }) if follows_trims && gone_before < Some(earliest) => {
-                (gone_before, reserved) = (Some(earliest), page.reserved);
+            Err(Error::OffsetGone { earliest, .. }) if follows_trims && gone_before < Some(earliest.at) => {
+                (gone_before, reserved) = (Some(earliest.at), page.reserved);
             }
             result => return result.map(|()| page),
         }

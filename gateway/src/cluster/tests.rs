@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use tokio::task::JoinHandle;
+use ursula_common::Check;
 use ursula_common::error::Outcome;
 use ursula_common::verb::{Ack, Append, Create, Lifetime, Op, OpResult, ReadFrom, Reply, Retention};
 use ursula_common::wire;
@@ -82,6 +83,7 @@ async fn routes_ops_to_the_group_of_their_stream_or_to_the_meta_group() {
         producer: None,
         stream_seq: None,
         expected_offset: None,
+        expected_check: Check::NONE,
     });
     let (make, remove) = (Op::CreateBucket(bucket(), Ack::Quorum), Op::DeleteBucket(bucket()));
     for (wanted, group) in [(create, 1), (append, 1), (delete(), 1), (make, 0), (remove, 0)] {
@@ -106,6 +108,7 @@ async fn an_append_of_a_batch_is_submitted_again_while_its_quota_is_pending() {
             producer: None,
             stream_seq: None,
             expected_offset: None,
+            expected_check: Check::NONE,
         })
     });
 

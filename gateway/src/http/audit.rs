@@ -6,7 +6,7 @@ use std::sync::Arc;
 use http::HeaderMap;
 use tokio::sync::Semaphore;
 use tracing::info;
-use ursula_common::{BucketName, Error, Offset, StreamKey};
+use ursula_common::{BucketName, ClientOffset, Error, StreamKey};
 use ursula_protocol::erasure::{EraseParts, ErasureId};
 use ursula_protocol::{ControlAction, ControlParts, Refusal, Request, headers};
 use ursula_subscriptions::SubscriptionId;
@@ -109,7 +109,7 @@ struct Change {
     /// The source of a fork, or the name of an undeleted stream before.
     source: Option<String>,
     /// Where a trim ends, or where a snapshot is.
-    offset: Option<Offset>,
+    offset: Option<ClientOffset>,
 }
 
 impl AuditLine {
@@ -191,9 +191,9 @@ impl Change {
                 let settings = erasure_settings(parts);
                 Change { stream, prefix, settings, ..on_bucket("erase", bucket) }
             }
-            Request::Trim(trim) => at("trim", &trim.key, trim.to),
+            Request::Trim(trim, check) => at("trim", &trim.key, ClientOffset { at: trim.to, check: *check }),
             Request::PublishSnapshot(parts) => at("publish_snapshot", &parts.key, parts.at),
-            Request::RemoveSnapshot(remove) => at("remove_snapshot", &remove.key, remove.at),
+            Request::RemoveSnapshot(remove, check) => at("remove_snapshot", &remove.key, ClientOffset { at: remove.at, check: *check }),
             Request::Control(ControlParts { bucket, action, .. }) => {
                 let on_subscription = |action, id: &SubscriptionId| Change {
                     subscription: Some(id.to_string()),

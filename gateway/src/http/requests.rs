@@ -119,7 +119,7 @@ impl Operation {
             Ok(Request::Append(_)) => Operation::Append,
             Ok(Request::MultiAppend(_)) => Operation::MultiAppend,
             Ok(Request::Otlp(_)) => Operation::Otlp,
-            Ok(Request::Trim(_)) => Operation::Trim,
+            Ok(Request::Trim(..)) => Operation::Trim,
             Ok(Request::Delete(_)) => Operation::Delete,
             Ok(Request::Undelete(_)) => Operation::Undelete,
             Ok(Request::Erase(_) | Request::PreviewErasure(_) | Request::DescribeErasure(..)) => Operation::Erasure,
@@ -134,7 +134,7 @@ impl Operation {
             Ok(Request::ReadSnapshot(_) | Request::HeadSnapshot(_) | Request::ListSnapshots(_)) => {
                 Operation::ReadSnapshot
             }
-            Ok(Request::RemoveSnapshot(_)) => Operation::RemoveSnapshot,
+            Ok(Request::RemoveSnapshot(..)) => Operation::RemoveSnapshot,
             Ok(Request::Bootstrap(..)) => Operation::Bootstrap,
             Ok(Request::Control(parts)) if parts.is_wait() => Operation::LongPoll,
             Ok(Request::Control(_)) => Operation::Subscription,

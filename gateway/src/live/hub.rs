@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use ursula_common::budget::Budget;
 use ursula_common::task::spawn;
 use ursula_common::verb::StreamInfo;
-use ursula_common::{Clock, ContentType, Offset, StreamId, StreamKey};
+use ursula_common::{Clock, ContentType, Lineage, Offset, StreamId, StreamKey};
 use ursula_protocol::{Filter, Format};
 
 use crate::cluster::Cluster;
@@ -37,6 +37,14 @@ struct Inner {
     turns: Turns,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
+}
+
+/// What a feed needs to know of its stream.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Followed<'a> {
+    pub(crate) id: StreamId,
+    pub(crate) content_type: &'a ContentType,
+    pub(crate) lineage: &'a Lineage,
 }
 
 impl Hub {
@@ -64,24 +72,24 @@ impl Hub {
 
     /// Follows a stream from `from`, a position at or near its tail. The first reader opens the feed.
     pub(crate) fn follow(&self, key: &StreamKey, info: &StreamInfo, format: Format, from: Offset) -> Reader {
-        self.follow_matches(key, info.id, &info.content_type, format, &Filter::default(), from)
+        let stream = Followed { id: info.id, content_type: &info.content_type, lineage: &info.lineage };
+        self.follow_matches(key, stream, format, &Filter::default(), from)
     }
 
     /// Like [`Hub::follow`], with events only for what matches. A frame without a match has none, unless it ends the stream.
     pub(crate) fn follow_matches(
         &self,
         key: &StreamKey,
-        stream: StreamId,
-        content_type: &ContentType,
+        stream: Followed<'_>,
         format: Format,
         filter: &Filter,
         from: Offset,
     ) -> Reader {
-        let feed_key = (key.clone(), stream, format, filter.clone());
+        let feed_key = (key.clone(), stream.id, format, filter.clone());
         let mut feeds = self.0.feeds.lock();
         let feed = feeds.entry(feed_key.clone()).or_insert_with(|| {
             let (budget, metrics) = (self.0.budget.share(&key.bucket), self.0.metrics.clone());
-            let feed = Arc::new(Feed::new(content_type, format, from, budget, metrics).with_filter(filter));
+            let feed = Arc::new(Feed::new(stream, format, from, budget, metrics).with_filter(filter));
             spawn(run(self.clone(), feed_key, feed.clone()));
             feed
         });

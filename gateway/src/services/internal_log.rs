@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{Append, Create, Lifetime, Op, ReadFrom, Reply, Retention, Trim};
-use ursula_common::{BucketName, ContentType, Error, InternalKind, Offset, StreamId, StreamKey, pieces};
+use ursula_common::{BucketName, Check, ContentType, Error, InternalKind, Offset, StreamId, StreamKey, pieces};
 use ursula_proto::from_status;
 
 use crate::cluster::Cluster;
@@ -165,6 +165,7 @@ impl InternalLog {
             producer: None,
             stream_seq: None,
             expected_offset,
+            expected_check: Check::NONE,
         };
         match self.cluster.submit(&Op::Append(append)).await? {
             Reply::Appended(appended) => Ok(appended.tail),

@@ -94,7 +94,7 @@ impl<L: Log> Lease<L> {
     /// A lease whose value is lost starts again without a holder.
     async fn read(&self) -> Result<Option<Versioned<Holder>>, Error> {
         match self.register.read().await {
-            Err(Error::HistoryDamaged { until, .. }) => self.register.start_again(until, &Holder::default()).await?,
+            Err(Error::HistoryDamaged { until, .. }) => self.register.start_again(until.at, &Holder::default()).await?,
             read => return read,
         }
         self.register.read().await

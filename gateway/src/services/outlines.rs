@@ -176,7 +176,7 @@ impl Outlines {
             Ok(_) => return Err(Error::StreamNotFound),
             Err(Error::OffsetGone { earliest: next, .. } | Error::HistoryDamaged { until: next, .. }) => {
                 outline.set_partial();
-                return Ok(Progress { outline, next });
+                return Ok(Progress { outline, next: next.at });
             }
             Err(error) => return Err(error),
         };

@@ -98,7 +98,7 @@ impl<T: Record, L: Log> Register<T, L> {
         let mut gap_end = None;
         loop {
             match self.log.read(gap_end).await {
-                Err(Error::HistoryDamaged { until, .. }) if Some(until) > gap_end => gap_end = Some(until),
+                Err(Error::HistoryDamaged { until, .. }) if Some(until.at) > gap_end => gap_end = Some(until.at),
                 // Callers would take this offset for the version.
                 Err(Error::HistoryDamaged { .. }) => return Err(Error::Unavailable),
                 // Another gateway has trimmed the gap.
@@ -124,7 +124,7 @@ impl<T: Record, L: Log> Register<T, L> {
         }
 
         *seen = Seen::Loss;
-        Err(Error::HistoryDamaged { from: version.first(), until: version, is_lost: false })
+        Err(Error::HistoryDamaged { from: version.first().into(), until: version.into(), is_lost: false })
     }
 
     /// Replaces a lost value, unless another gateway has done that.

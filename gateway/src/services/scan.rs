@@ -197,7 +197,9 @@ impl Scanner {
                 Ok(step) => step,
                 // A trim may move the start, unless the scan has come from there.
                 Err(Error::OffsetGone { earliest, .. })
-                    if span.follows_trims && (is_first || direction == Direction::Backward) && span.trim(earliest) =>
+                    if span.follows_trims
+                        && (is_first || direction == Direction::Backward)
+                        && span.trim(earliest.at) =>
                 {
                     origin = if is_first { direction.first(&span) } else { origin };
                     continue;
@@ -218,7 +220,7 @@ impl Scanner {
         let (position, has_more) = (direction.first(&span), !span.is_empty());
         let coverage = match direction {
             Direction::Forward => Coverage {
-                start: items.first().map_or(origin, |first| first.offset.min(origin)),
+                start: items.first().map_or(origin, |first| first.offset.at.min(origin)),
                 next: position,
                 has_more,
             },
@@ -288,9 +290,9 @@ impl Scanner {
             let from = Offset(end.0.saturating_sub(bytes)).max(floor);
             let mut earlier = match self.pages.last_records(&Span { start: from, end, ..span.clone() }, from).await {
                 Err(Error::OffsetGone { earliest: next, .. } | Error::HistoryDamaged { until: next, .. })
-                    if next > floor =>
+                    if next.at > floor =>
                 {
-                    floor = next;
+                    floor = next.at;
                     continue;
                 }
                 earlier => earlier?,
@@ -318,8 +320,8 @@ impl Scanner {
             let from = Offset(span.end.0.saturating_sub(bytes)).max(floor);
             let page = match self.pages.last_records(span, from).await {
                 // The records after the damage come first.
-                Err(Error::HistoryDamaged { until, .. }) if floor < until && until < span.end => {
-                    floor = until;
+                Err(Error::HistoryDamaged { until, .. }) if floor < until.at && until.at < span.end => {
+                    floor = until.at;
                     continue;
                 }
                 page => page?,

@@ -145,8 +145,8 @@ impl<'a> Search<'a> {
             let Some(step) = step else { continue };
             let findings = match step {
                 Ok(step) => self.take(&mut scan, step),
-                Err(Error::OffsetGone { earliest, .. }) if scan.span.trim(earliest) => continue,
-                Err(Error::HistoryDamaged { until, .. }) => vec![self.skip_damage(&mut scan.span, until)],
+                Err(Error::OffsetGone { earliest, .. }) if scan.span.trim(earliest.at) => continue,
+                Err(Error::HistoryDamaged { until, .. }) => vec![self.skip_damage(&mut scan.span, until.at)],
                 Err(error) if is_gone(&error) => break,
                 Err(error) => return Err(error),
             };
@@ -184,7 +184,7 @@ impl<'a> Search<'a> {
         let is_known = self.direction == Direction::Forward && until > span.start;
         let damaged = span.start..if is_known { until.min(span.end) } else { span.end };
         span.start = damaged.end;
-        Finding::Damage(damaged)
+        Finding::Damage(span.info.show(damaged.start)..span.info.show(damaged.end))
     }
 
     fn is_over(&self) -> bool {

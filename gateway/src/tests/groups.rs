@@ -193,7 +193,7 @@ impl FakeGroups {
             other => panic!("a search does not read from {other:?}"),
         };
         if first < stream.earliest {
-            return Err(Error::OffsetGone { earliest: Offset(stream.earliest * RECORD_BYTES), snapshot: None });
+            return Err(Error::OffsetGone { earliest: Offset(stream.earliest * RECORD_BYTES).into(), snapshot: None });
         }
         let records = first..stream.records().min(first + 3);
         let (start, next) = (records.start * RECORD_BYTES, records.end * RECORD_BYTES);

@@ -246,7 +246,7 @@ impl Stored {
             return Err(Error::StreamNotFound);
         }
         if self.fork.is_some() && from < info.earliest && matches!(position, Position::Offset(_)) {
-            return Err(Error::OffsetGone { earliest: Offset(info.earliest), snapshot: None });
+            return Err(Error::OffsetGone { earliest: Offset(info.earliest).into(), snapshot: None });
         }
         if from < self.base() || from == info.tail || is_search {
             return Ok(v1::ReadChunk { head: Some(head(info, from, from)), ..Default::default() });

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use ursula_common::Offset;
+use ursula_common::{Check, ClientOffset, Offset};
 
 use crate::config::{self, Leases};
 use crate::error::{SubscriptionError, invalid};
@@ -202,7 +202,7 @@ pub struct Renewed {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplayBody {
     /// Where the replay ends in the dead-letter stream; by default at its present end.
-    pub until: Option<Offset>,
+    pub until: Option<ClientOffset>,
 }
 
 #[derive(Deserialize)]
@@ -315,11 +315,13 @@ impl<'a> MissedLetterEvent<'a> {
             Removal::Trimmed => "the retention removed events before they were handled",
         };
 
+        let show = |at| ClientOffset { at: Offset(at), check: Check(work.check) }.to_string();
+
         MissedLetterEvent {
             subscription_id,
             stream: &work.stream,
-            offset: Offset(work.from).to_string(),
-            next: Offset(work.until).to_string(),
+            offset: show(work.from),
+            next: show(work.until),
             attempts: 0,
             reason,
             missed: work.reason,

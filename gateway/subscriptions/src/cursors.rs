@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use ursula_common::{Former, Offset};
+use ursula_common::{Check, ClientOffset, Former, Offset};
 
 use crate::tail::{Position, Tail};
 
@@ -22,6 +22,9 @@ pub struct Cursor {
     /// The id of any other stream, because the numbers in offsets wrap around. Earlier versions did not store it.
     #[serde(rename = "i", default, skip_serializing_if = "Option::is_none")]
     id: Option<u64>,
+    /// The check of the stream, for the offsets that clients get while the stream is not at hand.
+    #[serde(rename = "c", default, skip_serializing_if = "is_zero")]
+    check: u64,
     /// The offset was not known: the position is the first own record from this commit time on.
     #[serde(rename = "t", default, skip_serializing_if = "Option::is_none")]
     pub(crate) since: Option<u64>,
@@ -41,6 +44,11 @@ impl Cursor {
     /// The offset after everything that was processed.
     pub fn offset(&self) -> Offset {
         Offset(self.at)
+    }
+
+    /// The same for clients.
+    pub fn client_offset(&self) -> ClientOffset {
+        ClientOffset { at: self.offset(), check: Check(self.check) }
     }
 
     /// Whether the stream is the incarnation that the cursor belongs to.
@@ -83,7 +91,7 @@ impl Tail {
     pub fn cursor(&self, at: Offset) -> Cursor {
         let fork = self.is_fork.then_some(self.id.0);
         let id = (!self.is_fork).then_some(self.id.0);
-        Cursor { at: at.0, fork, id, since: None, expires: 0, counted: 0 }
+        Cursor { at: at.0, fork, id, check: self.lineage.check.0, since: None, expires: 0, counted: 0 }
     }
 
     /// The cursor that keeps a position of this stream, whatever happens to the horizon.

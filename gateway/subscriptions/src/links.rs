@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ursula_common::Offset;
+use ursula_common::{ClientOffset, Offset};
 
 use crate::body::Link;
 use crate::config::Kind;
@@ -26,7 +26,7 @@ impl State {
     pub(crate) fn link_of(&self, name: &str, tails: &Tails, pending_only: bool) -> Option<Link> {
         let Some((name, tail)) = tails.stream(name) else {
             let stalled = self.stalls.streams.get(name).filter(|_| !tails.gone().contains(name))?;
-            let acked_offset = stalled.cursor.offset().to_string();
+            let acked_offset = stalled.cursor.client_offset().to_string();
             return Some(Link { acked_offset, ..self.link(&name.into(), None, Offset::ZERO) });
         };
 
@@ -85,11 +85,13 @@ impl State {
 
     fn link(&self, name: &Arc<str>, tail: Option<&Tail>, end: Offset) -> Link {
         let acked = tail.map_or(Offset::ZERO, |tail| self.position_at_least(name, tail));
+        let show = |at| tail.map_or(ClientOffset::from(at), |tail| tail.lineage.show(at)).to_string();
+
         Link {
             path: name.clone(),
             link_type: if self.is_explicit(name) { "explicit" } else { "glob" },
-            acked_offset: acked.to_string(),
-            tail_offset: end.max(acked).to_string(),
+            acked_offset: show(acked),
+            tail_offset: show(end.max(acked)),
             has_pending: tail.is_some_and(|tail| acked < end && tail.has_after(acked)),
             attempt: None,
             producer_id: None,

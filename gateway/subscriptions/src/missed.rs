@@ -30,6 +30,9 @@ pub struct MissedWork {
     pub from: u64,
     /// The offset after them. The end of an expired stream is not known, so for that it equals `from`.
     pub until: u64,
+    /// The check of the stream.
+    #[serde(default, skip_serializing_if = "crate::cursors::is_zero")]
+    pub check: u64,
 }
 
 /// The missed work of a subscription.

@@ -165,7 +165,7 @@ impl Stalls {
             return stalled.error.clone();
         }
 
-        let (count, at) = (self.count(), stalled.cursor.offset());
+        let (count, at) = (self.count(), stalled.cursor.client_offset());
         if count < ATTEMPTS_TOLERATED {
             return None;
         }

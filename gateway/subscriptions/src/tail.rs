@@ -1,7 +1,7 @@
 //! What a subscription needs to know of one stream.
 
 use ursula_common::verb::{Lifetime, SnapshotInfo, StreamInfo};
-use ursula_common::{Former, Millis, Offset, Stamp, StreamId};
+use ursula_common::{Former, Lineage, Millis, Offset, Stamp, StreamId};
 
 /// The end of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +26,8 @@ pub struct Tail {
     pub found: Option<(Millis, Offset)>,
     /// Its offsets before restores.
     pub former: Box<[Former]>,
+    /// The checks of its offsets.
+    pub lineage: Lineage,
     /// When it expires, if it does.
     pub expiry: Option<Expiry>,
     /// Whether the server trims it, and not only its clients.
@@ -126,6 +128,7 @@ impl From<&StreamInfo> for Tail {
             appended: if info.appended == Stamp(0) { Millis(u64::MAX) } else { info.appended.time() },
             found: None,
             former: info.former.as_slice().into(),
+            lineage: info.lineage.clone(),
             expiry,
             has_retention: has_limit || is_folded,
         }

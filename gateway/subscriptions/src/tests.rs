@@ -22,7 +22,7 @@ mod webhooks;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ursula_common::{Millis, Offset, StreamId};
+use ursula_common::{ClientOffset, Lineage, Millis, Offset, StreamId};
 
 use crate::*;
 
@@ -69,6 +69,7 @@ fn tail(at: u64) -> Tail {
         former: Box::default(),
         expiry: None,
         has_retention: false,
+        lineage: Lineage::default(),
     }
 }
 
@@ -87,7 +88,7 @@ fn text(at: u64) -> String {
 }
 
 fn offset(text: &str) -> u64 {
-    text.parse::<Offset>().expect("an offset").0
+    text.parse::<ClientOffset>().expect("an offset").at.0
 }
 
 fn paths(links: &[Link]) -> Vec<&str> {
@@ -210,7 +211,9 @@ impl World {
     /// The paths with something new, and from where on.
     fn pending(&self) -> Vec<(String, u64)> {
         let links = self.state.links(&self.tails, false).into_iter().filter(|link| link.has_pending);
-        links.map(|link| (link.path.to_string(), link.acked_offset.parse::<Offset>().expect("an offset").0)).collect()
+        links
+            .map(|link| (link.path.to_string(), link.acked_offset.parse::<ClientOffset>().expect("an offset").at.0))
+            .collect()
     }
 
     fn is_woken(&self) -> bool {

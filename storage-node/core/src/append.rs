@@ -2,7 +2,7 @@
 
 use ursula_common::limits::{PRODUCER_IDLE, PRODUCERS_MAX};
 use ursula_common::verb::{Append, Appended, ClusterQuota, Producer, Reply};
-use ursula_common::{Error, Millis, Offset};
+use ursula_common::{ClientOffset, Error, Millis, Offset};
 
 use crate::retained::Retained;
 use crate::state::Bucket;
@@ -77,6 +77,7 @@ fn try_append(
         timers.postpone(now);
     }
     let producer = append.producer.as_ref().map(|producer| (producer.epoch, producer.seq));
+    let check = stream.show(tail).check;
     let mut added_bytes = 0;
     if let (Some(slot), Some(producer)) = (slot, &append.producer) {
         if !matches!(slot, ProducerSlot::Replace(_)) {
@@ -107,7 +108,7 @@ fn try_append(
     if is_retained {
         trim::apply_retention(state, &append.key, at, effects);
     }
-    Ok(Reply::Appended(Appended { tail, closed: append.close, duplicate: false, producer }))
+    Ok(Reply::Appended(Appended { tail, check, closed: append.close, duplicate: false, producer }))
 }
 
 /// What a valid append means.
@@ -132,9 +133,7 @@ fn check(stream: &Stream, append: &Append, now: Millis, evicts: bool) -> Result<
         None => None,
     };
     check_stream_seq(stream, append)?;
-    if append.expected_offset.is_some_and(|expected| stream.resolve(expected) != stream.tail) {
-        return Err(Error::OffsetMismatch { tail: stream.tail });
-    }
+    check_expected_offset(stream, append)?;
     let tail = stream.tail.checked_add(append.body.len() as u64).ok_or(Error::StreamFull)?;
     Ok(Checked::New(tail, slot))
 }
@@ -153,7 +152,7 @@ fn on_closed(stream: &Stream, append: &Append) -> Result<Appended, Error> {
         // The closing append was the last accepted one, so its sequence number is the highest of its producer.
         Some(producer) if Some(producer) == closed_by => Ok(duplicate(stream, Some((producer.epoch, producer.seq)))),
         None if append.body.is_empty() => Ok(duplicate(stream, None)),
-        _ => Err(Error::StreamClosed { tail: stream.tail, producer: last_accepted(stream, append) }),
+        _ => Err(Error::StreamClosed { tail: stream.show(stream.tail), producer: last_accepted(stream, append) }),
     }
 }
 
@@ -170,7 +169,13 @@ pub(crate) fn last_of_producer(stream: &Stream, id: &str) -> Option<(u64, u64)> 
 }
 
 fn duplicate(stream: &Stream, producer: Option<(u64, u64)>) -> Appended {
-    Appended { tail: stream.tail, closed: stream.closed, duplicate: true, producer }
+    Appended {
+        tail: stream.tail,
+        check: stream.show(stream.tail).check,
+        closed: stream.closed,
+        duplicate: true,
+        producer,
+    }
 }
 
 fn check_content_type(stream: &Stream, append: &Append) -> Result<(), Error> {
@@ -275,12 +280,22 @@ fn commit_producer(rare: &mut RareState, place: ProducerSlot, producer: &Produce
     producers.insert(index, ProducerState { id: id.clone(), epoch, seq, at: now });
 }
 
+fn check_expected_offset(stream: &Stream, append: &Append) -> Result<(), Error> {
+    let Some(at) = append.expected_offset else { return Ok(()) };
+    let is_own = stream.lineage().accepts(ClientOffset { at, check: append.expected_check });
+
+    match is_own && stream.resolve(at) == stream.tail {
+        true => Ok(()),
+        false => Err(Error::OffsetMismatch { tail: stream.show(stream.tail) }),
+    }
+}
+
 /// A close without a body does not take part in the order of `Stream-Seq`.
 fn check_stream_seq(stream: &Stream, append: &Append) -> Result<(), Error> {
     let last = stream.rare.as_ref().and_then(|rare| rare.stream_seq.as_ref());
     match (&append.stream_seq, last) {
         (Some(seq), Some(last)) if !append.body.is_empty() && seq.as_bytes() <= last.as_bytes() => {
-            Err(Error::StreamSeqConflict { tail: stream.tail })
+            Err(Error::StreamSeqConflict { tail: stream.show(stream.tail) })
         }
         _ => Ok(()),
     }

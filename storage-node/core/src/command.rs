@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ursula_common::verb::{Op, Reply};
-use ursula_common::{Error, GroupId, Millis, Offset, SagaId, SessionId, StreamId, StreamKey};
+use ursula_common::{ClientOffset, Error, GroupId, Millis, Offset, SagaId, SessionId, StreamId, StreamKey};
 
 /// A change to a group, as stored in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -114,7 +114,7 @@ pub enum StreamEvent {
     /// The stream was closed at this offset.
     Closed(Offset),
     /// The stream was deleted or has expired. It ended at this offset.
-    Deleted(Offset),
+    Deleted(ClientOffset),
 }
 
 /// An op for another group, or for this one. Its answer comes back as `Op::SagaStep` with the same saga and

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ursula_common::verb::{Create, Created, ForkLink, ForkPoint, Lifetime, Reply, Retention};
-use ursula_common::{ContentType, Error, Offset, StreamId, StreamKey};
+use ursula_common::{Check, ClientOffset, ContentType, Error, Inherited, Lineage, Offset, StreamId, StreamKey};
 
 use crate::saga::{ForkSaga, Saga};
 use crate::state::Caller;
@@ -33,6 +33,9 @@ pub(crate) fn create(state: &mut State, create: Create, caller: Caller, effects:
         stream.life = Life::DefaultTtl(Seconds::new(seconds));
     }
     stream.tail = begin;
+    if create.numbered && state.has_level_five {
+        stream.check = Check::new(state.group, id, state.now, 0);
+    }
     stream.keep(begin, create.retention);
     stream.set_attributes(create.attributes);
     let added = add(state, &create.key, stream, create.body, create.closed, effects);
@@ -78,11 +81,11 @@ pub(crate) fn existing_reply(
     }
     state.expire_if_due(&create.key, effects);
     let stream = state.stream(&create.key)?;
-    let (tail, closed) = (stream.tail, stream.closed);
+    let (tail, closed) = (stream.show(stream.tail), stream.closed);
     let is_trimmed_enough = stream.earliest(state.now).bytes() >= create.trimmed_bytes;
     let is_same = is_trimmed_enough && same_configuration(&stream, create, default_ttl(state, create));
     if stream.presence == Presence::Live && is_same {
-        Some(Ok(Reply::Created(Created { new: false, tail, closed, content_type: stream.content_type.clone() })))
+        Some(Ok(Reply::Created(stream.created_reply(false))))
     } else {
         Some(Err(Error::StreamExists { tail, closed }))
     }
@@ -122,13 +125,20 @@ fn start_fork(state: &mut State, create: Create, caller: Caller, effects: &mut V
 }
 
 /// The stream of a fork, once its source has answered.
-pub(crate) fn forked_stream(id: StreamId, create: &Create, link: ForkLink, point: ForkPoint) -> Stream {
+pub(crate) fn forked_stream(state: &State, id: StreamId, create: &Create, link: ForkLink, point: ForkPoint) -> Stream {
     let content_type = create.content_type.clone().unwrap_or(point.content_type);
     let lifetime = if create.lifetime == Lifetime::Forever { point.lifetime } else { create.lifetime.clone() };
     let has_own = create.retention != Retention::default();
     let mut stream = Stream::new(id, content_type, lifetime, Default::default());
     stream.tail = link.at;
     stream.keep(point.earliest, if has_own { create.retention } else { point.retention });
+    // The group of the source can have the rule earlier. Without a check, own offsets would sort before inherited ones.
+    if (create.numbered && state.has_level_five) || !point.inherited.is_empty() {
+        let check = Check::new(state.group, id, state.now, link.depth);
+        let unchecked = Inherited { end: link.at.bytes(), check: Check::NONE };
+        let inherited = if point.inherited.is_empty() { vec![unchecked] } else { point.inherited };
+        stream.set_lineage(Lineage::new(check, inherited));
+    }
     stream.rare_mut().fork = Some(Box::new(link));
     stream.set_former(point.former.into());
     stream.set_attributes(create.attributes.clone());
@@ -146,7 +156,7 @@ pub(crate) fn add(
 ) -> Result<Created, Error> {
     let at = stream.tail;
     let tail = at.checked_add(body.len() as u64).ok_or(Error::StreamFull)?;
-    let (id, content_type) = (stream.id, stream.content_type.clone());
+    let id = stream.id;
     (stream.tail, stream.closed, stream.touched) = (tail, closed, state.now);
     stream.created = state.last_stamp.advance(state.now);
     stream.appended = stream.created;
@@ -154,6 +164,7 @@ pub(crate) fn add(
         // The age of inherited records counts from the creation of the fork.
         retained.appended(retained.earliest, tail, state.now);
     }
+    let created = stream.created_reply(true);
     state.insert(key, stream);
     effects.extend(Effect::event(key, id, StreamEvent::Created(at)));
     if !body.is_empty() {
@@ -163,5 +174,13 @@ pub(crate) fn add(
         effects.extend(Effect::event(key, id, StreamEvent::Closed(tail)));
         effects.push(Effect::Closed { stream: id });
     }
-    Ok(Created { new: true, tail, closed, content_type })
+    Ok(created)
+}
+
+impl Stream {
+    /// The reply to a create or an undelete.
+    pub(crate) fn created_reply(&self, new: bool) -> Created {
+        let ClientOffset { at: tail, check } = self.show(self.tail);
+        Created { new, tail, check, closed: self.closed, content_type: self.content_type.clone() }
+    }
 }

@@ -21,15 +21,15 @@ use crate::{Effect, State, create, trim};
 pub(crate) const RELEASED_MAX: usize = 8192;
 
 impl State {
-    /// Whether [`Op::KeepSourceAttributes`](ursula_common::verb::Op::KeepSourceAttributes) was applied.
-    pub fn keeps_source_attributes(&self) -> bool {
-        self.keeps_source_attributes
+    /// Whether [`Op::BeginLevelFive`](ursula_common::verb::Op::BeginLevelFive) was applied.
+    pub fn has_level_five(&self) -> bool {
+        self.has_level_five
     }
 }
 
-/// From now on, an erasure by attributes also finds the sources that have ended.
-pub(crate) fn keep_source_attributes(state: &mut State) -> Reply {
-    state.keeps_source_attributes = true;
+/// From now on, new streams get a check, and an erasure by attributes also finds the sources that have ended.
+pub(crate) fn begin_level_five(state: &mut State) -> Reply {
+    state.has_level_five = true;
     Reply::Done
 }
 
@@ -68,9 +68,10 @@ pub(crate) fn acquire(state: &mut State, acquire: AcquireFork, effects: &mut Vec
 
 /// Where the fork begins.
 fn start(stream: &Stream, acquire: &AcquireFork, from: Offset) -> Result<ForkStart, Error> {
-    let anchor = acquire.anchor(stream.tail, stream.former()).ok_or(Error::ForkOffsetInvalid { tail: stream.tail })?;
+    let invalid = Error::ForkOffsetInvalid { tail: stream.show(stream.tail) };
+    let anchor = acquire.anchor(stream.tail, stream.former()).ok_or(invalid)?;
     if anchor < from {
-        return Err(Error::OffsetGone { earliest: from, snapshot: None });
+        return Err(Error::OffsetGone { earliest: stream.show(from), snapshot: None });
     }
     // Nothing follows the tail, where a fork without an offset begins.
     if acquire.sub_offset > 0 && (acquire.cut.is_none() || acquire.offset.is_none()) {
@@ -99,6 +100,7 @@ fn point(stream: &Stream, start: ForkStart) -> ForkPoint {
         earliest: start.from,
         depth: depth(stream) + 1,
         former: stream.former().iter().map(|former| Former { id: StreamId(0), ..former.until(start.at) }).collect(),
+        inherited: stream.lineage().until(start.at),
     }
 }
 
@@ -202,6 +204,6 @@ fn complete(state: &mut State, saga: &ForkSaga, point: ForkPoint, effects: &mut 
         at: point.at,
         depth: point.depth,
     };
-    let stream = create::forked_stream(*id, create, link, point);
+    let stream = create::forked_stream(state, *id, create, link, point);
     create::add(state, &create.key, stream, create.body.clone(), create.closed, effects).map(Reply::Created)
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ursula_common::selection::Part;
-use ursula_common::verb::{Created, EraseUnchanged, Incarnation, Reply};
+use ursula_common::verb::{EraseUnchanged, Incarnation, Reply};
 use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey};
 
 use crate::stream::{ForkId, Presence, Stream};
@@ -64,7 +64,7 @@ impl KeptIndex {
 
 /// Deletes a live stream and keeps it.
 pub(crate) fn keep(state: &mut State, key: &StreamKey, seconds: u32, effects: &mut Vec<Effect>) {
-    let Some((id, tail)) = state.stream(key).map(|stream| (stream.id, stream.tail)) else { return };
+    let Some((id, tail)) = state.stream(key).map(|stream| (stream.id, stream.show(stream.tail))) else { return };
     timer::cancel_all(state, key);
     state.remove_unpublished_uploads(key, effects);
     effects.extend(Effect::event(key, id, StreamEvent::Deleted(tail)));
@@ -77,16 +77,12 @@ pub(crate) fn keep(state: &mut State, key: &StreamKey, seconds: u32, effects: &m
 pub(crate) fn undelete(state: &mut State, wanted: &Incarnation, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let (Incarnation { key, id }, now) = (wanted, state.now);
     state.expire_if_due(key, effects);
-    let reply = |stream: &Stream, new| {
-        let content_type = stream.content_type.clone();
-        Created { new, tail: stream.tail, closed: stream.closed, content_type }
-    };
     if let Some(stream) = state.stream(key).filter(|stream| stream.id == *id && stream.presence == Presence::Live) {
-        return Ok(Reply::Created(reply(&stream, false)));
+        return Ok(Reply::Created(stream.created_reply(false)));
     }
     let kept = key.kept(*id);
     let created = match state.live_stream(&kept, effects) {
-        Ok(stream) => reply(stream, true),
+        Ok(stream) => stream.created_reply(true),
         Err(Error::StreamNotFound | Error::StreamGone) => return Err(Error::NotKept),
         Err(error) => return Err(error),
     };

@@ -14,6 +14,7 @@ mod check;
 mod cluster;
 mod codec;
 mod command;
+mod content_types;
 mod create;
 mod entries;
 mod expire;

@@ -9,7 +9,8 @@ use ursula_common::cluster::Cluster;
 use ursula_common::packs::OffloadWatermark;
 use ursula_common::verb::{BucketSettings, ForkLink, Incarnation, ListedTimer, Retention, SnapshotInfo};
 use ursula_common::{
-    Attributes, BucketName, ContentType, GroupId, InternalKind, Millis, Offset, PackSet, Stamp, StreamId, StreamKey,
+    Attributes, BucketName, Check, ContentType, GroupId, InternalKind, Millis, Offset, PackSet, Stamp, StreamId,
+    StreamKey,
 };
 
 use crate::offload::StreamOffload;
@@ -195,6 +196,11 @@ impl StreamMetadata {
     /// Whether it is the log of a subscription, whose records have the names of other streams.
     pub fn is_subscription_log(&self) -> bool {
         InternalKind::of(&self.key.name) == Some(InternalKind::Subscription)
+    }
+
+    /// Whether its offsets have a check.
+    pub fn has_check(&self) -> bool {
+        self.stream.check != Check::NONE
     }
 
     /// Whether forks read from it.

@@ -17,7 +17,7 @@ pub(crate) fn publish(state: &mut State, publish: PublishSnapshot, effects: &mut
     let at = snapshot_offset(stream, &publish, now)?;
     let newest = stream.snapshot();
     if let Some(newest) = newest.map(|newest| newest.at).filter(|newest| *newest > at) {
-        return Err(Error::SnapshotStale { newest });
+        return Err(Error::SnapshotStale { newest: stream.show(newest) });
     }
     let known = newest.filter(|newest| newest.at == at);
     check(*condition, known)?;
@@ -72,7 +72,7 @@ fn snapshot_offset(stream: &Stream, publish: &PublishSnapshot, now: Millis) -> R
     let earliest = stream.earliest(now);
     let at = stream.resolve(publish.at);
     if at.first() != stream.tail.first() || at < earliest {
-        return Err(Error::OffsetGone { earliest, snapshot: None });
+        return Err(Error::OffsetGone { earliest: stream.show(earliest), snapshot: None });
     }
     match publish.cut {
         _ if at > stream.tail => Err(Error::OffsetInvalid),

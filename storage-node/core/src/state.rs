@@ -15,6 +15,7 @@ use ursula_common::{
 };
 
 use crate::append::Author;
+use crate::content_types::ContentTypes;
 use crate::import::{self, Import};
 use crate::indexes::StoredOrders;
 use crate::keep::{self, KeptIndex};
@@ -28,7 +29,7 @@ use crate::quota::usage::Usage;
 use crate::saga::{self, Saga, Sagas};
 use crate::session::Sessions;
 use crate::skew::{self, Skew};
-use crate::stream::{ContentTypes, ForkId, Presence, Stream};
+use crate::stream::{ForkId, Presence, Stream};
 use crate::streams::Streams;
 use crate::timer_order::TimerOrder;
 use crate::upkeep::{self, Upkeep};
@@ -86,8 +87,8 @@ pub struct State {
     pub(crate) max_snapshots_enabled: bool,
     /// See [`Op::StopWrites`].
     pub(crate) writes_stopped: bool,
-    /// See [`Op::KeepSourceAttributes`].
-    pub(crate) keeps_source_attributes: bool,
+    /// See [`Op::BeginLevelFive`].
+    pub(crate) has_level_five: bool,
     pub(crate) kept: KeptIndex,
     /// Only in the meta group.
     pub(crate) purges: Purges,
@@ -157,7 +158,7 @@ impl State {
             bucket_settings_enabled: false,
             max_snapshots_enabled: false,
             writes_stopped: false,
-            keeps_source_attributes: false,
+            has_level_five: false,
             kept: KeptIndex::default(),
             purges: Purges::default(),
             held_requests: Arc::default(),
@@ -221,7 +222,7 @@ impl State {
             Op::Purge(step) => purge::step(self, step),
             Op::RecordClock(clock) => Ok(skew::record(self, clock)),
             Op::Upkeep(streams) => upkeep::step(self, streams),
-            Op::KeepSourceAttributes => Ok(fork::keep_source_attributes(self)),
+            Op::BeginLevelFive => Ok(fork::begin_level_five(self)),
             _ if self.is_importing() && !import::is_allowed_during_import(&op) => Err(Error::Restoring),
             Op::StopWrites => Ok(writes::set_stopped(self, true)),
             Op::ResumeWrites => Ok(writes::set_stopped(self, false)),
@@ -354,11 +355,11 @@ impl State {
         self.pull(key);
         timer::cancel_all(self, key);
         let Some(stream) = self.streams.changed_mut(key) else { return };
-        effects.extend(Effect::event(key, stream.id, StreamEvent::Deleted(stream.tail)));
+        effects.extend(Effect::event(key, stream.id, StreamEvent::Deleted(stream.show(stream.tail))));
         if !stream.has_forks() {
             return self.remove_stream(key, effects);
         }
-        stream.detach(presence, self.keeps_source_attributes);
+        stream.detach(presence, self.has_level_five);
         let (id, indexed) = (stream.id, stream.indexed);
         self.deadlines.remove(&(indexed, id));
         self.mark_changed(key);

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ursula_common::verb::{ForkLink, Lifetime, Producer, Retention, SnapshotInfo, StreamInfo};
-use ursula_common::{Attributes, ContentType, Former, Millis, Offset, Stamp, StreamId, StreamKey, StreamName, limits};
+use ursula_common::{
+    Attributes, Check, ClientOffset, ContentType, Former, Inherited, Lineage, Millis, Offset, Stamp, StreamId,
+    StreamKey, StreamName, limits,
+};
 
 use crate::keep::Deletion;
 use crate::offload::StreamOffload;
@@ -19,6 +22,7 @@ use crate::stream_timers::StreamTimers;
 pub(crate) struct Stream {
     pub(crate) id: StreamId,
     pub(crate) tail: Offset,
+    pub(crate) check: Check,
     /// Time of the last change, or of the last read that renewed the sliding time to live.
     pub(crate) touched: Millis,
     /// Its creation; 0 if an earlier version stored it. Replicas that were upgraded at different times can disagree about both
@@ -100,6 +104,8 @@ pub(crate) struct RareState {
 pub(crate) struct Extras {
     /// For restored streams and their forks: the offsets before restores, oldest first.
     former: Box<[Former]>,
+    /// For forks: see [`Lineage::inherited`].
+    inherited: Option<Arc<[Inherited]>>,
     /// For kept streams.
     deletion: Option<Deletion>,
     attributes: Option<Attributes>,
@@ -147,6 +153,7 @@ impl Stream {
         let mut stream = Stream {
             id,
             tail: Offset::ZERO,
+            check: Check::NONE,
             touched: now,
             created: Stamp::default(),
             appended: Stamp::default(),
@@ -181,6 +188,23 @@ impl Stream {
 
     pub(crate) fn set_former(&mut self, former: Box<[Former]>) {
         self.change_extras(|extras| extras.former = former);
+    }
+
+    /// The checks of its offsets.
+    pub(crate) fn lineage(&self) -> Lineage {
+        Lineage { check: self.check, inherited: self.extras().and_then(|extras| extras.inherited.clone()) }
+    }
+
+    pub(crate) fn set_lineage(&mut self, lineage: Lineage) {
+        self.check = lineage.check;
+        if lineage.inherited.is_some() {
+            self.change_extras(|extras| extras.inherited = lineage.inherited);
+        }
+    }
+
+    /// A position as clients get it.
+    pub(crate) fn show(&self, at: Offset) -> ClientOffset {
+        self.lineage().show(at)
     }
 
     /// The deletion of a kept stream.
@@ -441,6 +465,7 @@ impl Stream {
             fork: self.fork().cloned(),
             offloaded: self.offload.as_ref().and_then(|offload| offload.end()),
             former: self.former().to_vec(),
+            lineage: self.lineage(),
             created: self.created,
             appended: self.appended,
             attributes: self.attributes().cloned(),
@@ -459,33 +484,6 @@ impl Stream {
         }
         if let Some(retained) = self.retained_mut() {
             retained.marks.clear();
-        }
-    }
-}
-
-/// Content types in use, so that streams share their text. Not part of the replicated state: sharing has no
-/// visible effect.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ContentTypes(Vec<ContentType>);
-
-impl ContentTypes {
-    /// Largest number of shared content types.
-    const KEPT_MAX: usize = 256;
-
-    /// The same content type, with shared text if possible.
-    pub(crate) fn share(&mut self, content_type: ContentType) -> ContentType {
-        match self.0.binary_search_by(|known| known.as_str().cmp(content_type.as_str())) {
-            Ok(found) => self.0[found].clone(),
-            Err(place) if self.0.len() < Self::KEPT_MAX => {
-                self.0.insert(place, content_type.clone());
-                content_type
-            }
-            // Starting over only loses the sharing with existing streams, and happens only if there are many
-            // types.
-            Err(_) => {
-                self.0 = vec![content_type.clone()];
-                content_type
-            }
         }
     }
 }

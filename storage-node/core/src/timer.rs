@@ -3,7 +3,7 @@
 use ursula_common::verb::{
     Append, ChangeTimer, ClusterQuota, FireTimer, PatchAttributes, Reply, Timer, TimerChange, TimerClock, TimerFired,
 };
-use ursula_common::{Attributes, Error, Millis, StreamKey};
+use ursula_common::{Attributes, Check, Error, Millis, StreamKey};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::append::{self, Author};
@@ -90,7 +90,7 @@ fn check(stream: &Stream, op: &ChangeTimer, now: Millis, skew: Skew) -> Result<C
     }
     let TimerChange::Set(timer) = &op.change else { return Ok(Checked::New { added_bytes: 0 }) };
     if stream.closed {
-        return Err(Error::StreamClosed { tail: stream.tail, producer: None });
+        return Err(Error::StreamClosed { tail: stream.show(stream.tail), producer: None });
     }
     let has_type = op.content_type.as_ref().is_some_and(|given| given.same_media_type(&stream.content_type));
     if !has_type && !timer.body.is_empty() {
@@ -168,6 +168,7 @@ fn perform(state: &mut State, key: &StreamKey, timer: Timer, effects: &mut Vec<E
         producer: None,
         stream_seq: None,
         expected_offset: None,
+        expected_check: Check::NONE,
     };
     // The append comes before the removal, because a group may not reuse the quota that it has released.
     let mut is_incomplete = append::append(state, Append { body, ..empty.clone() }, Author::Timer, effects).is_err();

@@ -15,7 +15,7 @@ pub(crate) fn trim(state: &mut State, trim: Trim, effects: &mut Vec<Effect>) -> 
     let earliest = stream.earliest(now);
     let to = stream.resolve(trim.to);
     if to.first() != stream.tail.first() {
-        return Err(Error::OffsetGone { earliest, snapshot: None });
+        return Err(Error::OffsetGone { earliest: stream.show(earliest), snapshot: None });
     }
     if to > stream.tail {
         return Err(Error::OffsetInvalid);

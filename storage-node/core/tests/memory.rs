@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use ursula_common::packs::PackRef;
 use ursula_common::verb::{Append, Create, Lifetime, Op, Producer, Retention};
-use ursula_common::{ContentType, GroupId, Millis, StreamKey};
+use ursula_common::{Check, ContentType, GroupId, Millis, StreamKey};
 use ursula_stream_core::{Command, State};
 
 /// Counts the memory in use, with the 8 bytes and the rounding to 16 that a common allocator adds.
@@ -69,6 +69,7 @@ fn append(n: usize, producer: Option<Producer>) -> Op {
         producer,
         stream_seq: None,
         expected_offset: None,
+        expected_check: Check::NONE,
     })
 }
 

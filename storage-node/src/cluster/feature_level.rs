@@ -1,4 +1,5 @@
-//! Raises the feature level of the cluster when every node supports a higher one. Acts only at the leader of the meta group.
+//! Raises the feature level of the cluster when every node and every connected gateway supports a higher one. Acts only at
+//! the leader of the meta group.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use ursula_common::{FeatureLevel, GroupId};
 
 use super::{ClusterController, retire};
 
-/// Pause between attempts while a node has an earlier version, or does not answer.
+/// Pause between attempts while a server has an earlier version, or a node does not answer.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until the cluster has the level of this node.
@@ -32,13 +33,18 @@ pub(super) async fn run(controller: ClusterController) {
     }
 }
 
+/// The level that a node and its gateways support. A gateway of 0.5.0 would refuse the offsets of level 5.
+fn usable(of_node: FeatureLevel, has_old_gateway: bool) -> FeatureLevel {
+    if has_old_gateway { of_node.min(FeatureLevel::CLOCKS) } else { of_node }
+}
+
 async fn raise(controller: &ClusterController, cluster: &Cluster, own: FeatureLevel) {
     let others = cluster.members().filter(|node| *node != controller.me());
     let answers = join_all(others.map(|node| async move {
         let status = retire::ask(controller, node).await.filter(|status| status.node == node.0);
-        status.map_or(FeatureLevel::NONE, |status| FeatureLevel(status.feature_level))
+        status.map_or(FeatureLevel::NONE, |status| usable(FeatureLevel(status.feature_level), status.has_old_gateway))
     }));
-    let level = answers.await.into_iter().fold(own, FeatureLevel::min);
+    let level = answers.await.into_iter().fold(usable(own, controller.has_old_gateway()), FeatureLevel::min);
     // With the version, the change is refused if a node was added meanwhile.
     let op = ClusterOp { version: Some(cluster.version), change: ClusterChange::RaiseFeatureLevel(level) };
     if level > cluster.feature_level && controller.hosting().propose(op).await.is_ok() {

@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use ursula_common::{CommitPosition, Millis, Offset, Selection, StreamId, StreamKey};
+use ursula_common::{ClientOffset, CommitPosition, Millis, Offset, Selection, StreamId, StreamKey};
 use ursula_stream_core::StreamEvent;
 
 use erased::{Erased, Sieve};
@@ -82,7 +82,7 @@ pub(crate) struct StreamChanges {
     /// The end and the commit time of each record. They have no gap.
     pub(crate) records: Vec<(Offset, Millis)>,
     pub(crate) closed: Option<Offset>,
-    pub(crate) deleted: Option<Offset>,
+    pub(crate) deleted: Option<ClientOffset>,
 }
 
 /// The selected changes up to a position.

@@ -179,6 +179,8 @@ pub struct Backup {
     pub next_stream: StreamId,
     /// The number of pending timers in the newest records of its streams.
     pub pending_timers: usize,
+    /// Whether the offsets of a stream have a check.
+    pub has_checks: bool,
     /// Missing packs and unreadable records. What only they contained is lost.
     pub damages: Vec<Damage>,
     /// Whether the store is the destination of a restore that has not written all its packs. Then it is no backup.
@@ -249,6 +251,7 @@ impl Backup {
             offloaded: BTreeSet::new(),
             next_stream: StreamId(1),
             pending_timers: 0,
+            has_checks: false,
             damages: Vec::new(),
             is_unfinished_copy: false,
             next_point: None,
@@ -360,7 +363,8 @@ impl Backup {
         };
         config.groups = Some(layout.data_groups());
         // The level may have risen after the newest pack of the meta group.
-        let level_min = if self.is_compressed { FeatureLevel::UPKEEP } else { self.feature_level() };
+        let level_min =
+            self.feature_level().max(if self.is_compressed { FeatureLevel::UPKEEP } else { FeatureLevel::NONE });
         config.feature_level_max = Some(layout.feature_level.max(level_min).0);
         if let Some(node) = layout.nodes.keys().next().filter(|_| layout.nodes.len() == 1) {
             config.node_id = node.0;
@@ -370,7 +374,11 @@ impl Backup {
 
     /// The feature level that the new cluster needs.
     pub fn feature_level(&self) -> FeatureLevel {
-        if self.pending_timers > 0 { FeatureLevel::UPKEEP } else { self.level_of_buckets() }
+        match self {
+            Backup { has_checks: true, .. } => FeatureLevel::FIFTH,
+            Backup { pending_timers: 1.., .. } => FeatureLevel::UPKEEP,
+            Backup { .. } => self.level_of_buckets(),
+        }
     }
 
     /// The feature level that the settings of the buckets need.

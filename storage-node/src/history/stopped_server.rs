@@ -22,6 +22,8 @@ pub struct StoppedServer {
     pub pending_erasures: u64,
     /// The number of pending timers, also of those that its object store lacks.
     pub pending_timers: usize,
+    /// Whether new streams got a check in their offsets.
+    pub has_checks: bool,
     groups: BTreeMap<GroupId, GroupProgress>,
     path: PathBuf,
     dir: ReadOnlyDir,
@@ -61,16 +63,17 @@ impl StoppedServer {
         let cluster = stored_cluster(path).map_err(|error| error.to_string())?;
         let cluster = cluster.ok_or_else(|| format!("no server has run in {}", path.display()))?;
         let (mut groups, mut pending_erasures) = (BTreeMap::new(), 0);
-        let mut pending_timers = 0;
+        let (mut pending_timers, mut has_checks) = (0, false);
         for group in (0..=dir.identity.groups).map(GroupId) {
             let state = dir
                 .state(group)
                 .map_err(|error| format!("cannot read group {group} in {}: {error}", path.display()))?;
             pending_erasures += state.purges().pending().count;
             pending_timers += state.stats().timers;
+            has_checks |= state.has_level_five();
             groups.insert(group, GroupProgress::of(group, &state));
         }
-        Ok(StoppedServer { cluster, pending_erasures, pending_timers, groups, path: path.to_owned(), dir })
+        Ok(StoppedServer { cluster, pending_erasures, pending_timers, has_checks, groups, path: path.to_owned(), dir })
     }
 
     /// Whether a process uses a data directory.

@@ -102,6 +102,7 @@ impl v1::admin_server::Admin for AdminService {
             zone: identity.zone.map(|zone| zone.to_string()),
             erasures: self.purger.as_ref().and_then(Purger::pending_erasures),
             peers: self.peers.to_vec(),
+            has_old_gateway: self.controller.has_old_gateway(),
         }))
     }
 

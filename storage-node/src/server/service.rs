@@ -89,8 +89,9 @@ impl v1::node_server::Node for NodeService {
 
     async fn lane(&self, request: Request<Streaming<v1::OpBatch>>) -> Result<Response<Self::LaneStream>, Status> {
         let stays_here = in_process::is_accepted(&request);
+        let level_hold = ursula_proto::is_of_old_gateway(&request).then(|| self.cluster.hold_level_for_gateway());
         let frames = in_process::request_messages(request);
-        let answers = lane::open(frames, self.directory.clone(), self.metrics.clone(), self.traces.clone());
+        let answers = lane::open(frames, level_hold, self.directory.clone(), self.metrics.clone(), self.traces.clone());
         let mut response = in_process::response(stays_here, answers);
         if self.accepts_compression && !stays_here {
             ursula_proto::compression::accept(response.metadata_mut());

@@ -1,7 +1,7 @@
 //! Each verb once over gRPC, and the placement of streams and buckets.
 
 use ursula_common::verb::{Ack, Appended, Created, Lifetime, Op, ReadFrom, Reply};
-use ursula_common::{BucketName, ClusterId, ContentType, Error, GroupId, NodeId, Offset, StreamKey};
+use ursula_common::{BucketName, Check, ClusterId, ContentType, Error, GroupId, NodeId, Offset, StreamKey};
 use ursula_proto::{TargetRef, from_status, node_client, v1};
 
 use super::world::{BINARY, GROUPS, Range, TEXT, World, append, close, create, created, key, within};
@@ -10,13 +10,20 @@ use super::world::{BINARY, GROUPS, Range, TEXT, World, append, close, create, cr
 async fn creates_appends_reads_and_deletes_a_stream() {
     let mut world = World::start().await;
     let key = key("notes");
-    let made = Created { new: true, tail: Offset::ZERO, closed: false, content_type: ContentType::parse(TEXT) };
+    let made = Created {
+        new: true,
+        tail: Offset::ZERO,
+        closed: false,
+        content_type: ContentType::parse(TEXT),
+        check: Check::NONE,
+    };
     assert_eq!(world.create(&key, TEXT).await, made);
     assert_eq!(world.create(&key, TEXT).await, Created { new: false, ..made });
-    let exists = Error::StreamExists { tail: Offset::ZERO, closed: false };
+    let exists = Error::StreamExists { tail: Offset::ZERO.into(), closed: false };
     assert_eq!(world.submit(create(&key, BINARY)).await, Err(exists));
 
-    let after = |tail, closed| Appended { tail: Offset(tail), closed, duplicate: false, producer: None };
+    let after =
+        |tail, closed| Appended { tail: Offset(tail), closed, duplicate: false, producer: None, check: Check::NONE };
     assert_eq!(world.append(&key, TEXT, "one ").await, after(4, false));
     assert_eq!(world.append(&key, TEXT, "two").await, after(7, false));
     let expected = ContentType::parse(TEXT);
@@ -24,7 +31,7 @@ async fn creates_appends_reads_and_deletes_a_stream() {
     assert_eq!(world.submit(close(&key, "")).await, Ok(Reply::Appended(after(7, true))));
     assert_eq!(
         world.submit(append(&key, TEXT, "no")).await,
-        Err(Error::StreamClosed { tail: Offset(7), producer: None })
+        Err(Error::StreamClosed { tail: Offset(7).into(), producer: None })
     );
 
     let info = world.describe(&key).await.expect("a stream");

@@ -269,7 +269,7 @@ async fn a_new_leader_continues_sagas() {
 
     // The source ends with its last fork: the new leaders know the references.
     assert_eq!(cluster.submit(Op::Delete(source.clone())).await, Ok(Reply::Done));
-    let kept = Err(Error::StreamExists { tail: Offset(10), closed: false });
+    let kept = Err(Error::StreamExists { tail: Offset(10).into(), closed: false });
     assert_eq!(cluster.submit(create(&source, TEXT)).await, kept);
     for key in [&forked, &again] {
         assert_eq!(cluster.submit(Op::Delete(key.clone())).await, Ok(Reply::Done));

@@ -58,7 +58,7 @@ async fn a_sub_offset_counts_bytes_across_records() {
         assert_eq!(refused, Err(Error::ForkSubOffsetInvalid), "{anchor} and {sub_offset}");
     }
     let past = world.submit(fork(&nowhere, &source, Some(12), 0)).await;
-    assert_eq!(past, Err(Error::ForkOffsetInvalid { tail: Offset(11) }));
+    assert_eq!(past, Err(Error::ForkOffsetInvalid { tail: Offset(11).into() }));
     assert_eq!(world.submit(fork(&nowhere, &source, None, 1)).await, Err(Error::ForkSubOffsetInvalid));
     let unknown = world.key_in(3, "unknown");
     assert_eq!(world.submit(fork(&nowhere, &unknown, Some(0), 1)).await, Err(Error::ForkSourceNotFound));
@@ -98,7 +98,7 @@ async fn a_sub_offset_counts_json_messages() {
     // Inside a message, and inside a string with commas.
     for inside in [1, 7, 20] {
         let refused = world.submit(fork(&nowhere, &source, Some(inside), 0)).await;
-        assert_eq!(refused, Err(Error::ForkOffsetInvalid { tail: Offset(28) }), "at {inside}");
+        assert_eq!(refused, Err(Error::ForkOffsetInvalid { tail: Offset(28).into() }), "at {inside}");
     }
 }
 
@@ -175,7 +175,7 @@ async fn counts_json_messages_in_inherited_records() {
     created(world.submit(fork(&across, &b, Some(4), 3)).await);
     assert_eq!(world.content(&across, 0).await, b"[1],[2],[3],5,");
     assert_eq!(world.submit(fork(&nowhere, &b, Some(4), 4)).await, Err(Error::ForkSubOffsetInvalid));
-    let inside = Err(Error::ForkOffsetInvalid { tail: Offset(14) });
+    let inside = Err(Error::ForkOffsetInvalid { tail: Offset(14).into() });
     assert_eq!(world.submit(fork(&nowhere, &b, Some(5), 0)).await, inside);
 }
 
@@ -227,7 +227,7 @@ async fn creates_a_closed_fork_with_content() {
     assert_eq!((made.new, made.closed, made.tail), (true, true, Offset(13)));
     assert_eq!(world.content(&forked, 0).await, b"inherited own");
     assert!(!created(world.submit(op).await).new);
-    let closed = Err(Error::StreamClosed { tail: Offset(13), producer: None });
+    let closed = Err(Error::StreamClosed { tail: Offset(13).into(), producer: None });
     assert_eq!(world.submit(append(&forked, BINARY, "x")).await, closed);
     assert_eq!(appended(world.submit(append(&source, BINARY, "more")).await).tail, Offset(14));
 }

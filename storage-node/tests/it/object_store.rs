@@ -151,7 +151,7 @@ async fn reads_offloaded_bytes_after_they_leave_the_log() {
     let first = world.describe(&damaged).await.expect("a stream").tail.0 - 2 * block.len() as u64;
     let [from, until] = [1000, block.len() as u64].map(|at| Offset(first + at));
     let lost = world.read(&damaged, Range::from(from.0)).await.map(drop);
-    assert_eq!(lost, Err(Error::HistoryDamaged { from, until, is_lost: false }));
+    assert_eq!(lost, Err(Error::HistoryDamaged { from: from.into(), until: until.into(), is_lost: false }));
     assert!(world.content(&damaged, until.0).await == block, "what comes after it");
     check(&world, &keys, &contents).await;
 

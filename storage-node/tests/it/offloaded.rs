@@ -149,7 +149,7 @@ async fn all_replies_about_a_stream_wait_for_its_offload() {
     assert_eq!(answers[2..], [Ok(Reply::Trimmed(Offset(3))), Ok(Reply::Done)]);
     let answers = other.answers().await;
     assert!(appended(answers[0].clone()).duplicate && appended(answers[1].clone()).duplicate);
-    assert_eq!(answers[2], Err(Error::StreamClosed { tail: Offset(3), producer: None }));
+    assert_eq!(answers[2], Err(Error::StreamClosed { tail: Offset(3).into(), producer: None }));
     assert!(!created(answers[3].clone()).new);
     assert_eq!(answers[4], Err(Error::StreamNotFound));
 }

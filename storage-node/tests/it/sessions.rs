@@ -25,7 +25,7 @@ async fn applies_an_append_once_across_lanes() {
     appended(second.ask(6, group, &close(&key, "")).await);
     assert_eq!(appended(second.ask(5, group, &append(&key, BINARY, "once")).await).tail, tail);
     // Another session means another op.
-    let closed = Err(Error::StreamClosed { tail: Offset(4), producer: None });
+    let closed = Err(Error::StreamClosed { tail: Offset(4).into(), producer: None });
     assert_eq!(world.lane(SESSION + 1).await.ask(5, group, &append(&key, BINARY, "once")).await, closed);
 }
 

@@ -16,7 +16,7 @@ async fn trim(world: &mut World, key: &StreamKey, to: u64) -> OpResult {
 }
 
 fn gone<T>(earliest: u64) -> Result<T, Error> {
-    Err(Error::OffsetGone { earliest: Offset(earliest), snapshot: None })
+    Err(Error::OffsetGone { earliest: Offset(earliest).into(), snapshot: None })
 }
 
 /// All bytes for a reader that begins at the start.
@@ -56,7 +56,7 @@ async fn a_tail_reports_a_trimmed_offset() {
     world.append(&key, BINARY, "two").await;
     assert_eq!(at_tail.event().await.data, &b"two"[..], "nothing that it wants is gone");
     let status = world.tail(&key, 0).await.next().await.expect_err("it is gone");
-    assert_eq!(status, Error::OffsetGone { earliest: Offset(3), snapshot: None });
+    assert_eq!(status, Error::OffsetGone { earliest: Offset(3).into(), snapshot: None });
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use ursula_common::verb::{
     Append, Appended, Create, Created, ForkFrom, Lifetime, Op, ReadFrom, Reply, Retention, StreamInfo,
 };
 use ursula_common::wire::{self, reply};
-use ursula_common::{Clock, ContentType, Error, GroupId, Offset, StreamId, StreamKey};
+use ursula_common::{Check, Clock, ContentType, Error, GroupId, Offset, StreamId, StreamKey};
 use ursula_proto::{NodeClient, TargetRef, from_status, node_client, v1};
 use ursula_storage_node::{Formation, Node, NodeConfig};
 
@@ -322,7 +322,8 @@ pub(crate) struct Lane {
 impl Lane {
     pub(crate) async fn open(client: &NodeClient, session: u64) -> Lane {
         let (frames, outgoing) = mpsc::channel(16);
-        let opened = within(client.clone().lane(ReceiverStream::new(outgoing))).await;
+        let request = ursula_proto::with_gateway_level(tonic::Request::new(ReceiverStream::new(outgoing)));
+        let opened = within(client.clone().lane(request)).await;
         let mut answers = opened.expect("a lane").into_inner();
         let hello = within(answers.message()).await.expect("no error").expect("a first batch");
         assert_eq!(hello.sessions, [], "the first batch grants credit");
@@ -418,6 +419,7 @@ pub(crate) fn append(key: &StreamKey, content_type: &str, body: impl Into<Bytes>
         producer: None,
         stream_seq: None,
         expected_offset: None,
+        expected_check: Check::NONE,
     })
 }
 

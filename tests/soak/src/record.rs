@@ -199,13 +199,21 @@ fn shown(what: &str, bytes: &[u8]) -> String {
     format!("{what} {} bytes, {text:?} ... {end:?}", bytes.len())
 }
 
+/// The digits of the check, with which an offset begins.
+const CHECK_DIGITS: usize = 12;
+
 /// Parses an offset into its incarnation number and the stored bytes before it.
 pub(crate) fn place(offset: &str) -> Option<(u64, u64)> {
-    let (number, bytes) = offset.split_once('_')?;
-    (number.len() == 16 && bytes.len() == 16).then(|| Some((number.parse().ok()?, bytes.parse().ok()?)))?
+    let (number, bytes) = offset.get(CHECK_DIGITS..)?.split_once('_')?;
+    (number.len() == 4 && bytes.len() == 16).then(|| Some((number.parse().ok()?, bytes.parse().ok()?)))?
 }
 
-/// Formats an offset.
+/// Whether an offset has the check of a stream. Streams from before feature level 5 have none.
+pub(crate) fn has_check(offset: &str) -> bool {
+    offset.bytes().take(CHECK_DIGITS).any(|digit| digit != b'0')
+}
+
+/// Formats an offset without a check.
 pub(crate) fn offset(number: u64, bytes: u64) -> String {
     format!("{number:016}_{bytes:016}")
 }

@@ -328,6 +328,7 @@ fn the_example_of_the_format_can_be_imported() {
         lines.collect()
     };
     let export = done(&server.base_url, &["export", "--prefix", "run/"]);
+    let export = ursula_tests::without_checks(&export);
     assert_eq!(without_times(&export), without_times(&blocks("docs/formats/export.md", "json")[0]));
 }
 

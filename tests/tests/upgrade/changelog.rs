@@ -58,6 +58,26 @@ fn nightly_the_steps_of_the_changelog_keep_a_secured_cluster_serving() {
     }
 }
 
+#[test]
+#[ignore = "builds a release"]
+fn nightly_the_level_rises_only_after_the_last_gateway() {
+    let mut site = Site::start();
+    let token =
+        sign(json!({ "bucket": "default", "permissions": ["create", "append", "read"], "whole_buckets": "default" }));
+    let runs = [Run::start(&site, "run", &token)];
+
+    site.cluster.remove_node_flag("--feature-level-max");
+    for member in site.cluster.members() {
+        assert_eq!(site.cluster.feature_level(), Ok(4), "before {member}");
+        site.restart(member, Release::Current);
+        // Longer than the meta group needs to raise the level.
+        (0..20).for_each(|_| runs[0].await_progress());
+    }
+
+    eventually("the new level", || (site.cluster.feature_level() == Ok(FeatureLevel::LATEST.0.into())).then_some(()));
+    runs.into_iter().for_each(|run| run.finish(&site, &token));
+}
+
 /// A cluster behind a load balancer.
 struct Site {
     cluster: Cluster,
@@ -108,18 +128,21 @@ impl Site {
         }
 
         for member in members {
-            self.operate("drain", member);
-            self.cluster.stop(member);
-            self.balance();
-
-            self.cluster.set_release(member, release);
-            self.cluster.start_member(member);
-            self.cluster.wait_until_ready();
-            self.operate("undrain", member);
-            self.balance();
-
+            self.restart(member, release);
             runs.iter().for_each(Run::await_progress);
         }
+    }
+
+    fn restart(&mut self, member: Member, release: Release) {
+        self.operate("drain", member);
+        self.cluster.stop(member);
+        self.balance();
+
+        self.cluster.set_release(member, release);
+        self.cluster.start_member(member);
+        self.cluster.wait_until_ready();
+        self.operate("undrain", member);
+        self.balance();
     }
 
     fn operate(&self, verb: &str, member: Member) {

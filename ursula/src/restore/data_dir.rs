@@ -94,7 +94,7 @@ pub(super) async fn move_server(
     let stored = read_store(&server, dir, &from, flags.patience(), ahead.as_mut()).await?;
     let worker = flags.worker(output)?;
     let level_of_buckets = stored.as_ref().map_or(FeatureLevel::FIRST, |found| found.backup.level_of_buckets());
-    let needs = Needs { level_of_buckets, timers: server.pending_timers };
+    let needs = Needs { level_of_buckets, timers: server.pending_timers, has_checks: server.has_checks };
     let (view, _) = new_cluster(&worker, flags, server.cluster, needs).await?;
     // New packs would make it another restore than the one that an earlier run has begun.
     let found = match stored.filter(|found| server.is_final_in(&found.backup)) {

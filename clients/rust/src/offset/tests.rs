@@ -23,6 +23,14 @@ fn later_offsets_are_greater() {
 }
 
 #[test]
+fn only_the_incarnation_number_decides_whether_offsets_can_be_compared() {
+    for case in vectors()["comparable"].as_array().expect("a list") {
+        let [one, other] = ["one", "other"].map(|field| Offset::from(case[field].as_str().expect("text")));
+        assert_eq!(one.is_comparable(&other), case["expected"], "{case}");
+    }
+}
+
+#[test]
 fn offsets_remain_text() {
     for offset in [Offset::from("0000_18"), Offset::from("0000_18").plus(3)] {
         assert_eq!(Offset::from(&*offset.to_string()), offset);

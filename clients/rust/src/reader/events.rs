@@ -143,6 +143,8 @@ struct Reader {
     requested: Option<Offset>,
     /// The beginning of a trimmed stream, until the first event tells the caller that earlier ones are gone.
     gap: Option<Offset>,
+    /// Whether the server has accepted the end as an offset of this stream.
+    has_checked_end: bool,
     /// Events that the server returns again, and that come before the position.
     skipped: u32,
     /// Events before the end that come after the last offset that the server knows.
@@ -185,6 +187,7 @@ impl Reader {
             position,
             requested: None,
             gap: None,
+            has_checked_end: false,
             skipped,
             last,
             is_live,
@@ -230,7 +233,7 @@ impl Reader {
                 }
                 read => {
                     let events = read?;
-                    self.translate_end(events.first()).await?;
+                    self.translate_end(events.last()).await?;
                     self.accept(events)?
                 }
             };
@@ -241,19 +244,20 @@ impl Reader {
         Ok(None)
     }
 
-    /// Asks the server for the current offset of an end from before a restore.
+    /// Asks the server for the current offset of an end from before a restore. It refuses an end of another stream.
     async fn translate_end(&mut self, event: Option<&Event>) -> Result<(), Error> {
         let (Some(Position::Offset(end)), Some(event)) = (&self.plan.to, event) else { return Ok(()) };
-        if end.is_comparable(&event.offset) {
+        if end.is_comparable(&event.next) && (self.has_checked_end || end.has_same_check(&event.next)) {
             return Ok(());
         }
+
         let path = format!("{}?{}&format=records&limit=1", self.plan.path, Position::from(end).query());
         let response = self.transport.hedged().send(&Request::new(Method::GET, path, Repeat::Read)).await?;
         let current = match record(&response.body, &self.plan.stream) {
             Some(after) => after.offset,
             None => response.next_offset()?,
         };
-        self.plan.to = Some(current.into());
+        (self.plan.to, self.has_checked_end) = (Some(current.into()), true);
         Ok(())
     }
 

@@ -22,7 +22,7 @@ prop_compose! {
         close in any::<bool>(),
         producer in option::of(("p?|q{250,260}", number(), number())),
         stream_seq in option::of("s?|t{250,260}"),
-        expected_offset in option::of(number()),
+        (expected_offset, expected_check) in (option::of(number()), prop_oneof![Just(0), 0..=Check::MAX.0]),
     ) -> verb::Op {
         verb::Op::Append(Append {
             key: StreamKey::parse_any(&bucket, &name).expect("a name"),
@@ -32,6 +32,7 @@ prop_compose! {
             producer: producer.map(|(id, epoch, seq)| Producer { id: id.into(), epoch, seq }),
             stream_seq: stream_seq.map(Arc::from),
             expected_offset: expected_offset.map(Offset),
+            expected_check: Check(expected_check),
         })
     }
 }

@@ -82,10 +82,10 @@ fn ops_of_level_3_have_these_bytes() {
 }
 
 #[test]
-fn the_rule_for_attributes_of_sources_has_these_bytes() {
+fn the_start_of_level_five_has_these_bytes() {
     let bytes: &[u8] = b"\xb2\x06\x00";
 
-    assert_eq!(Op::KeepSourceAttributes.feature_level(), crate::FeatureLevel::FIFTH);
-    assert_eq!(encode_op(&Op::KeepSourceAttributes), bytes);
-    assert_eq!(decode_op(bytes.into()), Ok(Op::KeepSourceAttributes));
+    assert_eq!(Op::BeginLevelFive.feature_level(), crate::FeatureLevel::FIFTH);
+    assert_eq!(encode_op(&Op::BeginLevelFive), bytes);
+    assert_eq!(decode_op(bytes.into()), Ok(Op::BeginLevelFive));
 }

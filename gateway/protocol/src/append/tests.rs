@@ -4,6 +4,7 @@ use std::vec;
 
 use http::HeaderValue;
 use ursula_common::limits::APPEND_BYTES_MAX;
+use ursula_common::{Check, Offset};
 
 use super::*;
 
@@ -44,6 +45,7 @@ fn parses_a_plain_append() {
         producer: None,
         stream_seq: None,
         expected_offset: None,
+        expected_check: Check::NONE,
     };
     assert_eq!(append, expected);
     assert_eq!(context, Context { if_match: false, close_only: false, repeatable: true });

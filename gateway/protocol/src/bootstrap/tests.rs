@@ -4,7 +4,7 @@ use std::vec;
 
 use serde_json::{Value, json};
 use ursula_common::verb::{Lifetime, ReadFrom, Retention};
-use ursula_common::{GroupId, Offset, StreamId, StreamKey};
+use ursula_common::{GroupId, Lineage, Offset, StreamId, StreamKey};
 
 use super::*;
 use crate::{Format, Request};
@@ -19,7 +19,7 @@ fn body(snapshot: Option<(&str, bool, &[u8])>, stream: (&str, &[u8]), piece: usi
     let mut writer = Bootstrap::new(BootstrapForm::Json, 0);
     let mut body = Vec::new();
     if let Some((content_type, is_json, content)) = snapshot {
-        body.extend(writer.snapshot(&info(content_type), is_json));
+        body.extend(writer.snapshot(&info(content_type), &Lineage::default(), is_json));
         body.extend(written(&mut writer, content, piece));
     }
     body.extend(writer.stream(&head_of_stream(stream.0)));
@@ -45,6 +45,7 @@ fn head_of_stream(content_type: &str) -> PageHead {
         retention: Retention::default(),
         is_continued: false,
         cursor: None,
+        lineage: Lineage::default(),
     }
 }
 
@@ -93,7 +94,7 @@ fn each_type_has_its_form() {
 fn converts_a_part_of_a_long_piece_at_a_time() {
     let long = vec![b'x'; 3 * CHUNK_BYTES + 1];
     let mut writer = Bootstrap::new(BootstrapForm::Json, 0);
-    writer.snapshot(&info("image/png"), false);
+    writer.snapshot(&info("image/png"), &Lineage::default(), false);
     let mut rest = Bytes::from(long.clone());
     assert_eq!(writer.content(&mut rest).len(), CHUNK_BYTES / 3 * 4);
     assert_eq!(rest.len(), long.len() - CHUNK_BYTES);

@@ -1,6 +1,7 @@
 //! Parsing of create requests.
 
 use http::{HeaderName, HeaderValue};
+use ursula_common::Offset;
 
 use super::*;
 

@@ -34,10 +34,11 @@ fn found() -> StreamInfo {
 }
 
 fn message(create: &Create, found: Option<&StreamInfo>) -> String {
-    let response = stream_exists(&Error::StreamExists { tail: Offset(9), closed: false }, create, found).response();
+    let response =
+        stream_exists(&Error::StreamExists { tail: Offset(9).into(), closed: false }, create, found).response();
     assert_eq!(
         (response.status().as_u16(), &response.headers()["stream-next-offset"]),
-        (409, &crate::response::offset(Offset(9)))
+        (409, &crate::response::offset(Offset(9).into()))
     );
     let body: serde_json::Value = serde_json::from_slice(response.body()).expect("JSON");
     assert_eq!(body["error"]["code"], "stream_exists");

@@ -62,13 +62,13 @@ impl Joined {
         // A text can begin in the earlier messages.
         let sought_from = self.searched().len().saturating_sub(terms.overlap());
         for Item { offset, data, .. } in items {
-            let origin = *self.origin.get_or_insert(offset);
+            let origin = *self.origin.get_or_insert(offset.at);
             meter.spend(ITEM_WORK + 3 * data.len()).await;
             match join.string(&data) {
                 Some([]) => {}
                 Some(string) => {
                     let (start, searched_start) = (self.text.len() as u32, self.searched().len() as u32);
-                    self.parts.push(Part { offset: (offset.0 - origin.0) as u32, start, searched_start });
+                    self.parts.push(Part { offset: (offset.at.0 - origin.0) as u32, start, searched_start });
                     self.push(&terms, &json::unescaped_until(string, string.len()).0);
                 }
                 None if self.text.last() == Some(&GAP) => {}
@@ -103,11 +103,11 @@ impl Joined {
 
     /// Whether one of the messages matches. If a text ends in its string, the item gets the joined text around that.
     pub async fn matches(&self, item: &mut Item, meter: &mut Meter) -> bool {
-        let (found, first_part, work) = self.texts_ending_in(item.offset);
+        let (found, first_part, work) = self.texts_ending_in(item.offset.at);
         meter.spend(work).await;
         let is_match = self.filter.matches_with(DataKind::Json, &item.data, found, meter).await;
         if is_match && found != 0 {
-            item.joined = self.excerpt(first_part, self.first_part_from(item.offset));
+            item.joined = self.excerpt(first_part, self.first_part_from(item.offset.at));
         }
         is_match
     }

@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use ursula_common::Lineage;
 use ursula_common::work::{self, SLICE};
 
 use super::*;
@@ -108,7 +109,7 @@ proptest! {
         let (before, page) = messages.split_at(first % messages.len());
         let (before, page) = (before.concat(), page.concat());
         let items = |start: usize, stored: &String| {
-            crate::records::Items::new(DataKind::Json, ursula_common::Offset(start as u64), stored.clone().into(), Vec::new())
+            crate::records::Items::new(DataKind::Json, Lineage::default(), ursula_common::Offset(start as u64), stored.clone().into(), Vec::new())
         };
         let (mut joined, meter) = (Joined::new(&filter), &mut Meter::default());
         if Joined::may_begin_before(&filter, &items(0, &page)) {

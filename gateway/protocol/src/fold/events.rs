@@ -32,7 +32,7 @@ struct Control<'a> {
 pub fn whole(head: &StateHead<'_>, state: &[u8]) -> Bytes {
     let event = match DataKind::of(head.content_type) {
         DataKind::Json => json("data", state, head),
-        kind => data(kind, state, head.at),
+        kind => data(kind, state, head.offset()),
     };
     [event, control(head)].concat().into()
 }
@@ -46,17 +46,17 @@ pub fn patch(head: &StateHead<'_>, patch: &[u8]) -> Bytes {
 fn json(kind: &str, value: &[u8], head: &StateHead<'_>) -> Bytes {
     let mut event = format!("event: {kind}\ndata:");
     push_messages(&mut event, &escape_separators(String::from_utf8_lossy(value)));
-    finish(event, head.at)
+    finish(event, head.offset())
 }
 
 fn control(head: &StateHead<'_>) -> Bytes {
     let error = head.error();
     let control = Control {
-        stream_next_offset: head.at.to_string(),
+        stream_next_offset: head.offset().to_string(),
         up_to_date: head.is_up_to_date().then_some(true),
         stream_closed: head.is_final().then_some(true),
         stream_fold_error: error.as_deref(),
-        stream_fold_start: head.start.map(|start| start.to_string()),
+        stream_fold_start: head.start_offset().map(|start| start.to_string()),
         stream_fold_skipped: (head.skipped > 0).then_some(head.skipped),
         stream_fold_version: head.version,
     };

@@ -1,8 +1,8 @@
 //! Requests for the preview of a built-in fold.
 
 use http::HeaderMap;
-use ursula_common::StreamKey;
 use ursula_common::verb::ReadFrom;
+use ursula_common::{Check, StreamKey};
 
 use super::StateParts;
 use crate::{IfNoneMatch, ProtocolError, query};
@@ -18,6 +18,8 @@ pub struct PreviewParts {
     pub skip_refused: bool,
     /// See [`StateParts::at`].
     pub at: ReadFrom,
+    /// See [`StateParts::check`].
+    pub check: Check,
     /// See [`StateParts::accepts_partial`].
     pub accepts_partial: bool,
     /// The versions that the client has.
@@ -29,8 +31,8 @@ impl PreviewParts {
         query::refuse(text, &["live", "patch"], "is not supported for a preview: push the fold to follow its state")?;
         let problem = "is missing: send the text of a built-in fold, such as fold=merge";
         let fold = query::text(text, "fold")?.ok_or(ProtocolError::InvalidQuery { name: "fold", problem })?;
-        let StateParts { key, at, accepts_partial, if_none_match, .. } = StateParts::parse(key, text, headers)?;
+        let StateParts { key, at, check, accepts_partial, if_none_match, .. } = StateParts::parse(key, text, headers)?;
         let skip_refused = query::boolean("skip-refused", query::text(text, "skip-refused")?)?;
-        Ok(PreviewParts { key, fold, skip_refused, at, accepts_partial, if_none_match })
+        Ok(PreviewParts { key, fold, skip_refused, at, check, accepts_partial, if_none_match })
     }
 }

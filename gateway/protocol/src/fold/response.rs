@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Response};
 use serde::Serialize;
 use ursula_common::verb::StreamInfo;
-use ursula_common::{ContentType, Offset};
+use ursula_common::{ClientOffset, ContentType, Offset};
 
 use crate::fold::{FoldEntry, FoldTable, StateId};
 use crate::headers::{
@@ -40,6 +40,16 @@ pub struct StateHead<'a> {
 }
 
 impl StateHead<'_> {
+    /// The end of the state as clients get it.
+    pub(crate) fn offset(&self) -> ClientOffset {
+        self.info.show(self.at)
+    }
+
+    /// The same for the start of an incomplete state.
+    pub(crate) fn start_offset(&self) -> Option<ClientOffset> {
+        self.start.map(|start| self.info.show(start))
+    }
+
     /// Whether the state reaches the tail.
     pub fn is_up_to_date(&self) -> bool {
         self.at >= self.info.tail
@@ -57,7 +67,7 @@ impl StateHead<'_> {
     pub fn check_complete(&self, accepts_partial: bool) -> Result<(), ProtocolError> {
         let reason = match self.problem {
             _ if accepts_partial => None,
-            Some(problem) => Some(format!("the fold stopped at {}: {problem}", self.at)),
+            Some(problem) => Some(format!("the fold stopped at {}: {problem}", self.offset())),
             None => self.error().map(Cow::into_owned),
         };
         reason.map_or(Ok(()), |reason| Err(ProtocolError::StateIncomplete(reason)))
@@ -68,17 +78,17 @@ impl StateHead<'_> {
         let incomplete = |start| {
             format!("incomplete: the events before {start} were trimmed, and no saved state up to here has them")
         };
-        self.problem.map(Cow::from).or_else(|| self.start.map(incomplete).map(Cow::from))
+        self.problem.map(Cow::from).or_else(|| self.start_offset().map(incomplete).map(Cow::from))
     }
 
     /// Identifies the state with everything that a reader is told about it.
     pub fn id(&self) -> StateId {
-        StateId { at: self.at, tag: Some(self.tag << 1 | u64::from(self.problem.is_some())) }
+        StateId { at: self.offset(), tag: Some(self.tag << 1 | u64::from(self.problem.is_some())) }
     }
 
     /// Whether a client with this id needs no event. An offset alone does not show that the client knows of an error.
     pub fn is_known_as(&self, seen: StateId) -> bool {
-        seen == self.id() || seen == StateId { at: self.at, tag: None } && self.error().is_none()
+        seen == self.id() || seen == StateId { at: self.offset(), tag: None } && self.error().is_none()
     }
 
     fn etag(&self) -> HeaderValue {
@@ -96,12 +106,12 @@ pub fn state(head: &StateHead<'_>, if_none_match: &IfNoneMatch) -> Response<bool
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, content_type(head.content_type));
     headers.insert(CACHE_CONTROL, NO_CACHE);
-    position(headers, head.at, head.is_final());
-    beginning(headers, head.info.earliest);
+    position(headers, head.offset(), head.is_final());
+    beginning(headers, head.info.show(head.info.earliest));
     if head.is_up_to_date() {
         headers.insert(STREAM_UP_TO_DATE, TRUE);
     }
-    headers.extend(head.start.map(|start| (STREAM_FOLD_START, offset(start))));
+    headers.extend(head.start_offset().map(|start| (STREAM_FOLD_START, offset(start))));
     headers.extend((head.skipped > 0).then(|| (STREAM_FOLD_SKIPPED, head.skipped.into())));
     let error = head.error();
     let texts =

@@ -4,7 +4,7 @@ use std::fmt;
 
 use http::HeaderMap;
 use ursula_common::verb::ReadFrom;
-use ursula_common::{Offset, StreamKey};
+use ursula_common::{Check, ClientOffset, StreamKey};
 
 use crate::headers::{self, LAST_EVENT_ID};
 use crate::{IfNoneMatch, ProtocolError, Reconnect, accepts_events, at, query, read, sse};
@@ -16,6 +16,8 @@ pub struct StateParts {
     pub key: StreamKey,
     /// The state up to this position or time. [`ReadFrom::Now`] is the tail, [`ReadFrom::Start`] the beginning.
     pub at: ReadFrom,
+    /// The check that came with that position.
+    pub check: Check,
     /// Whether the response continues with every update.
     pub is_live: bool,
     /// Whether the client reconnects to an event stream.
@@ -46,7 +48,7 @@ impl StateParts {
                 "offset" if from.is_some() => return Err(invalid(name, "must be given only once, and without at")),
                 "offset" => from = Some(read::read_from(&value)?),
                 "at" if from.is_some() => return Err(invalid(name, "must be given only once, and without offset")),
-                "at" => from = Some(ReadFrom::Time(at::parse(&value)?)),
+                "at" => from = Some((ReadFrom::Time(at::parse(&value)?), Check::NONE)),
                 "live" if value == "sse" => is_live = true,
                 "live" => return Err(invalid(name, "must be sse for a state; omit it for a response without waiting")),
                 "patch" if value == "true" || value == "false" => accepts_patches = value == "true",
@@ -61,9 +63,9 @@ impl StateParts {
         let (mut seen, mut reconnect) = (None, Reconnect::No);
         if is_live {
             seen = match from {
-                None | Some(ReadFrom::Now | ReadFrom::Start) => None,
-                Some(ReadFrom::At(at)) => Some(StateId { at, tag: None }),
-                Some(ReadFrom::Time(_)) => return Err(invalid("at", "cannot be combined with live")),
+                None | Some((ReadFrom::Now | ReadFrom::Start, _)) => None,
+                Some((ReadFrom::At(at), check)) => Some(StateId { at: ClientOffset { at, check }, tag: None }),
+                Some((ReadFrom::Time(_), _)) => return Err(invalid("at", "cannot be combined with live")),
             };
             let header = headers::single(headers, LAST_EVENT_ID)?.filter(|seen| !seen.is_empty());
             match header.or(last_event.as_deref()) {
@@ -82,11 +84,22 @@ impl StateParts {
                 }
             }
         }
-        let at = if is_live { ReadFrom::Now } else { from.unwrap_or(ReadFrom::Now) };
+        let (at, check) = from.filter(|_| !is_live).unwrap_or((ReadFrom::Now, Check::NONE));
         let if_none_match = IfNoneMatch::from_headers(headers);
         let heartbeat = if is_live { sse::Heartbeat::parse(text)? } else { None };
         let accepts_partial = query::boolean("partial", query::text(text, "partial")?)?;
-        Ok(StateParts { key, at, is_live, reconnect, heartbeat, seen, accepts_patches, accepts_partial, if_none_match })
+        Ok(StateParts {
+            key,
+            at,
+            check,
+            is_live,
+            reconnect,
+            heartbeat,
+            seen,
+            accepts_patches,
+            accepts_partial,
+            if_none_match,
+        })
     }
 }
 
@@ -94,7 +107,7 @@ impl StateParts {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StateId {
     /// The state covers the stream up to this offset.
-    pub at: Offset,
+    pub at: ClientOffset,
     /// Tells states with the same offset apart: the tag of the state, and in the lowest bit whether the fold has stopped. `None`
     /// stands for any of them.
     pub tag: Option<u64>,

@@ -101,7 +101,7 @@ fn a_state_is_that_of_the_tail_or_an_earlier_one() {
 #[test]
 fn a_live_client_continues_after_the_state_that_it_has() {
     let seen = |query: &str, headers: &[_]| state(query, headers).map(|parts| (parts.seen, parts.reconnect));
-    let (old, newer) = (StateId { at: Offset(7), tag: None }, StateId { at: Offset(9), tag: Some(0xab) });
+    let (old, newer) = (StateId { at: Offset(7).into(), tag: None }, StateId { at: Offset(9).into(), tag: Some(0xab) });
     let (from_old, new) = (format!("?live=sse&offset={old}"), newer.to_string());
     let data_id = newer.at.to_string();
     assert_eq!(

@@ -9,7 +9,7 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 use ursula_common::work::{Meter, SLICE};
-use ursula_common::{Attributes, Offset};
+use ursula_common::{Attributes, ClientOffset};
 
 use crate::content::DataKind;
 use crate::records::{self, Items, quoted};
@@ -40,17 +40,17 @@ pub struct StreamChange {
     /// Whether records are left out, because their stored bytes are damaged.
     pub is_damaged: bool,
     /// Where the own records of the new stream begin.
-    pub created: Option<Offset>,
+    pub created: Option<ClientOffset>,
     /// Its attributes, if they may be new.
     pub attributes: Option<Attributes>,
     /// Where the stream begins now.
-    pub trimmed: Option<Offset>,
+    pub trimmed: Option<ClientOffset>,
     /// New records, and their form.
     pub records: Option<(DataKind, Items)>,
     /// The final offset of the stream.
-    pub closed: Option<Offset>,
+    pub closed: Option<ClientOffset>,
     /// The final offset of the deleted stream.
-    pub deleted: Option<Offset>,
+    pub deleted: Option<ClientOffset>,
 }
 
 /// Changes whose events are still to be made.
@@ -221,7 +221,7 @@ impl Events {
         .expect("a string takes all");
     }
 
-    fn report(&mut self, event: &str, stream: &str, at: Option<Offset>) {
+    fn report(&mut self, event: &str, stream: &str, at: Option<ClientOffset>) {
         let Some(at) = at else { return };
         self.begin();
         writeln!(self.0, "event: {event}\ndata:{{\"stream\":{},\"offset\":\"{at}\"}}", quoted(stream))

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use serde::Serialize;
-use ursula_common::{Error, Offset};
+use ursula_common::{ClientOffset, Error};
 
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE};
 use crate::response::{self, NDJSON, NO_STORE};
@@ -47,7 +47,7 @@ impl Results {
             self.member("created", b"true");
         }
         match &outcome.result {
-            Ok(Stored { reply, .. }) => self.position(reply.tail, reply.closed, reply.producer),
+            Ok(Stored { reply, .. }) => self.position(reply.end(), reply.closed, reply.producer),
             Err(refusal) => self.refused(refusal),
         }
         self.0.extend_from_slice(b"}\n");
@@ -80,7 +80,7 @@ impl Results {
         self.value(&refusal.detail());
     }
 
-    fn position(&mut self, tail: Offset, is_closed: bool, producer: Option<(u64, u64)>) {
+    fn position(&mut self, tail: ClientOffset, is_closed: bool, producer: Option<(u64, u64)>) {
         self.member("next_offset", b"\"");
         self.0.extend_from_slice(&tail.text());
         self.0.push(b'"');

@@ -74,7 +74,7 @@ fn is_implied(plain: &Request, form: &str, pair: &str) -> bool {
     let is_erasure = matches!(plain, Request::Erase(_) | Request::PreviewErasure(_));
     is_repeated
         || (is_erasure && pair == "open-ended=true")
-        || (matches!(plain, Request::Trim(_)) && pair == "lose-state=true")
+        || (matches!(plain, Request::Trim(..)) && pair == "lose-state=true")
         || (is_live && pair == "cursor=7")
         || (has_records && pair == "format=records")
 }

@@ -1,6 +1,7 @@
 //! The routes of paths.
 
 use proptest::prelude::*;
+use ursula_common::Offset;
 use ursula_common::name::InvalidName;
 
 use super::*;
@@ -54,8 +55,8 @@ fn maps_paths_to_snapshots() {
         ("/logs/a%2Fsnap%73hot", Route::NewestSnapshot(key("a"))),
         ("/logs/snapshot/snapshot", Route::NewestSnapshot(key("snapshot"))),
         ("/logs/a/b/bootstrap", Route::Bootstrap(key("a/b"))),
-        ("/logs/a/snapshot/0000000000000001_0000000000000042", Route::Snapshot(key("a"), at)),
-        ("/logs/a/b/snapshot/0000000000000001%5F0000000000000042", Route::Snapshot(key("a/b"), at)),
+        ("/logs/a/snapshot/0000000000000001_0000000000000042", Route::Snapshot(key("a"), at.into())),
+        ("/logs/a/b/snapshot/0000000000000001%5F0000000000000042", Route::Snapshot(key("a/b"), at.into())),
     ];
     for (path, expected) in table {
         assert_eq!(route(path), Ok(expected), "{path}");

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response};
 use ursula_common::verb::{Lifetime, ReadFrom, Retention};
-use ursula_common::{ContentType, GroupId, Millis, Offset, StreamId};
+use ursula_common::{ClientOffset, ContentType, GroupId, Lineage, Millis, Offset, StreamId};
 
 use crate::headers::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_TYPE, ETAG, STREAM_CURSOR, STREAM_UP_TO_DATE, VARY};
 use crate::response::{self, NDJSON, NO_CACHE, NO_STORE, TRUE, beginning, content_type, position};
@@ -19,6 +19,8 @@ pub struct PageHead {
     pub group: GroupId,
     /// The incarnation of the stream.
     pub stream: StreamId,
+    /// The checks of its offsets.
+    pub lineage: Lineage,
     /// The type of the stream.
     pub content_type: ContentType,
     /// The form of the response.
@@ -72,7 +74,7 @@ pub fn page_head(head: &PageHead, if_none_match: &IfNoneMatch, now: Millis) -> R
 }
 
 /// A long poll without data: its time is over, or the stream was closed.
-pub fn no_new_data(tail: Offset, cursor: u64, closed: bool) -> Response<Bytes> {
+pub fn no_new_data(tail: ClientOffset, cursor: u64, closed: bool) -> Response<Bytes> {
     let mut response = response::new(status::NO_CONTENT, Bytes::new());
     let headers = response.headers_mut();
     headers.insert(CACHE_CONTROL, NO_STORE);
@@ -89,8 +91,8 @@ pub(crate) fn place(headers: &mut HeaderMap, head: &PageHead) {
         Format::Records => NDJSON,
     };
     headers.insert(CONTENT_TYPE, content_type);
-    position(headers, head.next, head.closed);
-    beginning(headers, head.earliest);
+    position(headers, head.lineage.show(head.next), head.closed);
+    beginning(headers, head.lineage.show(head.earliest));
     if head.up_to_date {
         headers.insert(STREAM_UP_TO_DATE, TRUE);
     }

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response};
-use ursula_common::Offset;
 use ursula_common::verb::StreamInfo;
+use ursula_common::{Lineage, Offset};
 
 use crate::content::DataKind;
 use crate::headers::{
@@ -26,8 +26,8 @@ pub struct Coverage {
 
 impl Coverage {
     /// Adds its start, and whether there is more.
-    pub fn add_to(&self, headers: &mut HeaderMap) {
-        headers.insert(STREAM_START_OFFSET, offset(self.start));
+    pub fn add_to(&self, headers: &mut HeaderMap, lineage: &Lineage) {
+        headers.insert(STREAM_START_OFFSET, offset(lineage.show(self.start)));
         has_more(headers, self.has_more);
     }
 }
@@ -50,12 +50,12 @@ pub fn scanned(info: &StreamInfo, format: Format, coverage: Coverage, cursor: Op
     let mut response = response::new(status::OK, ());
     let (headers, up_to_date) = (response.headers_mut(), coverage.next >= info.tail);
     headers.insert(CONTENT_TYPE, if format == Format::Records { NDJSON } else { content_type(&info.content_type) });
-    position(headers, coverage.next, up_to_date && info.closed);
-    beginning(headers, info.earliest);
+    position(headers, info.show(coverage.next), up_to_date && info.closed);
+    beginning(headers, info.show(info.earliest));
     headers.extend(up_to_date.then_some((STREAM_UP_TO_DATE, TRUE)));
     headers.insert(CACHE_CONTROL, NO_STORE);
     headers.extend(cursor.map(|cursor| (STREAM_CURSOR, cursor.into())));
-    coverage.add_to(headers);
+    coverage.add_to(headers, &info.lineage);
     response
 }
 

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
-use ursula_common::ContentType;
+use ursula_common::{ContentType, Lineage};
 
 use super::*;
 
@@ -18,7 +18,8 @@ fn record(end: u64, time: u64) -> RecordEnd {
 
 /// The lines of a range that begins at `start`.
 fn lines(content_type: &str, start: u64, stored: &[u8], records: Vec<RecordEnd>) -> String {
-    let items = Items::new(kind(content_type), Offset(start), Bytes::copy_from_slice(stored), records);
+    let items =
+        Items::new(kind(content_type), Lineage::default(), Offset(start), Bytes::copy_from_slice(stored), records);
     let lines = Lines::new(kind(content_type), items);
     String::from_utf8(lines.collect::<Vec<_>>().concat()).expect("text")
 }
@@ -39,7 +40,8 @@ fn an_object_has_position_time_and_data() {
         "{\"offset\":\"0000000000000000_0000000000000007\",\"next\":\"0000000000000000_0000000000000019\",\
          \"time\":\"2027-01-01T08:19:28.123Z\",\"data\":{\"a\":[1,2]}}\n"
     );
-    let item = Item { offset: Offset(0), next: Offset(1), time: Millis(0), data: "x".into(), joined: None };
+    let item =
+        Item { offset: Offset(0).into(), next: Offset(1).into(), time: Millis(0), data: "x".into(), joined: None };
     let object = object(DataKind::Text, item, Some("agent/\"7\""));
     assert!(object.starts_with("{\"stream\":\"agent/\\\"7\\\"\",\"offset\":\""), "{object}");
     assert!(object.ends_with("_0000000000000001\",\"data\":\"x\"}"), "{object}");
@@ -127,7 +129,7 @@ fn large_records_arrive_in_small_chunks() {
         [("text/plain", text.as_bytes()), ("application/json", &message), ("image/png", text.as_bytes())]
     {
         let kind = kind(content_type);
-        let items = Items::new(kind, Offset(0), Bytes::copy_from_slice(stored), vec![]);
+        let items = Items::new(kind, Lineage::default(), Offset(0), Bytes::copy_from_slice(stored), vec![]);
         let chunks: Vec<Bytes> = Lines::new(kind, items).collect();
         assert!(chunks.len() > 10 && chunks.iter().all(|chunk| chunk.len() <= CHUNK_BYTES + 6 * PIECE_BYTES + 1));
         let object: Json = serde_json::from_slice(&chunks.concat()).expect("JSON");
@@ -140,7 +142,8 @@ fn large_records_arrive_in_small_chunks() {
 
 #[test]
 fn events_have_the_next_position_as_their_id() {
-    let items = || Items::new(DataKind::Json, Offset(5), "1,{\"a\":2},".into(), vec![record(15, 0)]);
+    let items =
+        || Items::new(DataKind::Json, Lineage::default(), Offset(5), "1,{\"a\":2},".into(), vec![record(15, 0)]);
     let expected: Vec<String> = items()
         .map(|item| {
             let next = item.next;
@@ -152,7 +155,8 @@ fn events_have_the_next_position_as_their_id() {
     assert_eq!(events(DataKind::Json, items()), expected.concat());
     // Clients limit the length of lines; a line feed between tokens is not a part of the data.
     let stored = format!("[{}],", vec!["\"a, b\""; 20_000].join(","));
-    let events = events(DataKind::Json, Items::new(DataKind::Json, Offset(0), stored.into(), vec![]));
+    let events =
+        events(DataKind::Json, Items::new(DataKind::Json, Lineage::default(), Offset(0), stored.into(), vec![]));
     assert!(events.lines().all(|line| line.len() < sse::LINE_BYTES + 200));
     let data: Vec<&str> = events.lines().filter_map(|line| line.strip_prefix("data:")).collect();
     let object: Json = serde_json::from_str(&data.join("\n")).expect("JSON");
@@ -177,15 +181,15 @@ proptest! {
         content_type in prop_oneof![Just("text/plain"), Just("application/json"), Just("image/png")],
     ) {
         let records = ends.into_iter().map(|end| record(end, end)).collect();
-        let items = Items::new(kind(content_type), Offset(start), stored.clone().into(), records);
+        let items = Items::new(kind(content_type), Lineage::default(), Offset(start), stored.clone().into(), records);
         let mut at = start;
         for item in items {
-            prop_assert_eq!(item.offset.0, at);
-            prop_assert!(item.next.0 > at);
-            let range = &stored[(at - start) as usize..(item.next.0 - start) as usize];
+            prop_assert_eq!(item.offset.at.0, at);
+            prop_assert!(item.next.at.0 > at);
+            let range = &stored[(at - start) as usize..(item.next.at.0 - start) as usize];
             let message = range.strip_suffix(b",").filter(|_| content_type == "application/json");
             prop_assert_eq!(&item.data[..], message.unwrap_or(range));
-            at = item.next.0;
+            at = item.next.at.0;
         }
         prop_assert_eq!(at, start + stored.len() as u64);
     }

@@ -47,18 +47,23 @@ fn errors_have_headers_with_their_details() {
     type Row = (Error, u16, &'static str, &'static [(&'static str, &'static str)]);
     let table: [Row; 18] = [
         (
-            Error::StreamClosed { tail, producer: None },
+            Error::StreamClosed { tail: tail.into(), producer: None },
             409,
             "stream_closed",
             &[("stream-closed", "true"), ("stream-next-offset", AT)],
         ),
         // Clients interpret a conflict with `Stream-Closed` as the response to an append.
-        (Error::StreamExists { tail, closed: true }, 409, "stream_exists", &[("stream-next-offset", AT)]),
-        (Error::StreamSeqConflict { tail }, 409, "stream_seq_conflict", &[("stream-next-offset", AT)]),
-        (Error::OffsetMismatch { tail }, 409, "offset_mismatch", &[("stream-next-offset", AT)]),
-        (Error::OffsetGone { earliest: tail, snapshot: None }, 410, "offset_gone", &[("stream-earliest-offset", AT)]),
+        (Error::StreamExists { tail: tail.into(), closed: true }, 409, "stream_exists", &[("stream-next-offset", AT)]),
+        (Error::StreamSeqConflict { tail: tail.into() }, 409, "stream_seq_conflict", &[("stream-next-offset", AT)]),
+        (Error::OffsetMismatch { tail: tail.into() }, 409, "offset_mismatch", &[("stream-next-offset", AT)]),
         (
-            Error::OffsetGone { earliest: Offset(7), snapshot: Some(tail) },
+            Error::OffsetGone { earliest: tail.into(), snapshot: None },
+            410,
+            "offset_gone",
+            &[("stream-earliest-offset", AT)],
+        ),
+        (
+            Error::OffsetGone { earliest: Offset(7).into(), snapshot: Some(tail.into()) },
             410,
             "offset_gone",
             &[("stream-earliest-offset", "0000000000000000_0000000000000007"), ("stream-snapshot-offset", AT)],
@@ -70,7 +75,7 @@ fn errors_have_headers_with_their_details() {
             "producer_gap",
             &[("producer-expected-seq", "3"), ("producer-received-seq", "5")],
         ),
-        (Error::SnapshotStale { newest: tail }, 409, "snapshot_stale", &[("stream-snapshot-offset", AT)]),
+        (Error::SnapshotStale { newest: tail.into() }, 409, "snapshot_stale", &[("stream-snapshot-offset", AT)]),
         (Error::SnapshotMismatch { current: None }, 412, "snapshot_mismatch", &[]),
         (
             Error::SnapshotMismatch { current: Some([7; 32]) },
@@ -106,13 +111,13 @@ fn the_body_says_where_to_continue() {
         let refused = crate::error(&error, Context::default());
         serde_json::from_slice::<serde_json::Value>(refused.body()).expect("JSON")["error"].clone()
     };
-    let gone = detail(Error::OffsetGone { earliest: Offset(7), snapshot: Some(Offset(42)) });
+    let gone = detail(Error::OffsetGone { earliest: Offset(7).into(), snapshot: Some(Offset(42).into()) });
     assert_eq!(
         (&gone["earliest_offset"], &gone["snapshot_offset"]),
         (&"0000000000000000_0000000000000007".into(), &AT.into())
     );
     assert!(gone["message"].as_str().is_some_and(|text| text.ends_with(&format!("the snapshot at {AT}"))), "{gone}");
-    let gone = detail(Error::OffsetGone { earliest: Offset(7), snapshot: None });
+    let gone = detail(Error::OffsetGone { earliest: Offset(7).into(), snapshot: None });
     assert_eq!(gone.get("snapshot_offset"), None);
     assert_eq!(detail(Error::StreamGone).as_object().map(|fields| fields.len()), Some(3), "code, message and retry");
 }

@@ -7,7 +7,7 @@ use http::{HeaderMap, HeaderValue, Response, Uri};
 use ursula_common::verb::{
     Ack, Appended, BucketLimits, BucketSettings, Created, Lifetime, ReadFrom, Retention, SnapshotInfo, StreamInfo,
 };
-use ursula_common::{BucketName, ContentType, GroupId, Millis, Offset, StreamId, StreamName};
+use ursula_common::{BucketName, Check, ContentType, GroupId, Lineage, Millis, Offset, StreamId, StreamName};
 
 use super::*;
 use crate::headers::{ACCESS_CONTROL_EXPOSE_HEADERS, ETAG, HOST, ORIGIN, STREAM_NEXT_OFFSET, VARY};
@@ -53,6 +53,7 @@ pub(crate) fn head_of_page() -> PageHead {
         retention: Retention::default(),
         is_continued: false,
         cursor: None,
+        lineage: Lineage::default(),
     }
 }
 
@@ -62,7 +63,13 @@ pub(crate) fn if_none_match(tag: &'static str) -> IfNoneMatch {
 
 #[test]
 fn renders_creates() {
-    let reply = |new, closed| Created { new, tail: Offset(42), closed, content_type: ContentType::parse("text/plain") };
+    let reply = |new, closed| Created {
+        new,
+        tail: Offset(42),
+        closed,
+        content_type: ContentType::parse("text/plain"),
+        check: Check::NONE,
+    };
     let location = Some(HeaderValue::from_static("http://h/v1/stream/a"));
     let new = lines(&created(&reply(true, true), location.clone()));
     let headers = ["content-type: text/plain", "location: http://h/v1/stream/a", "stream-closed: true"];
@@ -91,7 +98,7 @@ fn renders_absolute_locations() {
 
 #[test]
 fn renders_appends() {
-    let reply = Appended { tail: Offset(42), closed: false, duplicate: false, producer: None };
+    let reply = Appended { tail: Offset(42), closed: false, duplicate: false, producer: None, check: Check::NONE };
     assert_eq!(
         lines(&appended(&reply, Context::default(), &of_a_page())),
         (204, vec![format!("stream-next-offset: {AT}")])
@@ -127,6 +134,7 @@ pub(crate) fn info(lifetime: Lifetime, closed: bool) -> StreamInfo {
         appended: Default::default(),
         timers: 0,
         attributes: None,
+        lineage: Lineage::default(),
     }
 }
 
@@ -194,7 +202,7 @@ fn metadata_has_the_tag_of_a_read() {
 fn a_trimmed_stream_has_its_earliest_offset() {
     let line = "stream-earliest-offset: 0000000000000001_0000000000000007";
     let at = Offset(Offset::first_of(1).0 + 7);
-    assert_eq!(lines(&trimmed(at)), (204, vec![line.into()]));
+    assert_eq!(lines(&trimmed(at.into())), (204, vec![line.into()]));
     let response = page(&PageHead { earliest: at, ..head_of_page() }, &IfNoneMatch::default(), NOW, &[]);
     assert!(lines(&response).1.contains(&line.to_owned()));
     let response = page(&PageHead { earliest: at.first(), ..head_of_page() }, &IfNoneMatch::default(), NOW, &[]);
@@ -283,8 +291,8 @@ fn renders_a_long_poll_without_data() {
         all.extend(["stream-cursor: 17".into(), format!("stream-next-offset: {AT}"), "stream-up-to-date: true".into()]);
         (204, all)
     };
-    assert_eq!(lines(&no_new_data(Offset(42), 17, false)), expected(&[]));
-    assert_eq!(lines(&no_new_data(Offset(42), 17, true)), expected(&["stream-closed: true"]));
+    assert_eq!(lines(&no_new_data(Offset(42).into(), 17, false)), expected(&[]));
+    assert_eq!(lines(&no_new_data(Offset(42).into(), 17, true)), expected(&["stream-closed: true"]));
 }
 
 #[test]

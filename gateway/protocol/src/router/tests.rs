@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
 use proptest::prelude::*;
-use ursula_common::Offset;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::{Ack, BucketChange, ReadFrom};
+use ursula_common::{Check, Offset};
 
 use super::*;
 use crate::Live;
@@ -49,14 +49,14 @@ fn parses_each_method_of_each_route() {
     }
     assert!(matches!(ask("PUT", "/logs/a"), Ok(Request::Create(parts)) if parts.key == key()));
     assert!(matches!(ask("POST", "/logs/a"), Ok(Request::Append(parts)) if parts.key == key()));
-    let at: Offset = "0000000000000000_0000000000000042".parse().expect("an offset");
+    let at = Offset(42);
     let snapshot = format!("/logs/a/snapshot/{at}");
     assert!(
-        matches!(ask("PUT", &snapshot), Ok(Request::PublishSnapshot(parts)) if parts.key == key() && parts.at == at)
+        matches!(ask("PUT", &snapshot), Ok(Request::PublishSnapshot(parts)) if parts.key == key() && parts.at == at.into())
     );
-    assert!(matches!(ask("DELETE", &snapshot), Ok(Request::RemoveSnapshot(remove)) if remove.key == key()));
+    assert!(matches!(ask("DELETE", &snapshot), Ok(Request::RemoveSnapshot(remove, _)) if remove.key == key()));
     let read = |wanted| SnapshotParts { key: key(), wanted, if_none_match: Default::default() };
-    for (uri, wanted) in [(&*snapshot, WantedSnapshot::At(at)), ("/logs/a/snapshot", WantedSnapshot::Newest)] {
+    for (uri, wanted) in [(&*snapshot, WantedSnapshot::At(at.into())), ("/logs/a/snapshot", WantedSnapshot::Newest)] {
         assert_eq!(ask("GET", uri), Ok(Request::ReadSnapshot(read(wanted))));
         assert_eq!(ask("HEAD", uri), Ok(Request::HeadSnapshot(read(wanted))));
     }
@@ -209,7 +209,7 @@ fn a_delete_with_an_offset_is_a_trim() {
         super::parse(&Method::DELETE, &uri, &HeaderMap::new())
     };
     let at = Offset(Offset::first_of(3).0 + 12);
-    let trim = Request::Trim(Trim { key: key(), to: at, cut: None });
+    let trim = Request::Trim(Trim { key: key(), to: at, cut: None }, Check::NONE);
     assert_eq!(parse("?before=0000000000000003_0000000000000012"), Ok(trim.clone()));
     assert_eq!(parse("?before=0000000000000003%5F0000000000000012"), Ok(trim));
     assert_eq!(parse("?"), Ok(Request::Delete(key())));

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response};
 use serde::Serialize;
 use ursula_common::verb::SnapshotInfo;
-use ursula_common::{Millis, Offset};
+use ursula_common::{ClientOffset, Lineage, Millis};
 
 use crate::headers::{
     CACHE_CONTROL, CONTENT_LENGTH, CONTENT_LOCATION, CONTENT_TYPE, ETAG, LOCATION, REPR_DIGEST, STREAM_NEXT_OFFSET,
@@ -17,7 +17,7 @@ use crate::snapshot::repr_digest;
 use crate::{IfNoneMatch, at, etag, status};
 
 /// The snapshot exists; `location` is sent if it is `new`.
-pub fn published(new: bool, at: Offset, digest: &[u8; 32], location: Option<HeaderValue>) -> Response<Bytes> {
+pub fn published(new: bool, at: ClientOffset, digest: &[u8; 32], location: Option<HeaderValue>) -> Response<Bytes> {
     let mut response = response::new(status::created(new), Bytes::new());
     let headers = response.headers_mut();
     headers.insert(ETAG, etag::of_digest(digest));
@@ -30,15 +30,20 @@ pub fn published(new: bool, at: Offset, digest: &[u8; 32], location: Option<Head
 
 /// The head of a response with a snapshot, or 304 if the client has it. `location` is the URL of the newest snapshot,
 /// if the client requested that.
-pub fn snapshot(info: &SnapshotInfo, if_none_match: &IfNoneMatch, location: Option<&HeaderValue>) -> Response<()> {
-    let part = snapshot_part(info);
+pub fn snapshot(
+    info: &SnapshotInfo,
+    lineage: &Lineage,
+    if_none_match: &IfNoneMatch,
+    location: Option<&HeaderValue>,
+) -> Response<()> {
+    let (part, at) = (snapshot_part(info, lineage), offset(lineage.show(info.at)));
     let is_known = if_none_match.has_snapshot(info);
     let mut response = response::new(if is_known { status::NOT_MODIFIED } else { status::OK }, ());
     let headers = response.headers_mut();
     headers.extend(part);
     headers.insert(CACHE_CONTROL, NO_CACHE);
     if let Some(location) = location
-        && let Ok(location) = HeaderValue::from_bytes(&[location.as_bytes(), b"/", offset(info.at).as_bytes()].concat())
+        && let Ok(location) = HeaderValue::from_bytes(&[location.as_bytes(), b"/", at.as_bytes()].concat())
     {
         headers.insert(CONTENT_LOCATION, location);
     }
@@ -71,9 +76,9 @@ struct Listed<'a> {
 }
 
 /// All snapshots of a stream, each with its time.
-pub fn snapshots(listed: &[(SnapshotInfo, Millis)]) -> Response<Bytes> {
+pub fn snapshots(listed: &[(SnapshotInfo, Millis)], lineage: &Lineage) -> Response<Bytes> {
     let snapshots = listed.iter().map(|(info, time)| Listed {
-        offset: info.at.to_string(),
+        offset: lineage.show(info.at).to_string(),
         time: at::in_millis(*time),
         content_type: info.content_type.as_str(),
         bytes: info.bytes,
@@ -83,15 +88,15 @@ pub fn snapshots(listed: &[(SnapshotInfo, Millis)]) -> Response<Bytes> {
 }
 
 /// The headers that describe a snapshot, and the offset after which the stream continues.
-pub fn snapshot_part(info: &SnapshotInfo) -> HeaderMap {
+pub fn snapshot_part(info: &SnapshotInfo, lineage: &Lineage) -> HeaderMap {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, content_type(&info.content_type));
     headers.insert(CONTENT_LENGTH, info.bytes.into());
     headers.insert(ETAG, etag::of_digest(&info.digest));
     let digest = HeaderValue::try_from(repr_digest(&info.digest));
     headers.insert(REPR_DIGEST, digest.expect("base64 and colons are valid in a header"));
-    headers.insert(STREAM_SNAPSHOT_OFFSET, offset(info.at));
-    headers.insert(STREAM_NEXT_OFFSET, offset(info.at));
+    headers.insert(STREAM_SNAPSHOT_OFFSET, offset(lineage.show(info.at)));
+    headers.insert(STREAM_NEXT_OFFSET, offset(lineage.show(info.at)));
     headers
 }
 

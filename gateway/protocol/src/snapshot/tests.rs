@@ -1,6 +1,7 @@
 //! Parsing of requests for snapshots.
 
 use http::HeaderValue;
+use ursula_common::Offset;
 
 use super::*;
 
@@ -18,7 +19,7 @@ fn headers(lines: &[(HeaderName, &'static str)]) -> HeaderMap {
 }
 
 fn parse(lines: &[(HeaderName, &'static str)]) -> Result<PublishParts, ProtocolError> {
-    PublishParts::parse(key(), AT, &headers(lines))
+    PublishParts::parse(key(), AT.into(), &headers(lines))
 }
 
 fn of_nothing() -> [u8; 32] {
@@ -73,7 +74,7 @@ fn refuses_unsupported_conditions() {
 
 #[test]
 fn parses_a_remove_request() {
-    let remove = |lines: &[_]| remove(key(), AT, &headers(lines));
+    let remove = |lines: &[_]| remove(key(), AT.into(), &headers(lines));
     let condition = SnapshotCondition::Is(of_nothing());
     assert_eq!(remove(&[(IF_MATCH, TAG)]), Ok(RemoveSnapshot { key: key(), at: AT, condition }));
     assert_eq!(remove(&[]).expect("a verb").condition, SnapshotCondition::Any);
@@ -119,7 +120,7 @@ fn parses_which_snapshot_is_wanted() {
         ("", Some(WantedSnapshot::Newest)),
         ("x=y", Some(WantedSnapshot::Newest)),
         ("list", None),
-        ("before=0000000000000000_0000000000000042", Some(WantedSnapshot::Before(AT))),
+        ("before=0000000000000000_0000000000000042", Some(WantedSnapshot::Before(AT.into()))),
         ("at=1896091200000", Some(WantedSnapshot::AsOf(noon))),
         ("at=2030-01-31T12:00:00Z", Some(WantedSnapshot::AsOf(noon))),
         ("at=2030-01-31T13:00:00%2B01:00", Some(WantedSnapshot::AsOf(noon))),

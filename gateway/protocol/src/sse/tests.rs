@@ -3,7 +3,7 @@
 use std::vec;
 
 use proptest::prelude::*;
-use ursula_common::ContentType;
+use ursula_common::{ContentType, Offset};
 
 use super::*;
 
@@ -11,7 +11,7 @@ const AT: Offset = Offset(42);
 const ID: &str = "\nid:0000000000000000_0000000000000042\n\n";
 
 fn text(kind: DataKind, stored: &[u8]) -> String {
-    let event = data(kind, stored, AT);
+    let event = data(kind, stored, AT.into());
     let event = std::str::from_utf8(&event).expect("events are UTF-8");
     let event = event.strip_prefix("event: data\n").expect("a data event");
     event.strip_suffix(ID).expect("the offset after the data").to_owned()
@@ -50,12 +50,12 @@ fn renders_data_events() {
 #[test]
 fn renders_control_events() {
     let table = [
-        (control(AT, Some(17), true, false), r#","streamCursor":"17","upToDate":true"#),
-        (control(AT, Some(17), false, false), r#","streamCursor":"17""#),
-        (control(AT, None, true, false), r#","upToDate":true"#),
-        (control(AT, None, false, false), ""),
-        (control(AT, Some(17), true, true), r#","upToDate":true,"streamClosed":true"#),
-        (control(AT, None, false, true), r#","upToDate":true,"streamClosed":true"#),
+        (control(AT.into(), Some(17), true, false), r#","streamCursor":"17","upToDate":true"#),
+        (control(AT.into(), Some(17), false, false), r#","streamCursor":"17""#),
+        (control(AT.into(), None, true, false), r#","upToDate":true"#),
+        (control(AT.into(), None, false, false), ""),
+        (control(AT.into(), Some(17), true, true), r#","upToDate":true,"streamClosed":true"#),
+        (control(AT.into(), None, false, true), r#","upToDate":true,"streamClosed":true"#),
     ];
     for (event, rest) in table {
         let start = "event: control\ndata:{\"streamNextOffset\":\"0000000000000000_0000000000000042\"";
@@ -87,7 +87,7 @@ fn allocates_an_event_once() {
         (DataKind::Json, b"\"a\",".repeat(250)),
         (DataKind::Base64, vec![0; 1000]),
     ] {
-        let event = data(kind, &stored, AT);
+        let event = data(kind, &stored, AT.into());
         let grown = event.try_into_mut().expect("nobody else has it");
         assert!(grown.capacity() <= grown.len() + FRAME_BYTES, "{kind:?}: {} for {}", grown.capacity(), grown.len());
     }
@@ -243,7 +243,7 @@ proptest! {
     #[test]
     fn no_bytes_panic(stored in proptest::collection::vec(any::<u8>(), 0..60)) {
         for kind in [DataKind::Text, DataKind::Json, DataKind::Base64, DataKind::Converted(encoding_rs::GB18030)] {
-            _ = data(kind, &stored, AT);
+            _ = data(kind, &stored, AT.into());
             prop_assert!(boundary(kind, &stored) <= stored.len());
         }
         prop_assert!(text_boundary(&stored) <= stored.len());

@@ -7,7 +7,7 @@ use http::HeaderName;
 use ursula_common::attributes::InvalidAttributes;
 use ursula_common::error::Retry;
 use ursula_common::name::InvalidName;
-use ursula_common::{ContentType, Offset};
+use ursula_common::{Check, ContentType, Offset};
 
 use super::*;
 use crate::{Quota, QuotaOwner, QuotaUnit};
@@ -25,7 +25,7 @@ fn after(error: &Error) -> Option<Error> {
         Error::BucketExists => Error::StoreMissing,
         Error::StoreMissing => Error::StreamNotFound,
         Error::StreamNotFound => Error::StreamGone,
-        Error::StreamGone => Error::StreamExists { tail, closed: false },
+        Error::StreamGone => Error::StreamExists { tail: tail.into(), closed: false },
         Error::StreamExists { .. } => Error::NotKept,
         Error::NotKept => Error::NameInUse,
         Error::NameInUse => Error::HasForks,
@@ -35,26 +35,26 @@ fn after(error: &Error) -> Option<Error> {
         Error::TooManyTimers => Error::TimerNotFound,
         Error::TimerNotFound => Error::TimerConditionUnmet,
         Error::TimerConditionUnmet => Error::TimerAfterExpiry,
-        Error::TimerAfterExpiry => Error::StreamClosed { tail, producer: None },
+        Error::TimerAfterExpiry => Error::StreamClosed { tail: tail.into(), producer: None },
         Error::StreamClosed { .. } => Error::ContentTypeMismatch { expected },
         Error::ContentTypeMismatch { .. } => Error::StaleEpoch { current: 7 },
         Error::StaleEpoch { .. } => Error::EpochStart,
         Error::EpochStart => Error::ProducerGap { expected: 3, received: 5 },
-        Error::ProducerGap { .. } => Error::StreamSeqConflict { tail },
-        Error::StreamSeqConflict { .. } => Error::OffsetMismatch { tail },
+        Error::ProducerGap { .. } => Error::StreamSeqConflict { tail: tail.into() },
+        Error::StreamSeqConflict { .. } => Error::OffsetMismatch { tail: tail.into() },
         Error::OffsetMismatch { .. } => Error::TooManyProducers,
-        Error::TooManyProducers => Error::OffsetGone { earliest: tail, snapshot: None },
+        Error::TooManyProducers => Error::OffsetGone { earliest: tail.into(), snapshot: None },
         Error::OffsetGone { .. } => Error::OffsetInvalid,
         Error::OffsetInvalid => Error::StreamFull,
         Error::StreamFull => Error::SnapshotNotFound,
-        Error::SnapshotNotFound => Error::SnapshotStale { newest: tail },
+        Error::SnapshotNotFound => Error::SnapshotStale { newest: tail.into() },
         Error::SnapshotStale { .. } => Error::SnapshotMismatch { current: None },
         Error::SnapshotMismatch { .. } => Error::SnapshotDiffers,
         Error::SnapshotDiffers => Error::SnapshotIncomplete,
         Error::SnapshotIncomplete => Error::ForkSourceNotFound,
         Error::ForkSourceNotFound => Error::ForkSourceGone,
         Error::ForkSourceGone => Error::ForkContentTypeMismatch { expected },
-        Error::ForkContentTypeMismatch { .. } => Error::ForkOffsetInvalid { tail },
+        Error::ForkContentTypeMismatch { .. } => Error::ForkOffsetInvalid { tail: tail.into() },
         Error::ForkOffsetInvalid { .. } => Error::ForkSubOffsetInvalid,
         Error::ForkSubOffsetInvalid => Error::TooManyForks,
         Error::TooManyForks => Error::ClusterRefused { reason: "a rule".into() },
@@ -67,7 +67,7 @@ fn after(error: &Error) -> Option<Error> {
         Error::StreamQuotaExceeded => Error::ByteQuotaExceeded,
         Error::ByteQuotaExceeded => Error::Restoring,
         Error::Restoring => Error::WritesStopped,
-        Error::WritesStopped => Error::HistoryDamaged { from: tail, until: tail, is_lost: false },
+        Error::WritesStopped => Error::HistoryDamaged { from: tail.into(), until: tail.into(), is_lost: false },
         Error::HistoryDamaged { .. } => Error::Overloaded,
         Error::Overloaded => Error::Unavailable,
         Error::Unavailable => Error::OutcomeUnknown,
@@ -264,12 +264,13 @@ fn errors_without_effect_are_not_timeouts() {
 #[test]
 fn if_match_changes_one_status_only() {
     let differ = |failure: &Error| error(failure, PLAIN) != error(failure, Context { if_match: true, ..PLAIN });
-    assert_eq!(errors().filter(differ).collect::<Vec<_>>(), [Error::OffsetMismatch { tail: Offset(42) }]);
+    assert_eq!(errors().filter(differ).collect::<Vec<_>>(), [Error::OffsetMismatch { tail: Offset(42).into() }]);
 }
 
 #[test]
 fn successes_have_their_statuses() {
-    let reply = |producer, duplicate| Appended { tail: Offset(1), closed: false, duplicate, producer };
+    let reply =
+        |producer, duplicate| Appended { tail: Offset(1), closed: false, duplicate, producer, check: Check::NONE };
     let close = Context { close_only: true, ..Context::default() };
     let table = [
         (reply(None, false), PLAIN, NO_CONTENT),

@@ -16,7 +16,7 @@ use ursula_common::limits::{FRAME_BYTES_MAX, FRAME_OPS_MAX};
 use ursula_common::{Error, NodeId};
 use ursula_proto::compression::{Traffic, compress};
 use ursula_proto::in_process::{self, Messages};
-use ursula_proto::{NodeClient, from_status, v1};
+use ursula_proto::{NodeClient, from_status, v1, with_gateway_level};
 
 use super::session::Session;
 use super::window::{Attempt, LaneId};
@@ -143,7 +143,8 @@ impl Lane {
         let traffic =
             Traffic { frame_bytes: metrics.lane_frame_bytes.clone(), sent_bytes: metrics.lane_sent_bytes.clone() };
         let (outgoing, negotiation) = compress(outgoing, traffic);
-        let connecting = async move { client.lane(in_process::request(outgoing.boxed())).await };
+        let request = with_gateway_level(in_process::request(outgoing.boxed()));
+        let connecting = async move { client.lane(request).await };
         let id = self.id;
         let answers = stream::once(connecting).flat_map(move |opened| match opened {
             Ok(answers) => {

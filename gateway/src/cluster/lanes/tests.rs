@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use tokio::task::{JoinHandle, yield_now};
 use tonic::Status;
-use ursula_common::StreamKey;
 use ursula_common::limits::FRAME_BYTES_MAX;
 use ursula_common::verb::{Append, OpResult, Reply};
 use ursula_common::wire;
+use ursula_common::{Check, StreamKey};
 
 use super::*;
 use crate::tests::{FakeLane, FakeNode, SentOp, quiet, topology};
@@ -59,6 +59,7 @@ fn append(bytes: usize) -> Op {
         producer: None,
         stream_seq: None,
         expected_offset: None,
+        expected_check: Check::NONE,
     })
 }
 

@@ -2,7 +2,7 @@
 //! current one.
 
 use ursula_common::verb::{ForkLink, Lifetime, Retention, StreamInfo};
-use ursula_common::{ContentType, Error, Offset, StreamId};
+use ursula_common::{ContentType, Error, Lineage, Offset, StreamId};
 
 /// A stream as a replica reported it, which may be a lagging follower.
 ///
@@ -46,6 +46,10 @@ impl ReportedInfo {
 
     pub(crate) fn id(&self) -> StreamId {
         self.info.id
+    }
+
+    pub(crate) fn lineage(&self) -> &Lineage {
+        &self.info.lineage
     }
 
     pub(crate) fn content_type(&self) -> &ContentType {

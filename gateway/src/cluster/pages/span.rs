@@ -3,7 +3,7 @@
 use ursula_common::budget::Reservation;
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{ReadFrom, StreamInfo};
-use ursula_common::{Error, GroupId, Millis, Offset, RecordEnd, StreamId, StreamKey};
+use ursula_common::{ClientOffset, Error, GroupId, Millis, Offset, RecordEnd, StreamId, StreamKey};
 use ursula_protocol::sse::DataKind;
 use ursula_protocol::{Format, ProtocolError, Until};
 
@@ -104,10 +104,10 @@ impl PageReader {
         key: &StreamKey,
         info: &StreamInfo,
         name: &'static str,
-        at: Offset,
+        offset: ClientOffset,
     ) -> Result<Offset, SpanError> {
         let refuse = |problem| Err(SpanError::Refused(ProtocolError::InvalidOffset { name, problem }));
-        let at = info.start_of(ReadFrom::At(at))?;
+        let at = info.start_of(ReadFrom::At(info.accept(offset)?))?;
         if at > info.tail {
             return refuse("is beyond the tail");
         }
@@ -150,8 +150,8 @@ impl PageReader {
         let mut trimmed = span.info.earliest;
         while !span.is_empty() {
             match self.read_within(&span.key, ReadFrom::At(span.start), false, extent).await {
-                Err(Error::OffsetGone { earliest, .. }) if span.follows_trims && span.trim(earliest) => {
-                    trimmed = earliest
+                Err(Error::OffsetGone { earliest, .. }) if span.follows_trims && span.trim(earliest.at) => {
+                    trimmed = earliest.at
                 }
                 page => {
                     let mut page = same_stream(span, page?)?;

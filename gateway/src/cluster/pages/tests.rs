@@ -255,7 +255,7 @@ async fn a_read_without_an_offset_follows_a_trim_between_its_calls() {
             };
             let (page, ()) = tokio::join!(world.read("b", from), trim);
             let expected = match (from, earliest) {
-                (ReadFrom::At(_), 12) => Err(Error::OffsetGone { earliest: Offset(12), snapshot: None }),
+                (ReadFrom::At(_), 12) => Err(Error::OffsetGone { earliest: Offset(12).into(), snapshot: None }),
                 // It had begun before the trim.
                 (ReadFrom::Start | ReadFrom::At(_), 6) => Ok(b"abcdefghijklmno".to_vec()),
                 _ => Ok(b"abcdefghijklmno"[earliest as usize..].to_vec()),

@@ -268,7 +268,7 @@ async fn a_leader_without_its_bytes_directs_reads_to_a_replica() {
     let page = nodes.page(ReadFrom::Start).await.expect("a page");
     assert_eq!((page.pieces.concat(), page.info.earliest_at_least()), (b"34".to_vec(), Offset(3)));
     let gone = nodes.page(ReadFrom::At(Offset::ZERO)).await.expect_err("no page");
-    assert_eq!(gone, Error::OffsetGone { earliest: Offset(3), snapshot: None });
+    assert_eq!(gone, Error::OffsetGone { earliest: Offset(3).into(), snapshot: None });
     // The replicas still have the previous incarnation.
     stored.replace();
     stored.append(b"another");
@@ -280,7 +280,7 @@ async fn a_leader_without_its_bytes_directs_reads_to_a_replica() {
 async fn asks_every_replica_once_for_bytes_that_the_store_lost() {
     let nodes = Nodes::new().await;
     let stored = nodes.store_lagging(b"0123456789", b"01234");
-    let damaged = Error::HistoryDamaged { from: Offset(2), until: Offset(7), is_lost: false };
+    let damaged = Error::HistoryDamaged { from: Offset(2).into(), until: Offset(7).into(), is_lost: false };
     stored.damage(damaged.clone());
     // A replica still has the bytes.
     let page = nodes.page(at(2)).await.expect("a page");

@@ -78,7 +78,7 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
         // The handler checks the prefix and the forks.
         Request::Erase(parts) | Request::PreviewErasure(parts) => [any_in(&parts.bucket), None],
         Request::DescribeErasure(bucket, _) => [any_in(bucket), None],
-        Request::Trim(trim) => [Some(on_stream(Permission::Delete, &trim.key)), None],
+        Request::Trim(trim, _) => [Some(on_stream(Permission::Delete, &trim.key)), None],
         Request::Head(key) | Request::Attributes(key) | Request::ListSnapshots(key) | Request::Bootstrap(key, _) => {
             [Some(on_stream(Permission::Read, key)), None]
         }
@@ -88,7 +88,7 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
         }
         // With retention up to the snapshot, a snapshot replaces history.
         Request::PublishSnapshot(parts) => [Some(on_stream(Permission::Snapshot, &parts.key)), None],
-        Request::RemoveSnapshot(remove) => [Some(on_stream(Permission::Snapshot, &remove.key)), None],
+        Request::RemoveSnapshot(remove, _) => [Some(on_stream(Permission::Snapshot, &remove.key)), None],
         // Only some folds are shown: see `Caller::sees_fold`.
         Request::ListFolds(bucket) | Request::DescribeFold(bucket, _) => [any_in(bucket), None],
         // A fold publishes snapshots of streams.

@@ -83,7 +83,7 @@ async fn handle_any(
         }
         Ok(Request::Read(parts)) => read::serve(gateway, parts, caller, head).await,
         Ok(Request::Head(key)) => respond_with(streams::head(gateway, key, caller, &head).await),
-        Ok(Request::Trim(trim)) => respond_with(streams::trim(gateway, trim, &head).await),
+        Ok(Request::Trim(trim, check)) => respond_with(streams::trim(gateway, trim, check, &head).await),
         Ok(Request::Delete(key)) => respond_with(streams::delete(gateway, key).await),
         Ok(Request::ListDeleted(parts)) => respond_with(deletions::list(gateway, parts, caller).await),
         Ok(Request::Undelete(parts)) => respond_with(Box::pin(deletions::undelete(gateway, parts, caller)).await),
@@ -94,7 +94,7 @@ async fn handle_any(
         Ok(Request::ReadSnapshot(parts)) => respond_with(snapshots::read(gateway, &parts, &head).await),
         Ok(Request::HeadSnapshot(parts)) => respond_with(snapshots::head(gateway, &parts, &head).await),
         Ok(Request::ListSnapshots(key)) => respond_with(snapshots::list(gateway, &key).await),
-        Ok(Request::RemoveSnapshot(remove)) => respond_with(snapshots::remove(gateway, remove).await),
+        Ok(Request::RemoveSnapshot(remove, check)) => respond_with(snapshots::remove(gateway, remove, check).await),
         Ok(Request::Bootstrap(key, form)) => respond_with(snapshots::bootstrap(gateway, key, form).await),
         Ok(Request::PushFold(parts)) => respond_with(folds::push(gateway, parts, &head, body).await),
         Ok(Request::ListFolds(bucket)) => respond_with(folds::list(gateway, &bucket, caller).await),

@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::task::spawn;
 use ursula_common::verb::{Op, RemoveSnapshot, Reply};
-use ursula_common::{Error, StreamKey};
+use ursula_common::{Check, ClientOffset, Error, Lineage, StreamKey};
 use ursula_protocol::headers::renews_ttl;
 use ursula_protocol::{ProtocolError, PublishParts, SnapshotParts, WantedSnapshot, respond};
 
@@ -27,13 +27,17 @@ use crate::http::quotas;
 pub(super) use bootstrap::bootstrap;
 
 pub(super) async fn publish(gateway: &Arc<App>, parts: PublishParts, head: &Parts, body: Body) -> Answer {
-    if let Err(refusal) = check_early(gateway, &parts).await {
-        let skipped = upload::skip(&head.headers, body, gateway.config.body_timeout()).await;
-        return Err(if skipped { refusal } else { refusal.closing() });
-    }
+    let lineage = match check_early(gateway, &parts).await {
+        Ok(lineage) => lineage,
+        Err(refusal) => {
+            let skipped = upload::skip(&head.headers, body, gateway.config.body_timeout()).await;
+            return Err(if skipped { refusal } else { refusal.closing() });
+        }
+    };
+
     let upload = companions::new_upload();
     let companion = parts.key.companion(upload);
-    let published = store_and_publish(gateway, parts, upload, head, body).await;
+    let published = store_and_publish(gateway, parts, &lineage, upload, head, body).await;
     if published.is_err() {
         // The upload would expire by itself. If the snapshot was published after all, the deletion does nothing.
         let gateway = gateway.clone();
@@ -43,19 +47,26 @@ pub(super) async fn publish(gateway: &Arc<App>, parts: PublishParts, head: &Part
 }
 
 /// Refuses a snapshot before it is uploaded, if that is possible. The group decides at the end.
-async fn check_early(gateway: &App, parts: &PublishParts) -> Result<(), HandlerError> {
+async fn check_early(gateway: &App, parts: &PublishParts) -> Result<Lineage, HandlerError> {
     parts.check_length(gateway.config.snapshot_bytes_max)?;
     let info = gateway.cluster.describe(&parts.key).await?;
-    let at = info.resolve(parts.at);
-    match info.snapshot {
-        Some(newest) if at < newest.at => Err(Error::SnapshotStale { newest: newest.at }.into()),
+    let at = info.resolve(info.accept(parts.at)?);
+    match &info.snapshot {
+        Some(newest) if at < newest.at => Err(Error::SnapshotStale { newest: info.show(newest.at) }.into()),
         // The time of a snapshot is that of its upload, so it must not cover what is appended meanwhile.
         _ if at > info.tail && at.first() == info.tail.first() => Err(Error::OffsetInvalid.into()),
-        _ => Ok(()),
+        _ => Ok(info.lineage),
     }
 }
 
-async fn store_and_publish(gateway: &App, mut parts: PublishParts, upload: u64, head: &Parts, body: Body) -> Answer {
+async fn store_and_publish(
+    gateway: &App,
+    mut parts: PublishParts,
+    lineage: &Lineage,
+    upload: u64,
+    head: &Parts,
+    body: Body,
+) -> Answer {
     let sent = encoding::is_encoded(&head.headers).then(SentDigest::default);
     let budget = gateway.uploads.share(&parts.key.bucket);
     let body = match &sent {
@@ -70,7 +81,9 @@ async fn store_and_publish(gateway: &App, mut parts: PublishParts, upload: u64, 
     let op = parts.into_op(upload, bytes, digest)?;
     Box::pin(gateway.cluster.prefetch_cut(&op)).await;
     match gateway.cluster.submit(&op).await? {
-        Reply::SnapshotPublished { new, at } => Ok(respond::published(new, at, &digest, location(gateway, head))),
+        Reply::SnapshotPublished { new, at } => {
+            Ok(respond::published(new, lineage.show(at), &digest, location(gateway, head)))
+        }
         _ => Err(HandlerError::unexpected_reply()),
     }
 }
@@ -96,35 +109,44 @@ async fn store(gateway: &App, key: StreamKey, mut body: BodyReader) -> Result<(u
     }
 }
 
-pub(super) async fn remove(gateway: &App, remove: RemoveSnapshot) -> Answer {
+pub(super) async fn remove(gateway: &App, remove: RemoveSnapshot, check: Check) -> Answer {
+    let info = gateway.cluster.describe(&remove.key).await?;
+    if !info.lineage.accepts(ClientOffset { at: remove.at, check }) {
+        return Err(Error::SnapshotNotFound.into());
+    }
+
     gateway.cluster.submit(&Op::RemoveSnapshot(remove)).await?;
     Ok(respond::deleted())
 }
 
 pub(super) async fn head(gateway: &App, parts: &SnapshotParts, head: &Parts) -> Answer {
-    let (_, found) = content::find(gateway, &parts.key, parts.wanted, false, &[]).await?;
+    let (stream, found) = content::find(gateway, &parts.key, parts.wanted, false, &[]).await?;
     let info = found.ok_or(Error::SnapshotNotFound)?;
-    let response = respond::snapshot(&info, &parts.if_none_match, chosen_location(gateway, parts, head).as_ref());
+    let response =
+        respond::snapshot(&info, &stream.lineage, &parts.if_none_match, chosen_location(gateway, parts, head).as_ref());
     Ok(response.map(|()| Bytes::new()))
 }
 
 pub(super) async fn list(gateway: &App, key: &StreamKey) -> Answer {
-    Ok(respond::snapshots(&gateway.cluster.list_snapshots(key, false).await?.snapshots))
+    let listed = gateway.cluster.list_snapshots(key, false).await?;
+    Ok(respond::snapshots(&listed.snapshots, &listed.info.lineage))
 }
 
 pub(super) async fn read(gateway: &Arc<App>, parts: &SnapshotParts, head: &Parts) -> Answer<Body> {
     let touch = renews_ttl(&head.headers);
     if !parts.if_none_match.is_empty() {
-        let (_, found) = content::find(gateway, &parts.key, parts.wanted, touch, &[]).await?;
+        let (stream, found) = content::find(gateway, &parts.key, parts.wanted, touch, &[]).await?;
         let info = found.ok_or(Error::SnapshotNotFound)?;
         if parts.if_none_match.has_snapshot(&info) {
             let location = chosen_location(gateway, parts, head);
-            return Ok(respond::snapshot(&info, &parts.if_none_match, location.as_ref()).map(|()| Body::empty()));
+            return Ok(respond::snapshot(&info, &stream.lineage, &parts.if_none_match, location.as_ref())
+                .map(|()| Body::empty()));
         }
     }
-    let (_, opened) = content::open(gateway, &parts.key, parts.wanted, touch).await?;
+    let (stream, opened) = content::open(gateway, &parts.key, parts.wanted, touch).await?;
     let (info, content) = opened.ok_or(Error::SnapshotNotFound)?;
-    let response = respond::snapshot(&info, &parts.if_none_match, chosen_location(gateway, parts, head).as_ref());
+    let response =
+        respond::snapshot(&info, &stream.lineage, &parts.if_none_match, chosen_location(gateway, parts, head).as_ref());
     let is_wanted = !parts.if_none_match.has_snapshot(&info);
     Ok(response.map(|()| if is_wanted { content.into_body() } else { Body::empty() }))
 }

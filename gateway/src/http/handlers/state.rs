@@ -77,6 +77,7 @@ pub(super) async fn read(gateway: &Arc<App>, parts: StateParts, caller: &Caller,
         return follow(gateway, parts, caller).await;
     }
     let read = gateway.folds.read(&parts.key, parts.at, renews_ttl(&head.headers)).await?;
+    read.info.check_start(parts.at, parts.check)?;
     response(&read, parts.accepts_partial, &parts.if_none_match)
 }
 

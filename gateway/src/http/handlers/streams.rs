@@ -4,7 +4,7 @@ use axum::body::Body;
 use http::request::Parts;
 use ursula_common::error::Retry;
 use ursula_common::verb::{Created, Op, OpResult, Reply, Trim};
-use ursula_common::{ContentType, Error, StreamKey};
+use ursula_common::{Check, ClientOffset, ContentType, Error, StreamKey};
 use ursula_protocol::fold::chosen;
 use ursula_protocol::{self as protocol, AppendParts, CreateParts, ProtocolError, respond};
 
@@ -31,7 +31,7 @@ async fn refuse(gateway: &App, parts: &AppendParts, rejection: ProtocolError) ->
     }
     match gateway.cluster.describe(&parts.key).await {
         Err(error) => error.into(),
-        Ok(info) if info.closed => Error::StreamClosed { tail: info.tail, producer: None }.into(),
+        Ok(info) if info.closed => Error::StreamClosed { tail: info.show(info.tail), producer: None }.into(),
         Ok(info) if !same_type(parts.content_type.as_ref(), &info.content_type) => {
             Error::ContentTypeMismatch { expected: info.content_type }.into()
         }
@@ -55,6 +55,9 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, caller: &Calle
         })?;
         parts.set_content_type(info.content_type);
     }
+    if let Some((source, offset)) = parts.fork_offset() {
+        Box::pin(check_fork_offset(gateway, source, offset)).await?;
+    }
     let stored = parts.store(bytes)?;
     let fold = parts.fold.clone();
     prepare_creation(gateway, &mut parts).await?;
@@ -64,7 +67,7 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, caller: &Calle
         |found: &Created| fold.as_ref().is_some_and(|fold| chosen(&found.content_type) != Some(fold.as_str()));
     let reply = match submit_create(gateway, &op).await {
         Ok(Reply::Created(found)) if has_other_fold(&found) => {
-            Err(Error::StreamExists { tail: found.tail, closed: found.closed })
+            Err(Error::StreamExists { tail: found.end(), closed: found.closed })
         }
         reply => reply,
     };
@@ -94,6 +97,15 @@ pub(super) async fn create(gateway: &App, mut parts: CreateParts, caller: &Calle
     }
 }
 
+/// Refuses the offset of another stream. Without a source the op decides, because the fork may exist already.
+async fn check_fork_offset(gateway: &App, source: &StreamKey, offset: ClientOffset) -> Result<(), Error> {
+    match gateway.cluster.describe(source).await {
+        Ok(info) if !info.lineage.accepts(offset) => Err(Error::ForkOffsetInvalid { tail: info.show(info.tail) }),
+        Ok(_) | Err(Error::StreamNotFound | Error::StreamGone | Error::BucketNotFound) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
 /// Creates a stream. A fork gets the state of its source, too.
 async fn submit_create(gateway: &App, op: &Op) -> OpResult {
     let copy = match op {
@@ -116,13 +128,16 @@ pub(super) async fn delete(gateway: &App, key: StreamKey) -> Answer {
     Ok(respond::deleted())
 }
 
-pub(super) async fn trim(gateway: &App, trim: Trim, head: &Parts) -> Answer {
+pub(super) async fn trim(gateway: &App, trim: Trim, check: Check, head: &Parts) -> Answer {
     let may_lose_state = ursula_protocol::fold::may_lose_state(head.uri.query())?;
+    let info = gateway.cluster.describe(&trim.key).await?;
+    info.accept(ClientOffset { at: trim.to, check })?;
+
     let op = Op::Trim(trim.clone());
     Box::pin(gateway.cluster.prefetch_cut(&op)).await;
     Box::pin(gateway.folds.before_trim(&trim.key, trim.to, may_lose_state)).await?;
     match gateway.cluster.submit(&op).await? {
-        Reply::Trimmed(earliest) => Ok(respond::trimmed(earliest)),
+        Reply::Trimmed(earliest) => Ok(respond::trimmed(info.show(earliest))),
         _ => Err(HandlerError::unexpected_reply()),
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use ursula_common::budget::Reservation;
-use ursula_common::{Attributes, BucketName, ContentType, Error, Offset, json};
+use ursula_common::{Attributes, BucketName, ContentType, Error, Lineage, Offset, json};
 use ursula_proto::v1;
 use ursula_protocol::follow::events::{EventChoice, Events, StreamChange, Unframed};
 use ursula_protocol::records::Items;
@@ -151,20 +151,22 @@ pub(super) fn frame_whole(change: v1::StreamChange, choice: &EventChoice) -> Eve
 /// A change as a storage node reports it.
 pub(super) fn stream_change(change: v1::StreamChange) -> StreamChange {
     let v1::StreamChange { name, created, trimmed, content_type, start, data, records, closed, deleted, .. } = change;
+    let lineage = Lineage::from(change.lineage.unwrap_or_default());
+    let show = |at| lineage.show(Offset(at));
     let records = (!data.is_empty()).then(|| {
         let kind = DataKind::of(&ContentType::parse(&content_type));
-        (kind, Items::new(kind, Offset(start), data, record_ends(records)))
+        (kind, Items::new(kind, lineage.clone(), Offset(start), data, record_ends(records)))
     });
 
     StreamChange {
         stream: name,
         is_damaged: change.is_damaged,
-        created: created.map(Offset),
+        created: created.map(show),
         attributes: change.attributes.and_then(|text| Attributes::from_stored(&text).ok()),
-        trimmed: trimmed.map(Offset),
+        trimmed: trimmed.map(show),
         records,
-        closed: closed.map(Offset),
-        deleted: deleted.map(Offset),
+        closed: closed.map(show),
+        deleted: deleted.map(show),
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use tracing::debug;
 use ursula_common::budget::Reservation;
 use ursula_common::verb::{ReadFrom, Sieve, StreamInfo};
-use ursula_common::{CommitPosition, Error, Millis, Offset, Selection, StreamKey, StreamName, pieces};
+use ursula_common::{ClientOffset, CommitPosition, Error, Millis, Offset, Selection, StreamKey, StreamName, pieces};
 use ursula_protocol::Format;
 use ursula_protocol::follow::SearchProgress;
 use ursula_protocol::follow::events::StreamChange;
@@ -106,16 +106,16 @@ impl StreamSearch {
             since => ReadFrom::Time(since),
         };
         // The client learns of a trim at first, and before it would get records after a gap.
-        let trimmed = |earliest: Offset| (earliest > info.tail.first().max(offset)).then_some(earliest);
+        let trimmed = |earliest: Offset| (earliest > info.tail.first().max(offset)).then(|| info.show(earliest));
         let mut change = StreamChange {
             stream: key.name.to_string(),
             attributes: info.attributes.clone().filter(|_| is_first),
             trimmed: trimmed(info.earliest),
-            closed: info.closed.then_some(info.tail),
+            closed: info.closed.then(|| info.show(info.tail)),
             ..StreamChange::default()
         };
         if own == info.tail {
-            change.created = (is_first && change.trimmed.is_none()).then_some(own);
+            change.created = (is_first && change.trimmed.is_none()).then(|| info.show(own));
             return Ok((Found { change: Some(change), reserved: None }, None));
         }
         let mut page = loop {
@@ -125,12 +125,14 @@ impl StreamSearch {
                 Ok(page) => break page,
                 // The feed reports what has happened to the stream since it was found.
                 Err(Error::StreamNotFound | Error::StreamGone) => return Ok((Found::default(), None)),
-                Err(Error::OffsetGone { earliest, .. }) if from != ReadFrom::At(earliest) => {
+                Err(Error::OffsetGone { earliest: ClientOffset { at: earliest, .. }, .. })
+                    if from != ReadFrom::At(earliest) =>
+                {
                     (from, change.trimmed) = (ReadFrom::At(earliest), change.trimmed.max(trimmed(earliest)));
                 }
-                Err(Error::HistoryDamaged { until, .. }) if until > offset => {
+                Err(Error::HistoryDamaged { until, .. }) if until.at > offset => {
                     let damage = StreamChange { stream: change.stream, is_damaged: true, ..StreamChange::default() };
-                    return Ok((Found { change: Some(damage), reserved: None }, Some(until)));
+                    return Ok((Found { change: Some(damage), reserved: None }, Some(until.at)));
                 }
                 Err(error) => return Err(error),
             }
@@ -140,7 +142,7 @@ impl StreamSearch {
         }
         // The page can come from a replica that has not applied the trim.
         change.trimmed = change.trimmed.max(trimmed(page.info.earliest_at_least()));
-        change.created = (is_first && page.start == own && change.trimmed.is_none()).then_some(own);
+        change.created = (is_first && page.start == own && change.trimmed.is_none()).then(|| info.show(own));
         let (next, reserved) = (page.next, std::mem::replace(&mut page.reserved, hub.0.pages.reservation(&key.bucket)));
         let is_cut = add_records(&mut change, page, until);
         let has_more = !is_cut && next < info.tail;

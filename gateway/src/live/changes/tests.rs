@@ -453,8 +453,8 @@ async fn damaged_records_are_not_left_out_silently() {
     world.nodes.iter().for_each(|node| drop(node.put("old", stream.clone())));
     stream.append(b"lost");
     stream.damage(Error::HistoryDamaged {
-        from: ursula_common::Offset(0),
-        until: ursula_common::Offset(4),
+        from: ursula_common::Offset(0).into(),
+        until: ursula_common::Offset(4).into(),
         is_lost: false,
     });
     let mut live = world.follow(&all(), Start::Now).await;

@@ -12,13 +12,13 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use ursula_common::budget::{Budget, Reservation};
-use ursula_common::{Clock, ContentType, Error, Offset};
+use ursula_common::{Clock, Error, Lineage, Offset};
 use ursula_proto::v1;
 use ursula_protocol::{Filter, Format};
 
-use super::FeedKey;
 use super::frame::{Content, Form, Frame};
 use super::relay::{Action, Relay, Relays};
+use super::{FeedKey, Followed};
 use crate::cluster::Cluster;
 use crate::cluster::link::record_ends;
 use crate::live::outlet::{EncodedChunk, Outlet};
@@ -38,6 +38,7 @@ const LINGER: Duration = Duration::from_secs(1);
 /// The state that all readers of one stream share.
 pub(crate) struct Feed {
     form: Form,
+    lineage: Lineage,
     /// With a filter, `form` lists records, and events have this format.
     filter: Option<(Filter, Format)>,
     buffer: Mutex<FrameBuffer>,
@@ -99,7 +100,7 @@ pub(crate) struct Relayed {
 
 impl Feed {
     pub(super) fn new(
-        content_type: &ContentType,
+        stream: Followed<'_>,
         format: Format,
         from: Offset,
         budget: Budget,
@@ -115,7 +116,8 @@ impl Feed {
             ended: None,
         };
         Feed {
-            form: Form::new(content_type, format),
+            form: Form::new(stream.content_type, format),
+            lineage: stream.lineage.clone(),
             filter: None,
             buffer: Mutex::new(buffer),
             news: watch::channel(0).0,
@@ -222,12 +224,14 @@ impl Feed {
             return false;
         }
         let frame = match prepared {
-            Prepared::Nothing => Frame::new(self.form, content, cursor, event.up_to_date, event.closed),
+            Prepared::Nothing => Frame::new(self.form, &self.lineage, content, cursor, event.up_to_date, event.closed),
             Prepared::Frame(frame) => *frame,
             Prepared::Matches(_) if content.data.is_empty() => {
-                Frame::of_matches(content, Vec::new(), cursor, event.up_to_date, event.closed)
+                Frame::of_matches(&self.lineage, content, Vec::new(), cursor, event.up_to_date, event.closed)
             }
-            Prepared::Matches(events) => Frame::of_matches(content, events, cursor, event.up_to_date, event.closed),
+            Prepared::Matches(events) => {
+                Frame::of_matches(&self.lineage, content, events, cursor, event.up_to_date, event.closed)
+            }
         };
         buffer.up_to_date = None;
         if frame.data.is_empty() && !frame.closed {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ursula_common::work::Meter;
-use ursula_common::{ContentType, Offset, RecordEnd, json};
+use ursula_common::{ContentType, Lineage, Offset, RecordEnd, json};
 use ursula_protocol::records::{self, Items};
 use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{Filter, Format};
@@ -95,9 +95,9 @@ impl Content {
     }
 
     /// The events for the messages or records that match, in [slices](ursula_common::work). The content lists its records.
-    pub(crate) async fn matches(self, form: Form, filter: Filter, cursor: u64) -> Vec<u8> {
+    pub(crate) async fn matches(self, form: Form, lineage: Lineage, filter: Filter, cursor: u64) -> Vec<u8> {
         let (mut matches, mut meter) = (Vec::new(), Meter::default());
-        for item in Items::new(form.kind, self.start, self.data, self.records) {
+        for item in Items::new(form.kind, lineage, self.start, self.data, self.records) {
             if filter.matches(form.kind, &item.data, &mut meter).await {
                 meter.spend(records::EVENT_WORK).await;
                 matches.push(item);
@@ -109,18 +109,25 @@ impl Content {
 
 impl Frame {
     /// Frames stored bytes.
-    pub(crate) fn new(form: Form, content: Content, cursor: u64, up_to_date: bool, closed: bool) -> Frame {
+    pub(crate) fn new(
+        form: Form,
+        lineage: &Lineage,
+        content: Content,
+        cursor: u64,
+        up_to_date: bool,
+        closed: bool,
+    ) -> Frame {
         let next = content.next();
         let Content { start, data, records } = content;
         let mut events = match form.format {
-            _ if data.is_empty() => sse::control(next, Some(cursor), up_to_date, closed).into(),
+            _ if data.is_empty() => sse::control(lineage.show(next), Some(cursor), up_to_date, closed).into(),
             Format::Content => {
                 let mut events = String::with_capacity(data.len() + FRAMING_BYTES);
                 let mut at = 0;
                 while at < data.len() {
                     let from = at;
                     at += sse::event_bytes(form.kind, &data[from..]);
-                    let next = Offset(start.0 + at as u64);
+                    let next = lineage.show(Offset(start.0 + at as u64));
                     let is_last = at == data.len();
                     sse::push_data(&mut events, form.kind, &data[from..at], next);
                     sse::push_control(&mut events, next, Some(cursor), up_to_date && is_last, closed && is_last);
@@ -128,9 +135,9 @@ impl Frame {
                 events.into_bytes()
             }
             Format::Records => {
-                let items = Items::new(form.kind, start, data.clone(), records.clone());
+                let items = Items::new(form.kind, lineage.clone(), start, data.clone(), records.clone());
                 let mut events = records::events(form.kind, items);
-                sse::push_control(&mut events, next, Some(cursor), up_to_date, closed);
+                sse::push_control(&mut events, lineage.show(next), Some(cursor), up_to_date, closed);
                 events.into_bytes()
             }
         };
@@ -141,6 +148,7 @@ impl Frame {
 
     /// Frames the result of [`Content::matches`].
     pub(crate) fn of_matches(
+        lineage: &Lineage,
         content: Content,
         mut events: Vec<u8>,
         cursor: u64,
@@ -150,7 +158,7 @@ impl Frame {
         let next = content.next();
         let Content { start, data, records } = content;
         if !events.is_empty() || closed {
-            events.extend_from_slice(&sse::control(next, Some(cursor), up_to_date, closed));
+            events.extend_from_slice(&sse::control(lineage.show(next), Some(cursor), up_to_date, closed));
         }
         Frame { start, next, data, records, up_to_date, closed, events: events.into() }
     }

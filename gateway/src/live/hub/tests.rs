@@ -447,7 +447,7 @@ async fn reports_a_deletion_after_the_buffered_frames() {
 fn a_frame_has_stored_bytes_and_events() {
     let form = Form::new(&ContentType::parse(TEXT), Format::Content);
     let content = Content { data: "two\nlines".into(), ..Content::none(Offset(7)) };
-    let frame = Frame::new(form, content, 3, true, false);
+    let frame = Frame::new(form, &Lineage::default(), content, 3, true, false);
     assert_eq!((frame.start, frame.next), (Offset(7), Offset(16)));
     let events = std::str::from_utf8(&frame.events).expect("text");
     assert!(events.starts_with("event: data\ndata:two\ndata:lines\n"), "{events}");
@@ -458,7 +458,7 @@ fn a_frame_has_stored_bytes_and_events() {
         assert_eq!(unread.start, Offset(from));
         assert_eq!(unread.data, rest);
     }
-    let end = Frame::new(form, Content::none(Offset(7)), 3, true, true);
+    let end = Frame::new(form, &Lineage::default(), Content::none(Offset(7)), 3, true, true);
     let events = std::str::from_utf8(&end.events).expect("text");
     assert!(events.starts_with("event: control\n") && events.contains("\"streamClosed\":true"), "{events}");
 }

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
-use ursula_common::{ContentType, Offset};
+use ursula_common::{ClientOffset, ContentType, Offset};
 
 const PROGRAM: &str = "fold=";
 const START: &str = "fold-start=";
@@ -30,7 +30,7 @@ impl Mark {
         let value = |name| content_type.as_str().split(';').skip(1).find_map(|part| part.trim().strip_prefix(name));
         let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         let digest = value(PROGRAM).filter(|digest| digest.len() == DIGEST_DIGITS && digest.bytes().all(is_digit))?;
-        let start = value(START).map(str::parse).transpose().ok()?;
+        let start = value(START).map(str::parse::<ClientOffset>).transpose().ok()?.map(|start| start.at);
         let skipped = value(SKIPPED).map_or(Ok(0), str::parse).ok()?;
         Some(Mark { digest: digest.into(), start, skipped })
     }

@@ -103,7 +103,7 @@ impl Folds {
 
         let reason = match self.publish_from(key, ReadFrom::Now, to).await {
             Ok(Some(short)) if short.mark.start.is_none() => match &short.problem {
-                Some((problem, _)) => format!("the fold stopped at {}: {problem}", short.at),
+                Some((problem, _)) => format!("the fold stopped at {}: {problem}", info.show(short.at)),
                 None => WITHIN_APPEND.to_owned(),
             },
             // An incomplete state has nothing more to lose.

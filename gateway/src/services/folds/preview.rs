@@ -71,13 +71,14 @@ impl Previews {
 impl Folds {
     /// The state that a built-in fold would compute. Does not count as an access of the stream.
     pub(crate) async fn preview(&self, parts: &PreviewParts) -> Result<StreamState, FoldRequestError> {
-        let PreviewParts { key: stream, fold, skip_refused, at, .. } = parts;
+        let PreviewParts { key: stream, fold, skip_refused, at, check, .. } = parts;
         let fold = Fold::parse(fold.trim()).map_err(|error| ProtocolError::InvalidFold(error.to_string()))?;
         let (version, skip_refused) = (fold.id().to_owned(), *skip_refused);
         let fold = FoldEntry { name: NAME.to_owned(), prefix: None, version, module: None, skip_refused };
         let (deadline, mut backoff) = (Instant::now() + self.0.timeout, RESTART_BACKOFF);
         while Instant::now() < deadline {
             let info = self.0.cluster.describe(stream).await?;
+            info.check_start(*at, *check)?;
             let until = self.position(stream, &info, *at).await?;
             let key = StateKey { at: Some(until), ..StateKey::newest(stream, info.id, &fold) };
             let job = Job { key, info, fold: fold.clone(), until };

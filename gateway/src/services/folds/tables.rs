@@ -75,7 +75,7 @@ impl Tables {
     pub(super) async fn read_or_start_again(&self, bucket: &BucketName) -> Result<ConfirmedTable, Error> {
         match self.read(bucket).await {
             Err(Error::HistoryDamaged { until, .. }) => {
-                self.register(bucket)?.start_again(until, &FoldTable::default()).await?;
+                self.register(bucket)?.start_again(until.at, &FoldTable::default()).await?;
             }
             read => return read,
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use ursula_common::clock::ManualClock;
 use ursula_common::verb::{Create, Created, ForkFrom, Lifetime, Op, ReadFrom, Reply, Retention};
-use ursula_common::{ContentType, Error, Offset, wire};
+use ursula_common::{Check, ClientOffset, ContentType, Error, Offset, wire};
 use ursula_proto::v1;
 use ursula_protocol::fold::{FoldEntry, FoldName, FoldTable, PushFoldParts};
 
@@ -120,7 +120,13 @@ async fn a_trim_waits_a_while_for_room_for_its_state() {
                         }
                         Op::Create(_) => {
                             let content_type = ContentType::default();
-                            Ok(Reply::Created(Created { new: true, tail: Offset(1), closed: false, content_type }))
+                            Ok(Reply::Created(Created {
+                                new: true,
+                                tail: Offset(1),
+                                closed: false,
+                                content_type,
+                                check: Check::NONE,
+                            }))
                         }
                         _ => Err(Error::StreamNotFound),
                     };
@@ -248,7 +254,9 @@ async fn a_fork_gets_a_fold_that_the_cache_lacks() {
     assert!(folds.before_fork(&create).await.expect("a table").is_some());
 }
 
-const LOST: Error = Error::HistoryDamaged { from: Offset(0), until: Offset(3), is_lost: false };
+const START: ClientOffset = ClientOffset { at: Offset(0), check: Check::NONE };
+const LOST: Error =
+    Error::HistoryDamaged { from: START, until: ClientOffset { at: Offset(3), ..START }, is_lost: false };
 
 #[tokio::test]
 async fn a_lost_snapshot_is_computed_again_unless_its_events_are_trimmed() {

@@ -79,10 +79,14 @@ impl Log for MemoryLog {
             let stored = log.stored.as_ref().ok_or(Error::StreamNotFound)?;
             let from = after.unwrap_or(Offset(log.earliest as u64));
             if from.0 < log.earliest as u64 {
-                return Err(Error::OffsetGone { earliest: Offset(log.earliest as u64), snapshot: None });
+                return Err(Error::OffsetGone { earliest: Offset(log.earliest as u64).into(), snapshot: None });
             }
             if from.0 < log.lost_until as u64 {
-                return Err(Error::HistoryDamaged { from, until: Offset(log.lost_until as u64), is_lost: false });
+                return Err(Error::HistoryDamaged {
+                    from: from.into(),
+                    until: Offset(log.lost_until as u64).into(),
+                    is_lost: false,
+                });
             }
             Ok(LogPart { stored: stored[from.0 as usize..].to_vec(), next: Offset(stored.len() as u64) })
         })
@@ -94,7 +98,7 @@ impl Log for MemoryLog {
             let stored = log.stored.as_mut().ok_or(Error::StreamNotFound)?;
             let tail = Offset(stored.len() as u64);
             if tail != expected {
-                return Err(Error::OffsetMismatch { tail });
+                return Err(Error::OffsetMismatch { tail: tail.into() });
             }
             stored.extend(record);
             Ok(Offset(stored.len() as u64))
@@ -216,7 +220,7 @@ async fn only_a_gateway_that_remembers_the_lost_value_writes_it_again() {
 
     assert_eq!(
         value_of(&outdated).await,
-        Err(Error::HistoryDamaged { from: Offset(0), until: Offset(8), is_lost: false })
+        Err(Error::HistoryDamaged { from: Offset(0).into(), until: Offset(8).into(), is_lost: false })
     );
     assert_eq!(value_of(&current).await, Ok(vec![2]));
     assert_eq!(value_of(&outdated).await, Ok(vec![2]));
@@ -235,7 +239,9 @@ async fn gateways_that_start_again_at_once_agree_on_one_value() {
             loop {
                 match value_of(&register).await {
                     Ok(value) => return value,
-                    Err(Error::HistoryDamaged { until, .. }) => drop(register.start_again(until, &vec![number]).await),
+                    Err(Error::HistoryDamaged { until, .. }) => {
+                        drop(register.start_again(until.at, &vec![number]).await)
+                    }
                     Err(_) => {}
                 }
             }

@@ -38,7 +38,7 @@ impl Direction {
 
     /// Where a scan continues that has just taken this item.
     pub(crate) fn after(self, item: &Item) -> Offset {
-        if self == Direction::Forward { item.next } else { item.offset }
+        if self == Direction::Forward { item.next.at } else { item.offset.at }
     }
 }
 
@@ -111,7 +111,7 @@ impl Selector {
             blocks.extend((items.position() > start).then_some(block));
         }
         blocks.push(items);
-        let is_in_range = move |item: &Item| item.next > start;
+        let is_in_range = move |item: &Item| item.next.at > start;
         let items = blocks.into_iter();
         match self.direction {
             Direction::Forward => self.take(items, |block| block.filter(is_in_range), start..end, joined, meter).await,

@@ -64,9 +64,11 @@ impl Streams<'_> {
         let step = match self.narrow(&mut scan.span).await {
             Ok(()) if scan.span.is_empty() => return Ok(scan),
             Ok(()) => self.step(&scan, room.at_most(AHEAD_MATCHES_MAX), limits).await,
-            Err(Error::HistoryDamaged { .. }) => {
-                Err(Error::HistoryDamaged { from: scan.span.start, until: scan.span.end, is_lost: false })
-            }
+            Err(Error::HistoryDamaged { .. }) => Err(Error::HistoryDamaged {
+                from: scan.span.info.show(scan.span.start),
+                until: scan.span.info.show(scan.span.end),
+                is_lost: false,
+            }),
             Err(error @ (Error::StreamNotFound | Error::StreamGone)) => Err(error),
             Err(error) => return Err(error),
         };

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::Deserialize;
 use ursula_common::verb::StreamInfo;
-use ursula_common::{BucketName, Error, Offset, StreamKey, StreamName, json, pieces};
+use ursula_common::{BucketName, ClientOffset, Error, Offset, StreamKey, StreamName, json, pieces};
 use ursula_subscriptions::{Removal, Tail};
 
 use super::lister::record_at;
@@ -99,11 +99,11 @@ impl<'a> LetterStream<'a> {
 
     /// Whether a letter is a copy that an unfinished erasure has made.
     fn has_original_of(&self, letter: &Letter) -> bool {
-        let Some(original) = letter.copy_of.as_deref().and_then(|text| text.parse::<Offset>().ok()) else {
+        let Some(original) = letter.copy_of.as_deref().and_then(|text| text.parse::<ClientOffset>().ok()) else {
             return false;
         };
 
-        self.retained().contains(&original.resolve(self.tail.tail, &self.tail.former))
+        self.retained().contains(&original.at.resolve(self.tail.tail, &self.tail.former))
     }
 }
 

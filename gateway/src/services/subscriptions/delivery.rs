@@ -13,7 +13,7 @@ use ursula_common::budget::{Budget, Limits};
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::resources::Resources;
 use ursula_common::verb::{Append, Op, Producer, Reply};
-use ursula_common::{BucketName, ContentType, Error, Offset, StreamKey, json, pieces};
+use ursula_common::{BucketName, Check, ClientOffset, ContentType, Error, Offset, StreamKey, json, pieces};
 use ursula_subscriptions::{DeadLetter, DeadLetterEvent, Delivery, MissedLetterEvent, Report, State, Tail, Transition};
 
 use super::check::DueDelivery;
@@ -119,7 +119,7 @@ impl Deliverer {
         for (DeadLetter { stream, cursor, attempts, .. }, _) in
             letters.iter().zip(&results).filter(|(_, moved)| moved.is_ok())
         {
-            let offset = cursor.offset();
+            let offset = cursor.client_offset();
             warn!(bucket = %key.bucket, subscription = %key.id, %stream, %offset, attempts, "a message was moved to the dead-letter stream");
         }
         Ok(())
@@ -169,8 +169,8 @@ impl Deliverer {
             return Ok(());
         }
 
-        let offset = moved.cursor.offset().to_string();
-        let is_moved = |letter: &Letter| letter.stream == moved.stream && letter.offset == offset;
+        let is_at_cursor = |offset: ClientOffset| offset.at == moved.cursor.offset();
+        let is_moved = |letter: &Letter| letter.stream == moved.stream && letter.offset.parse().is_ok_and(is_at_cursor);
 
         let keys = registry::search(&self.cluster, &key.bucket).await?;
         for eraser in LetterEraser::all(&self.cluster, &self.store, &keys).await? {
@@ -195,8 +195,8 @@ impl Deliverer {
         let event = || DeadLetterEvent {
             subscription_id: key.id.as_str(),
             stream: &letter.stream,
-            offset: at.to_string(),
-            next: next.to_string(),
+            offset: info.show(at).to_string(),
+            next: info.show(next).to_string(),
             attempts: letter.attempts,
             reason: letter.reason.as_deref(),
             content_type: info.content_type.to_string(),
@@ -225,6 +225,7 @@ impl Deliverer {
             producer: Some(producer),
             stream_seq: None,
             expected_offset: None,
+            expected_check: Check::NONE,
         };
         match self.cluster.submit(&Op::Append(append)).await {
             Ok(Reply::Appended(_)) => Ok(()),

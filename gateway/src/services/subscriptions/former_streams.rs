@@ -48,7 +48,7 @@ impl FormerStreams<'_> {
         let names = match register.read().await {
             // No erasure could end otherwise. The register logs the loss.
             Err(Error::HistoryDamaged { until, .. }) => {
-                register.start_again(until, &Stored::default()).await?;
+                register.start_again(until.at, &Stored::default()).await?;
                 BTreeSet::new()
             }
             read => read?.map(|stored| stored.value.former_streams).unwrap_or_default(),

@@ -87,7 +87,7 @@ impl SharedKeys {
     ) -> Result<(Option<KeyRing>, R), Error> {
         match self.register.update(&change).await {
             Err(Error::HistoryDamaged { until, .. }) => {
-                self.register.start_again(until, &Some(self.or_new(None)?)).await?;
+                self.register.start_again(until.at, &Some(self.or_new(None)?)).await?;
             }
             updated => return updated,
         }

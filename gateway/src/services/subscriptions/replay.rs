@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ursula_common::Offset;
+use ursula_common::{ClientOffset, Offset};
 use ursula_subscriptions::{Replayed, ReplayedMessage, State, SubscriptionError};
 
 use super::RequestError;
@@ -18,7 +18,7 @@ pub(super) async fn replay(
     store: &Store,
     key: &SubscriptionKey,
     state: &State,
-    until: Option<Offset>,
+    until: Option<ClientOffset>,
 ) -> Result<Replayed, RequestError> {
     let Some(config) = &state.config.dead_letter else {
         return Err(SubscriptionError::Invalid("the subscription has no dead-letter stream".to_owned()).into());
@@ -33,9 +33,12 @@ pub(super) async fn replay(
 
     // An erasure may have moved the letters to the end since the last request.
     let dead = &stream.tail;
-    let until = until.filter(|until| *until > dead.earliest).map_or(dead.tail, |until| until.min(dead.tail));
+    let until = until
+        .map(|until| until.at)
+        .filter(|until| *until > dead.earliest)
+        .map_or(dead.tail, |until| until.min(dead.tail));
     let from = state.replayed_in(&config.stream, dead);
-    let nothing = Replayed { more: from < until, until: until.to_string(), ..Replayed::default() };
+    let nothing = Replayed { more: from < until, until: dead.lineage.show(until).to_string(), ..Replayed::default() };
     if from >= until || state.replay_room() == 0 {
         return Ok(nothing);
     }
@@ -59,7 +62,8 @@ pub(super) async fn replay(
     let message = |(letter, end): &(Letter, Offset)| {
         let tail = streams.get(&letter.stream).filter(|_| letter.missed.is_none())?;
         let place = |text: &str| {
-            let at = text.parse::<Offset>().ok()?.resolve(tail.tail, &tail.former);
+            let offset = text.parse().ok().filter(|offset| tail.lineage.accepts(*offset))?;
+            let at = offset.at.resolve(tail.tail, &tail.former);
             (tail.earliest.max(tail.start)..=tail.tail).contains(&at).then(|| tail.cursor(at))
         };
         let message =

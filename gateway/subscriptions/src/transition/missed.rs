@@ -1,6 +1,7 @@
 //! Counts the work that was removed unhandled, and marks the cursors of work that could be.
 
 use std::sync::Arc;
+use ursula_common::Check;
 
 use super::Transition;
 use crate::cursors::{Cursor, CursorMap};
@@ -24,11 +25,17 @@ impl Transition<'_> {
 
         for name in self.tails.lost().filter(|name| !self.is_in_progress(name)).take(REVIEWED_MAX) {
             let tail = self.tails.get(name);
-            let work = |reason, from, until| MissedWork { stream: name.clone(), reason, from, until };
+            let work =
+                |reason, from, until, Check(check)| MissedWork { stream: name.clone(), reason, from, until, check };
 
             if let Some(mut cursor) = self.state.orphaned_mark(name, tail) {
                 if now.0 >= cursor.expires {
-                    missed.push(work(Removal::Expired, cursor.offset().0, cursor.offset().0));
+                    missed.push(work(
+                        Removal::Expired,
+                        cursor.offset().0,
+                        cursor.offset().0,
+                        cursor.client_offset().check,
+                    ));
                 }
 
                 cursor.expires = 0;
@@ -38,7 +45,7 @@ impl Transition<'_> {
             if let Some(tail) = tail
                 && let Some(from) = self.state.uncounted_gap(name, tail)
             {
-                missed.push(work(Removal::Trimmed, from.0, tail.earliest.0));
+                missed.push(work(Removal::Trimmed, from.0, tail.earliest.0, tail.lineage.check));
 
                 // The cursor stays before the gap, so that the worker learns of it.
                 let mut cursor = self.state.marked(name, tail);

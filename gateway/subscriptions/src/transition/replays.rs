@@ -96,6 +96,7 @@ impl Transition<'_> {
         let missed = waiting.filter(|(from, _)| *from < tail.earliest).map(|(from, until)| MissedWork {
             stream: name.clone(),
             reason: Removal::Trimmed,
+            check: tail.lineage.check.0,
             from: from.0,
             until: until.0,
         });

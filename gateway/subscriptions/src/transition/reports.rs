@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ursula_common::Offset;
+use ursula_common::{ClientOffset, Offset};
 
 use super::{Ending, Transition};
 use crate::body::{Ack, AckBody, ReleaseBody, RenewBody, Renewal, Renewed};
@@ -93,7 +93,7 @@ impl Transition<'_> {
             let handed_out = wake.and_then(|wake| wake.snapshot.get_key_value(ack.stream.trim_matches('/')));
             if let Some((name, end)) = handed_out
                 && self.tails.gone().contains(name)
-                && ack.offset.parse().is_ok_and(|at: Offset| at >= end.offset())
+                && ack.offset.parse().is_ok_and(|acked: ClientOffset| acked.at >= end.offset())
             {
                 cursors.extend(self.handled_before_end(name));
             }
@@ -124,7 +124,11 @@ impl Transition<'_> {
         };
 
         let resolve = |at: Offset| if at == Offset::ZERO { at } else { at.resolve(tail.tail, &tail.former) };
-        let offset = ack.offset.parse().map(resolve);
+        let offset = ack.offset.parse::<ClientOffset>();
+        if offset.is_ok_and(|offset| !tail.lineage.accepts(offset)) {
+            return refuse(OF_EARLIER_STREAM);
+        }
+        let offset = offset.map(|offset| resolve(offset.at));
         let is_of_earlier = |at: Offset| wake.has_earlier(name, tail) || at.number() != tail.tail.number();
 
         // A stream with an unknown position was not handed out. An earlier stream of its name may have been.

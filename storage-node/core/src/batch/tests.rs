@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use ursula_common::verb::{Ack, Append, BucketStep, Lifetime, Op, Producer, Reply, Retention, SagaStep};
-use ursula_common::{BucketName, ContentType, Error, Offset, SagaId, StreamKey, verb};
+use ursula_common::{BucketName, Check, ContentType, Error, Offset, SagaId, StreamKey, verb};
 
 use super::*;
 
@@ -19,6 +19,7 @@ fn commands() -> Vec<Command> {
         producer: Some(Producer { id: "p".into(), epoch: 1, seq: 2 }),
         stream_seq: Some("s".into()),
         expected_offset: Some(Offset(0)),
+        expected_check: Check::NONE,
     };
     let create = verb::Create {
         key: key(),

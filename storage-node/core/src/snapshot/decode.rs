@@ -9,8 +9,8 @@ use ursula_common::verb::{
     Ack, BucketLimits, BucketSettings, ClusterQuota, ForkLink, ImportRun, Lifetime, Producer, Retention, SnapshotInfo,
 };
 use ursula_common::{
-    Attributes, BucketName, ContentType, FeatureLevel, Former, GroupId, Millis, Offset, PackSet, SagaId, SessionId,
-    Stamp, StreamId, StreamKey, StreamName, wire,
+    Attributes, BucketName, Check, ContentType, FeatureLevel, Former, GroupId, Inherited, Lineage, Millis, Offset,
+    PackSet, SagaId, SessionId, Stamp, StreamId, StreamKey, StreamName, wire,
 };
 
 use super::quota;
@@ -51,7 +51,7 @@ impl Decoder {
         state.max_snapshots_enabled = head.max_snapshots_enabled;
         state.counting.exempts_internal = head.exempts_internal_streams;
         state.writes_stopped = head.writes_stopped;
-        state.keeps_source_attributes = head.keeps_source_attributes;
+        state.has_level_five = head.has_level_five;
         state.pack_notes.is_final = head.is_final_pack;
         Ok(Decoder { state, bucket: None })
     }
@@ -240,6 +240,9 @@ pub(super) fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
         check(former.len() <= Former::MAX && former.iter().all(|former| former.tail.bytes() <= stream.tail.bytes()))?;
         stream.set_former(former);
     }
+    let inherited = record.inherited.into_iter().map(Inherited::try_from).collect::<Result<Vec<_>, _>>()?;
+    check(Check(record.check) <= Check::MAX)?;
+    stream.set_lineage(Lineage::new(Check(record.check), inherited));
     if let Some(at) = record.deleted_at {
         stream.set_deletion(Some(Deletion { at: Millis(at), kept_until: Millis(record.kept_until) }));
     }

@@ -135,7 +135,7 @@ fn head(state: &State, is_final_pack: bool) -> Kind {
         skew_ms: state.skew.ms,
         skew_since: state.skew.since.0,
         is_final_pack,
-        keeps_source_attributes: state.keeps_source_attributes,
+        has_level_five: state.has_level_five,
     })
 }
 
@@ -224,6 +224,7 @@ pub(super) fn stream(name: &str, stream: &Stream) -> record::Stream {
         name: name.to_string(),
         id: stream.id.0,
         tail: stream.tail.0,
+        check: stream.check.0,
         touched: stream.touched.0,
         created: stream.created.0,
         appended: Some(stream.appended.0),
@@ -265,6 +266,7 @@ pub(super) fn stream(name: &str, stream: &Stream) -> record::Stream {
             depth: link.depth,
         });
         out.former = stream.former().iter().map(|former| (*former).into()).collect();
+        out.inherited = stream.lineage().parts().iter().map(|part| (*part).into()).collect();
         if let Some(deletion) = stream.deletion() {
             (out.deleted_at, out.kept_until) = (Some(deletion.at.0), deletion.kept_until.0);
         }

@@ -1,7 +1,11 @@
 //! The records of a snapshot. Persisted: field numbers are never reused or changed.
 
+mod saga;
+
 use prost::{Message, Oneof};
 use ursula_common::wire;
+
+pub(super) use saga::{BucketSaga, Caller, CollectSaga, ForkSaga, QuotaChange, Saga};
 
 /// One record.
 #[derive(Clone, PartialEq, Message)]
@@ -90,7 +94,7 @@ pub(super) struct Head {
     #[prost(bool, tag = "15")]
     pub(super) is_final_pack: bool,
     #[prost(bool, tag = "16")]
-    pub(super) keeps_source_attributes: bool,
+    pub(super) has_level_five: bool,
 }
 
 /// A bucket; its streams follow.
@@ -223,6 +227,11 @@ pub(super) struct Stream {
     pub(super) has_default_ttl: bool,
     #[prost(message, optional, boxed, tag = "25")]
     pub(super) timers: Option<Box<super::timers::TimersRecord>>,
+    #[prost(uint64, tag = "26")]
+    pub(super) check: u64,
+    /// Oldest first.
+    #[prost(message, repeated, tag = "27")]
+    pub(super) inherited: Vec<wire::reply::Inherited>,
 }
 
 /// A snapshot of a stream; the bytes are in the stream `<name>//<upload>`.
@@ -366,95 +375,6 @@ pub(super) struct SessionResult {
     /// The saga that the op waits for.
     #[prost(uint64, optional, tag = "3")]
     pub(super) pending: Option<u64>,
-}
-
-/// A saga: exactly one of `fork`, `release`, `bucket` and `collect` is set.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Saga {
-    #[prost(uint64, tag = "1")]
-    pub(super) id: u64,
-    #[prost(message, optional, tag = "2")]
-    pub(super) caller: Option<Caller>,
-    #[prost(message, optional, tag = "3")]
-    pub(super) fork: Option<ForkSaga>,
-    #[prost(message, optional, tag = "4")]
-    pub(super) release: Option<wire::ForkRef>,
-    #[prost(message, optional, tag = "5")]
-    pub(super) bucket: Option<BucketSaga>,
-    #[prost(message, optional, tag = "6")]
-    pub(super) collect: Option<CollectSaga>,
-}
-
-/// The op that waits for a saga.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Caller {
-    #[prost(fixed64, tag = "1")]
-    pub(super) session: u64,
-    #[prost(uint64, tag = "2")]
-    pub(super) seq: u64,
-}
-
-/// A fork that waits for its source.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct ForkSaga {
-    #[prost(message, required, tag = "1")]
-    pub(super) create: wire::Create,
-    #[prost(uint64, tag = "2")]
-    pub(super) fork_id: u64,
-}
-
-/// A bucket that is created or removed.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct BucketSaga {
-    #[prost(string, tag = "1")]
-    pub(super) bucket: String,
-    /// 0 create, 1 remove, 2 restore, 3 change.
-    #[prost(uint32, tag = "2")]
-    pub(super) phase: u32,
-    #[prost(uint64, tag = "3")]
-    pub(super) order: u64,
-    #[prost(uint32, repeated, tag = "4")]
-    pub(super) waiting: Vec<u32>,
-    #[prost(bool, tag = "5")]
-    pub(super) refused: bool,
-    #[prost(uint32, tag = "6")]
-    pub(super) ack: u32,
-    #[prost(bool, tag = "7")]
-    pub(super) is_limited: bool,
-    #[prost(uint32, optional, tag = "8")]
-    pub(super) keep_deleted: Option<u32>,
-    #[prost(uint32, optional, tag = "9")]
-    pub(super) default_ttl: Option<u32>,
-}
-
-/// Unused parts of a quota that groups give back.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct CollectSaga {
-    #[prost(string, tag = "1")]
-    pub(super) bucket: String,
-    /// As in [`wire::encode_quota`].
-    #[prost(uint32, tag = "2")]
-    pub(super) quota: u32,
-    #[prost(uint64, tag = "3")]
-    pub(super) order: u64,
-    #[prost(uint32, repeated, tag = "4")]
-    pub(super) waiting: Vec<u32>,
-    #[prost(uint64, tag = "5")]
-    pub(super) version: u64,
-    /// Absent if a group needs more.
-    #[prost(message, optional, tag = "6")]
-    pub(super) change: Option<QuotaChange>,
-}
-
-/// A change of quotas.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub(super) struct QuotaChange {
-    /// Some groups have not counted before.
-    #[prost(bool, tag = "1")]
-    pub(super) is_count: bool,
-    /// The quota that follows.
-    #[prost(uint32, optional, tag = "2")]
-    pub(super) next: Option<u32>,
 }
 
 /// Present once offload is enabled.

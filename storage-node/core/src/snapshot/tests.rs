@@ -12,7 +12,7 @@ use ursula_common::verb::{
     Ack, Append, BucketChange, BucketLimits, BucketSettings, BucketStep, ConfigureBucket, Create, ForkFrom, Import,
     ImportRun, Lifetime, Op, Producer, PublishSnapshot, Retention, SagaStep, SnapshotCondition,
 };
-use ursula_common::{BucketName, ClusterId, ContentType, GroupId, Millis, NodeId, Offset, SessionId, StreamKey};
+use ursula_common::{BucketName, Check, ClusterId, ContentType, GroupId, Millis, NodeId, Offset, SessionId, StreamKey};
 
 use super::*;
 use crate::{Command, Message as Sent, Origin};
@@ -48,6 +48,7 @@ fn append(name: &str) -> Append {
         producer: Some(Producer { id: "p".into(), epoch: 1, seq: 0 }),
         stream_seq: Some("s".into()),
         expected_offset: None,
+        expected_check: Check::NONE,
     }
 }
 

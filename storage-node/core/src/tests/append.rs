@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ursula_common::limits::{PRODUCER_IDLE, PRODUCERS_MAX};
 use ursula_common::verb::{Append, Appended, Create, Created, Reply};
-use ursula_common::{ContentType, Error, Offset};
+use ursula_common::{Check, ContentType, Error, Offset};
 
 use super::world::*;
 use crate::Effect;
@@ -17,7 +17,7 @@ fn world() -> World {
 }
 
 fn closed_answer(tail: u64, duplicate: bool, producer: Option<(u64, u64)>) -> Result<Reply, Error> {
-    Ok(Reply::Appended(Appended { tail: Offset(tail), closed: true, duplicate, producer }))
+    Ok(Reply::Appended(Appended { tail: Offset(tail), closed: true, duplicate, producer, check: Check::NONE }))
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn a_refused_append_changes_no_producer() {
         expected_offset: Some(Offset(9)),
         ..append("a", "x")
     };
-    assert_eq!(world.run(first("1")), Err(Error::OffsetMismatch { tail: Offset(0) }));
+    assert_eq!(world.run(first("1")), Err(Error::OffsetMismatch { tail: Offset(0).into() }));
     assert_eq!(
         world.run(Append { producer: by("p", 0, 1), ..append("a", "x") }),
         Err(Error::ProducerGap { expected: 0, received: 1 })
@@ -111,7 +111,7 @@ fn a_duplicate_is_recognised_before_stream_seq_and_the_expected_offset() {
 fn compares_stream_seq_bytewise() {
     let mut world = world();
     let seq = |seq: &str| Append { stream_seq: Some(seq.into()), ..append("a", "x") };
-    let conflict = |tail| Err(Error::StreamSeqConflict { tail: Offset(tail) });
+    let conflict = |tail| Err(Error::StreamSeqConflict { tail: Offset(tail).into() });
     assert_eq!(world.run(seq("2")), appended(1));
     assert_eq!(world.run(seq("2")), conflict(1));
     assert_eq!(world.run(seq("10")), conflict(1));
@@ -126,11 +126,11 @@ fn the_expected_offset_must_be_the_tail() {
     let mut world = world();
     let expecting = |at| Append { expected_offset: Some(Offset(at)), ..append("a", "xx") };
     assert_eq!(world.run(expecting(0)), appended(2));
-    assert_eq!(world.run(expecting(0)), Err(Error::OffsetMismatch { tail: Offset(2) }));
-    assert_eq!(world.run(expecting(3)), Err(Error::OffsetMismatch { tail: Offset(2) }));
+    assert_eq!(world.run(expecting(0)), Err(Error::OffsetMismatch { tail: Offset(2).into() }));
+    assert_eq!(world.run(expecting(3)), Err(Error::OffsetMismatch { tail: Offset(2).into() }));
     assert_eq!(world.run(expecting(2)), appended(4));
     let close_at = |at| Append { expected_offset: Some(Offset(at)), ..close("a") };
-    assert_eq!(world.run(close_at(3)), Err(Error::OffsetMismatch { tail: Offset(4) }));
+    assert_eq!(world.run(close_at(3)), Err(Error::OffsetMismatch { tail: Offset(4).into() }));
     assert_eq!(world.run(close_at(4)), closed_answer(4, false, None));
 }
 
@@ -143,7 +143,7 @@ fn a_close_without_a_producer_can_be_repeated() {
         Effect::Appended { .. },
         Effect::Closed { stream }
     ] if *stream == id));
-    let refused = Err(Error::StreamClosed { tail: Offset(3), producer: None });
+    let refused = Err(Error::StreamClosed { tail: Offset(3).into(), producer: None });
     assert_eq!(world.run(append("a", "x")), refused);
     assert_eq!(world.run(Append { close: true, ..append("a", "end") }), refused);
     assert_eq!(world.run(close("a")), closed_answer(3, true, None));
@@ -161,8 +161,8 @@ fn a_close_by_a_producer_can_be_repeated() {
     let closing = Append { producer: by("p", 1, 1), close: true, ..append("a", "y") };
     assert_eq!(world.run(closing.clone()), closed_answer(2, false, Some((1, 1))));
     assert_eq!(world.run(closing), closed_answer(2, true, Some((1, 1))));
-    let refused = Err(Error::StreamClosed { tail: Offset(2), producer: None });
-    let with_last = Err(Error::StreamClosed { tail: Offset(2), producer: Some((1, 1)) });
+    let refused = Err(Error::StreamClosed { tail: Offset(2).into(), producer: None });
+    let with_last = Err(Error::StreamClosed { tail: Offset(2).into(), producer: Some((1, 1)) });
     for (epoch, seq) in [(1, 0), (1, 2), (0, 1), (2, 0)] {
         assert_eq!(world.run(Append { producer: by("p", epoch, seq), ..close("a") }), with_last);
     }
@@ -220,9 +220,9 @@ fn rejects_an_append_past_the_largest_offset() {
 fn creates_a_closed_stream_with_content() {
     let mut world = World::new();
     let op = Create { body: "first".into(), closed: true, ..create("a") };
-    let answer = Created { new: true, tail: Offset(5), closed: true, content_type: text() };
+    let answer = Created { new: true, tail: Offset(5), closed: true, content_type: text(), check: Check::NONE };
     assert_eq!(world.run(op), Ok(Reply::Created(answer)));
     assert_eq!(world.read("a").as_deref(), Ok("first"));
-    assert_eq!(world.run(append("a", "x")), Err(Error::StreamClosed { tail: Offset(5), producer: None }));
+    assert_eq!(world.run(append("a", "x")), Err(Error::StreamClosed { tail: Offset(5).into(), producer: None }));
     assert_eq!(world.run(close("a")), closed_answer(5, true, None));
 }

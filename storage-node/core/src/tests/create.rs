@@ -1,13 +1,13 @@
 //! Create: when a request matches the existing stream.
 
 use ursula_common::verb::{Append, Create, Created, Lifetime, Reply};
-use ursula_common::{ContentType, Error, Millis, Offset};
+use ursula_common::{Check, ContentType, Error, Millis, Offset};
 
 use super::world::*;
 use crate::Effect;
 
 fn exists(tail: u64) -> Result<Reply, Error> {
-    Err(Error::StreamExists { tail: Offset(tail), closed: false })
+    Err(Error::StreamExists { tail: Offset(tail).into(), closed: false })
 }
 
 fn until(text: &str, at: u64) -> Lifetime {
@@ -64,8 +64,8 @@ fn compares_the_current_closed_flag() {
     assert_eq!(world.run(create("a")), created(true, 0));
     assert_eq!(world.run(closed()), exists(0));
     assert!(world.run(close("a")).is_ok());
-    assert_eq!(world.run(create("a")), Err(Error::StreamExists { tail: Offset(0), closed: true }));
-    let known = Created { new: false, tail: Offset(0), closed: true, content_type: text() };
+    assert_eq!(world.run(create("a")), Err(Error::StreamExists { tail: Offset(0).into(), closed: true }));
+    let known = Created { new: false, tail: Offset(0), closed: true, content_type: text(), check: Check::NONE };
     assert_eq!(world.run(closed()), Ok(Reply::Created(known)));
 }
 
@@ -105,11 +105,11 @@ fn rejects_offsets_of_an_earlier_stream_of_the_name() {
 
     let expecting = |offset| Append { expected_offset: Some(offset), ..append("a", "!") };
     let here = tail(&world);
-    assert_eq!(world.run(expecting(tails[4])), Err(Error::OffsetMismatch { tail: here }));
+    assert_eq!(world.run(expecting(tails[4])), Err(Error::OffsetMismatch { tail: here.into() }));
     assert!(world.run(expecting(here)).is_ok());
     let from = |offset| fork_at("b", "a", offset, 0);
     let here = tail(&world);
-    assert_eq!(world.run(from(tails[4].0)), Err(Error::ForkOffsetInvalid { tail: here }));
+    assert_eq!(world.run(from(tails[4].0)), Err(Error::ForkOffsetInvalid { tail: here.into() }));
     world.run(from(0)).expect("zero is the start of any stream");
     assert_eq!(world.info("b").expect("the stream exists").tail, here.first());
     assert!(matches!(world.run(from(0)), Ok(Reply::Created(found)) if !found.new));

@@ -8,7 +8,7 @@ use ursula_common::verb::{
     Ack, Append, BucketChange, ConfigureBucket, Create, ForkFrom, Lifetime, Op, Producer, Retention,
 };
 use ursula_common::verb::{PublishSnapshot, RemoveSnapshot, SnapshotCondition, Trim};
-use ursula_common::{ContentType, Millis, Offset, StreamKey};
+use ursula_common::{Check, ContentType, Millis, Offset, StreamKey};
 
 use super::world::{bucket, key};
 
@@ -138,6 +138,7 @@ impl Dice {
                 producer: None,
                 stream_seq: None,
                 expected_offset: None,
+                expected_check: Check::NONE,
             }),
         }
     }
@@ -175,7 +176,16 @@ impl Dice {
                 let stream_seq = self.chance(15).then(|| self.below(30).to_string().into());
                 let expected_offset = self.offset(10);
                 let content_type = self.content_type();
-                Op::Append(Append { key, content_type, body, close, producer, stream_seq, expected_offset })
+                Op::Append(Append {
+                    key,
+                    content_type,
+                    body,
+                    close,
+                    producer,
+                    stream_seq,
+                    expected_offset,
+                    expected_check: Check::NONE,
+                })
             }
             55..85 => {
                 let fork = self.chance(55).then(|| {

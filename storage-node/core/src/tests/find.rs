@@ -281,7 +281,7 @@ fn a_deleted_source_is_found_by_its_attributes_once_the_rule_has_begun() {
     others.iter().for_each(|name| drop(world.run(create(name)).expect("created")));
 
     delete_source(&mut world, before);
-    assert_eq!(world.apply(GroupId(1), Op::KeepSourceAttributes, None), Answer::Done(Ok(Reply::Done)));
+    assert_eq!(world.apply(GroupId(1), Op::BeginLevelFive, None), Answer::Done(Ok(Reply::Done)));
     delete_source(&mut world, later);
 
     let query = FindQuery { conditions: vec![Condition::parse("/user=ada").expect("valid")], ..recent("", 100) };
@@ -289,7 +289,7 @@ fn a_deleted_source_is_found_by_its_attributes_once_the_rule_has_begun() {
     let stored =
         State::decode_onto(memory.view().encode().into(), Arc::new(ModelTables::default()), 0).expect("decoded");
     for state in [memory, &stored] {
-        assert!(state.keeps_source_attributes());
+        assert!(state.has_level_five());
         assert_eq!(all_stored(state, &Part::prefix(""), &query), [later.as_str()]);
         assert_eq!(all_pages(state, query.clone()), [""; 0]);
     }

@@ -61,7 +61,7 @@ fn rejects_invalid_forks() {
     let cases = [
         (fork("b", "a-unknown"), Error::ForkSourceNotFound),
         (fork("b", "nobucket:a"), Error::ForkSourceNotFound),
-        (fork_at("b", "a", 11, 0), Error::ForkOffsetInvalid { tail: Offset(10) }),
+        (fork_at("b", "a", 11, 0), Error::ForkOffsetInvalid { tail: Offset(10).into() }),
         (fork_at("b", "a", 8, 3), Error::ForkSubOffsetInvalid),
         (json, Error::ForkContentTypeMismatch { expected: text() }),
     ];
@@ -103,6 +103,7 @@ fn a_sub_offset_needs_a_cut_by_the_leader() {
         earliest: Offset::ZERO,
         depth: 1,
         former: Vec::new(),
+        inherited: Vec::new(),
     };
     let granted = Answer::Done(Ok(Reply::ForkAcquired(point)));
     assert_eq!(ask(Some(4), 1, Some((source_id, 6))), granted);
@@ -140,7 +141,7 @@ fn a_repeated_fork_must_have_the_same_configuration() {
     let mut world = world();
     assert_eq!(world.run(fork_at("b", "a", 4, 2)), created(true, 6));
     assert_eq!(world.run(fork_at("b", "a", 4, 2)), created(false, 6));
-    let exists = Err(Error::StreamExists { tail: Offset(6), closed: false });
+    let exists = Err(Error::StreamExists { tail: Offset(6).into(), closed: false });
     assert_eq!(world.run(fork_at("b", "a", 6, 0)), exists, "the same place by another anchor");
     assert_eq!(world.run(fork_at("b", "a", 4, 1)), exists);
     assert_eq!(world.run(fork("b", "a")), exists, "a sub-offset that is not asked for is 0");
@@ -153,7 +154,7 @@ fn a_repeated_fork_must_have_the_same_configuration() {
     assert_eq!(world.run(same), created(false, 10));
     assert_eq!(
         world.run(Create { lifetime: Lifetime::Ttl(5), ..fork("b2", "a") }),
-        Err(Error::StreamExists { tail: Offset(10), closed: false })
+        Err(Error::StreamExists { tail: Offset(10).into(), closed: false })
     );
 }
 
@@ -169,7 +170,7 @@ fn a_deleted_source_is_hidden_until_its_last_fork_ends() {
     assert_eq!(world.run(append("a", "x")), Err(Error::StreamGone));
     assert_eq!(world.run(touch("a")), Err(Error::StreamGone));
     assert_eq!(world.run(delete("a")), Err(Error::StreamGone));
-    assert_eq!(world.run(create("a")), Err(Error::StreamExists { tail: Offset(10), closed: false }));
+    assert_eq!(world.run(create("a")), Err(Error::StreamExists { tail: Offset(10).into(), closed: false }));
     assert_eq!(world.run(fork("b3", "a")), Err(Error::ForkSourceGone));
     assert_eq!(world.read("b1").as_deref(), Ok("0123456789"));
     assert!(world.state(GroupId(1)).view().info_for_fork(&key("a"), id).is_ok());
@@ -219,7 +220,7 @@ fn expired_sources_stay_until_their_forks_expire() {
     assert_eq!(world.info("a"), Err(Error::StreamGone));
     assert_eq!(world.run(fork("b3", "a")), Err(Error::ForkSourceNotFound));
     assert_eq!(world.run(append("a", "x")), Err(Error::StreamGone));
-    assert_eq!(world.run(source), Err(Error::StreamExists { tail: Offset(1), closed: false }));
+    assert_eq!(world.run(source), Err(Error::StreamExists { tail: Offset(1).into(), closed: false }));
     assert_eq!(world.read("b").as_deref(), Ok("x"));
     world.pass(20.0);
     world.apply(GroupId(2), Op::Expire, None);
@@ -250,7 +251,7 @@ fn concurrent_creates_of_one_fork() {
     world.in_flight = vec![second, first, third];
     world.settle();
     let mut outcomes: Vec<_> = world.finished.values().cloned().collect();
-    let exists = Err(Error::StreamExists { tail: Offset(11), closed: false });
+    let exists = Err(Error::StreamExists { tail: Offset(11).into(), closed: false });
     assert_eq!(outcomes.pop(), Some(exists));
     assert_eq!(outcomes, [created(false, 11), created(true, 11)]);
     assert_eq!(world.read("b").as_deref(), Ok("0123456789?"));

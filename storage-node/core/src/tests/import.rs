@@ -169,7 +169,7 @@ fn imports_streams_unchanged() {
     assert!(matches!(again, Ok(Reply::Appended(appended)) if appended.duplicate && appended.tail == Offset(8)));
     let next = world.run(by("a-long", "more", 2));
     assert!(matches!(next, Ok(Reply::Appended(appended)) if !appended.duplicate && appended.tail == Offset(12)));
-    assert!(matches!(world.run(append("a-closed", "x")), Err(Error::StreamClosed { tail: Offset(3), producer: None })));
+    assert_eq!(world.run(append("a-closed", "x")), Err(Error::StreamClosed { tail: Offset(3).into(), producer: None }));
     assert_eq!(world.state(GROUP).offload_lag().map(|packing| packing.next), Some(3), "its packs go on");
     world.run(Create { numbered: true, ..create("a-new") }).expect("created");
     let new = world.state(GROUP).view().info(&key("a-new"), world.now).expect("the stream exists");

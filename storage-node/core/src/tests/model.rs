@@ -9,7 +9,7 @@ use ursula_common::verb::{
     AcquireFork, Append, Appended, Create, Created, ForkPoint, ForkRef, Lifetime, Producer, Reply, Retention,
     SnapshotInfo, Trim,
 };
-use ursula_common::{BucketName, ContentType, Error, GroupId, Offset, StreamId, StreamKey};
+use ursula_common::{BucketName, Check, ContentType, Error, GroupId, Offset, StreamId, StreamKey};
 
 use super::world::home;
 
@@ -193,7 +193,7 @@ impl Model {
         let stream = self.live_stream(&trim.key)?;
         let to = stream.place(trim.to);
         if to.first() != stream.first {
-            return Err(Error::OffsetGone { earliest: stream.earliest, snapshot: None });
+            return Err(Error::OffsetGone { earliest: stream.earliest.into(), snapshot: None });
         }
         if to > stream.tail() {
             return Err(Error::OffsetInvalid);
@@ -249,9 +249,15 @@ impl Model {
         let closed = stream.closed;
         let is_trimmed_enough = stream.earliest.bytes() >= create.trimmed_bytes;
         Some(if same && is_trimmed_enough && stream.hidden.is_none() {
-            Ok(Reply::Created(Created { new: false, tail, closed, content_type: stream.content_type.clone() }))
+            Ok(Reply::Created(Created {
+                new: false,
+                tail,
+                closed,
+                content_type: stream.content_type.clone(),
+                check: Check::NONE,
+            }))
         } else {
-            Err(Error::StreamExists { tail, closed })
+            Err(Error::StreamExists { tail: tail.into(), closed })
         })
     }
 
@@ -261,7 +267,7 @@ impl Model {
         stream.note_append(self.now);
         let (tail, content_type) = (stream.tail(), stream.content_type.clone());
         self.streams.insert(create.key.clone(), stream);
-        Ok(Reply::Created(Created { new: true, tail, closed: create.closed, content_type }))
+        Ok(Reply::Created(Created { new: true, tail, closed: create.closed, content_type, check: Check::NONE }))
     }
 
     fn blank(&self, create: &Create) -> Stream {
@@ -362,10 +368,10 @@ impl Model {
             let anchor = ask.offset.map_or(tail, |offset| stream.place(offset));
             let at = anchor.0 + ask.sub_offset;
             if anchor < stream.first || anchor > tail {
-                return Err(Error::ForkOffsetInvalid { tail });
+                return Err(Error::ForkOffsetInvalid { tail: tail.into() });
             }
             if anchor < stream.earliest {
-                return Err(Error::OffsetGone { earliest: stream.earliest, snapshot: None });
+                return Err(Error::OffsetGone { earliest: stream.earliest.into(), snapshot: None });
             }
             if at > tail.0 {
                 return Err(Error::ForkSubOffsetInvalid);
@@ -385,6 +391,7 @@ impl Model {
             earliest,
             depth: stream.fork.as_ref().map_or(1, |fork| fork.4 + 1),
             former: Vec::new(),
+            inherited: Vec::new(),
         }))
     }
 
@@ -420,8 +427,9 @@ impl Model {
         let now = self.now;
         let stream = self.live_stream(&append.key)?;
         let tail = stream.tail();
-        let answer =
-            |tail, closed, duplicate, producer| Ok(Reply::Appended(Appended { tail, closed, duplicate, producer }));
+        let answer = |tail, closed, duplicate, producer| {
+            Ok(Reply::Appended(Appended { tail, closed, duplicate, producer, check: Check::NONE }))
+        };
         if stream.closed {
             return match &append.producer {
                 Some(producer) if stream.closed_by.as_ref() == Some(producer) => {
@@ -430,7 +438,7 @@ impl Model {
                 None if append.body.is_empty() => answer(tail, true, true, None),
                 named => {
                     let producer = named.as_ref().and_then(|named| stream.producers.get(&*named.id)).copied();
-                    Err(Error::StreamClosed { tail, producer })
+                    Err(Error::StreamClosed { tail: tail.into(), producer })
                 }
             };
         }
@@ -454,10 +462,10 @@ impl Model {
         }
         let ordered = append.stream_seq.as_deref().filter(|_| !append.body.is_empty());
         if ordered.is_some() && ordered <= stream.stream_seq.as_deref() {
-            return Err(Error::StreamSeqConflict { tail });
+            return Err(Error::StreamSeqConflict { tail: tail.into() });
         }
         if append.expected_offset.is_some_and(|expected| stream.place(expected) != tail) {
-            return Err(Error::OffsetMismatch { tail });
+            return Err(Error::OffsetMismatch { tail: tail.into() });
         }
         if let Some(producer) = &append.producer {
             stream.producers.insert(producer.id.to_string(), (producer.epoch, producer.seq));

@@ -57,7 +57,7 @@ fn readers_get_the_newest_snapshot() {
     assert_eq!((stored.lifetime, stored.closed, stored.tail), (Lifetime::Forever, true, Offset(8)));
     assert_eq!(
         world.run(append("a//0000000000000007", "x")),
-        Err(Error::StreamClosed { tail: Offset(8), producer: None })
+        Err(Error::StreamClosed { tail: Offset(8).into(), producer: None })
     );
     assert_eq!(world.run(Op::Delete(companion.clone())), Ok(Reply::Done));
     world.pass(10_000.0);
@@ -78,7 +78,7 @@ fn rejects_older_snapshots_and_accepts_repeated_ones() {
         world.run(upload("a", number, body)).expect("uploaded");
     }
     assert_eq!(world.run(publish("a", 8, 1, 1)), published(true, 8));
-    assert_eq!(world.run(publish("a", 4, 2, 1)), Err(Error::SnapshotStale { newest: Offset(8) }));
+    assert_eq!(world.run(publish("a", 4, 2, 1)), Err(Error::SnapshotStale { newest: Offset(8).into() }));
     assert_eq!(world.run(publish("a", 8, 2, 1)), Err(Error::SnapshotDiffers));
     // The answer was lost, and the client repeats everything.
     let again = PublishSnapshot { digest: [1; 32], ..publish("a", 8, 4, 1) };
@@ -115,9 +115,9 @@ fn a_snapshot_must_end_with_a_record() {
     assert_eq!(ask(13, Some((1, 12))), refused(Error::OffsetInvalid));
     assert_eq!((ask(4, None), ask(4, Some((2, 4)))), (refused(Error::Overloaded), refused(Error::Overloaded)));
     let other = Offset::first_of(7).0 + 4;
-    assert_eq!(ask(other, None), refused(Error::OffsetGone { earliest: Offset(0), snapshot: None }));
+    assert_eq!(ask(other, None), refused(Error::OffsetGone { earliest: Offset(0).into(), snapshot: None }));
     world.run(trim("a", 4)).expect("trimmed");
-    let gone = Err(Error::OffsetGone { earliest: Offset(4), snapshot: None });
+    let gone = Err(Error::OffsetGone { earliest: Offset(4).into(), snapshot: None });
     assert_eq!(world.run(publish("a", 0, 1, 1)), gone);
     assert_eq!(world.run(publish("a", 4, 1, 1)), published(true, 4));
     assert_eq!(world.run(publish("a-unknown", 0, 1, 1)), Err(Error::StreamNotFound));
@@ -283,7 +283,7 @@ fn snapshot_retention_trims_to_the_snapshot() {
     let retention = Retention { snapshot: true, ..Retention::default() };
     let retained = Create { retention, ..create("a") };
     world.run(retained.clone()).expect("created");
-    assert_eq!(world.run(create("a")), Err(Error::StreamExists { tail: Offset(0), closed: false }));
+    assert_eq!(world.run(create("a")), Err(Error::StreamExists { tail: Offset(0).into(), closed: false }));
     for body in ["one.", "two.", "six."] {
         world.run(append("a", body)).expect("appended");
     }

@@ -34,7 +34,7 @@ fn a_stream_begins_where_it_was_trimmed() {
     }
     assert_eq!(world.run(trim("a", 13)), Err(Error::OffsetInvalid));
     let other = Offset::first_of(7).0 + 4;
-    assert_eq!(world.run(trim("a", other)), Err(Error::OffsetGone { earliest: Offset(4), snapshot: None }));
+    assert_eq!(world.run(trim("a", other)), Err(Error::OffsetGone { earliest: Offset(4).into(), snapshot: None }));
     assert_eq!(world.run(trim("a-unknown", 0)), Err(Error::StreamNotFound));
     world.run(close("a")).expect("closed");
     assert_eq!(world.run(trim("a", 12)), trimmed(12));
@@ -86,7 +86,7 @@ fn a_trim_keeps_what_forks_can_read() {
     assert_eq!(world.run(trim("b", 11)), trimmed(11));
     assert!(world.effects.is_empty(), "what is before the end of what a fork needs stays whole");
     assert_eq!((world.read("b").as_deref(), world.read("a3").as_deref()), (Ok(""), Ok("two.")));
-    let gone = Err(Error::OffsetGone { earliest: Offset(12), snapshot: None });
+    let gone = Err(Error::OffsetGone { earliest: Offset(12).into(), snapshot: None });
     assert_eq!(world.run(fork_at("b2", "a", 8, 0)), gone, "clients begin later");
 
     world.run(delete("b")).expect("deleted, and hidden");
@@ -102,7 +102,7 @@ fn a_retention_is_part_of_the_configuration() {
     let mut world = World::new();
     assert_eq!(world.run(retained("a", Some(9), Some(5))), created(true, 0));
     assert_eq!(world.run(retained("a", Some(9), Some(5))), created(false, 0));
-    let exists = Err(Error::StreamExists { tail: Offset(0), closed: false });
+    let exists = Err(Error::StreamExists { tail: Offset(0).into(), closed: false });
     for other in [retained("a", Some(8), Some(5)), retained("a", Some(9), None), create("a")] {
         assert_eq!(world.run(other), exists);
     }
@@ -141,7 +141,7 @@ fn expired_records_are_gone_before_the_sweep() {
     assert_eq!(earliest(&world, "a"), 0);
     world.pass(0.001);
     assert_eq!(earliest(&world, "a"), 4, "for readers");
-    let gone = Err(Error::OffsetGone { earliest: Offset(4), snapshot: None });
+    let gone = Err(Error::OffsetGone { earliest: Offset(4).into(), snapshot: None });
     assert_eq!(world.run(fork_at("b", "a", 0, 0)), gone, "and for commands");
     world.pass(5.0);
     world.run(Op::Expire).expect("swept");

@@ -10,7 +10,7 @@ use ursula_common::verb::{
     Append, Appended, Create, Created, ForkCut, ForkFrom, Lifetime, Op, Producer, PublishSnapshot, Reply, Retention,
     SagaStep, SnapshotCondition, StreamInfo, Trim,
 };
-use ursula_common::{BucketName, ContentType, Error, GroupId, Millis, Offset, SagaId, StreamId, StreamKey};
+use ursula_common::{BucketName, Check, ContentType, Error, GroupId, Millis, Offset, SagaId, StreamId, StreamKey};
 
 use super::replica::Replica;
 use crate::{Answer, Command, Destination, Effect, Message, Origin, State, StoredQuery, StreamEvent};
@@ -289,6 +289,7 @@ pub(super) fn append(name: &str, body: &'static str) -> Append {
         producer: None,
         stream_seq: None,
         expected_offset: None,
+        expected_check: Check::NONE,
     }
 }
 
@@ -380,22 +381,28 @@ impl Verb for PublishSnapshot {
 
 /// The answer of a create.
 pub(super) fn created(new: bool, tail: u64) -> Result<Reply, Error> {
-    Ok(Reply::Created(Created { new, tail: Offset(tail), closed: false, content_type: text() }))
+    Ok(Reply::Created(Created { new, tail: Offset(tail), closed: false, content_type: text(), check: Check::NONE }))
 }
 
 /// The answer of an append.
 pub(super) fn appended(tail: u64) -> Result<Reply, Error> {
-    Ok(Reply::Appended(Appended { tail: Offset(tail), closed: false, duplicate: false, producer: None }))
+    Ok(Reply::Appended(Appended {
+        tail: Offset(tail),
+        closed: false,
+        duplicate: false,
+        producer: None,
+        check: Check::NONE,
+    }))
 }
 
 /// The answer of an append by a producer.
 pub(super) fn produced(tail: u64, epoch: u64, seq: u64) -> Result<Reply, Error> {
     let producer = Some((epoch, seq));
-    Ok(Reply::Appended(Appended { tail: Offset(tail), closed: false, duplicate: false, producer }))
+    Ok(Reply::Appended(Appended { tail: Offset(tail), closed: false, duplicate: false, producer, check: Check::NONE }))
 }
 
 /// The answer to an append that a producer repeats.
 pub(super) fn repeated(tail: u64, epoch: u64, seq: u64) -> Result<Reply, Error> {
     let producer = Some((epoch, seq));
-    Ok(Reply::Appended(Appended { tail: Offset(tail), closed: false, duplicate: true, producer }))
+    Ok(Reply::Appended(Appended { tail: Offset(tail), closed: false, duplicate: true, producer, check: Check::NONE }))
 }

@@ -141,7 +141,7 @@ async fn events_belong_to_their_incarnation() {
     let now = Millis(50);
     let (old, new) = (StreamId(1), StreamId(2));
     changes.appended(old, (Offset(0), Offset(2)), Some(&key("a")), now);
-    changes.happened(key("a"), old, StreamEvent::Deleted(Offset(2)), now);
+    changes.happened(key("a"), old, StreamEvent::Deleted(Offset(2).into()), now);
     changes.happened(key("a"), new, StreamEvent::Created(Offset(7)), now);
     // The first content of a stream does not come from an append.
     changes.appended(new, (Offset(7), Offset(9)), None, now);
@@ -152,7 +152,7 @@ async fn events_belong_to_their_incarnation() {
     let streams = changes.after(&at(4), &all(), u64::MAX, u64::MAX).expect("known").streams;
     let ended = StreamChanges {
         records: vec![(Offset(2), now)],
-        deleted: Some(Offset(2)),
+        deleted: Some(Offset(2).into()),
         ..StreamChanges::new(key("a"), old)
     };
     let begun = StreamChanges {

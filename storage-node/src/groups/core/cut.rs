@@ -114,7 +114,7 @@ impl Source<'_> {
         let Some((start, bytes)) = record else { return Ok(Bytes::new()) };
         let inside = (at.0 - start.0) as usize;
         if self.info.content_type.is_json() && !json::is_boundary(&bytes, inside) {
-            return Err(Error::ForkOffsetInvalid { tail: self.info.tail });
+            return Err(Error::ForkOffsetInvalid { tail: self.info.show(self.info.tail) });
         }
         Ok(bytes.slice(inside..))
     }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 use ursula_common::budget::Reservation;
 use ursula_common::verb::Op;
-use ursula_common::{Attributes, CommitPosition, Error, Millis, Selection, pieces};
+use ursula_common::{Attributes, CommitPosition, Error, Lineage, Millis, Selection, pieces};
 
 use super::Group;
 use crate::groups::changes::{RecentChanges, Selected, StreamChanges};
@@ -38,6 +38,7 @@ pub(crate) struct ChangesPage {
 pub(crate) struct Content {
     pub(crate) content_type: String,
     pub(crate) bytes: Bytes,
+    pub(crate) lineage: Option<Lineage>,
     /// Those of now, if they are new.
     pub(crate) attributes: Option<Attributes>,
     /// Whether later records are left out because they cannot be read.
@@ -209,6 +210,6 @@ impl Group {
         let mut bytes = pieces::join(&found);
         bytes.truncate(whole as usize);
         let attributes = info.attributes.filter(|_| changes.created.is_some() || changes.has_new_attributes);
-        Ok(Content { content_type, bytes, attributes, is_damaged })
+        Ok(Content { content_type, bytes, lineage: Some(info.lineage), attributes, is_damaged })
     }
 }

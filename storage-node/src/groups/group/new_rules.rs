@@ -44,8 +44,8 @@ impl Group {
 
     /// The op with which an entry must begin to start a rule. So no op that comes after the feature level precedes the rule.
     pub(super) fn rule_op(&self) -> Option<Op> {
-        let is_missing = self.id != GroupId::META && !self.state.borrow().streams().keeps_source_attributes();
-        (is_missing && self.feature_level() >= FeatureLevel::FIFTH).then_some(Op::KeepSourceAttributes)
+        let is_missing = self.id != GroupId::META && !self.state.borrow().streams().has_level_five();
+        (is_missing && self.feature_level() >= FeatureLevel::FIFTH).then_some(Op::BeginLevelFive)
     }
 
     fn request_rule(&self, start: Op) {

@@ -252,7 +252,7 @@ impl Group {
             };
             let next_readable = resumes.map_or(until, |resumes| resumes.min(until));
             if let StoreError::Lost(_) = error {
-                return Err(Error::HistoryDamaged { from, until: next_readable, is_lost: true });
+                return Err(self.damage(key, stream, from..next_readable, true).await);
             }
 
             let is_lost = matches!(error, StoreError::NotFound(_) | StoreError::Damaged { .. });
@@ -283,8 +283,16 @@ impl Group {
                 return Err(Error::StoreUnavailable);
             }
             error!(group = %self.id, stream = stream.0, offset = from.0, %error, "cannot read offloaded bytes");
-            return Err(Error::HistoryDamaged { from, until: next_readable, is_lost: false });
+            return Err(self.damage(key, stream, from..next_readable, false).await);
         }
+    }
+
+    /// The error for bytes that cannot be read.
+    async fn damage(&self, key: &StreamKey, stream: StreamId, bytes: std::ops::Range<Offset>, is_lost: bool) -> Error {
+        let info = self.ask(|streams| streams.info_for_fork(key, stream).ok()).await.ok().flatten();
+        let lineage = info.map(|info| info.lineage).unwrap_or_default();
+
+        Error::HistoryDamaged { from: lineage.show(bytes.start), until: lineage.show(bytes.end), is_lost }
     }
 }
 

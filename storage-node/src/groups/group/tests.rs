@@ -13,7 +13,7 @@ use ursula_cold::store::{MemoryStore, Store};
 use ursula_common::clock::ManualClock;
 use ursula_common::verb::{Ack, Append, BucketStep, Create, Lifetime, OpResult, ReadFrom, Reply, Retention};
 use ursula_common::workers::Workers;
-use ursula_common::{BucketName, ClusterId, ContentType, Millis, NodeId, Offset};
+use ursula_common::{BucketName, Check, ClusterId, ContentType, Millis, NodeId, Offset};
 
 use super::queue::{QUEUE_BYTES_MAX, QUEUE_OPS_MAX};
 use super::*;
@@ -152,6 +152,7 @@ fn append(body: Bytes) -> Op {
         producer: None,
         stream_seq: None,
         expected_offset: None,
+        expected_check: Check::NONE,
     })
 }
 

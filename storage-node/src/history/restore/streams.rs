@@ -164,6 +164,7 @@ impl Backup {
 
         self.groups.entry(place.0).or_default().streams += 1;
         self.pending_timers += usize::from(summary.pending_timers);
+        self.has_checks |= image.has_check();
         Ok(())
     }
 

@@ -24,7 +24,7 @@ use ursula_common::verb::{
     Append, Create, EndImport, ForkFrom, Import, ImportRun, Lifetime, Op, PublishSnapshot, Reply, Retention, SagaStep,
     SnapshotCondition,
 };
-use ursula_common::{ClusterId, ContentType, GroupId, Millis, NodeId, Offset, Record, StreamId, StreamKey};
+use ursula_common::{Check, ClusterId, ContentType, GroupId, Millis, NodeId, Offset, Record, StreamId, StreamKey};
 use ursula_stream_core::{Answer, Command, Destination, Effect, State};
 
 use super::copy::{Copier, CopyOptions};
@@ -118,6 +118,7 @@ impl Old {
             producer: None,
             stream_seq: None,
             expected_offset: None,
+            expected_check: Check::NONE,
         };
         let answer = self.apply(group, Op::Append(append));
         assert!(matches!(answer, Answer::Done(Ok(Reply::Appended(_)))), "{answer:?}");

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use tokio::task::LocalSet;
 use ursula_common::verb::{Append, Op};
 use ursula_common::workers::Workers;
-use ursula_common::{Millis, NodeId, StreamKey};
+use ursula_common::{Check, Millis, NodeId, StreamKey};
 use ursula_wal::FaultIo;
 
 use super::*;
@@ -71,6 +71,7 @@ fn command(at: u64, body_bytes: usize) -> Command {
         producer: None,
         stream_seq: None,
         expected_offset: None,
+        expected_check: Check::NONE,
     };
     Command { at: Millis(at), origin: None, op: Op::Append(append) }
 }

@@ -9,7 +9,7 @@ use tokio::task::LocalSet;
 use ursula_common::clock::SystemClock;
 use ursula_common::record::end_of;
 use ursula_common::verb::{Append, Create, Lifetime, Op, Retention};
-use ursula_common::{ContentType, GroupId, Millis, Offset, Record, StreamId, StreamKey};
+use ursula_common::{Check, ContentType, GroupId, Millis, Offset, Record, StreamId, StreamKey};
 use ursula_stream_core::{Command, Effect, State};
 
 use super::*;
@@ -78,6 +78,7 @@ fn state(node: &Node, streams: &[Vec<Record>]) -> State {
                 producer: None,
                 stream_seq: None,
                 expected_offset: None,
+                expected_check: Check::NONE,
             };
             let mut appended = Vec::new();
             state.apply(Command { at: *time, origin: None, op: Op::Append(append) }, &mut appended).expect("applied");

@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use tonic::Status;
 use ursula_common::budget::Reservation;
 use ursula_common::metrics::OpenGauge;
-use ursula_common::{CommitPosition, Error, GroupId, Selection};
+use ursula_common::{CommitPosition, Error, GroupId, Lineage, Selection};
 use ursula_proto::{to_status, v1};
 
 use super::Messages;
@@ -148,6 +148,8 @@ fn messages(page: ChangesPage) -> VecDeque<v1::FollowEvent> {
 fn change(changes: StreamChanges, content: Content) -> v1::StreamChange {
     let StreamChanges { key, created, trimmed, start, records, closed, deleted, .. } = changes;
     let records = records.into_iter().map(|(end, time)| v1::Record { end: end.0, time_ms: time.0 }).collect();
+    let lineage = content.lineage.or(deleted.map(|end| Lineage::new(end.check, [])));
+
     v1::StreamChange {
         bucket: key.bucket.to_string(),
         name: key.name.to_string(),
@@ -158,7 +160,8 @@ fn change(changes: StreamChanges, content: Content) -> v1::StreamChange {
         data: content.bytes,
         records,
         closed: closed.map(|at| at.0),
-        deleted: deleted.map(|at| at.0),
+        deleted: deleted.map(|end| end.at.0),
+        lineage: lineage.map(Into::into),
         is_damaged: content.is_damaged,
         attributes: content.attributes.map(|attributes| attributes.as_str().to_owned()),
     }

@@ -56,9 +56,10 @@ impl InFlight {
     }
 }
 
-/// Serves a lane until the gateway ends it. Accepted ops are still executed after that.
+/// Serves a lane until the gateway ends it. Accepted ops are still executed after that. `level_hold` lives until then.
 pub(super) fn open(
     frames: Messages<v1::OpBatch>,
+    level_hold: Option<Arc<()>>,
     directory: Directory,
     metrics: Arc<Metrics>,
     traces: Traces,
@@ -73,6 +74,7 @@ pub(super) fn open(
             // The gateway may be gone already.
             drop(failed.send(status).await);
         }
+        drop(level_hold);
     });
     let hello = v1::ReplyBatch {
         credit_ops: CREDIT_OPS as u32,

@@ -137,7 +137,7 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         | Op::Erase(_)
         | Op::EraseUnchanged(_)
         | Op::Upkeep(_)
-        | Op::KeepSourceAttributes
+        | Op::BeginLevelFive
         | Op::RequestErasure(_)
         | Op::MarkErasure(_)
         | Op::Garbage(_)

@@ -6,6 +6,7 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
 use tokio::task::JoinSet;
 use ursula_tests::Response;
 
@@ -16,7 +17,7 @@ use crate::load::features::parse;
 use crate::load::read::EARLIEST;
 use crate::model::fail;
 use crate::model::fork::{Family, Member, Presence, RECORD_BYTES, Step};
-use crate::record::{offset, place};
+use crate::record::{has_check, offset, place};
 use crate::violation::{Violation, ViolationKind};
 
 const BUCKET: &str = "/chains";
@@ -29,6 +30,8 @@ const OWNERS: usize = 4;
 /// The families of one owner, so that the last reads take a limited time.
 const FAMILIES_MAX: usize = 4;
 const STEPS: usize = 30;
+/// The offsets at which each member is read.
+const BOOKMARKS_READ: usize = 3;
 /// Further steps of each family in a restored cluster. They release the references that the restore has made.
 const STEPS_AFTER_RESTORE: usize = 6;
 
@@ -83,12 +86,14 @@ struct Owner {
     random: StdRng,
     number: usize,
     family: Family,
+    /// The offset after each append, with the content up to there.
+    bookmarks: Vec<(String, String)>,
 }
 
 impl Owner {
     fn new(shared: &Arc<Shared>, number: usize, family: Family) -> Owner {
         let random = StdRng::seed_from_u64(shared.options.seed ^ (0xf02c << 32) ^ number as u64);
-        Owner { caller: Caller::new(shared, number), random, number, family }
+        Owner { caller: Caller::new(shared, number), random, number, family, bookmarks: Vec::new() }
     }
 
     /// Creates the bucket and the first member.
@@ -118,7 +123,9 @@ impl Owner {
                 let seq = (member.appends - 1).to_string();
                 let headers = [TEXT, ("Producer-Id", "owner"), ("Producer-Epoch", "0"), ("Producer-Seq", &seq)];
                 let body = &member.content.as_bytes()[member.content.len() - RECORD_BYTES..];
-                self.send(changed, &Request { method: "POST", path: &path, headers: &headers, body }, &[200, 204]).await
+                self.send(changed, &Request { method: "POST", path: &path, headers: &headers, body }, &[200, 204])
+                    .await?;
+                self.add_bookmark(&path, member.content).await
             }
             Step::Fork { anchor, at } => {
                 let (fork_offset, rest) = (self.offset(&path, anchor).await?, (at - anchor).to_string());
@@ -215,6 +222,34 @@ impl Owner {
             };
             member.check(earliest, &content)?;
             self.caller.shared.checked.count("whole_forks");
+
+            self.check_bookmarks(index).await?;
+        }
+        Ok(())
+    }
+
+    async fn add_bookmark(&mut self, path: &str, content: String) -> Result<(), Violation> {
+        let (head, _) = self.caller.send(&Request::new("HEAD", path), &[200]).await?;
+        let tail = head.header("stream-next-offset").filter(|tail| has_check(tail));
+
+        self.bookmarks.extend(tail.map(|tail| (tail.to_owned(), content)));
+        Ok(())
+    }
+
+    /// A member takes the offset of any relative if it has the content up to there, and only then.
+    async fn check_bookmarks(&mut self, index: usize) -> Result<(), Violation> {
+        let (path, member) = (self.path(index), self.family.members[index].clone());
+        let chosen = Vec::from_iter(self.bookmarks.choose_multiple(&mut self.random, BOOKMARKS_READ).cloned());
+
+        for (offset, content) in chosen.into_iter().filter(|(_, content)| content.len() >= member.earliest) {
+            let is_own = member.content.starts_with(&content);
+            let read = format!("{path}?offset={offset}&until={offset}");
+            let page = self.caller.get(&read, &[if is_own { 200 } else { 410 }]).await?;
+
+            if is_own && page.header("stream-next-offset") != Some(&offset) {
+                return fail(ViolationKind::Gap, format!("{read} ends at {:?}", page.header("stream-next-offset")));
+            }
+            self.caller.shared.checked.count(if is_own { "shared_offsets" } else { "offsets_of_relatives" });
         }
         Ok(())
     }

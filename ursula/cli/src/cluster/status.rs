@@ -127,7 +127,8 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
     }
     folds::lines(view, paint).into_iter().for_each(&mut line);
     let erasing = erasures::pending(view).filter(|pending| !erasures::is_overdue(pending)).map(erasures::sentence);
-    for risk in findings.risks().into_iter().chain(erasing).chain(limited_level(view)).chain(drained(view)) {
+    let levels = [limited_level(view), old_gateway(view)].into_iter().flatten();
+    for risk in findings.risks().into_iter().chain(erasing).chain(levels).chain(drained(view)) {
         line(String::new());
         line(paint.busy(risk));
     }
@@ -143,6 +144,15 @@ fn drained(view: &View) -> impl Iterator<Item = String> {
     view.cluster.drained().map(|node| {
         format!("node {node} is drained: rebalancing and the replacement of lost disks wait until it is undrained or removed")
     })
+}
+
+/// Says that a gateway needs an upgrade, because the table has only nodes.
+fn old_gateway(view: &View) -> Option<String> {
+    let has_old_gateway = view.nodes.values().flatten().any(|status| status.has_old_gateway);
+    let latest = FeatureLevel::LATEST;
+
+    has_old_gateway
+        .then(|| format!("a gateway of an earlier release is connected: feature level {latest} needs its upgrade"))
 }
 
 /// Names the nodes that run this version and yet report a lower feature level, which the table does not show.

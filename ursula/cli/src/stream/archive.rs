@@ -198,8 +198,8 @@ fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<&'de RawValue>,
 
 /// The number of stored bytes before an offset. A message of a JSON stream is stored with a comma after it.
 pub(super) fn position(offset: &str) -> Result<u64, String> {
-    let parsed = offset.parse::<ursula_common::Offset>();
-    parsed.map(ursula_common::Offset::bytes).map_err(|_| format!("{offset:?} is no offset"))
+    let parsed = offset.parse::<ursula_common::ClientOffset>();
+    parsed.map(|offset| offset.at.bytes()).map_err(|_| format!("{offset:?} is no offset"))
 }
 
 /// The position where a stream begins.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::Method;
 use ursula_client::request::{Repeat, Request, Response};
 use ursula_client::{Client, CreateOptions, Error, Settings, SnapshotInfo, Stream};
-use ursula_common::{ContentType, Offset};
+use ursula_common::{ClientOffset, ContentType, Offset};
 
 use super::http::{ServerFlags, reworded};
 use super::mark;
@@ -38,7 +38,7 @@ pub struct Copier<'a> {
     /// The positions at which the source begins, and at which the copy has the same record.
     source_start: u64,
     start: u64,
-    tail: Offset,
+    tail: ClientOffset,
     /// The producer of the appends, and the number of the next one.
     producer: String,
     sequence: u64,
@@ -67,7 +67,7 @@ impl<'a> Copier<'a> {
             _ => START_MODULUS + source_start % START_MODULUS,
         };
         let producer = format!("ursula-stream-copy-{:032x}", rand::random::<u128>());
-        let (stream, tail) = (client.stream(name), Offset::ZERO);
+        let (stream, tail) = (client.stream(name), ClientOffset::default());
         Copier { client, stream, content_type, source_start, start, tail, producer, sequence: 0 }
     }
 
@@ -83,15 +83,15 @@ impl<'a> Copier<'a> {
 
     /// The position of the tail.
     pub fn end(&self) -> u64 {
-        self.tail.bytes()
+        self.tail.at.bytes()
     }
 
     /// Creates the stream, trimmed if its source is. False if it existed with content.
     pub async fn create(&mut self, options: &CreateOptions) -> Result<bool, Error> {
         let options = options.clone().trimmed_bytes(self.start as u32);
         // A repeated request finds the stream that it has created, and that is empty.
-        let tail = self.stream.create_with(&options).await?.next.to_string().parse::<Offset>();
-        Ok(tail.ok().filter(|tail| tail.bytes() == self.start).map(|tail| self.tail = tail).is_some())
+        let tail = self.stream.create_with(&options).await?.next.to_string().parse::<ClientOffset>();
+        Ok(tail.ok().filter(|tail| tail.at.bytes() == self.start).map(|tail| self.tail = tail).is_some())
     }
 
     /// Continues a stream that exists, and begins at the position `earliest`.
@@ -158,7 +158,7 @@ impl<'a> Copier<'a> {
     }
 
     fn step<'s>(&self, at: u64, snapshot: &Snapshot, found: &'s [SnapshotInfo]) -> Result<Step<'s>, Failure> {
-        let place = |known: &SnapshotInfo| parsed(&known.offset).map_or(0, Offset::bytes);
+        let place = |known: &SnapshotInfo| parsed(&known.offset).map_or(0, |offset| offset.at.bytes());
         let Some(known) = found.iter().find(|known| place(known) >= at) else { return Ok(Step::Publish) };
         let content_type = self.type_of(snapshot);
         let is_worse = mark::start(&known.content_type) > mark::start(&content_type);
@@ -178,12 +178,13 @@ impl<'a> Copier<'a> {
         mark::moved(&snapshot.content_type, |start| {
             // A state that begins in the trimmed part stays incomplete, and better than one that begins at the start.
             let before = self.source_start.saturating_sub(start.bytes());
-            Offset(self.tail.first().0 + self.start.saturating_sub(before).max(1))
+            Offset(self.tail.at.first().0 + self.start.saturating_sub(before).max(1))
         })
     }
 
     fn offset(&self, position: u64) -> ursula_client::Offset {
-        Offset(self.tail.first().0 + position).to_string().as_str().into()
+        let at = Offset(self.tail.at.first().0 + position);
+        ClientOffset { at, ..self.tail }.to_string().as_str().into()
     }
 }
 
@@ -214,7 +215,7 @@ fn json_body(mut stored: Vec<u8>) -> Bytes {
     if stored.len() > MESSAGE_BYTES_MAX { stored.into() } else { [b"[", &*stored, b"]"].concat().into() }
 }
 
-fn parsed(offset: &ursula_client::Offset) -> Result<Offset, Failure> {
+fn parsed(offset: &ursula_client::Offset) -> Result<ClientOffset, Failure> {
     offset.to_string().parse().map_err(|_| Failure::refused(format!("the server sent an invalid offset: {offset}")))
 }
 

@@ -76,7 +76,7 @@ async fn missing_bucket(server: &ServerFlags) -> Option<String> {
 
 /// Whether the value of a flag is neither a time nor an offset.
 fn is_unknown_position(text: &str) -> bool {
-    time_flag::past(text).is_err() && text.parse::<ursula_common::Offset>().is_err()
+    time_flag::past(text).is_err() && text.parse::<ursula_common::ClientOffset>().is_err()
 }
 
 fn with_hint(mut failure: Failure, hint: Option<String>) -> Failure {

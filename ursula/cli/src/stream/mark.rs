@@ -2,7 +2,7 @@
 //! a copy of the stream must translate.
 
 use sha2::{Digest, Sha256};
-use ursula_common::Offset;
+use ursula_common::{ClientOffset, Offset};
 
 const PROGRAM: &str = "fold=";
 const START: &str = "fold-start=";
@@ -17,7 +17,7 @@ pub(super) fn is_state(content_type: &str) -> bool {
 
 /// Where an incomplete state begins. A lower value is more complete.
 pub(super) fn start(content_type: &str) -> Option<Offset> {
-    parameter(content_type, START).filter(|_| is_state(content_type))?.parse().ok()
+    parameter(content_type, START).filter(|_| is_state(content_type))?.parse().ok().map(|start: ClientOffset| start.at)
 }
 
 /// The type with another beginning, if it is that of an incomplete state.

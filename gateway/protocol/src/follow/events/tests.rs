@@ -1,6 +1,6 @@
 //! The text of events.
 
-use ursula_common::{ContentType, Millis, RecordEnd};
+use ursula_common::{ContentType, Lineage, Millis, Offset, RecordEnd};
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn add(events: &mut Events, change: StreamChange) {
 fn records(content_type: &str, stored: &str, ends: &[u64]) -> Option<(DataKind, Items)> {
     let kind = DataKind::of(&ContentType::parse(content_type));
     let ends = ends.iter().map(|end| RecordEnd { end: Offset(*end), time: Millis(1_893_456_000_123) });
-    Some((kind, Items::new(kind, Offset(0), stored.to_owned().into(), ends.collect())))
+    Some((kind, Items::new(kind, Lineage::default(), Offset(0), stored.to_owned().into(), ends.collect())))
 }
 
 #[test]
@@ -24,13 +24,16 @@ fn each_event_names_its_stream() {
     add(
         &mut events,
         StreamChange {
-            created: Some(Offset(0)),
+            created: Some(Offset(0).into()),
             records: records("application/json", "{\"n\":1},2,", &[8, 10]),
-            closed: Some(Offset(10)),
+            closed: Some(Offset(10).into()),
             ..change("agent/run \"7\"")
         },
     );
-    add(&mut events, StreamChange { trimmed: Some(Offset(4)), deleted: Some(Offset(9)), ..change("old") });
+    add(
+        &mut events,
+        StreamChange { trimmed: Some(Offset(4).into()), deleted: Some(Offset(9).into()), ..change("old") },
+    );
     let text = events.finish(Some("TOKEN"));
     let at = |offset: u64| Offset(offset).to_string();
     let stream = "\"stream\":\"agent/run \\\"7\\\"\"";
@@ -54,8 +57,9 @@ fn each_event_names_its_stream() {
 fn parts_of_a_record(messages: usize, choice: &EventChoice) -> Vec<Events> {
     let (stored, end) = ("1,".repeat(messages - 1) + "2,", 2 * messages as u64);
     let records = records("application/json", &stored, &[end]);
-    let large = StreamChange { created: Some(Offset(0)), records, closed: Some(Offset(end)), ..change("a") };
-    let mut unframed = Unframed::from_iter([large, StreamChange { created: Some(Offset(0)), ..change("b") }]);
+    let large =
+        StreamChange { created: Some(Offset(0).into()), records, closed: Some(Offset(end).into()), ..change("a") };
+    let mut unframed = Unframed::from_iter([large, StreamChange { created: Some(Offset(0).into()), ..change("b") }]);
 
     let mut parts = Vec::new();
     while !unframed.is_empty() {
@@ -90,8 +94,8 @@ fn a_part_without_matches_ends_after_some_work() {
 #[test]
 fn only_the_last_event_has_an_id() {
     let (mut one, mut other, mut all) = (Events::default(), Events::default(), Events::default());
-    add(&mut one, StreamChange { closed: Some(Offset(1)), ..change("a") });
-    add(&mut other, StreamChange { closed: Some(Offset(2)), ..change("b") });
+    add(&mut one, StreamChange { closed: Some(Offset(1).into()), ..change("a") });
+    add(&mut other, StreamChange { closed: Some(Offset(2).into()), ..change("b") });
     for part in [&one, &Events::default(), &other] {
         all.extend(part);
     }

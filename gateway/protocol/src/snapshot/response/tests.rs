@@ -2,7 +2,7 @@
 
 use std::vec;
 
-use ursula_common::ContentType;
+use ursula_common::{ContentType, Offset};
 
 use super::*;
 use crate::respond::tests::{AT, head_of_page, if_none_match, lines};
@@ -25,8 +25,8 @@ fn publications() {
     let location = || Some(HeaderValue::from_static("http://h/logs/a/snapshot/x"));
     let (tag, at) = (format!("etag: {TAG}"), format!("stream-snapshot-offset: {AT}"));
     let new = vec![tag.clone(), "location: http://h/logs/a/snapshot/x".into(), at.clone()];
-    assert_eq!(lines(&published(true, Offset(42), &[7; 32], location())), (201, new));
-    assert_eq!(lines(&published(false, Offset(42), &[7; 32], location())), (200, vec![tag, at]));
+    assert_eq!(lines(&published(true, Offset(42).into(), &[7; 32], location())), (201, new));
+    assert_eq!(lines(&published(false, Offset(42).into(), &[7; 32], location())), (200, vec![tag, at]));
 }
 
 #[test]
@@ -39,16 +39,19 @@ fn heads_of_snapshots() {
         format!("stream-next-offset: {AT}"),
         format!("stream-snapshot-offset: {AT}"),
     ];
-    assert_eq!(as_lines(&snapshot_part(&info())), part);
-    let at_offset = snapshot(&info(), &IfNoneMatch::default(), None);
+    assert_eq!(as_lines(&snapshot_part(&info(), &Lineage::default())), part);
+    let at_offset = snapshot(&info(), &Lineage::default(), &IfNoneMatch::default(), None);
     assert_eq!(lines(&at_offset), (200, [&["cache-control: no-cache".to_owned()][..], &part].concat()));
     let location = HeaderValue::from_static("http://h/logs/a/snapshot");
-    let newest = snapshot(&info(), &if_none_match("\"another\""), Some(&location));
+    let newest = snapshot(&info(), &Lineage::default(), &if_none_match("\"another\""), Some(&location));
     assert_eq!(newest.headers()[CONTENT_LOCATION], format!("http://h/logs/a/snapshot/{AT}"));
     for tags in [TAG, "*"] {
-        let known = snapshot(&info(), &if_none_match(tags), Some(&location));
+        let known = snapshot(&info(), &Lineage::default(), &if_none_match(tags), Some(&location));
         assert_eq!((known.status().as_u16(), known.headers().get(CONTENT_LENGTH)), (304, None));
-        assert_eq!((&known.headers()[ETAG], &known.headers()[STREAM_NEXT_OFFSET]), (&part_tag(), &offset(Offset(42))));
+        assert_eq!(
+            (&known.headers()[ETAG], &known.headers()[STREAM_NEXT_OFFSET]),
+            (&part_tag(), &offset(Offset(42).into()))
+        );
     }
 }
 
@@ -76,12 +79,12 @@ fn a_page_as_a_part() {
 
 #[test]
 fn a_list_of_snapshots() {
-    let response = snapshots(&[(info(), Millis(1_798_877_968_007))]);
+    let response = snapshots(&[(info(), Millis(1_798_877_968_007))], &Lineage::default());
     let expected = format!(
         "{{\"snapshots\":[{{\"offset\":\"{AT}\",\"time\":\"2027-01-02T08:19:28.007Z\",\"content_type\":\"text/plain\",\
          \"bytes\":5,\"etag\":\"\\{}\\\"\"}}]}}",
         TAG.trim_end_matches('"'),
     );
     assert_eq!(response.body(), expected.as_bytes());
-    assert_eq!(snapshots(&[]).body(), &b"{\"snapshots\":[]}"[..]);
+    assert_eq!(snapshots(&[], &Lineage::default()).body(), &b"{\"snapshots\":[]}"[..]);
 }

@@ -40,11 +40,12 @@ pub(super) async fn serve(mut session: ReadSession, admission: Admission, outlet
     };
     let outlet = outlet.filter(|_| session.left.is_none() && !session.scans());
     let (gateway, Form { kind, format }) = (session.gateway.clone(), session.form);
+    let lineage = session.lineage.clone();
     let mut response = event_stream::respond(&gateway, admission, heartbeat, kind, format, |sink| {
         let mut source = StreamSource { session, sink, outlet };
         async move { source.run(first).await }
     });
-    coverage.inspect(|coverage| coverage.add_to(response.headers_mut()));
+    coverage.inspect(|coverage| coverage.add_to(response.headers_mut(), &lineage));
     Ok(response)
 }
 
@@ -117,7 +118,7 @@ impl StreamSource {
             let mut events = records::separate_events(kind, format, items.by_ref().take(ITEMS), cursor);
             events.extend_from_slice(&match after {
                 Some(after) => sse::control(after, Some(cursor), false, false),
-                None => sse::control(next, Some(cursor), up_to_date, closed),
+                None => sse::control(self.session.lineage.show(next), Some(cursor), up_to_date, closed),
             });
             self.sink.send(events.into()).await?;
             if after.is_none() {
@@ -152,7 +153,7 @@ impl StreamSource {
     /// Ends the response if a batch up to `next` completes it.
     fn end_after(&self, next: Offset, closed: bool) -> Result<(), End> {
         if !closed && self.is_at_end(next) {
-            return Err(End(Some(sse::until_reached(next))));
+            return Err(End(Some(sse::until_reached(self.session.lineage.show(next)))));
         }
         if closed || self.session.left == Some(0) { Err(End(None)) } else { Ok(()) }
     }
@@ -167,7 +168,8 @@ impl StreamSource {
         let stored = pieces::join(&std::mem::take(&mut page.pieces));
         let data = stored.slice(..self.session.form.frameable(&stored, closed || self.is_at_end(page.next)));
         let content = Content { data, ..Content::none(page.start) };
-        let frame = Frame::new(self.session.form, content, self.session.cursor(), up_to_date, closed);
+        let frame =
+            Frame::new(self.session.form, &self.session.lineage, content, self.session.cursor(), up_to_date, closed);
         let has_data = !frame.data.is_empty();
         self.session.is_within_character = !has_data && !up_to_date;
         self.session.position = frame.next;
@@ -254,15 +256,15 @@ impl StreamSource {
 
     /// The shared bytes of a frame, or own ones if the reader has received a part of it or has a cursor of its own.
     fn events_of(&self, frame: &Frame) -> Bytes {
-        let ReadSession { form, position, .. } = self.session;
+        let ReadSession { form, position, ref lineage, .. } = self.session;
         if self.session.scans() || (frame.start == position && !self.has_own_cursor()) {
             return frame.events.clone();
         }
-        Frame::new(form, frame.unread(position), self.session.cursor(), frame.up_to_date, frame.closed).events
+        Frame::new(form, lineage, frame.unread(position), self.session.cursor(), frame.up_to_date, frame.closed).events
     }
 
     fn control(&self, up_to_date: bool, closed: bool) -> Bytes {
-        sse::control(self.session.position, Some(self.session.cursor()), up_to_date, closed)
+        sse::control(self.session.lineage.show(self.session.position), Some(self.session.cursor()), up_to_date, closed)
     }
 }
 

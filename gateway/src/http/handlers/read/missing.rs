@@ -2,7 +2,7 @@
 
 use ursula_common::backoff::{Backoff, Temporary as _};
 use ursula_common::verb::ReadFrom;
-use ursula_common::{Error, Offset};
+use ursula_common::{Check, Error, Offset};
 use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{Format, ReadParts, Reconnect};
 
@@ -30,7 +30,7 @@ pub(super) async fn await_stream(
         if is_missing(&error) && (parts.from == ReadFrom::Now || parts.last.is_some()) {
             // All that the stream will have is new. The id tells that to the next connection of an `EventSource`, too.
             (parts.from, parts.last) = (ReadFrom::Start, None);
-            sink.send(sse::position(Offset::ZERO)).await?;
+            sink.send(sse::position(Offset::ZERO.into())).await?;
         }
         sink.wait(backoff.wait()).await?;
         match sink.wait(Box::pin(gateway.cluster.describe(&parts.key))).await? {
@@ -48,7 +48,8 @@ pub(super) async fn await_stream(
 /// Whether an event stream waits until the error is gone.
 fn is_transient(error: &SpanError, parts: &ReadParts) -> bool {
     // Any other client has received a part of the stream, and has to learn that it is gone.
-    let has_nothing = parts.reconnect == Reconnect::No || parts.from == ReadFrom::At(Offset::ZERO);
+    let has_nothing =
+        parts.reconnect == Reconnect::No || (parts.from, parts.check) == (ReadFrom::At(Offset::ZERO), Check::NONE);
     let is_temporary = matches!(error, SpanError::Cluster(error) if error.is_temporary());
     is_temporary || (is_missing(error) && parts.waits_for_stream && has_nothing)
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::ReadFrom;
-use ursula_common::{ContentType, Error, Offset, StreamId};
+use ursula_common::{ContentType, Error, Lineage, Offset, StreamId};
 use ursula_protocol::respond::Coverage;
 use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{Live, ProtocolError, ReadParts, Until, cursor};
@@ -13,7 +13,7 @@ use ursula_protocol::{Live, ProtocolError, ReadParts, Until, cursor};
 use crate::app::App;
 use crate::cluster::pages::{Extent, Pace, Page, Span, SpanError};
 use crate::http::quotas::{self, RequestQuotas};
-use crate::live::hub::{Form, Frame, Reader, Step};
+use crate::live::hub::{Followed, Form, Frame, Reader, Step};
 use crate::services::scan::{Direction, Matches};
 
 /// What a limited event stream reads if the next records end within a character: that has at most four bytes.
@@ -28,6 +28,8 @@ pub(super) struct ReadSession {
     stream: Option<StreamId>,
     /// Text until the first batch.
     pub(super) form: Form,
+    /// Without checks until the first batch.
+    pub(super) lineage: Lineage,
     /// The offset after the last batch or frame. A reader that passes on less moves it back.
     pub(super) position: Offset,
     /// What is left of the limit.
@@ -56,6 +58,13 @@ impl Batch {
         }
     }
 
+    pub(super) fn lineage(&self) -> &Lineage {
+        match self {
+            Batch::Page(page, _) => page.info.lineage(),
+            Batch::Matches(span, _) => &span.info.lineage,
+        }
+    }
+
     pub(super) fn content_type(&self) -> &ContentType {
         match self {
             Batch::Page(page, _) => page.info.content_type(),
@@ -71,6 +80,7 @@ impl ReadSession {
             quotas,
             stream: None,
             form: Form { kind: DataKind::Text, format: parts.format },
+            lineage: Lineage::default(),
             position: Offset::ZERO,
             left: parts.limit,
             end: None,
@@ -100,6 +110,13 @@ impl ReadSession {
             let from = self.stream.map_or(*from, |_| ReadFrom::At(self.position));
             Batch::Page(self.gateway.pages.read_within(key, from, self.is_access(), self.extent()).await?, None)
         };
+        if self.stream.is_none() {
+            self.lineage = batch.lineage().clone();
+            if !self.lineage.accepts_start(self.parts.from, self.parts.check) {
+                drop(batch);
+                return Err(Box::pin(self.refuse_start()).await.into());
+            }
+        }
         if *self.stream.get_or_insert(batch.stream()) != batch.stream() {
             return Err(Error::StreamNotFound.into());
         }
@@ -114,12 +131,21 @@ impl ReadSession {
         Ok(batch)
     }
 
+    /// The error for an offset that is not of the stream of the first batch. Only the leader can tell, because the batch can
+    /// come from a follower that still has an earlier stream of this name.
+    async fn refuse_start(&mut self) -> Error {
+        let ReadParts { key, from, check, .. } = &self.parts;
+        let checked = self.gateway.cluster.describe(key).await.and_then(|info| info.check_start(*from, *check));
+
+        checked.err().unwrap_or(Error::Unavailable)
+    }
+
     /// Reads a batch that needs to know both ends first.
     async fn read_span(&mut self) -> Result<Batch, SpanError> {
         let (ReadParts { key, filter, live, .. }, pages) = (&self.parts, &self.gateway.pages);
         let (from, last, until) = match self.stream {
             None => (self.parts.from, self.parts.last, self.parts.until),
-            Some(_) => (ReadFrom::At(self.position), None, self.end.map(|end| Until::Offset("until", end))),
+            Some(_) => (ReadFrom::At(self.position), None, self.end.map(|end| Until::Offset("until", end.into()))),
         };
         let mut span = pages.span(key, from, until, self.is_access()).await?;
         if !filter.applies_to(span.kind()) {
@@ -168,7 +194,8 @@ impl ReadSession {
     /// Joins the feed at the end of a batch that has reached the tail.
     pub(super) fn join(&self, stream: StreamId, content_type: &ContentType, from: Offset) -> Reader {
         let ReadParts { key, format, filter, .. } = &self.parts;
-        self.gateway.hub.follow_matches(key, stream, content_type, *format, filter, from)
+        let stream = Followed { id: stream, content_type, lineage: &self.lineage };
+        self.gateway.hub.follow_matches(key, stream, *format, filter, from)
     }
 
     /// The frame of a step. `None` if the read must fall back to a stored batch. `was_ahead` says that the reader of the feed

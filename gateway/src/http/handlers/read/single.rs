@@ -83,7 +83,8 @@ async fn long_poll(session: &mut ReadSession, caller: &Caller) -> Answer<Body> {
 }
 
 fn no_new_data(session: &ReadSession, closed: bool) -> Response<Body> {
-    let mut response = respond::no_new_data(session.position, session.cursor(), closed).map(Body::from);
+    let tail = session.lineage.show(session.position);
+    let mut response = respond::no_new_data(tail, session.cursor(), closed).map(Body::from);
     if session.scans() {
         respond::has_more(response.headers_mut(), false);
     }

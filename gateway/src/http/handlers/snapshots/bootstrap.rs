@@ -50,7 +50,7 @@ impl Bootstrap {
         let mut bootstrap = Bootstrap {
             gateway,
             key,
-            stream,
+            stream: stream.id,
             writer: Writer::new(form, rand::random()),
             ready: VecDeque::new(),
             content: Bytes::new(),
@@ -62,7 +62,7 @@ impl Bootstrap {
             None => bootstrap.read_stream(ReadFrom::Start).await?,
             Some((info, mut content)) => {
                 let is_json = bootstrap.writer.needs_check(&info) && content.is_json().await?;
-                bootstrap.ready.push_back(bootstrap.writer.snapshot(&info, is_json));
+                bootstrap.ready.push_back(bootstrap.writer.snapshot(&info, &stream.lineage, is_json));
                 bootstrap.from = Some(ReadFrom::At(info.at));
                 bootstrap.snapshot = Some(content);
             }

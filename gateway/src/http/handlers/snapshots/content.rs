@@ -7,8 +7,8 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream;
 use ursula_common::budget::Reservation;
-use ursula_common::verb::{ReadFrom, SnapshotInfo};
-use ursula_common::{Error, Millis, StreamId, StreamKey};
+use ursula_common::verb::{ReadFrom, SnapshotInfo, StreamInfo};
+use ursula_common::{Error, Millis, Offset, StreamKey};
 use ursula_protocol::Format;
 use ursula_protocol::{JsonCheck, WantedSnapshot};
 
@@ -27,38 +27,33 @@ pub(super) async fn find(
     wanted: WantedSnapshot,
     touch: bool,
     missing: &[u64],
-) -> Result<(StreamId, Option<Box<SnapshotInfo>>), Error> {
+) -> Result<(StreamInfo, Option<Box<SnapshotInfo>>), Error> {
     let info = gateway.cluster.describe_with_touch(key, touch).await?;
-    let (tail, earliest) = (info.tail, info.earliest);
-    let wanted = match wanted {
-        WantedSnapshot::At(offset) => WantedSnapshot::At(info.resolve(offset)),
-        WantedSnapshot::Before(offset) => WantedSnapshot::Before(info.resolve(offset)),
-        WantedSnapshot::Newest | WantedSnapshot::AsOf(_) => wanted,
+    let offsets = match wanted {
+        WantedSnapshot::At(offset) if !info.lineage.accepts(offset) => return Ok((info, None)),
+        WantedSnapshot::At(offset) => info.resolve(offset.at)..=info.resolve(offset.at),
+        WantedSnapshot::Before(offset) => match info.resolve(info.accept(offset)?) {
+            end if end.first() != info.tail.first() => return Err(info.offset_gone()),
+            end => Offset::ZERO..=end,
+        },
+        WantedSnapshot::Newest | WantedSnapshot::AsOf(_) => Offset::ZERO..=Offset::MAX,
     };
-    if let WantedSnapshot::Before(offset) = wanted
-        && offset.first() != tail.first()
-    {
-        return Err(info.offset_gone());
-    }
+
+    let earliest = info.earliest;
     let fits = |snapshot: &SnapshotInfo| {
-        let is_wanted = match wanted {
-            WantedSnapshot::Newest | WantedSnapshot::AsOf(_) => true,
-            WantedSnapshot::At(offset) => snapshot.at == offset,
-            WantedSnapshot::Before(offset) => snapshot.at <= offset,
-        };
-        is_wanted && snapshot.at >= earliest && !missing.contains(&snapshot.upload)
+        offsets.contains(&snapshot.at) && snapshot.at >= earliest && !missing.contains(&snapshot.upload)
     };
     // Most streams have one snapshot, and most clients want the newest.
     let time = match wanted {
         WantedSnapshot::AsOf(time) => Some(time),
-        _ if info.snapshot.as_deref().is_some_and(fits) => return Ok((info.id, info.snapshot)),
-        _ if info.snapshot.is_none() || info.retention.snapshots() == 1 => return Ok((info.id, None)),
+        _ if info.snapshot.as_deref().is_some_and(fits) => return Ok((info.clone(), info.snapshot)),
+        _ if info.snapshot.is_none() || info.retention.snapshots() == 1 => return Ok((info, None)),
         _ => None,
     };
     let StreamSnapshots { info, snapshots, .. } = gateway.cluster.list_snapshots(key, false).await?;
     let is_early = |uploaded: Millis| time.is_none_or(|time| uploaded <= time);
     let found = snapshots.into_iter().rev().find(|(snapshot, uploaded)| fits(snapshot) && is_early(*uploaded));
-    Ok((info.id, found.map(|(snapshot, _)| Box::new(snapshot))))
+    Ok((info, found.map(|(snapshot, _)| Box::new(snapshot))))
 }
 
 /// Finds a snapshot and reads its first page. A snapshot with missing bytes is ignored: a restore may have left one.
@@ -67,7 +62,7 @@ pub(super) async fn open(
     key: &StreamKey,
     wanted: WantedSnapshot,
     touch: bool,
-) -> Result<(StreamId, Option<(Box<SnapshotInfo>, Content)>), Error> {
+) -> Result<(StreamInfo, Option<(Box<SnapshotInfo>, Content)>), Error> {
     let mut missing = Vec::new();
     loop {
         let (stream, found) = find(gateway, key, wanted, touch, &missing).await?;

@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use ursula_common::placement::SlotTable;
-use ursula_common::{Millis, Offset};
+use ursula_common::{ClientOffset, Millis};
 
 use super::*;
 use crate::tests::{FakeGroups, Incarnation, RECORD_BYTES};
@@ -189,7 +189,8 @@ impl CheckedClient {
             match kind {
                 "data" => self.take_record(name, data["data"].as_str().expect("text")),
                 "trimmed" => {
-                    let earliest: Offset = data["offset"].as_str().expect("text").parse().expect("an offset");
+                    let earliest =
+                        data["offset"].as_str().expect("text").parse::<ClientOffset>().expect("an offset").at;
                     let known = self.trimmed.entry(name.to_owned()).or_default();
                     *known = (earliest.0 / RECORD_BYTES).max(*known);
                 }

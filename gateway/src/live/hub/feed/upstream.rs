@@ -35,11 +35,12 @@ impl Upstream<'_> {
     /// Changes nothing, because the tail can move meanwhile.
     async fn prepare(&self, event: &v1::TailEvent, cursor: u64) -> Result<Prepared, Error> {
         let (form, bucket, bytes) = (self.feed.form, &self.key.0.bucket, event.data.len());
+        let lineage = self.feed.lineage.clone();
 
         match self.feed.filter.clone() {
             Some(_) if bytes > FILTERED_BYTES_MAX => Ok(Prepared::Matches(Vec::new())),
             Some((filter, format)) => {
-                let matching = content_of(event).matches(Form { format, ..form }, filter, cursor);
+                let matching = content_of(event).matches(Form { format, ..form }, lineage, filter, cursor);
                 self.turns.filter(bucket, bytes, matching).await.map(Prepared::Matches)
             }
             None if bytes > FRAMED_HERE_BYTES_MAX && self.is_one_frame(event) => {
@@ -48,7 +49,7 @@ impl Upstream<'_> {
                     if form.has_too_many_items(&content) {
                         return Prepared::Nothing;
                     }
-                    Prepared::Frame(Box::new(Frame::new(form, content, cursor, up_to_date, closed)))
+                    Prepared::Frame(Box::new(Frame::new(form, &lineage, content, cursor, up_to_date, closed)))
                 };
                 self.turns.filter(bucket, bytes, framing).await
             }
@@ -103,9 +104,9 @@ impl FeedConsumer for Upstream<'_> {
                 return None;
             }
             // The next bytes were trimmed. Readers that need them get the error with a page; the others continue.
-            Error::OffsetGone { earliest, .. } if earliest > self.feed.next() => {
+            Error::OffsetGone { earliest, .. } if earliest.at > self.feed.next() => {
                 let mut buffer = self.feed.lock();
-                buffer.next = earliest;
+                buffer.next = earliest.at;
                 buffer.rest.clear();
                 AfterFeed::Reopen
             }

@@ -1,7 +1,7 @@
 //! When snapshots are due.
 
 use ursula_common::verb::{ForkLink, Lifetime, Retention, SnapshotInfo};
-use ursula_common::{ContentType, Millis, Offset, Stamp, StreamId, StreamKey};
+use ursula_common::{ContentType, Lineage, Millis, Offset, Stamp, StreamId, StreamKey};
 
 use super::*;
 use crate::services::folds::mark::digest;
@@ -23,6 +23,7 @@ fn stream(earliest: u64, tail: u64, retention: Retention) -> StreamInfo {
         appended: Default::default(),
         timers: 0,
         attributes: None,
+        lineage: Lineage::default(),
     }
 }
 

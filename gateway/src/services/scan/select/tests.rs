@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use ursula_common::{Millis, RecordEnd, work};
+use ursula_common::{Lineage, Millis, RecordEnd, work};
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn page(kind: DataKind, random: &mut StdRng) -> (impl Fn() -> Items + use<>, Vec
         }
         records.push(RecordEnd { end: Offset(100 + stored.len() as u64), time: Millis(time) });
     }
-    let items = move || Items::new(kind, Offset(100), stored.clone().into(), records.clone());
+    let items = move || Items::new(kind, Lineage::default(), Offset(100), stored.clone().into(), records.clone());
     let all = items().collect();
     (items, all)
 }
@@ -39,7 +39,7 @@ async fn steps_that_end_within_a_record_find_every_match_once() {
         let direction = if seed % 2 == 0 { Direction::Forward } else { Direction::Backward };
         let (items, all) = page(kind, &mut random);
         let first = random.random_range(0..all.len() / 2);
-        let mut range = all[first].offset..all[all.len() - 1].next;
+        let mut range = all[first].offset.at..all[all.len() - 1].next.at;
         let whole = selector(kind, query, direction, range.clone());
         let is_match = |item: &&Item| work::finish(whole.filter.matches(kind, &item.data, &mut Meter::default()));
         let mut expected: Vec<Item> = all[first..].iter().filter(is_match).cloned().collect();
@@ -69,8 +69,9 @@ async fn the_deadline_ends_a_scan_within_a_record() {
         let range = Offset(0)..Offset(stored.len() as u64);
         let late =
             Selector { deadline: Instant::now(), ..selector(DataKind::Json, "where==2", direction, range.clone()) };
-        let selected =
-            work::finish(late.select(Items::new(DataKind::Json, range.start, stored.clone(), Vec::new()), None));
+        let selected = work::finish(
+            late.select(Items::new(DataKind::Json, Lineage::default(), range.start, stored.clone(), Vec::new()), None),
+        );
         assert!(range.start < selected.position && selected.position < range.end, "{direction:?}");
     }
 }

@@ -13,7 +13,7 @@ use tracing::warn;
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::selection::Part;
 use ursula_common::verb::{Append, Op, Trim};
-use ursula_common::{BucketName, ContentType, Error, Fingerprint, Offset};
+use ursula_common::{BucketName, Check, ContentType, Error, Fingerprint, Offset};
 use ursula_subscriptions::SubscriptionError;
 
 use super::{Letter, LetterStream, Message, PAGE_BYTES};
@@ -216,6 +216,7 @@ impl LetterStream<'_> {
             producer: None,
             stream_seq: None,
             expected_offset,
+            expected_check: Check::NONE,
         };
         self.cluster.submit(&Op::Append(append)).await.map(drop)
     }

@@ -12,13 +12,13 @@ impl Model {
         let stream = self.live_stream(key)?;
         let (at, old) = (stream.place(publish.at), stream.snapshots.clone());
         if at.first() != stream.first || at < stream.earliest {
-            return Err(Error::OffsetGone { earliest: stream.earliest, snapshot: None });
+            return Err(Error::OffsetGone { earliest: stream.earliest.into(), snapshot: None });
         }
         if at > stream.tail() {
             return Err(Error::OffsetInvalid);
         }
         if let Some(newest) = old.last().filter(|newest| newest.at > at) {
-            return Err(Error::SnapshotStale { newest: newest.at });
+            return Err(Error::SnapshotStale { newest: newest.at.into() });
         }
         let here = old.last().filter(|newest| newest.at == at);
         condition(publish.condition, here)?;

@@ -42,7 +42,7 @@ fn retains_the_newest_snapshots() {
     assert_eq!((offsets(&world), uploads(&world, "a")), (vec![4, 12], vec![2, 3]), "the oldest is gone");
     assert_eq!(newest(&world, "a"), Some((12, 3)));
     world.run(upload("a", 4, "x")).expect("uploaded");
-    assert_eq!(world.run(publish("a", 8, 4, 1)), Err(Error::SnapshotStale { newest: Offset(12) }));
+    assert_eq!(world.run(publish("a", 8, 4, 1)), Err(Error::SnapshotStale { newest: Offset(12).into() }));
     assert_eq!(world.run(publish("a", 12, 4, 1)), Err(Error::SnapshotDiffers));
     let replace = PublishSnapshot { condition: of(3), ..publish("a", 12, 4, 1) };
     assert_eq!(world.run(replace), published(true, 12));
@@ -165,7 +165,7 @@ fn a_fork_inherits_the_number_but_no_snapshot() {
     let one = Retention { max_snapshots: Some(1), ..Retention::default() };
     world.run(Create { retention: one, ..fork("b2", "a") }).expect("forked");
     assert_eq!(world.info("b2").expect("the stream exists").retention.snapshots(), 1);
-    assert_eq!(world.run(create("a")), Err(Error::StreamExists { tail: Offset(12), closed: false }));
+    assert_eq!(world.run(create("a")), Err(Error::StreamExists { tail: Offset(12).into(), closed: false }));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use metrics::Gauge;
 use ursula_common::verb::{Append, Create, Op, Retention};
 use ursula_common::wire::reply;
-use ursula_common::{ContentType, NodeId};
+use ursula_common::{Check, ContentType, NodeId};
 use ursula_proto::v1;
 use ursula_stream_core::Command;
 
@@ -72,6 +72,7 @@ impl World {
             producer: None,
             stream_seq: None,
             expected_offset: None,
+            expected_check: Check::NONE,
         }));
     }
 

@@ -1,6 +1,7 @@
 //! Clusters lose their newest records and are restored, several times in a row. A model knows which of all offsets that
 //! were ever returned still address their bytes.
 
+use ursula_common::Check;
 use ursula_common::verb::{AcquireFork, ForkCut, ForkRef, ReadFrom, StreamInfo, Trim};
 
 use super::*;
@@ -131,6 +132,7 @@ fn requests(name: &str, offset: Offset, info: &StreamInfo) -> [Op; 3] {
         producer: None,
         stream_seq: None,
         expected_offset: Some(offset),
+        expected_check: Check::NONE,
     };
     let cut = Some(ForkCut { stream: info.id, at: offset.renumbered(info.tail) });
     let fork_ref = ForkRef { source: key(name), fork: key("probe"), fork_id: StreamId(1) };

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use ursula_common::verb::{Append, Op};
-use ursula_common::{Millis, StreamKey};
+use ursula_common::{Check, Millis, StreamKey};
 use ursula_stream_core::Command;
 
 use super::*;
@@ -21,6 +21,7 @@ fn command(body: &'static [u8]) -> Command {
         producer: None,
         stream_seq: None,
         expected_offset: None,
+        expected_check: Check::NONE,
     };
     Command { at: Millis(1000), origin: None, op: Op::Append(append) }
 }

@@ -63,7 +63,7 @@ impl<T: Target> Reader<'_, T> {
         let description = description(listed, &info, rank, timers)?;
         self.target.write(json_line(&Line::Stream(Box::new(description)))).await?;
         let printed = self.records(&stream, &info, page, snapshots).await;
-        // Forks of one source have the same offsets, so the server cannot tell that a page is meant to be of another one.
+        // Forks of one source share offsets, so the server cannot tell that a page is meant to be of another one.
         if info.fork_offset.is_some() && stream.info().await.map_err(lost)?.created_at != info.created_at {
             return Err(Failure::refused("the stream was deleted and created again while it was read: export again"));
         }

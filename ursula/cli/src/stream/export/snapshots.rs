@@ -79,13 +79,14 @@ impl Snapshots {
             return Ok(());
         }
         let _permit = STATE_PERMITS.acquire().await;
-        let start_of = |state: &Response| state.header("stream-fold-start").and_then(|at| at.parse().ok());
+        let start_of =
+            |state: &Response| Some(state.header("stream-fold-start")?.parse::<ursula_common::ClientOffset>().ok()?.at);
         // The earliest state comes first, because the newest one can displace its base in the cache of the gateway.
         let Some(first) = copy::state(client, stream, &earliest.to_string()).await.map_err(lost)? else {
             return Ok(());
         };
         let Some(newest) = copy::state(client, stream, "now").await.map_err(lost)? else { return Ok(()) };
-        let from: Option<ursula_common::Offset> = start_of(&newest);
+        let from = start_of(&newest);
         if from.is_some_and(|from| from.bytes() >= start) {
             return Ok(());
         }

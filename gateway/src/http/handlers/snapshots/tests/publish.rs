@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{Appended, Create, Created, Lifetime, Op, PublishSnapshot, Reply, SnapshotCondition};
-use ursula_common::{ContentType, Error, StreamKey, wire};
+use ursula_common::{Check, ContentType, Error, StreamKey, wire};
 
 use super::*;
 use crate::tests::{FakeLane, SentOp, quiet, within};
@@ -60,8 +60,10 @@ async fn take_upload(lane: &mut FakeLane, mut pieces: usize) -> (StreamKey, Vec<
         tail = Offset(tail.0 + piece.len() as u64);
         let content_type = ContentType::default();
         let reply = match taken.is_empty() {
-            true => Reply::Created(Created { new: true, tail, closed: false, content_type }),
-            false => Reply::Appended(Appended { tail, closed: false, duplicate: false, producer: None }),
+            true => Reply::Created(Created { new: true, tail, closed: false, content_type, check: Check::NONE }),
+            false => {
+                Reply::Appended(Appended { tail, closed: false, duplicate: false, producer: None, check: Check::NONE })
+            }
         };
         taken.push(piece);
         lane.answer_op(&sent, Ok(reply));
