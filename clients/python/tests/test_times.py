@@ -82,3 +82,16 @@ class TrimmedTimes(ServerTest):
     def test_a_trim_at_a_trimmed_time_changes_nothing(self) -> None:
         self.assertEqual(self.source.trim(self.trimmed), self.earliest)
         self.assertEqual(data_of(self.source.read()), [3, 4])
+
+    def test_a_checkpoint_at_the_beginning_is_not_the_state_of_a_trimmed_time(self) -> None:
+        stream = self.stream()
+        stream.append(1)
+        [one] = stream.read()
+        state = stream.state(lambda total, number: total + number, 0, checkpoint="sum")
+        state.now()
+        state.save()
+        stream.trim("now")
+        stream.append(3)
+
+        with self.assertRaises(TrimmedError):
+            state.at(time_of(one) - MILLISECOND)

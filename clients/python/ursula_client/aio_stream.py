@@ -18,7 +18,7 @@ from .appends import Appends
 from .attributes import Attributes
 from .descriptions import Folded, SnapshotInfo, StreamInfo
 from .encoding import JSON, Encoder, body_of, within_limit
-from .errors import ConflictError, UrsulaError
+from .errors import ConflictError, TrimmedError, UrsulaError
 from .events import NOW, START, ZERO, Event, Position, T
 from .filters import Filter, filter_query
 from .finding import checked_count
@@ -420,6 +420,10 @@ class StreamSource:
 
     async def offset_of(self, position: str | datetime, later_ms: int) -> str:
         place = await place_of(self._stream._session, self._stream._path, position, later_ms)
+        if place.after_trim:
+            message = f"the time is before the beginning of {self._stream.name}, which was trimmed (offset_gone)"
+            raise TrimmedError(message, code="offset_gone", headers={"stream-earliest-offset": place.offset})
+
         return place.offset
 
     async def checkpoint(self, content_type: str, before: str | None) -> Event | None:
