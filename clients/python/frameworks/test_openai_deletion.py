@@ -58,6 +58,15 @@ class Clearing(FrameworkTest):
 
         self.assertEqual(self.traces(), ["other", "without"])
 
+    def test_deletes_the_traces_of_a_session_whose_stream_is_gone(self) -> None:
+        self.say(self.session(), "plain")
+        self.assertEqual(self.traces(), ["plain"])
+        self.client.stream(self.prefix + "chat").delete()
+
+        run(self.session().clear_session())
+
+        self.assertEqual(self.traces(), [])
+
     def test_a_trace_that_is_still_being_sent_is_deleted(self) -> None:
         proxy = self.proxy()
         proxy.script({"fault": "delay", "delay_ms": 100, "times": 100})

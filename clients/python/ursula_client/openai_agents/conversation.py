@@ -150,15 +150,16 @@ class Conversation:
                     return item
             return None
 
-    async def clear(self, keeps_traces: bool) -> None:
+    async def clear(self, keeps_traces: bool, local_places: Mapping[str, str]) -> None:
         # A trim keeps the name usable, which a deleted stream with forks would block.
         async with self._lock:
             self._is_labelled = False
             try:
                 # This removes nothing. A token that may not trim is refused before the items are gone.
-                await self._stream.trim("start")
+                with suppress(NotFoundError):
+                    await self._stream.trim("start")
                 if not keeps_traces:
-                    await links.delete_traces(self._client, self.name)
+                    await links.delete_traces(self._client, self.name, local_places)
 
                 while not await self._append_at(tail := (await self._stream.info()).tail, {"type": "clear"}):
                     pass

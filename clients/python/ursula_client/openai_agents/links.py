@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import traceback
+from collections.abc import Mapping
 from contextlib import suppress
 
 from agents import OpenAIResponsesCompactionSession
@@ -16,6 +17,7 @@ from .. import runs
 from ..aio import AsyncUrsula
 from ..errors import NotFoundError
 
+DEFAULT_PREFIX = "openai/traces/"
 LINK = "session:"
 # The links take 32 bytes each of the 4,096 that the attributes of a trace can have.
 LINKS_MAX = 64
@@ -31,13 +33,16 @@ def is_link(key: str) -> bool:
     return key.startswith(LINK)
 
 
-async def delete_traces(client: AsyncUrsula, session: str) -> None:
+async def delete_traces(client: AsyncUrsula, session: str, local_places: Mapping[str, str]) -> None:
+    """A session that was deleted or erased names no places, so the default one and those of this process count, too."""
     where = {f"/{link_of(client, session)}": True}
     places = await runs.places_of(client, session)
     traces = []
-    for prefix, bucket in places.items():
+    for prefix, bucket in {DEFAULT_PREFIX: client.bucket, **local_places, **places}.items():
         in_bucket = runs.in_bucket(client, bucket)
-        await runs.check_readable(in_bucket, prefix)
+        # A program that records no traces needs no permission for them.
+        if prefix in places:
+            await runs.check_readable(in_bucket, prefix)
 
         with suppress(NotFoundError):
             traces += [in_bucket.stream(trace.name) async for trace in in_bucket.streams(prefix, where=where)]

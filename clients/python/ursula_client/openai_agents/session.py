@@ -87,7 +87,7 @@ class UrsulaSession(SessionABC):
         if not keeps_traces:
             await tracing.prepare_deletion(conversation.link)
 
-        await self._change(conversation.clear(keeps_traces))
+        await self._change(conversation.clear(keeps_traces, tracing.local_places()))
 
     async def _get_compaction_snapshot(self, limit: int, *, prune_prefix: Expired = None) -> _CompactionSnapshot | None:
         """Without this, the SDK's automatic compaction clears and adds, which loses what another process adds meanwhile."""

@@ -11,6 +11,7 @@ from typing import Any
 from agents.tracing import Span, Trace, TracingProcessor, get_current_trace
 
 from .. import parts, runs
+from . import links
 from .records import Record, Recording
 from .spool import Spool
 
@@ -35,7 +36,7 @@ class UrsulaTracingProcessor(TracingProcessor):
         self,
         client: runs.Client,
         *,
-        prefix: str = "openai/traces/",
+        prefix: str = links.DEFAULT_PREFIX,
         attributes: Mapping[str, Any] | None = None,
         full_input: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
@@ -176,6 +177,11 @@ def link_current_trace(link: str) -> dict[str, str]:
     for processor in list(_processors):
         places |= processor._link(trace.trace_id, link)
     return places
+
+
+def local_places() -> dict[str, str]:
+    """The bucket for the prefix of each processor of this process."""
+    return {key.removeprefix(runs.PLACE): bucket for processor in list(_processors) for key, bucket in processor._place.items()}
 
 
 async def prepare_deletion(link: str) -> None:
