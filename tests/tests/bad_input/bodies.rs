@@ -127,7 +127,7 @@ fn unread() -> Vec<Row> {
             "invalid_header",
         )
         .closes(),
-        row("a delete with a body, later", ask("DELETE", MISSING).body(kib).late(), 404, "stream_not_found"),
+        row("a delete with a body, later", ask("DELETE", MISSING).body(kib).late(), 400, "invalid_header"),
         row(
             "chunks behind a wrong header, later",
             ask("POST", TEXT).with("Producer-Id: p").chunked("1\r\nx\r\n0\r\n\r\n").late(),

@@ -5,7 +5,7 @@ use std::iter;
 use std::thread::sleep;
 use std::time::Duration;
 
-use ursula_tests::{Http, Process, Response, Server};
+use ursula_tests::{Http, Process, Response, Server, without_checks};
 
 use super::row::{NO_ANSWER, NO_CODE, Request, Row};
 use super::world::{CLOSED, MISSING, Snapshot};
@@ -90,7 +90,7 @@ fn check_answer(answer: &Response, row: &Row) -> Result<(), String> {
         return Err(format!("expected {} {}, got {shown}", row.status, row.code));
     }
     for (name, value) in &row.headers {
-        if answer.header(name) != Some(value) {
+        if answer.header(name).map(without_checks).as_deref() != Some(value) {
             return Err(format!("expected {name}: {value}, got {:?}", answer.head));
         }
     }
