@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
-use ursula_tests::{Process, eventually, program};
+use ursula_tests::{Process, eventually, program, without_checks};
 
 /// Documents whose commands create files.
 const IN_AN_EMPTY_FOLDER: [&str; 4] =
@@ -211,7 +211,8 @@ impl Shell {
                 "text output" => {
                     for line in text.lines().map(single_spaced).filter(|line| !matches!(line.as_str(), "" | "...")) {
                         eventually(&format!("{line:?} of {}", block.place), || {
-                            let mut all = terminals.iter().map(Process::output).chain(outputs.clone());
+                            let running = terminals.iter().map(|terminal| without_checks(&terminal.output()));
+                            let mut all = running.chain(outputs.clone());
                             let is_shown = |actual: &str| matches(&line, &single_spaced(actual));
                             all.any(|output| output.lines().any(is_shown)).then_some(())
                         });
@@ -223,10 +224,10 @@ impl Shell {
         terminals
     }
 
-    /// Runs a block to its end, and returns its output.
+    /// Runs a block to its end, and returns its output with the offsets as the documents show them.
     fn run(&self, block: &Block, script: &str, may_be_refused: bool) -> String {
         let output = self.command(&format!("exec 2>&1\n{script}")).output().expect("bash runs");
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        let text = without_checks(&String::from_utf8_lossy(&output.stdout));
         assert!(output.status.success(), "{} fails: {}\n{text}", block.place, output.status);
         // curl succeeds whatever the server answers.
         let was_refused =
