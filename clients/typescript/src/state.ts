@@ -219,8 +219,9 @@ function isKept(value: unknown, bigInts: boolean): boolean {
   return Array.isArray(value) || [null, Object.prototype].includes(Object.getPrototypeOf(value))
 }
 
-/** The differences between two JSON values, in the order of their paths. */
-export function differences(before: unknown, after: unknown, path: (string | number)[] = []): Change[] {
+/** The differences between two values, in the order of their paths. */
+export function differences(earlier: unknown, later: unknown, path: (string | number)[] = []): Change[] {
+  const [before, after] = [earlier, later].map(withMembers)
   if (Object.is(before, after)) return []
   if (!isObject(before) || !isObject(after) || Array.isArray(before) !== Array.isArray(after)) {
     return [{ path, before, after }]
@@ -233,6 +234,13 @@ export function differences(before: unknown, after: unknown, path: (string | num
     if (!Object.hasOwn(before, key)) return [{ path: place, after: after[key] }]
     return differences(before[key], after[key], place)
   })
+}
+
+/** The content of these types is not in their members. */
+function withMembers(value: unknown): unknown {
+  if (value instanceof Map) return Object.fromEntries(value)
+  if (value instanceof Set) return [...value]
+  return value instanceof Date ? value.toJSON() : value
 }
 
 function isObject(value: unknown): value is { [key: string | number]: unknown } {

@@ -57,6 +57,19 @@ suite("state", () => {
     })
   }
 
+  test("a diff looks into maps, sets and dates", async () => {
+    const run = u.stream<number>(freshName())
+    await run.append(1000)
+    const initial = { map: new Map<string, number>(), set: new Set<number>(), date: new Date(0) }
+    const state = run.state((old, n) => ({ map: old.map.set("n", n), set: old.set.add(n), date: new Date(n) }), initial)
+
+    assert.deepEqual(await state.diff("start", "now"), [
+      { path: ["date"], before: "1970-01-01T00:00:00.000Z", after: "1970-01-01T00:00:01.000Z" },
+      { path: ["map", "n"], after: 1000 },
+      { path: ["set", 0], after: 1000 },
+    ])
+  })
+
   test("a checkpoint replaces trimmed messages, also for another program", async () => {
     const run = u.stream<number>(freshName())
     const options = { checkpoint: "sum/1", checkpointEvery: 3 }
