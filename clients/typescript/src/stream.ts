@@ -10,9 +10,9 @@ import type { Event, Message } from "./events.js"
 import { nextOffset, sources } from "./http.js"
 import type { Http } from "./http.js"
 import { Content, Events } from "./iterable.js"
-import { toJson } from "./json.js"
+import { parseJson, toJson } from "./json.js"
 import { encodeName, sourceOf } from "./names.js"
-import { START, end, plus } from "./position.js"
+import { START, end } from "./position.js"
 import type { Place, Position } from "./position.js"
 import type { Target, WriterOptions } from "./producer.js"
 import { checkStream, checked, describe, follow, read } from "./reader.js"
@@ -191,17 +191,18 @@ export class Stream<T = unknown, S = never> {
     const { http, encoder } = this.#target
     const { messages, closed, ...settings } = options
     const fork = new Stream<T, S>(http, name, { ...this.options, attributes: undefined, ...settings })
-    const offset = at === undefined ? undefined : await this.#locate(end(at))
+    const place = at === undefined ? undefined : await this.#locate(end(at))
     const source = defined({
       "stream-forked-from": `${(await http.paths()).streams}/${encodeName(this.name)}`,
-      "stream-fork-offset": offset,
+      "stream-fork-offset": place?.offset,
+      "stream-fork-sub-offset": place?.skip || undefined,
     })
     await fork.#put({ ...settings, messages, closed, type: messages && encoder.type }, source)
     return fork
   }
 
-  /** The offset of a fork or a trim, for which the server takes neither the start, nor now, nor a time. */
-  async #locate(place: Place): Promise<string> {
+  /** The append that contains a place, and how many of its messages come before. */
+  async #locate(place: Place): Promise<{ offset: string; skip: number }> {
     if ("at" in place) {
       const events = read<T, S>(this.#target, { from: new Date(place.at + 1), limit: 1 })
       const { done, value } = await events.next()
@@ -209,14 +210,21 @@ export class Stream<T = unknown, S = never> {
       await events.next()
 
       // A time that may be trimmed counts as the start, where the server refuses a fork and a trim changes nothing.
-      if ("afterTrim" in value && value.afterTrim) return START
-      return done ? value.next : value.offset
+      if ("afterTrim" in value && value.afterTrim) return { offset: START, skip: 0 }
+      return { offset: done ? value.next : value.offset, skip: 0 }
     }
-
-    const { offset, skip } = place
-    if (offset === "-1") return START
-    if (offset === "now") return (await this.info()).next
-    return plus(offset, skip)
+    let { offset, skip } = place
+    if (offset === "-1") return { offset: START, skip }
+    if (offset === "now") return { offset: (await this.info()).next, skip }
+    // Only positions of servers without `format=records` are not exact already. A page there has one append.
+    while (skip > 0) {
+      const { headers, body } = await this.#target.http.send(`${this.#target.path}?offset=${offset}&limit=1`)
+      const { length } = parseJson(body)
+      if (length > skip || length === 0) break
+      skip -= length
+      offset = headers.get("stream-next-offset") ?? ""
+    }
+    return { offset, skip }
   }
 
   /** Returns whether the stream is new. */
@@ -297,7 +305,7 @@ export class Stream<T = unknown, S = never> {
 
   /** Removes the messages before an offset or an event, or those up to a time. */
   async trim(before: Position, { loseState }: TrimOptions = {}): Promise<void> {
-    const offset = await this.#locate(end(before))
+    const { offset } = await this.#locate(end(before))
     await this.#target.http.remove(`${this.#target.path}?before=${encodeURIComponent(offset)}${loseState ? "&lose-state=true" : ""}`)
   }
 
