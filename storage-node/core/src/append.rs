@@ -97,7 +97,7 @@ fn try_append(
             stream.rare_mut().closed_by = append.producer;
         }
         let id = stream.id;
-        effects.extend(Effect::event(&append.key, id, StreamEvent::Closed(tail)));
+        effects.extend(Effect::event(&append.key, id, StreamEvent::Closed(stream.show(tail))));
         effects.push(Effect::Closed { stream: id });
         timer::cancel_all(state, &append.key);
     }

@@ -106,13 +106,13 @@ impl Effect {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StreamEvent {
     /// The stream was created or undeleted. New bytes begin at this offset; a fork inherits what is before it.
-    Created(Offset),
+    Created(ClientOffset),
     /// The attributes of the stream have changed.
     Attributes,
     /// The stream begins later for its readers, at this offset.
-    Trimmed(Offset),
+    Trimmed(ClientOffset),
     /// The stream was closed at this offset.
-    Closed(Offset),
+    Closed(ClientOffset),
     /// The stream was deleted or has expired. It ended at this offset.
     Deleted(ClientOffset),
 }

@@ -38,9 +38,10 @@ pub(crate) fn create(state: &mut State, create: Create, caller: Caller, effects:
     }
     stream.keep(begin, create.retention);
     stream.set_attributes(create.attributes);
+    let earliest = stream.show(begin);
     let added = add(state, &create.key, stream, create.body, create.closed, effects);
     if begin > first {
-        effects.extend(Effect::event(&create.key, id, StreamEvent::Trimmed(begin)));
+        effects.extend(Effect::event(&create.key, id, StreamEvent::Trimmed(earliest)));
     }
     Answer::Done(added.map(Reply::Created))
 }
@@ -165,13 +166,13 @@ pub(crate) fn add(
         retained.appended(retained.earliest, tail, state.now);
     }
     let created = stream.created_reply(true);
+    effects.extend(Effect::event(key, id, StreamEvent::Created(stream.show(at))));
     state.insert(key, stream);
-    effects.extend(Effect::event(key, id, StreamEvent::Created(at)));
     if !body.is_empty() {
         effects.push(Effect::Appended { stream: id, at, bytes: body });
     }
     if closed {
-        effects.extend(Effect::event(key, id, StreamEvent::Closed(tail)));
+        effects.extend(Effect::event(key, id, StreamEvent::Closed(created.end())));
         effects.push(Effect::Closed { stream: id });
     }
     Ok(created)

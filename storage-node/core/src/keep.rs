@@ -94,8 +94,8 @@ pub(crate) fn undelete(state: &mut State, wanted: &Incarnation, effects: &mut Ve
         stream.touched = now;
     });
     effects.push(Effect::Renamed { stream: *id });
-    effects.extend(Effect::event(key, *id, StreamEvent::Created(created.tail)));
-    effects.extend(Effect::event(key, *id, StreamEvent::Closed(created.tail)).filter(|_| created.closed));
+    effects.extend(Effect::event(key, *id, StreamEvent::Created(created.end())));
+    effects.extend(Effect::event(key, *id, StreamEvent::Closed(created.end())).filter(|_| created.closed));
     // Packs may have taken its snapshots meanwhile.
     publish::after_pack(state, key, effects);
     Ok(Reply::Created(created))

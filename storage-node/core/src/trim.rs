@@ -65,7 +65,8 @@ pub(crate) fn change(state: &mut State, key: &StreamKey, effects: &mut Vec<Effec
         packs.trimmed(key, stream, left - stream.not_offloaded_bytes());
     }
     if stream.begins() > begins && stream.presence == Presence::Live {
-        effects.extend(Effect::event(key, stream.id, StreamEvent::Trimmed(stream.begins())));
+        let earliest = stream.show(stream.begins());
+        effects.extend(Effect::event(key, stream.id, StreamEvent::Trimmed(earliest)));
     }
     if stream.floor() > floor {
         shares.remove_bytes(state.counting, &key.name, stream.floor().0 - floor.0);

@@ -10,7 +10,9 @@ use std::rc::Rc;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use ursula_common::{ClientOffset, CommitPosition, Millis, Offset, Selection, StreamId, StreamKey};
+use ursula_common::{
+    Check, ClientOffset, CommitPosition, Inherited, Lineage, Millis, Offset, Selection, StreamId, StreamKey,
+};
 use ursula_stream_core::StreamEvent;
 
 use erased::{Erased, Sieve};
@@ -74,14 +76,14 @@ enum What {
 pub(crate) struct StreamChanges {
     pub(crate) key: StreamKey,
     pub(crate) stream: StreamId,
-    pub(crate) created: Option<Offset>,
+    pub(crate) created: Option<ClientOffset>,
     pub(crate) has_new_attributes: bool,
-    pub(crate) trimmed: Option<Offset>,
+    pub(crate) trimmed: Option<ClientOffset>,
     /// Where the first record begins.
     pub(crate) start: Offset,
     /// The end and the commit time of each record. They have no gap.
     pub(crate) records: Vec<(Offset, Millis)>,
-    pub(crate) closed: Option<Offset>,
+    pub(crate) closed: Option<ClientOffset>,
     pub(crate) deleted: Option<ClientOffset>,
 }
 
@@ -316,11 +318,22 @@ fn add(
 
 impl StreamChanges {
     /// Removes the records before `earliest`. The reader learns of the trim at once, so that it sees no silent gap.
-    pub(crate) fn trim(&mut self, earliest: Offset) {
-        if !self.records.is_empty() && self.start < earliest {
-            (self.start, self.trimmed) = (earliest, Some(earliest));
-            self.records.retain(|(end, _)| *end > earliest);
+    pub(crate) fn trim(&mut self, earliest: ClientOffset) {
+        if !self.records.is_empty() && self.start < earliest.at {
+            (self.start, self.trimmed) = (earliest.at, Some(earliest));
+            self.records.retain(|(end, _)| *end > earliest.at);
         }
+    }
+
+    /// A lineage for a stream that has ended meanwhile. It shows the offsets of these events as the stream did, because
+    /// clients recognise a repeated event by its offset.
+    pub(crate) fn lineage_of_events(&self) -> Lineage {
+        let offsets = [self.created, self.trimmed, self.closed, self.deleted].into_iter().flatten();
+        let mut parts: Vec<_> =
+            offsets.map(|offset| Inherited { end: offset.at.bytes(), check: offset.check }).collect();
+        parts.sort_by_key(|part| part.end);
+
+        Lineage::new(Check::NONE, parts)
     }
 
     fn new(key: StreamKey, stream: StreamId) -> StreamChanges {

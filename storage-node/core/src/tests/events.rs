@@ -1,7 +1,7 @@
 //! Events of streams, for readers who follow many of them.
 
 use ursula_common::verb::{Create, Lifetime, Op, Retention};
-use ursula_common::{GroupId, Offset};
+use ursula_common::{ClientOffset, GroupId, Offset};
 
 use super::world::*;
 use crate::StreamEvent::{self, Closed, Created, Deleted, Trimmed};
@@ -11,8 +11,8 @@ fn events(world: &mut World) -> Vec<(String, StreamEvent)> {
     std::mem::take(&mut world.events).into_iter().map(|(key, _, event)| (key.name.to_string(), event)).collect()
 }
 
-fn one(name: &str, event: fn(Offset) -> StreamEvent, at: u64) -> (String, StreamEvent) {
-    (name.to_owned(), event(Offset(at)))
+fn one(name: &str, event: fn(ClientOffset) -> StreamEvent, at: u64) -> (String, StreamEvent) {
+    (name.to_owned(), event(Offset(at).into()))
 }
 
 #[test]
@@ -31,7 +31,7 @@ fn streams_report_the_events_of_their_life() {
     world.run(close("a")).expect("closed already");
     assert_eq!(events(&mut world), [one("a", Closed, 8)]);
     world.run(delete("a")).expect("deleted");
-    assert_eq!(events(&mut world), [one("a", |at| Deleted(at.into()), 8)]);
+    assert_eq!(events(&mut world), [one("a", Deleted, 8)]);
     world.run(Create { closed: true, body: "all".into(), ..create("a") }).expect("created");
     assert_eq!(events(&mut world), [one("a", Created, 0), one("a", Closed, 3)]);
 }
@@ -44,10 +44,10 @@ fn a_fork_begins_after_what_it_inherits() {
     assert_eq!(events(&mut world), [one("b", Created, 8)]);
     // The source is hidden at first, and removed with its last fork.
     world.run(delete("a")).expect("deleted");
-    assert_eq!(events(&mut world), [one("a", |at| Deleted(at.into()), 12)]);
+    assert_eq!(events(&mut world), [one("a", Deleted, 12)]);
     world.run(delete("b")).expect("deleted");
     world.settle();
-    assert_eq!(events(&mut world), [one("b", |at| Deleted(at.into()), 8)]);
+    assert_eq!(events(&mut world), [one("b", Deleted, 8)]);
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn expiry_is_reported_once() {
     events(&mut world);
     world.pass(40.0);
     world.run(Op::Expire).expect("expired");
-    assert_eq!(events(&mut world), [one("a2", |at| Deleted(at.into()), 0), one("a", Trimmed, 4)]);
+    assert_eq!(events(&mut world), [one("a2", Deleted, 0), one("a", Trimmed, 4)]);
     world.run(Op::Expire).expect("nothing is left");
     assert_eq!(events(&mut world), []);
 }
@@ -82,6 +82,6 @@ fn companions_are_not_visible() {
     world.run(publish("a", 4, 1, 5)).expect("published");
     assert_eq!(events(&mut world), []);
     world.run(delete("a")).expect("deleted");
-    assert_eq!(events(&mut world), [one("a", |at| Deleted(at.into()), 12)]);
+    assert_eq!(events(&mut world), [one("a", Deleted, 12)]);
     assert_eq!(world.state(GroupId(1)).stats().streams, 0);
 }

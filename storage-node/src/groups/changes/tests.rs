@@ -115,10 +115,13 @@ async fn a_later_trim_is_reported_before_the_records_that_are_left() {
     let mut changes = recent();
     append(&mut changes, 5, &[("a", 2, 4), ("a", 4, 6)]);
     let mut run = changes.after(&at(4), &all(), u64::MAX, u64::MAX).expect("known").streams.remove(0);
-    run.trim(Offset(2));
+    run.trim(Offset(2).into());
     assert_eq!((run.trimmed, run.records.len()), (None, 2));
-    run.trim(Offset(4));
-    assert_eq!((run.trimmed, run.start, run.records), (Some(Offset(4)), Offset(4), vec![(Offset(6), Millis(50))]));
+    run.trim(Offset(4).into());
+    assert_eq!(
+        (run.trimmed, run.start, run.records),
+        (Some(Offset(4).into()), Offset(4), vec![(Offset(6), Millis(50))])
+    );
 }
 
 #[tokio::test]
@@ -142,10 +145,10 @@ async fn events_belong_to_their_incarnation() {
     let (old, new) = (StreamId(1), StreamId(2));
     changes.appended(old, (Offset(0), Offset(2)), Some(&key("a")), now);
     changes.happened(key("a"), old, StreamEvent::Deleted(Offset(2).into()), now);
-    changes.happened(key("a"), new, StreamEvent::Created(Offset(7)), now);
+    changes.happened(key("a"), new, StreamEvent::Created(Offset(7).into()), now);
     // The first content of a stream does not come from an append.
     changes.appended(new, (Offset(7), Offset(9)), None, now);
-    changes.happened(key("a"), new, StreamEvent::Closed(Offset(9)), now);
+    changes.happened(key("a"), new, StreamEvent::Closed(Offset(9).into()), now);
     changes.appended(StreamId(3), (Offset(0), Offset(9)), Some(&key("a").companion(4)), now);
     changes.appended(StreamId(4), (Offset(0), Offset(9)), None, now);
     changes.finish(now);
@@ -156,10 +159,10 @@ async fn events_belong_to_their_incarnation() {
         ..StreamChanges::new(key("a"), old)
     };
     let begun = StreamChanges {
-        created: Some(Offset(7)),
+        created: Some(Offset(7).into()),
         start: Offset(7),
         records: vec![(Offset(9), now)],
-        closed: Some(Offset(9)),
+        closed: Some(Offset(9).into()),
         ..StreamChanges::new(key("a"), new)
     };
     assert_eq!(streams, [ended, begun]);
@@ -238,4 +241,15 @@ async fn a_new_stream_with_an_erased_name_keeps_its_changes() {
         ends(&changes.after(&start, &all(), u64::MAX, u64::MAX).expect("known")),
         [("a".to_owned(), 7, vec![8])]
     );
+}
+
+#[test]
+fn the_events_of_an_ended_stream_keep_their_checks() {
+    let offset = |at, check| ClientOffset { at: Offset(at), check: Check(check) };
+    let events = [offset(8, 2), offset(4, 1), offset(12, 3)];
+    let [created, trimmed, deleted] = events.map(Some);
+
+    let run = StreamChanges { created, trimmed, deleted, ..StreamChanges::new(key("a"), StreamId(1)) };
+
+    assert_eq!(events.map(|event| run.lineage_of_events().show(event.at)), events);
 }

@@ -183,7 +183,7 @@ impl Group {
             return Ok(Content::default());
         };
         let content_type = info.content_type.to_string();
-        changes.trim(info.earliest);
+        changes.trim(info.show(info.earliest));
         let end = changes.records.last().map_or(changes.start, |(end, _)| *end);
         let (mut next, mut found, mut is_damaged) = (changes.start, Vec::new(), false);
         while next < end {

@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use tonic::Status;
 use ursula_common::budget::Reservation;
 use ursula_common::metrics::OpenGauge;
-use ursula_common::{CommitPosition, Error, GroupId, Lineage, Selection};
+use ursula_common::{CommitPosition, Error, GroupId, Selection};
 use ursula_proto::{to_status, v1};
 
 use super::Messages;
@@ -146,22 +146,22 @@ fn messages(page: ChangesPage) -> VecDeque<v1::FollowEvent> {
 }
 
 fn change(changes: StreamChanges, content: Content) -> v1::StreamChange {
+    let lineage = content.lineage.unwrap_or_else(|| changes.lineage_of_events());
     let StreamChanges { key, created, trimmed, start, records, closed, deleted, .. } = changes;
     let records = records.into_iter().map(|(end, time)| v1::Record { end: end.0, time_ms: time.0 }).collect();
-    let lineage = content.lineage.or(deleted.map(|end| Lineage::new(end.check, [])));
 
     v1::StreamChange {
         bucket: key.bucket.to_string(),
         name: key.name.to_string(),
-        created: created.map(|at| at.0),
-        trimmed: trimmed.map(|at| at.0),
+        created: created.map(|offset| offset.at.0),
+        trimmed: trimmed.map(|offset| offset.at.0),
         content_type: content.content_type,
         start: start.0,
         data: content.bytes,
         records,
-        closed: closed.map(|at| at.0),
-        deleted: deleted.map(|end| end.at.0),
-        lineage: lineage.map(Into::into),
+        closed: closed.map(|offset| offset.at.0),
+        deleted: deleted.map(|offset| offset.at.0),
+        lineage: Some(lineage.into()),
         is_damaged: content.is_damaged,
         attributes: content.attributes.map(|attributes| attributes.as_str().to_owned()),
     }
