@@ -123,6 +123,19 @@ class Operations(ServerTest):
         self.assertRaisesRegex(UrsulaError, "state_not_saved", stream.trim, tail)
         self.assertEqual(stream.trim(tail, lose_state=True), tail)
 
+    def test_a_checkpoint_leaves_the_state_of_a_trimmed_stream_in_place(self) -> None:
+        stream = self.stream()
+        self.assertEqual(ask(self.server, "PUT", f"/default/__ds/folds/stays?prefix={stream.name}", "sum"), 201)
+        first = stream.append(1002)
+        tail = stream.append(40)
+        count = stream.state(lambda state, data: state + 1, 0, checkpoint="count")
+        self.assertEqual(count.now(), 2)
+        stream.trim(first)
+
+        count.save()
+        self.assertRaisesRegex(UrsulaError, "state_not_saved", stream.publish, 2, tail)
+        self.assertEqual([snapshot.offset for snapshot in stream.snapshots()], [first])
+
     def test_manages_buckets(self) -> None:
         with Ursula(self.server.url, bucket="managed") as client:
             self.assertRaises(NotFoundError, client.bucket_settings)

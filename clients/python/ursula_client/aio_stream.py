@@ -431,8 +431,9 @@ class StreamSource:
         return found if found and found.content_type == content_type else None
 
     async def publish(self, offset: str, content_type: str, body: bytes) -> None:
-        # Another program may have published a newer one. A program that may only read folds without checkpoints.
-        expected = ("snapshot_stale", "snapshot_differs", "forbidden")
+        # Another program may have published a newer one, or a fold of the server may need its own. A program that may only read
+        # folds without checkpoints.
+        expected = ("snapshot_stale", "snapshot_differs", "state_not_saved", "forbidden")
         await self._stream._publish(offset, {"content-type": content_type}, body, expected)
 
 

@@ -3,10 +3,10 @@
 pub(crate) mod quota;
 
 use http::HeaderName;
-use ursula_common::Error;
 use ursula_common::attributes::InvalidAttributes;
 use ursula_common::limits::{APPEND_BYTES_MAX, FOLDS_MAX, LINE_BYTES_MAX, LINES_MAX};
 use ursula_common::name::InvalidName;
+use ursula_common::{ClientOffset, Error};
 
 use crate::Quota;
 
@@ -125,6 +125,12 @@ pub enum ProtocolError {
          cause first, or trim anyway with lose-state=true (the option lose_state or loseState, or --lose-state)"
     )]
     StateNotSaved(String),
+    /// The snapshot of a client would replace the only record of trimmed events. Has the offset of that record.
+    #[error(
+        "nothing was published, because this would replace the snapshot in which the fold of the stream keeps the \
+         effect of trimmed events: to give up that state, delete the snapshot at {0} first"
+    )]
+    ReplacesState(ClientOffset),
     /// The state is still being computed.
     #[error("the state is still being computed, which takes a while for a long stream: try again in a moment")]
     StatePending,
@@ -301,7 +307,7 @@ impl ProtocolError {
             ProtocolError::TooManyFolds => "too_many_folds",
             ProtocolError::FoldFailed { .. } => "fold_failed",
             ProtocolError::StateIncomplete(_) => "state_incomplete",
-            ProtocolError::StateNotSaved(_) => "state_not_saved",
+            ProtocolError::StateNotSaved(_) | ProtocolError::ReplacesState(_) => "state_not_saved",
             ProtocolError::StatePending => "state_pending",
             ProtocolError::Method { .. } => "method_not_allowed",
             ProtocolError::RepeatedHeader(_) => "repeated_header",

@@ -21,7 +21,8 @@ pub struct PublishParts {
     pub key: StreamKey,
     /// The offset of the snapshot.
     pub at: ClientOffset,
-    content_type: ContentType,
+    /// The type of the snapshot.
+    pub content_type: ContentType,
     condition: SnapshotCondition,
     /// The expected SHA-256 of the body, with the header that names it.
     digests: Vec<(HeaderName, [u8; 32])>,

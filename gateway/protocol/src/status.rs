@@ -161,7 +161,9 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         ProtocolError::FoldPrefixTaken { .. } | ProtocolError::TooManyFolds | ProtocolError::FoldFailed { .. } => {
             StatusCode::CONFLICT
         }
-        ProtocolError::StateIncomplete(_) | ProtocolError::StateNotSaved(_) => StatusCode::CONFLICT,
+        ProtocolError::StateIncomplete(_) | ProtocolError::StateNotSaved(_) | ProtocolError::ReplacesState(_) => {
+            StatusCode::CONFLICT
+        }
         ProtocolError::FoldsLost => StatusCode::INTERNAL_SERVER_ERROR,
         ProtocolError::StatePending => StatusCode::SERVICE_UNAVAILABLE,
         ProtocolError::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,

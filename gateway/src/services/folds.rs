@@ -45,6 +45,7 @@ use bases::Bases;
 use compute::Computer;
 pub(crate) use error::FoldRequestError;
 use modules::Modules;
+pub(crate) use preserve::check_snapshot;
 use preview::Previews;
 use programs::Programs;
 pub(crate) use read::StreamState;

@@ -101,3 +101,37 @@ fn a_trim_does_not_remove_events_that_a_stopped_fold_still_needs() {
     assert_eq!(trim("stopped", &end).status, 204);
     assert_eq!(value(&state(&server, "/default/stopped/state")), json!(1042));
 }
+
+#[test]
+fn a_trim_does_not_lose_a_state_that_the_snapshot_of_a_client_keeps_from_being_saved() {
+    let server = Server::dev();
+    push(&server, "sum", "", "sum");
+    let first = add(&mut server.connect(), "PUT", "/default/a", &json!([1]));
+    let second = add(&mut server.connect(), "POST", "/default/a", &json!([2]));
+    assert_eq!(server.request("PUT", &format!("/default/a/snapshot/{second}"), &[], "mine").status, 201);
+    let trim = |query: &str| server.request("DELETE", &format!("/default/a?before={query}"), &[], "");
+
+    let refused = trim(&first);
+    assert!(refused.has_code("state_not_saved") && refused.text().contains("of a client"), "{}", refused.text());
+    assert_eq!(value(&state(&server, "/default/a/state")), json!(3));
+
+    assert_eq!(trim(&format!("{first}&lose-state=true")).status, 204);
+    assert_eq!(trim(&second).status, 204, "it has no complete state to lose");
+}
+
+#[test]
+fn the_snapshot_of_a_client_does_not_replace_the_state_of_a_trimmed_stream() {
+    let server = Server::dev();
+    push(&server, "sum", "", "sum");
+    let first = add(&mut server.connect(), "PUT", "/default/a", &json!([1002]));
+    let end = add(&mut server.connect(), "POST", "/default/a", &json!([40]));
+    assert_eq!(server.request("DELETE", &format!("/default/a?before={first}"), &[], "").status, 204);
+    let publish = || server.request("PUT", &format!("/default/a/snapshot/{end}"), &[], "mine");
+
+    let refused = publish();
+    assert!(refused.has_code("state_not_saved") && refused.text().contains(&first), "{}", refused.text());
+    assert_eq!(server.request("GET", "/default/a/snapshot", &[], "").text(), "1002");
+
+    assert_eq!(server.request("DELETE", &format!("/default/a/snapshot/{first}"), &[], "").status, 204);
+    assert_eq!(publish().status, 201);
+}

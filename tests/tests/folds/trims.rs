@@ -88,7 +88,7 @@ fn a_state_that_lacks_events_says_so_for_good() {
     let checkpoint = [("Content-Type", "application/json; fold=\"balance\"")];
     assert_eq!(http.request("PUT", &format!("/default/own/snapshot/{own}"), &checkpoint, "100").status, 201);
     add(&mut http, "POST", "/default/own", &json!([2]));
-    trim(&server, "own", &own);
+    trim(&server, "own", &format!("{own}&lose-state=true"));
 
     let other = server.another_gateway_with(&[]);
     for name in ["late", "fork"] {

@@ -24,13 +24,26 @@ export async function clear(stream: ChatStream): Promise<boolean> {
   // A later clear has trimmed this one.
   if (!record) return true
 
-  // Readers that the trim overtakes continue with this snapshot.
-  await stream.publish(record.next, { messages: [] }).catch(unless(["snapshot_stale", "snapshot_differs"], undefined))
-  await stream.trim(record, { loseState: true })
-  for (const { offset } of await stream.snapshots()) {
-    if (offset < record.next) await stream.deleteSnapshot(offset)
+  // Readers that the trim overtakes continue with this snapshot. It cannot replace the state of a fold, which must go first.
+  const publish = () => stream.publish(record.next, { messages: [] }).catch(unless(["snapshot_stale", "snapshot_differs"], undefined))
+  try {
+    await publish()
+  } catch (error) {
+    if (!isOneOf(error, ["state_not_saved"])) throw error
+
+    await deleteSnapshots(stream, record.next)
+    await publish().catch(unless(["state_not_saved"], undefined))
   }
+
+  await stream.trim(record, { loseState: true })
+  await deleteSnapshots(stream, record.next)
   return true
+}
+
+async function deleteSnapshots(stream: ChatStream, before: string): Promise<void> {
+  for (const { offset } of await stream.snapshots()) {
+    if (offset < before) await stream.deleteSnapshot(offset)
+  }
 }
 
 /** A handler for `catch`, which returns a value for these codes. */

@@ -220,7 +220,7 @@ export class Log {
 
   async #publish(next: string, saved: Saved): Promise<void> {
     await this.stream.publish(next, saved).catch((error) => {
-      if (!isOneOf(error, ["snapshot_stale", "snapshot_differs", "body_too_large"])) throw error
+      if (!isOneOf(error, ["snapshot_stale", "snapshot_differs", "state_not_saved", "body_too_large"])) throw error
     })
   }
 

@@ -24,6 +24,7 @@ use super::upload::{self, BodyReader, Upload};
 use crate::app::App;
 use crate::cluster::companions;
 use crate::http::quotas;
+use crate::services::folds;
 pub(super) use bootstrap::bootstrap;
 
 pub(super) async fn publish(gateway: &Arc<App>, parts: PublishParts, head: &Parts, body: Body) -> Answer {
@@ -52,11 +53,14 @@ async fn check_early(gateway: &App, parts: &PublishParts) -> Result<Lineage, Han
     let info = gateway.cluster.describe(&parts.key).await?;
     let at = info.resolve(info.accept(parts.at)?);
     match &info.snapshot {
-        Some(newest) if at < newest.at => Err(Error::SnapshotStale { newest: info.show(newest.at) }.into()),
+        Some(newest) if at < newest.at => return Err(Error::SnapshotStale { newest: info.show(newest.at) }.into()),
         // The time of a snapshot is that of its upload, so it must not cover what is appended meanwhile.
-        _ if at > info.tail && at.first() == info.tail.first() => Err(Error::OffsetInvalid.into()),
-        _ => Ok(info.lineage),
+        _ if at > info.tail && at.first() == info.tail.first() => return Err(Error::OffsetInvalid.into()),
+        _ => {}
     }
+
+    folds::check_snapshot(&info, &parts.content_type)?;
+    Ok(info.lineage)
 }
 
 async fn store_and_publish(

@@ -1,4 +1,5 @@
-//! Keeps states complete when a client trims or forks a stream: publishes a state before its base is gone.
+//! Keeps states complete when a client trims or forks a stream, or publishes a snapshot: saves a state before its base is gone, or
+//! refuses the request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,16 +10,17 @@ use ursula_common::backoff::{Backoff, Temporary};
 use ursula_common::budget::{self, Reservation};
 use ursula_common::task::spawn;
 use ursula_common::verb::{Create, ReadFrom, StreamInfo};
-use ursula_common::{Error, Offset, StreamId, StreamKey};
+use ursula_common::{ContentType, Error, Offset, StreamId, StreamKey};
 use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::{FoldEntry, chosen};
 
 use super::bases::Wanted;
 use super::due::FORK_COPY_TIME;
+use super::mark::{self, Mark};
 use super::read::fold_of;
 use super::snapshots::{Published, has_client_snapshot, is_trimmed};
 use super::states::{State, StateKey};
-use super::{FoldRequestError, Folds, mark};
+use super::{FoldRequestError, Folds};
 
 /// Forks whose states are being copied. Each has up to four states in memory meanwhile.
 pub(super) const FORK_COPIES: budget::Limits = budget::Limits::fixed(16, 12);
@@ -26,6 +28,23 @@ pub(super) const FORK_COPIES: budget::Limits = budget::Limits::fixed(16, 12);
 const ROOM_WAIT: Duration = Duration::from_secs(4);
 /// Why a state cannot be a snapshot.
 const WITHIN_APPEND: &str = "the state ends within an append, at an event that is unfinished or that the fold refuses";
+const SNAPSHOT_OF_CLIENT: &str = "the fold cannot publish it, because the stream has a snapshot of a client";
+
+/// Refuses the snapshot of a client if it would replace the only complete state of a trimmed stream.
+///
+/// # Errors
+/// [`ProtocolError::ReplacesState`].
+pub(crate) fn check_snapshot(stream: &StreamInfo, content_type: &ContentType) -> Result<(), ProtocolError> {
+    let is_of_client = Mark::parse(content_type).is_none();
+    let replaces_base = is_trimmed(stream) && stream.retention.snapshots() == 1;
+
+    match Published::newest(stream) {
+        Some(state) if is_of_client && replaces_base && state.mark.start.is_none() => {
+            Err(ProtocolError::ReplacesState(stream.show(state.info.at)))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
 
 /// What a new fork needs of its source to have a complete state.
 pub(crate) struct ForkCopy {
@@ -44,7 +63,7 @@ impl Folds {
     ///
     /// # Errors
     /// After each of them the trim must not happen: temporary ones, and unless `may_lose_state`,
-    /// [`ProtocolError::StateNotSaved`] if the fold has stopped before `to` or its state finds no room.
+    /// [`ProtocolError::StateNotSaved`] if the fold has stopped before `to`, or its state cannot be published.
     pub(crate) async fn before_trim(
         &self,
         key: &StreamKey,
@@ -89,9 +108,20 @@ impl Folds {
         let to = info.resolve(to);
         let later = Published::newest(&info).filter(|newest| newest.info.at >= to);
         let is_safe = later.as_ref().is_some_and(|later| later.mark.digest == mark::digest(&fold.version));
-        if is_safe || to <= info.earliest || to > info.tail || has_client_snapshot(&info) {
+        if is_safe || to <= info.earliest || to > info.tail {
             return Ok(());
         }
+
+        if has_client_snapshot(&info) {
+            // After an earlier trim there is no complete state to lose.
+            if is_trimmed(&info) {
+                return Ok(());
+            }
+            // This fails if the fold does not apply to the stream.
+            self.read(key, ReadFrom::At(to), false).await?;
+            return Err(ProtocolError::StateNotSaved(SNAPSHOT_OF_CLIENT.to_owned()).into());
+        }
+
         // A state at the new beginning is the base of all later ones. But a snapshot must be the newest, and end with a record.
         if later.is_none() {
             match self.publish_from(key, ReadFrom::At(to), to).await {

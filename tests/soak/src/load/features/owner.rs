@@ -279,8 +279,9 @@ impl Owner {
         let request = Request { headers: &headers, body: br#"{"k0":"of a client"}"#, ..Request::new("PUT", "") };
         let Asked { response, is_clean, .. } =
             self.send(place, &format!("/snapshot/{}", tail.offset()), request).await?;
-        // The fold may have published its state at the same offset.
-        if response.has_code("snapshot_differs") || !is_clean && response.status == 409 {
+        // The fold may have published its state at the same offset, or keep the effect of trimmed events in a snapshot.
+        let is_refused = response.has_code("snapshot_differs") || response.has_code("state_not_saved");
+        if is_refused || !is_clean && response.status == 409 {
             return Ok(());
         }
         expect(&response, &[200, 201])
