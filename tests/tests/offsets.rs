@@ -165,7 +165,10 @@ fn every_response_has_the_same_offset_for_a_position_of_a_fork() {
 
     assert_eq!(client.header("stream-snapshot-offset", "PUT", &format!("trial/snapshot/{start}"), &[], "2"), start);
     assert_eq!(client.next("GET", "trial/snapshot", &[], ""), start);
-    assert_eq!(client.header("stream-earliest-offset", "DELETE", &format!("trial?before={start}"), &[], ""), start);
+    assert_eq!(
+        client.header("stream-earliest-offset", "DELETE", &format!("trial?before={start}&lose-state=true"), &[], ""),
+        start
+    );
     assert_eq!(client.json("GET", &format!("trial?offset={}", offsets[1]), "")["error"]["earliest_offset"], start);
 }
 
