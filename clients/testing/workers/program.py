@@ -36,7 +36,6 @@ class Call:
     data: Any = None
     after_trim: bool = False
     attempt: int | None = None
-    attempt_error: str | None = None
     is_on_interrupt: bool = False
     is_lost: bool = False
     is_answered: bool = False

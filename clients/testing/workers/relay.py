@@ -1,4 +1,4 @@
-"""The faulty proxy inside the process of the scenarios. It also holds messages back, and imitates an older gateway."""
+"""The faulty proxy inside the process of the scenarios. It also holds messages back."""
 
 import asyncio
 import json
@@ -14,8 +14,6 @@ from .waiting import until
 
 ALWAYS = 1_000_000
 SUBSCRIPTIONS = "/__ds/subscriptions/"
-NEW_FIELDS = ("from", "keep_pauses", "has_backlog", "omits_idle", "retrying_streams", "replaying")
-NEW_LINK_FIELDS = ("attempt", "attempts", "retry_at", "producer_id")
 
 
 @dataclass
@@ -50,11 +48,8 @@ class Gate:
 class Relay:
     """Stands between workers and a server. Patterns are searched for in `METHOD PATH`."""
 
-    def __init__(self, server: str, is_older: bool, note: Callable[[str], None]) -> None:
+    def __init__(self, server: str, note: Callable[[str], None]) -> None:
         self.state = State(address(server))
-        self.is_older = is_older
-        self.refuses_reasons = False
-        """Whether it imitates a gateway of 0.4.0."""
         self.note = note
         self.exchanges: list[Exchange] = []
         self.gates: list[Gate] = []
@@ -117,30 +112,16 @@ class RelayClient(Client):
         self.relay.exchanges.append(exchange)
         try:
             await self.relay.pass_gates(line, is_response=False)
-            if self.relay.refuses_reasons and reasons_in(exchange):
-                return self.refuse(400, "INVALID_REQUEST", "unknown field `reason`, expected `stream` or `retry_after_ms`")
-            if self.relay.is_older and SUBSCRIPTIONS in line:
-                if line.endswith(("/wait", "/renew")):
-                    return self.refuse(404, "not_found")
-                if line.startswith("PATCH"):
-                    return self.refuse(405, "method_not_allowed")
-                request.body = without_new_fields(request.body)
             return await super().respond(request)
         finally:
             exchange.is_over = True
             self.relay.note(f"{line} {exchange.body or ''} -> {exchange.status} {exchange.answer or ''}")
-
-    def refuse(self, status: int, code: str, message: str = "no such route") -> bool:
-        self.exchange.status = status
-        return self.answer(status, {"error": {"code": code, "message": message, "retry": "no"}}, {})
 
     async def send(self, request: Message) -> tuple[Message, AsyncIterator[bytes]]:
         request.headers = [header for header in request.headers if header[0].lower() != "accept-encoding"]
         response, pieces = await super().send(request)
         if SUBSCRIPTIONS in self.exchange.line:
             body = b"".join([piece async for piece in pieces])
-            if self.relay.is_older:
-                body = without_new_fields(body)
             self.exchange.answer = json.loads(body or "null")
             response.headers.insert(0, ("content-length", str(len(body))))
             pieces = one_piece(body)
@@ -149,31 +130,5 @@ class RelayClient(Client):
         return response, pieces
 
 
-def reasons_in(exchange: Exchange) -> list[str]:
-    """Those of the failures in a renewal."""
-    if not exchange.line.endswith("/renew"):
-        return []
-
-    failures = [failure for lease in exchange.body["leases"] for failure in lease.get("failed", [])]
-    return [failure["reason"] for failure in failures if "reason" in failure]
-
-
 async def one_piece(body: bytes) -> AsyncIterator[bytes]:
     yield body
-
-
-def without_new_fields(body: bytes) -> bytes:
-    if not body:
-        return body
-    content = json.loads(body)
-    for name in NEW_FIELDS:
-        content.pop(name, None)
-    links = list(content.get("streams", []))
-    for claim in content.get("further", []):
-        claim.pop("leases", None)
-        links += claim["streams"]
-    for link in links:
-        if isinstance(link, dict):
-            for name in NEW_LINK_FIELDS:
-                link.pop(name, None)
-    return json.dumps(content).encode()

@@ -34,7 +34,7 @@ Body = Callable[["World"], Awaitable[None]]
 class Scenario:
     name: str
     body: Body
-    # `stream` and `whole` are the kinds of leases. `older` has leases for single streams at an older gateway.
+    # `stream` and `whole` are the kinds of leases.
     variant: str = "stream"
     libraries: tuple[str, ...] = tuple(COMMANDS)
     has_tokens: bool = False
@@ -66,7 +66,7 @@ class World(contextlib.AsyncExitStack):
         self.token_file = token_file
         self.began = time.monotonic()
         self.trace: deque[str] = deque(maxlen=TRACE_LINES_MAX)
-        self.relay = Relay(server, variant == "older", self.note)
+        self.relay = Relay(server, self.note)
         self.workers: list[Worker] = []
         self.streams: set[str] = set()
         self.settings: dict[str, Any] = {}

@@ -8,14 +8,14 @@ from ..waiting import mentions, same, until
 from ..world import HOUR_MS, SHORT_LEASE_MS, World, scenario
 
 
-@scenario("stream", "older")
+@scenario()
 async def a_failure_does_not_blame_streams_that_are_still_read(world: World) -> None:
     await world.subscribe()
     await world.backlog(8)
     reads = world.relay.hold("GET .*/jobs/[1-7]")
     worker = await world.worker(concurrency=8)
     (await worker.expect(0)).fail()
-    await until("the report of the failure", lambda: world.relay.seen("/(renew|release)$"))
+    await until("the report of the failure", lambda: world.relay.seen("/renew$"))
     worker.succeed_from_now_on()
     reads.open()
     mentions(await worker.error(), "scenario failure")

@@ -8,7 +8,7 @@ QUESTION = {"type": "question"}
 ANSWER = {"type": "answer"}
 
 
-@scenario("stream", "whole", "older")
+@scenario("stream", "whole")
 async def skipped_events_are_acknowledged_before_the_handler_begins(world: World) -> None:
     await world.subscribe()
     offset = await world.append("jobs/a", ANSWER, "text", 7, None, ["type"], {})

@@ -23,7 +23,7 @@ async def one_request_renews_all_leases_with_what_is_done(world: World) -> None:
     same("requests for single leases", world.relay.seen("/(ack|release)$"), [])
 
 
-@scenario("whole", "older")
+@scenario("whole")
 async def a_job_may_take_longer_than_the_lease_time(world: World) -> None:
     await world.subscribe(SHORT_LEASE_MS)
     await world.backlog(1)
@@ -82,7 +82,7 @@ async def an_end_is_retried_while_the_lease_lasts(world: World) -> None:
     same("events", worker.events(), [0])
 
 
-@scenario("stream", "older")
+@scenario()
 async def a_fenced_handler_is_told_and_the_worker_goes_on(world: World) -> None:
     await world.subscribe(SHORT_LEASE_MS)
     await world.backlog(2)

@@ -1,6 +1,5 @@
-"""A worker says why an event has failed, and a reason never costs a report."""
+"""A worker says why an event has failed."""
 
-from ..relay import reasons_in
 from ..waiting import mentions, same, until
 from ..world import HOUR_MS, World, scenario
 
@@ -8,7 +7,8 @@ STREAM = "jobs/a"
 
 
 def sent_reasons(world: World) -> list[str]:
-    return [reason for exchange in world.relay.seen("/renew$") for reason in reasons_in(exchange)]
+    leases = [lease for exchange in world.relay.seen("/renew$") for lease in exchange.body["leases"]]
+    return [failure["reason"] for lease in leases for failure in lease.get("failed", []) if "reason" in failure]
 
 
 async def until_attempts(world: World, count: int) -> None:
@@ -51,23 +51,3 @@ async def a_long_reason_is_cut(world: World) -> None:
     assert len(reason) <= 256, f"the reason has {len(reason)} characters"
     # A lone surrogate cannot be encoded.
     reason.encode()
-
-
-@scenario("stream", "whole")
-async def a_report_that_is_refused_for_its_reason_is_repeated_without_it(world: World) -> None:
-    world.relay.refuses_reasons = True
-    await world.subscribe(max_attempts=2)
-    await world.append(STREAM, "good", "bad")
-    worker = await world.worker(retry=True)
-
-    (await worker.expect("good")).succeed()
-    (await worker.expect("bad", attempt=1)).end("retry", after_ms=HOUR_MS, reason="rate limit")
-    await until_attempts(world, 1)
-    assert await world.link(STREAM, "retry_at"), "the pause is lost"
-
-    await world.end_pauses()
-    (await worker.expect("bad", attempt=2)).fail()
-    await world.drained("bad")
-    await worker.stop()
-
-    same("the reasons that were sent", set(sent_reasons(world)), {"rate limit"})

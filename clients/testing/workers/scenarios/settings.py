@@ -7,7 +7,7 @@ from ..world import HOUR_MS, SUBSCRIPTION, World, scenario
 SETTINGS = {"pattern": "jobs/*", "leases": "stream", "lease_ttl_ms": 90_000, "dead_letter": "dead", "max_attempts": 7}
 
 
-@scenario("stream", "older")
+@scenario()
 async def create_makes_the_subscription_and_its_streams(world: World) -> None:
     same("the error", await world.call("create", {**SETTINGS, "description": "mail"}), None)
     found = await world.description()

@@ -5,7 +5,7 @@ from ..waiting import same, until
 from ..world import HOUR_MS, World, scenario
 
 
-@scenario("stream", "older")
+@scenario()
 async def uses_free_slots_after_a_backlog(world: World) -> None:
     await world.subscribe()
     await world.backlog(2)
@@ -43,7 +43,7 @@ async def gives_back_what_an_overdue_claim_brings_to_a_full_worker(world: World)
     same("events", sorted(first.events() + second.events()), list(range(4)))
 
 
-@scenario("stream", "whole", "older")
+@scenario("stream", "whole")
 async def keeps_the_order_of_each_stream(world: World) -> None:
     await world.subscribe()
     for name in "abcd":
@@ -79,7 +79,7 @@ async def idle_workers_do_not_race_for_a_job(world: World) -> None:
     same("reads of the wake stream", world.relay.seen("/wakes"), [])
 
 
-@scenario("stream", "whole", "older")
+@scenario("stream", "whole")
 async def until_idle_takes_work_that_came_during_its_last_lease(world: World) -> None:
     await world.subscribe()
     await world.append("jobs/a", "first")

@@ -4,7 +4,7 @@ from ..waiting import same
 from ..world import SHORT_LEASE_MS, World, scenario
 
 
-@scenario("stream", "whole", "older")
+@scenario("stream", "whole")
 async def a_stop_finishes_the_current_events(world: World) -> None:
     await world.subscribe()
     for name in "abc":
@@ -31,7 +31,7 @@ async def a_stopping_worker_renews_its_leases(world: World) -> None:
     await world.drained()
 
 
-@scenario("stream", "whole", "older", libraries=("asyncio", "typescript"))
+@scenario("stream", "whole", libraries=("asyncio", "typescript"))
 async def a_cancelled_handler_is_no_attempt(world: World) -> None:
     await world.subscribe()
     await world.backlog(1)
@@ -55,7 +55,7 @@ async def stop_during_a_claim(world: World, command: str) -> None:
     same("events", sorted(await world.rest()), [0, 1, 2])
 
 
-@scenario("stream", "whole", "older")
+@scenario("stream", "whole")
 async def a_stop_returns_the_leases_of_a_claim_in_flight(world: World) -> None:
     await stop_during_a_claim(world, "stop")
 
