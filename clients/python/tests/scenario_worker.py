@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from ursula_client import AsyncUrsula, AsyncWorkEvent, Retry, SubscriptionInfo, UnsupportedError, Ursula, WorkEvent
+from ursula_client import AsyncUrsula, AsyncWorkEvent, Retry, SubscriptionInfo, Ursula, WorkEvent
 
 Fields = dict[str, Any]
 
@@ -87,11 +87,8 @@ def dispatch(command: Fields, stops: dict[str, Callable[[], object]]) -> None:
 def handling(event: WorkEvent | AsyncWorkEvent, inbox: Callable[[Fields], None], is_on_interrupt: bool) -> Iterator[int]:
     id = next(ids)
     inboxes[id] = inbox
-    try:
-        attempt: Fields = {"attempt": event.attempt}
-    except UnsupportedError as error:
-        attempt = {"attempt_error": str(error)}
-    report("start", id=id, stream=event.stream, data=event.data, after_trim=event.after_trim, is_on_interrupt=is_on_interrupt, **attempt)
+    start = {"stream": event.stream, "data": event.data, "after_trim": event.after_trim, "attempt": event.attempt}
+    report("start", id=id, is_on_interrupt=is_on_interrupt, **start)
     try:
         yield id
     finally:

@@ -21,7 +21,7 @@ from .support import Proxy, ServerTest, data_of, eventually, refusal
 from .test_model import seeds
 
 LINES = "/__ds/append"
-# What earlier gateways and proxies answer.
+# What proxies answer.
 REFUSALS = [refusal(404, "not_found"), refusal(501, "not_implemented"), {"fault": "status", "status": 413, "body": "<h1>Too Large</h1>"}]
 FAULTS: list[dict[str, Any]] = [
     {"fault": "drop-before"},

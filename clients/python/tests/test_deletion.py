@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any
 
-from ursula_client import AsyncUrsula, HasForksError, NotFoundError, UnavailableError, UnsupportedError, Ursula, UrsulaError
+from ursula_client import AsyncUrsula, HasForksError, NotFoundError, UnavailableError, Ursula, UrsulaError
 
 from .support import ServerTest, data_of
 
@@ -179,19 +179,6 @@ class Deletion(ServerTest):
         lifetimes = [self.client.stream(name).info().ttl for name in ("run", "chat", "wakes", "failed")]
         self.assertEqual(lifetimes, [600, None, None, None])
         self.assertIsNone(self.client.update_bucket(default_ttl=None).default_ttl)
-
-    def test_names_what_an_older_gateway_lacks(self) -> None:
-        proxy = self.proxy()
-        client = self.keeping(proxy.url)
-        client.bucket_settings()
-        proxy.script(refusal("POST", 400, "invalid_query"), refusal("GET", 405, "method_not_allowed"))
-        self.assertRaises(UnsupportedError, client.erase, where="/user=ada")
-        proxy.script({**refusal("POST", 400, "invalid_query"), "path": "limit=", "times": 2})
-        self.assertEqual(client.erase(all=True).streams, 0)
-        proxy.script(refusal("PATCH", 400, "missing_setting"))
-        self.assertRaises(UnsupportedError, client.update_bucket, default_ttl=600)
-        proxy.script({"fault": "status", "status": 201, "headers": {"Bucket-Ack": "quorum"}, "body": {"bucket": "a"}})
-        self.assertRaises(UnsupportedError, client.create_bucket, default_ttl=600)
 
     def test_a_wait_ends_at_its_timeout(self) -> None:
         proxy, time = self.proxy(), "2030-01-31T12:00:00Z"

@@ -14,18 +14,16 @@ import ursula_client
 from ursula_client import Ursula
 from ursula_client.errors import KINDS
 
-from .support import Server, subscribe
+from .support import Server
 
 ROOT = Path(__file__).parents[3]
 BLOCK = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
 class Documents(unittest.TestCase):
-    def run_examples(self, document: str, times: int, needs_subscription: bool = False) -> None:
+    def run_examples(self, document: str, times: int) -> None:
         server = Server()
         self.addCleanup(server.stop)
-        if needs_subscription:
-            subscribe(server, "mail", pattern="mail/*")
         for _ in range(times):
             names: dict[str, object] = {}
             output = ""
@@ -50,9 +48,6 @@ class Documents(unittest.TestCase):
 
     def test_examples_print_what_is_shown_each_time(self) -> None:
         self.run_examples("clients/python/README.md", 2)
-
-    def test_earlier_programs_keep_working(self) -> None:
-        self.run_examples("clients/python/tests/compatibility.md", 1, needs_subscription=True)
 
 
 class Reference(unittest.TestCase):

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta, timezone
 from typing import Any
 from uuid import UUID
 
-from ursula_client import ConflictError, NotFoundError, TrimmedError, UnavailableError, UnsupportedError, UrsulaError
+from ursula_client import ConflictError, NotFoundError, TrimmedError, UnavailableError, UrsulaError
 from ursula_client.events import ZERO
 
 from .support import ServerTest, data_of, eventually, in_background, refusal, take
@@ -219,36 +219,6 @@ class Scripted(ServerTest):
         super().setUp()
         self.scripted = self.proxy()
         self.client = self.connect(self.scripted.url)
-
-    def test_a_server_that_ignores_the_parameters_is_an_error(self) -> None:
-        client, stream = self.client, self.client.stream("s")
-        page, live = lines(RECORDS, stream_up_to_date="true"), events(("data", {"stream": "s", **RECORDS[0]}, PLACES[1]))
-        names = response('{"streams":[{"name":"s"}]}', "application/json")
-        cases: list[tuple[dict[str, Any], Callable[[], object]]] = [
-            (page, lambda: stream.last(1)),
-            (page, lambda: next(stream.read(contains="a"))),
-            (page, lambda: next(stream.follow(last=1))),
-            (live, lambda: next(stream.follow(contains="a"))),
-            (live, lambda: next(client.follow(contains="a"))),
-            (live, lambda: next(client.follow(attributes=True))),
-            (live, lambda: next(client.follow(start='{"s": "0_0"}', contains="a"))),
-            (names, lambda: next(client.streams(order="recent"))),
-            (names, client.folders),
-            (response('{"bucket":"default"}', "application/json"), lambda: next(client.search(contains="a"))),
-            (refusal(404, "not_found"), stream.attributes),
-            (refusal(404, "not_found"), lambda: stream.update_attributes({})),
-        ]
-        for number, (answer, call) in enumerate(cases):
-            with self.subTest(number):
-                self.scripted.script(answer)
-                self.assertRaisesRegex(UnsupportedError, "earlier", call)
-
-    def test_a_server_that_drops_the_first_attributes_is_an_error(self) -> None:
-        created = {"method": "PUT", "fault": "status", "status": 201, "headers": {"stream-next-offset": ZERO}}
-        stream = self.client.stream(self.name(), attributes={"a": 1})
-        for call in (stream.create, lambda: stream.append(1), lambda: stream.fork("f", attributes={})):
-            self.scripted.script(created)
-            self.assertRaisesRegex(UnsupportedError, "without its attributes", call)
 
     def test_pages_that_do_not_advance_are_an_error(self) -> None:
         stuck = lines([], stream_has_more="true", stream_start_offset=PLACES[1], stream_next_page="a")

@@ -1,4 +1,4 @@
-"""Requests and responses of formats that not every server has. The responses are scripted."""
+"""Requests and responses of records and of many streams. The responses are scripted."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import json
 from datetime import datetime, timezone
 from typing import Any
 
-from ursula_client import Event, TrimmedError, UnsupportedError, UrsulaError
+from ursula_client import Event, TrimmedError, UrsulaError
 from ursula_client.events import Place
 
 from .support import ServerTest, take
@@ -74,10 +74,6 @@ class Formats(ServerTest):
         self.scripted.script(lines(RECORDS[1:]), lines(RECORDS, **up_to_date))
         self.assertEqual(stream.state(lambda state, data: [*state, data], []).at(time), [{"n": 1}])
         self.assertIn(f"at={later}", self.paths()[0])
-
-    def test_servers_without_times_report_it(self) -> None:
-        self.scripted.script(response("[1,2]", "application/json", stream_next_offset=PLACES[1]))
-        self.assertRaises(UnsupportedError, lambda: list(self.client.stream("s").read("14:32")))
 
     def test_events_of_many_streams(self) -> None:
         created = ("created", {"stream": "s", "offset": PLACES[0]}, None)

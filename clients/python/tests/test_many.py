@@ -90,17 +90,6 @@ class ManyStreams(ServerTest):
                         token = events[-1].token
                     self.assertEqual(token, case["connections"][-1]["events"][-1][2])
 
-    def test_does_not_wait_for_an_upgrade_of_the_cluster(self) -> None:
-        prefix = self.name("many")
-        self.client.stream(f"{prefix}/a").append(1)
-        proxy = self.proxy()
-        pending = {"error": {"code": "upgrade_pending", "message": "a node has an earlier version", "retry": "later"}}
-        proxy.script({"path": "live=sse&prefix", "fault": "status", "status": 503, "body": pending, "times": 1000})
-        first = next(self.connect(proxy.url).follow(f"{prefix}/", "start"))
-        self.client.stream(f"{prefix}/a").append(2)
-        events = self.connect(proxy.url).follow(f"{prefix}/", first)
-        self.assertEqual([first.data, next(events).data], [1, 2])
-
     def test_follows_names_and_a_prefix(self) -> None:
         prefix = self.name("many")
         for name in ("other", "a", "ab", "p/1"):

@@ -7,7 +7,6 @@ import pickle
 import unittest
 from datetime import date
 from typing import Any
-from unittest import mock
 from uuid import uuid4
 
 from ursula_client import AsyncUrsula, AsyncWorkEvent, FencedError, Retry, UrsulaError, WorkEvent, Writer
@@ -164,13 +163,3 @@ class Reasons(unittest.TestCase):
         ]
         for error, reason in cases:
             self.assertEqual(reasons.reason_of(error), reason)
-
-    def test_reasons_are_tried_again_after_a_refusal(self) -> None:
-        support = reasons.ReasonSupport()
-        with mock.patch.object(reasons, "time") as clock:
-            clock.monotonic.return_value = 0
-            support.note_refused()
-            self.assertFalse(support.is_likely)
-
-            clock.monotonic.return_value = reasons.REFUSED_SECONDS
-            self.assertTrue(support.is_likely)

@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 from uuid import uuid4
 
-from ursula_client import DeadLetters, NotFoundError, Retry, UnsupportedError, UrsulaError, WorkEvent
+from ursula_client import DeadLetters, NotFoundError, Retry, UrsulaError, WorkEvent
 
 from .support import ServerTest, eventually, refusal
 
@@ -86,6 +86,7 @@ class Settings(ServerTest):
         hook.update(webhook=f"{receiver}/b")
         info = hook.info()
         self.assertEqual((info.webhook, info.pending_only, info.wake_stream), (f"{receiver}/b", True, None))
+        self.assertRaisesRegex(UrsulaError, "update=True", hook.create, pattern="mail/*", webhook=f"{receiver}/b", pending_only=False)
         hook.create(pattern="mail/*", webhook=f"{receiver}/b", pending_only=False, update=True)
         self.assertFalse(hook.info().pending_only)
         self.assertEqual(list(client.list()), [])
@@ -111,12 +112,6 @@ class Settings(ServerTest):
         self.assertRaisesRegex(UrsulaError, "forbidden", jobs.create, pattern="a/*", wake_stream=wakes.name)
         wakes.create()
         self.assertTrue(jobs.create(pattern="a/*", wake_stream=wakes.name))
-
-    def test_a_setting_that_is_not_echoed_is_an_error(self) -> None:
-        proxy = self.proxy()
-        proxy.script({"method": "PUT", "path": "/subscriptions/", "fault": "status", "status": 201, "body": {"id": "a"}})
-        jobs = self.connect(proxy.url).subscription(self.jobs.name)
-        self.assertRaisesRegex(UnsupportedError, "leases", jobs.create, pattern="a/*", leases="stream")
 
     def test_a_description_has_reasons_and_counts_dead_letters(self) -> None:
         source = self.stream()

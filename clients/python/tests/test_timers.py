@@ -97,14 +97,14 @@ class Streams(ServerTest):
         self.assertRaises(ValueError, stream.writer, abandon_after=0)
         self.assertEqual(ids(stream), [])
 
-    def test_a_server_without_timers_is_an_error(self) -> None:
+    def test_a_cluster_without_timers_is_an_error(self) -> None:
         proxy = self.proxy()
         stream = self.connect(proxy.url).stream(self.name())
-        for fault in (refusal(404, "not_found"), refusal(503, "upgrade_pending", "later")):
-            proxy.script({**fault, "path": TIMERS, "times": 2})
-            self.assertRaises(UnsupportedError, stream.set_timer, "t", after=1, close=True)
-            with self.assertRaisesRegex(UnsupportedError, "no timers"), stream.writer(abandon_after=HOUR):
-                self.fail("the block has begun")
+        proxy.script({**refusal(503, "upgrade_pending", "later"), "path": TIMERS, "times": 2})
+        self.assertRaises(UnsupportedError, stream.set_timer, "t", after=1, close=True)
+        with self.assertRaisesRegex(UnsupportedError, "no timers"), stream.writer(abandon_after=HOUR):
+            self.fail("the block has begun")
+
         proxy.script({"fault": "status", "status": 200, "body": "<html>"})
         self.assertRaisesRegex(UrsulaError, "check the URL", stream.set_timer, "t", after=1, close=True)
 

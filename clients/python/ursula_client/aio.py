@@ -20,9 +20,8 @@ from .appends import Appends
 from .deletion import DeletedStream, EraseConditions, Erasure, SelectedStream
 from .descriptions import BucketSettings, StreamDetails, StreamInfo
 from .encoding import JSON, Encoder, JsonDefault
-from .errors import UrsulaError
 from .events import Event, Position, T
-from .filters import Filter, Where, filter_query, unsupported
+from .filters import Filter, Where, filter_query
 from .finding import Folder, ListOptions, Order, Time
 from .many import Selection
 from .producer import Target
@@ -289,24 +288,11 @@ class AsyncUrsula:
         return OWN_BUCKET if name is None else bucket_path(name)
 
     async def _configure_bucket(self, method: str, name: str | None, headers: Mapping[str, str]) -> BucketSettings:
-        # An older gateway ignores this header.
-        default_ttl = headers.get("bucket-default-ttl")
-        too_old = unsupported("a default lifetime for buckets")
-        try:
-            settings = descriptions.bucket_settings(await self._session.ask(method, self._bucket_path(name), headers))
-        except UrsulaError as error:
-            if default_ttl and error.code == "missing_setting":
-                raise too_old from None
-            raise
-        if default_ttl not in (None, "none") and settings.default_ttl is None:
-            # The bucket has the other settings now.
-            too_old.may_be_applied = True
-            raise too_old
-        return settings
+        return descriptions.bucket_settings(await self._session.ask(method, self._bucket_path(name), headers))
 
     async def _follow(self, selection: Selection, start: Position) -> AsyncGenerator[builtins.list[Event], None]:
         position = start.token if isinstance(start, Event) else start
-        async with aclosing(many.follow(self._session, self._bucket_path(), selection, position, self._names)) as batches:
+        async with aclosing(many.follow(self._session, self._bucket_path(), selection, position)) as batches:
             async for batch in batches:
                 if found := [event for event in batch if selection.has_changes or event.kind in ("data", "attributes")]:
                     yield found

@@ -24,7 +24,7 @@ from .filters import Filter, filter_query
 from .finding import checked_count
 from .folding import Folding
 from .outbox import BUFFER_BYTES, Entry, Outbox
-from .producer import Target, check_creation
+from .producer import Target
 from .reader import Place, Reader, or_start, place_of, read_snapshot
 from .session import Answer
 from .settings import StreamOptions, header_text, override, stream_headers
@@ -311,7 +311,6 @@ class AsyncStream(Generic[T]):
         headers = {**headers, "stream-closed": "true"} if closed else headers
         answer = await self._session.ask("PUT", self._path, headers, body_of(self._is_json, [first.body] if first.body else []))
         answer.header("stream-next-offset")
-        check_creation(headers, answer, may_be_applied=True)
         return answer
 
     @property

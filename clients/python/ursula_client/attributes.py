@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from .errors import ConflictError, UnavailableError, malformed
-from .filters import unsupported
 from .producer import Target, stream_path
 from .session import Answer
 
@@ -50,7 +49,4 @@ def path_of(target: Target) -> str:
 
 
 async def ask(target: Target, method: str, headers: Mapping[str, str], body: bytes) -> Answer:
-    answer = await target.session.ask(method, path_of(target), headers, body, expected=["not_found"])
-    if answer.code:
-        raise unsupported("attributes")
-    return answer
+    return await target.session.ask(method, path_of(target), headers, body)

@@ -12,7 +12,7 @@ from urllib.parse import quote
 from .encoding import Encoder
 from .errors import UnavailableError, UrsulaError, malformed, parsing
 from .events import parse_time, to_ms
-from .filters import filter_query, unsupported
+from .filters import filter_query
 from .producer import stream_path
 from .session import Answer, Attempts, Session
 
@@ -22,7 +22,7 @@ POLL_MAX_SECONDS = 5.0
 # The most streams that one request erases or lists. The server also limits its time.
 PIECE_STREAMS = 10_000
 PAGE_STREAMS = 1000
-# An older gateway refuses this selector. Beside `prefix` or `all`, it could ignore the conditions.
+# The selector of an erasure by conditions.
 MATCHING = "matching=true"
 
 
@@ -164,7 +164,7 @@ def conditions_query(conditions: Mapping[str, Any], encoder: Encoder) -> str:
 async def erase_piece(session: Session, bucket: str, selector: str, previous: Piece | None) -> Piece:
     after = previous.next if previous else None
     try:
-        answer = await ask_to_erase(session, bucket, selector, after)
+        answer = await session.ask("POST", f"{bucket}/__ds/erasures?{selector}&{query(limit=str(PIECE_STREAMS), after=after)}")
         erasure = erasure_of(answer)
         following = answer.json().get("next")
         if following is not None and following == after and not erasure.streams:
@@ -177,26 +177,11 @@ async def erase_piece(session: Session, bucket: str, selector: str, previous: Pi
     return Piece(replace(erasure, streams=erased), erased, following)
 
 
-async def ask_to_erase(session: Session, bucket: str, selector: str, after: str | None) -> Answer:
-    target = f"{bucket}/__ds/erasures?{selector}"
-    try:
-        return await session.ask("POST", f"{target}&{query(limit=str(PIECE_STREAMS), after=after)}")
-    except UrsulaError as error:
-        if error.code != "invalid_query":
-            raise
-        if selector.startswith(MATCHING):
-            # A gateway without conditions has no previews either, which tells it from a malformed condition.
-            await ask_for_preview(session, target)
-            raise
-    # Some older gateways refuse `limit`, and erase everything in one request.
-    return await session.ask("POST", target)
-
-
 async def preview(session: Session, bucket: str, selector: str) -> AsyncGenerator[list[SelectedStream], None]:
     after: str | None = None
     while True:
         target = f"{bucket}/__ds/erasures?{selector}&{query(limit=str(PAGE_STREAMS), after=after)}"
-        page = (await ask_for_preview(session, target)).json()
+        page = (await session.ask("GET", target)).json()
         with parsing("preview of the erasure"):
             streams = [SelectedStream(it["name"], it["deleted"], it.get("bucket")) for it in page["streams"]]
             following = page.get("next")
@@ -206,15 +191,6 @@ async def preview(session: Session, bucket: str, selector: str) -> AsyncGenerato
         if following == after:
             raise malformed("the preview does not advance")
         after = following
-
-
-async def ask_for_preview(session: Session, target: str) -> Answer:
-    try:
-        return await session.ask("GET", target)
-    except UrsulaError as error:
-        if error.status == 405:
-            raise unsupported("conditions and previews of erasures") from None
-        raise
 
 
 async def describe(session: Session, bucket: str, id: str) -> Erasure:

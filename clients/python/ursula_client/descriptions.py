@@ -9,7 +9,6 @@ from typing import Any
 
 from . import events
 from .errors import parsing
-from .filters import unsupported
 from .session import Answer
 
 
@@ -133,8 +132,6 @@ def stream_info(answer: Answer) -> StreamInfo:
 
 
 def stream_details(entry: Mapping[str, Any]) -> StreamDetails:
-    if entry.keys() == {"name"}:
-        raise unsupported("details in lists")
     return StreamDetails(
         entry["name"],
         entry["content_type"],

@@ -101,7 +101,7 @@ class TooLargeError(UrsulaError):
 
 
 class UnsupportedError(UrsulaError):
-    """The server is of an earlier version that cannot do this."""
+    """The cluster cannot do this until its feature level has risen."""
 
 
 KINDS: dict[str, type[UrsulaError]] = {
@@ -127,10 +127,6 @@ KINDS: dict[str, type[UrsulaError]] = {
 
 def foreign(status: int) -> UrsulaError:
     return UrsulaError(f"the response {status} does not come from an Ursula server: check the URL", code="foreign_response", status=status)
-
-
-def unsupported_by_gateway(what: str) -> UnsupportedError:
-    return UnsupportedError(f"{what} needs a gateway of a later version: upgrade the gateway")
 
 
 def malformed(reason: str) -> UrsulaError:

@@ -28,7 +28,6 @@ NOW = "now"
 ZERO = "0000000000000000_0000000000000000"
 
 DATE = re.compile(r"\d{4}-\d\d-\d\d([T ].*)?")
-scan = json.JSONDecoder().raw_decode
 TIME_OF_DAY = re.compile(r"\d\d:\d\d(:\d\d)?")
 
 Kind = Literal["data", "snapshot", "created", "closed", "trimmed", "deleted", "skipped", "attributes"]
@@ -45,7 +44,7 @@ class Event(Generic[T]):
     next: str
     """Where the following event begins: store it to continue there."""
     time: datetime | None = None
-    """When it was stored. None if the server does not know."""
+    """When it was stored. None if an earlier release has stored it without a time, and for a snapshot or a change."""
     stream: str = ""
     """The name of the stream."""
     kind: Kind = "data"
@@ -192,33 +191,3 @@ def from_lines(lines: bytes, stream: str) -> list[Event]:
         raise ValueError("each line must have one record")
 
     return [from_record(record, stream) for record in records]
-
-
-def from_page(content_type: str, body: bytes, end: str, stream: str) -> list[Event]:
-    """The events of a page that has no offsets of its own. In servers that return such pages, an offset counts bytes, and a comma
-    follows each JSON message. Other content does not show where a record ends, so it is one event.
-    """
-    if not is_json(content_type):
-        return [Event(decode(content_type, body), earlier(end, len(body)), end, None, stream)] if body else []
-    text = body.decode()
-    found, at = [], 1
-    while at < len(text) - 1:
-        data, stop = scan(text, at)
-        size = stop - at if text.isascii() else len(text[at:stop].encode())
-        found.append((data, size + 1))
-        at = stop + 1
-    offset = earlier(end, sum(size for _, size in found))
-    page = []
-    for data, size in found:
-        after = earlier(offset, -size)
-        page.append(Event(data, offset, after, None, stream))
-        offset = after
-    return page
-
-
-def earlier(offset: str, size: int) -> str:
-    """The offset that is `size` bytes before `offset`."""
-    stream, _, position = offset.rpartition("_")
-    if size > int(position):
-        raise ValueError(f"{size} bytes cannot end at {offset}")
-    return f"{stream}_{int(position) - size:016}"

@@ -9,7 +9,7 @@ from typing import Any, TypedDict
 from urllib.parse import quote
 
 from .encoding import Encoder
-from .errors import UnsupportedError
+from .errors import malformed
 
 Where = str | Iterable[str] | Mapping[str, Any] | None
 
@@ -62,15 +62,7 @@ def equality(pointer: object, value: object, encoder: Encoder) -> str:
 
 
 def has_more(headers: Mapping[str, str]) -> bool:
-    """Whether another request may find more.
-
-    Raises:
-        UnsupportedError: if the server has ignored the parameters, so that the response has other messages than those asked for.
-    """
+    """Whether another request may find more."""
     if "stream-has-more" not in headers:
-        raise unsupported("last, filters and searches")
+        raise malformed("it has no Stream-Has-More")
     return headers["stream-has-more"] == "true"
-
-
-def unsupported(what: str) -> UnsupportedError:
-    return UnsupportedError(f"the server is of an earlier version without {what}: upgrade it")

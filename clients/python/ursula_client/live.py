@@ -10,9 +10,8 @@ from contextlib import closing
 
 from . import retries
 from .connection import Interrupted
-from .errors import UnsupportedError
+from .errors import foreign
 from .events import media_type
-from .filters import has_more
 from .hedging.heartbeats import SILENCE_SECONDS, Heartbeats
 from .http import Lost, Response
 from .session import Attempts, Session
@@ -25,13 +24,12 @@ WORKING_SECONDS = 1.0
 
 
 async def connections(
-    session: Session, attempts: Attempts, target: Callable[[], str], is_filtered: bool, on_open: Callable[[], None] | None = None
+    session: Session, attempts: Attempts, target: Callable[[], str], on_open: Callable[[], None] | None = None
 ) -> AsyncGenerator[list[ServerEvent], None]:
     """Events as they arrive. `target` leads to the next event when a connection has ended. `on_open` is called for each connection.
 
     Raises:
-        UrsulaError: if the server refuses to go on.
-        UnsupportedError: if it answers with something else, or ignores the filter.
+        UrsulaError: if the server refuses to go on, or answers with something else.
     """
     with closing(Heartbeats(session.hedging, session.http)) as heartbeats:
         while True:
@@ -41,7 +39,8 @@ async def connections(
             opened_at = time.monotonic()
             has_bytes = False
             try:
-                check_head(response, is_filtered)
+                if media_type(response.headers.get("content-type", "")) != "text/event-stream":
+                    raise foreign(response.status)
                 if on_open:
                     on_open()
 
@@ -82,10 +81,3 @@ async def connect(session: Session, attempts: Attempts, target: Callable[[], str
         if isinstance(response, Response):
             return response
         await attempts.failed(response, is_live=True)
-
-
-def check_head(response: Response, is_filtered: bool) -> None:
-    if media_type(response.headers.get("content-type", "")) != "text/event-stream":
-        raise UnsupportedError("the server does not offer this as an event stream")
-    if is_filtered:
-        has_more(response.headers)

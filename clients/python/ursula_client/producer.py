@@ -6,18 +6,18 @@ import asyncio
 import random
 import re
 import secrets
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from functools import partial
 from urllib.parse import quote
 
 from . import wire
-from .errors import FencedError, UnsupportedError, UrsulaError
+from .errors import FencedError, UrsulaError
 from .events import is_json
 from .retries import Failure
 from .sender import LINE_BYTES, Next, Outcome
-from .session import Answer, Attempts, Session
+from .session import Attempts, Session
 from .wire import Append, Refused, Result, Stamp, Stored
 
 NAME_MAX = 256
@@ -271,15 +271,7 @@ async def create(target: Target, append: Append, attempts: Attempts) -> None:
     """Another program may be faster. An error says whether the append may be applied, not whether the creation may."""
     headers = {"content-type": target.content_type, **append.settings}
     aside = attempts.aside()
-    answer = await target.session.ask("PUT", target.path, headers, expected=["stream_exists"], attempts=aside)
-    check_creation(headers, answer, attempts.may_be_applied)
-
-
-def check_creation(settings: Mapping[str, str], answer: Answer, may_be_applied: bool) -> None:
-    """An earlier server creates the stream and drops its attributes."""
-    if "stream-attributes" in settings and "stream-attributes" not in answer.headers and answer.code is None:
-        message = "the stream exists, but without its attributes: the server is of an earlier version"
-        raise UnsupportedError(message, may_be_applied=may_be_applied)
+    await target.session.ask("PUT", target.path, headers, expected=["stream_exists"], attempts=aside)
 
 
 def identity(producer: str, epoch: int) -> dict[str, str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, Awaitable
+from collections.abc import AsyncGenerator, Awaitable, Mapping
 from contextlib import aclosing, closing
 from dataclasses import dataclass
 from datetime import datetime
@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from . import events, retries
 from .bucket_hint import BucketHint
-from .errors import NotFoundError, TrimmedError, UnsupportedError, UrsulaError, foreign, malformed, parsing
+from .errors import NotFoundError, TrimmedError, foreign, malformed, parsing
 from .events import NOW, RECORDS, START, ZERO, Event
 from .filters import has_more
 from .hedging.heartbeats import SILENCE_SECONDS
@@ -20,9 +20,9 @@ from .http import Lost, Response
 from .live import connections
 from .offsets import are_comparable, have_same_check, without_check
 from .session import Attempts, Session
-from .sse import EVENT_BYTES_MAX, ServerEvent
+from .sse import EVENT_BYTES_MAX
 
-# The limit of a response: messages, or bytes from servers without the format `records`.
+# The most messages of a response.
 PAGE = 1_000_000
 # The errors for a stream that may still be created.
 MISSING_CODES = ("stream_not_found", "bucket_not_found")
@@ -62,14 +62,14 @@ class Reader:
         """Where the next read continues."""
         return self._position
 
-    async def read(self, end: str | None, limit: int | None, is_live: bool = False) -> AsyncGenerator[list[Event], None]:
-        """The events up to an offset or the tail, in parts. If it is live, up to the end of a closed stream."""
+    async def read(self, end: str | None, limit: int | None) -> AsyncGenerator[list[Event], None]:
+        """The events up to an offset or the tail, in parts."""
         end = await self._comparable(end, self._position)
         while (limit is None or limit > 0) and (end is None or without_check(self._position) < without_check(end)):
-            size = "live=long-poll" if is_live else f"limit={PAGE if limit is None else min(limit, PAGE)}"
+            size = PAGE if limit is None else min(limit, PAGE)
             # Without matches, nothing in the response would show that the scan has passed the end.
             until = f"&until={quote(end, safe='')}" if self._filter and end else ""
-            target = f"{self._path}?format=records&{size}&offset={quote(self._position, safe='')}{until}{self._filter}"
+            target = f"{self._path}?format=records&limit={size}&offset={quote(self._position, safe='')}{until}{self._filter}"
             seconds = self._attempts.read_timeout(SILENCE_SECONDS)
             response = await self._session.attempt("GET", target, {}, seconds=seconds)
             if not isinstance(response, Response):
@@ -83,10 +83,10 @@ class Reader:
                 continue
             start = self._position
             try:
-                if "stream-next-offset" not in response.headers:
+                if "stream-next-offset" not in response.headers or not has_records(response.headers):
                     raise foreign(response.status)
                 is_scanned = bool(self._filter) and not has_more(response.headers)
-                async for batch in self._records(response, end):
+                async for batch in self._records(response):
                     self._attempts.succeeded()
                     end = await self._comparable(end, batch[0].offset, batch[-1].next)
                     is_last = end is not None and batch[-1].next >= end
@@ -105,9 +105,9 @@ class Reader:
             if limit == 0:
                 return
             self._position = response.headers["stream-next-offset"]
-            if is_scanned or response.headers.get("stream-closed" if is_live else "stream-up-to-date") == "true":
+            if is_scanned or response.headers.get("stream-up-to-date") == "true":
                 return
-            if without_check(self._position) <= without_check(start) != NOW and response.status != 204:
+            if without_check(self._position) <= without_check(start) != NOW:
                 raise malformed(f"the offset does not advance from {start}")
             self._attempts.succeeded()
 
@@ -136,9 +136,8 @@ class Reader:
             if self._position == ZERO:
                 hint.start()
 
-        has_records = True
-        while has_records:
-            arriving = connections(self._session, self._attempts, self._live_target, bool(self._filter), note_open)
+        while True:
+            arriving = connections(self._session, self._attempts, self._live_target, note_open)
             try:
                 async with aclosing(arriving):
                     async for received in arriving:
@@ -154,15 +153,11 @@ class Reader:
                                     control = json.loads(event.data)
                                     self._position, is_closed = str(control["streamNextOffset"]), "streamClosed" in control
                             elif event.event == "data":
-                                record = parse_record(event, self._name)
-                                if record is None:
-                                    has_records = False
-                                    break
+                                with parsing("record"):
+                                    record = events.from_record(json.loads(event.data), self._name)
                                 batch += self._advance([record])
                         if batch:
                             yield batch
-                        if not has_records:
-                            break
                         if is_closed:
                             return
             except TrimmedError as trimmed:
@@ -176,10 +171,6 @@ class Reader:
                     await asyncio.sleep(POLL_SECONDS)
                 else:
                     raise
-        # A server without the format returns content without offsets, and pages with more details.
-        async with aclosing(self.read(None, None, is_live=True)) as batches:
-            async for batch in batches:
-                yield batch
 
     def _live_target(self) -> str:
         # Only a stream that exists has a "now". After any other offset a missing stream was deleted, which the reader must learn at once.
@@ -201,7 +192,7 @@ class Reader:
         return None
 
     def _advance(self, batch: list[Event]) -> list[Event]:
-        """Moves behind these events. Removes those before the position: some servers begin with the append that contains it."""
+        """Moves behind these events. Removes one that begins before the position: the server starts with the message that contains it."""
         if not batch:
             return batch
         start, self._position = without_check(self._position), batch[-1].next
@@ -211,52 +202,25 @@ class Reader:
             batch[0].after_trim, self._after_trim, self._is_at_start = self._after_trim, False, False
         return batch
 
-    async def _records(self, response: Response, end: str | None) -> AsyncGenerator[list[Event], None]:
-        """The events of a response, as they arrive. Without the format `records`, they are known when all have arrived."""
-        content_type = response.headers.get("content-type", "")
-        is_records, is_first, rest = events.media_type(content_type) == RECORDS, True, b""
-        whole = []
+    async def _records(self, response: Response) -> AsyncGenerator[list[Event], None]:
+        """The events of a response, as they arrive."""
+        rest = b""
         async for piece in response.pieces():
-            if is_records:
-                lines, line_feed, rest = (rest + piece).rpartition(b"\n")
-                if len(rest) > EVENT_BYTES_MAX:
-                    raise malformed("a record has no end")
-                if not line_feed:
-                    continue
-                try:
-                    with parsing("record"):
-                        batch = events.from_lines(lines, self._name)
-                except UrsulaError:
-                    if not is_first:
-                        raise
-                    # The content itself has this type, and the server does not know the format.
-                    is_records, piece = False, lines + line_feed + rest
-                else:
-                    is_first = False
-                    yield batch
-                    continue
-            whole.append(piece)
-        if is_records and rest and not is_first:
+            lines, line_feed, rest = (rest + piece).rpartition(b"\n")
+            if len(rest) > EVENT_BYTES_MAX:
+                raise malformed("a record has no end")
+
+            if line_feed:
+                with parsing("record"):
+                    batch = events.from_lines(lines, self._name)
+                yield batch
+
+        if rest:
             raise malformed("the last record has no end")
-        if is_records and not rest:
-            return
-        with parsing("content"):
-            body = rest if is_records else b"".join(whole)
-            page = events.from_page(content_type, body, response.headers["stream-next-offset"], self._name)
-        if page:
-            yield page
 
 
-def parse_record(event: ServerEvent, name: str) -> Event | None:
-    """The event in `data` of an event stream. Only records contain the id of their event."""
-    if not event.data.startswith("{"):
-        return None
-    try:
-        record = json.loads(event.data)
-    except ValueError:
-        return None
-    with parsing("record"):
-        return events.from_record(record, name) if record.get("next") == event.id else None
+def has_records(headers: Mapping[str, str]) -> bool:
+    return events.media_type(headers.get("content-type", "")) == RECORDS
 
 
 async def read_snapshot(session: Session, path: str, name: str, before: str | None = None) -> Event | None:
@@ -267,9 +231,6 @@ async def read_snapshot(session: Session, path: str, name: str, before: str | No
         return None
     content_type = answer.headers.get("content-type", "")
     offset, after = answer.header("stream-snapshot-offset"), answer.header("stream-next-offset")
-    if before and after > before:
-        # A server that keeps only one snapshot returns it in any case.
-        return None
     with parsing("snapshot"):
         data = events.decode(content_type, answer.body)
     return Event(data, offset, after, None, name, "snapshot", etag=answer.headers.get("etag"), content_type=content_type)
@@ -287,8 +248,8 @@ async def place_of(session: Session, path: str, position: str | datetime, later_
 async def first_offset(session: Session, target: str) -> tuple[str, str | None]:
     """The offset where a read begins, and the earliest offset if the stream is trimmed."""
     answer = await session.ask("GET", f"{target}&format=records&limit=1")
-    if events.media_type(answer.headers.get("content-type", "")) != RECORDS:
-        raise UnsupportedError("the server does not know when events were stored: use an offset instead of a time")
+    if not has_records(answer.headers):
+        raise foreign(answer.status)
 
     first = answer.body.partition(b"\n")[0]
     with parsing("record"):

@@ -23,7 +23,7 @@ LINGER_SECONDS = 0.005
 LINES_MAX = 1000
 # A longer append gains nothing from sharing a request.
 LINE_BYTES = 64 << 10
-# The time until the next try, after an earlier server or a proxy has refused such a request.
+# The time until the next try, after a proxy has refused such a request.
 REFUSED_SECONDS = 60.0
 NDJSON = {"content-type": "application/x-ndjson"}
 

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, Literal, TypedDict
 
 from . import events
-from .errors import NotFoundError, UnsupportedError, UrsulaError, parsing, unsupported_by_gateway
+from .errors import NotFoundError, UrsulaError, parsing
 from .filters import texts
 from .producer import stream_path
 from .session import Answer, Session
@@ -18,8 +18,6 @@ from .work.options import seconds_of
 JSON_HEADERS = {"content-type": "application/json"}
 WAKE_STREAM = "wakes"
 WAKE_STREAM_HEADERS = {**JSON_HEADERS, "stream-retention-max-age": "3600"}
-# The settings that an older gateway may ignore, with the values that a description leaves out.
-ECHOED = {"from": "now", "leases": "subscription", "lease_ttl_ms": None, "dead_letter": None, "description": "", "pending_only": False}
 ALREADY_EXISTS = "SUBSCRIPTION_ALREADY_EXISTS"
 # The server words its advice for HTTP.
 ADVICE = {
@@ -188,9 +186,6 @@ def changes_of(definition: Mapping[str, Any], settings: Mapping[str, Any]) -> di
 
 async def create(session: Session, bucket: str, path: str, fields: Mapping[str, Any], changes: Mapping[str, Any] | None) -> bool:
     """Applies `changes` if the subscription exists with other settings. Without them, that is an error."""
-    if fields["from"] == "start":
-        # An older gateway would create a subscription that skips the existing events.
-        await patch(session, path, {}, 'start="start"', ("SUBSCRIPTION_NOT_FOUND",))
     await create_streams(session, bucket, fields)
 
     try:
@@ -203,9 +198,11 @@ async def create(session: Session, bucket: str, path: str, fields: Mapping[str, 
     is_new = answer.status == 201
     # A repeated PUT neither compares nor changes `pending_only`.
     if changes and not is_new and (answer.status == 409 or "pending_only" in changes):
-        answer = await patch(session, path, changes, "update=True")
+        answer = await patch(session, path, changes)
 
-    check_echo(fields, answer)
+    is_pending_only = description_of(answer).get("pending_only", False)
+    if fields.get("pending_only") not in (None, is_pending_only):
+        raise UrsulaError(f"{ADVICE[ALREADY_EXISTS]} ({ALREADY_EXISTS})", code=ALREADY_EXISTS)
     return is_new
 
 
@@ -214,18 +211,13 @@ async def update(session: Session, bucket: str, path: str, fields: Mapping[str, 
         fields = {**fields, "missed": None}
     if fields.get("dead_letter"):
         # No stream is created for a change that cannot be made.
-        await patch(session, path, {}, "update")
+        await patch(session, path, {})
         await create_streams(session, bucket, fields)
-    check_echo(fields, await patch(session, path, fields, "update"))
+    description_of(await patch(session, path, fields))
 
 
-async def patch(session: Session, path: str, fields: Mapping[str, Any], feature: str, expected: tuple[str, ...] = ()) -> Answer:
-    try:
-        return await session.ask("PATCH", path, JSON_HEADERS, json.dumps(fields).encode(), expected=expected)
-    except UrsulaError as error:
-        if error.status == 405:
-            raise unsupported_by_gateway(feature) from None
-        raise
+async def patch(session: Session, path: str, fields: Mapping[str, Any]) -> Answer:
+    return await session.ask("PATCH", path, JSON_HEADERS, json.dumps(fields).encode())
 
 
 async def create_streams(session: Session, bucket: str, fields: Mapping[str, Any]) -> None:
@@ -252,26 +244,13 @@ async def create_missing(session: Session, bucket: str, name: str, headers: Mapp
             raise error from None
 
 
-def check_echo(fields: Mapping[str, Any], answer: Answer) -> None:
-    described = answer.json()
+def description_of(answer: Answer) -> Mapping[str, Any]:
+    """The subscription in the response to a change. A login page can be JSON, too."""
+    described: Mapping[str, Any] = answer.json()
     with parsing("subscription"):
-        # A login page can be JSON, too.
         if "id" not in described:
             raise ValueError("it has no id")
-        for name, wanted in without_none(fields).items():
-            if (name, wanted) == ("from", ASK):
-                continue
-            if name in ECHOED and not confirms(described.get(name, ECHOED[name]), wanted):
-                message = f"the subscription exists, but the gateway has not applied {name}: upgrade the gateway, or call update"
-                raise UnsupportedError(message, may_be_applied=True)
-        if fields.get("webhook", {}).get("authorization") and not described["webhook"].get("has_authorization"):
-            raise UnsupportedError("the subscription exists, but without authorization: upgrade the gateway", may_be_applied=True)
-
-
-def confirms(echoed: object, wanted: object) -> bool:
-    if isinstance(wanted, dict) and isinstance(echoed, dict):
-        return wanted.items() <= echoed.items()
-    return echoed == wanted
+    return described
 
 
 def info_of(answer: Answer) -> SubscriptionInfo:

@@ -20,8 +20,8 @@ from .state import MISSING
 Duration = float | timedelta
 """A number is in seconds."""
 
-# The answers of a gateway without the route, and of a cluster below the feature level of timers.
-UNSUPPORTED = ("not_found", "upgrade_pending")
+# The answer of a cluster below the feature level of timers.
+UNSUPPORTED = "upgrade_pending"
 
 
 class TimerOptions(TypedDict, total=False):
@@ -103,10 +103,10 @@ async def ask(
 ) -> Answer:
     headers = {**request.headers, **(producer or {})}
     path = request.path(target)
-    expected = (*UNSUPPORTED, *expected)
+    expected = (UNSUPPORTED, *expected)
     answer = await target.session.ask(request.method, path, headers, request.body, expected=expected, attempts=attempts)
-    if answer.code in UNSUPPORTED:
-        message = "the server has no timers: upgrade all nodes and gateways, and allow feature level 3"
+    if answer.code == UNSUPPORTED:
+        message = "the cluster has no timers yet: upgrade all nodes, and let the feature level rise"
         raise UnsupportedError(message, code=answer.code, status=answer.status)
     return answer
 

@@ -194,7 +194,7 @@ class RunKeepalive(Keepalive):
 
 
 def is_temporary(error: UrsulaError) -> bool:
-    return isinstance(error, UnavailableError) and error.code not in timers.UNSUPPORTED
+    return isinstance(error, UnavailableError) and error.code != timers.UNSUPPORTED
 
 
 def has_values(present: Mapping[str, Any], values: Mapping[str, Any]) -> bool:

@@ -15,21 +15,19 @@ from ..session import Attempts, Session
 from .checks import Checks, ClaimWatchdog
 from .lease import Lease
 from .options import Options
-from .renewals import JSON_HEADERS, is_unknown_route
+from .renewals import JSON_HEADERS
 
 STREAMS_PER_CLAIM = 256
 # Another worker has the lease, or there is nothing to do.
 IDLE = ("ALREADY_CLAIMED", "NO_PENDING_WORK")
 # A worker with a free slot claims at least this often.
 CLAIM_SECONDS = 60.0
-# The same while `wait` fails or is unknown.
+# The same while `wait` fails.
 POLL_SECONDS = 1.0
 # The time limit of `wait`, which the server answers within 20 s.
 WAIT_SECONDS = 30.0
 # The least time from one `wait` to the next, unless a claim has found work. A draining gateway answers at once.
 WAIT_INTERVAL_SECONDS = 0.25
-# When `wait` is tried again after an older gateway has refused it.
-UPGRADE_SECONDS = 30.0
 
 
 class Claims:
@@ -41,7 +39,6 @@ class Claims:
         self._outlasts_outages = options.retry
         self._claimed_at = -math.inf
         self._next_wait_at = -math.inf
-        self._polls_until = -math.inf
         self._in_flight: set[asyncio.Task[object] | None] = set()
         """The tasks whose claim is on its way."""
         self._is_stopped = False
@@ -93,7 +90,7 @@ class Claims:
 
     async def wait(self) -> None:
         """Returns when a claim is due. That includes a failed request, whose cause the claim retries or reports."""
-        while time.monotonic() >= self._polls_until:
+        while True:
             await asyncio.sleep(max(self._next_wait_at - time.monotonic(), 0))
             now = time.monotonic()
             seconds = min(WAIT_SECONDS, self._claimed_at + CLAIM_SECONDS - now)
@@ -102,8 +99,6 @@ class Claims:
             self._next_wait_at = now + WAIT_INTERVAL_SECONDS
             outcome = await self._session.exchange("POST", f"{self._path}/wait", JSON_HEADERS, b"{}", seconds)
             if isinstance(outcome, Failure):
-                if is_unknown_route(outcome):
-                    self._polls_until = now + UPGRADE_SECONDS
                 break
             with parsing("response to wait"):
                 if outcome.json()["has_work"]:
@@ -114,6 +109,5 @@ class Claims:
 def leases_of(answer: Answer, since: float) -> list[Lease]:
     first = answer.json()
     with parsing("claim"):
-        # An older gateway names the kind only in the first claim.
         is_of_all = first.get("leases") != "stream"
         return [Lease(claim, is_of_all, since) for claim in (first, *first.get("further", ()))]

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 
 from ..aio_stream import AsyncStream, AsyncWriter
 from ..encoding import JSON
-from ..errors import unsupported_by_gateway
 from ..events import Event, T
 from ..outbox import Entry
 from ..portal import portal
@@ -36,7 +35,7 @@ values_of = attrgetter(*(field.name for field in fields(Event)))
 class Delivery:
     """What an event knows about its lease."""
 
-    attempt: int | None
+    attempt: int
     loss: threading.Event
     writers: Writers
     open_stream: Callable[..., AsyncStream]
@@ -67,8 +66,6 @@ class LeasedEvent(Event[T]):
     @property
     def attempt(self) -> int:
         """Which attempt on this event this is, from 1."""
-        if self._delivery.attempt is None:
-            raise unsupported_by_gateway("event.attempt")
         return self._delivery.attempt
 
     def _writer(self, name: str, content_type: str, settings: StreamOptions) -> AsyncWriter:

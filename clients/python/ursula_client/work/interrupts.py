@@ -160,7 +160,7 @@ class Interrupts:
             is_new = True
             return f"{self._bucket}?live=sse&prefix={quote(folder, safe='')}{query_of(self._fields)}"
 
-        async with aclosing(connections(self._session, Attempts(self._session), connect, True)) as arriving:
+        async with aclosing(connections(self._session, Attempts(self._session), connect)) as arriving:
             async for received in arriving:
                 for event in received:
                     if event.event == "data":

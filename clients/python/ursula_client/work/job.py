@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from ..aio_stream import AsyncStream
 from ..cohort import uncancel
-from ..errors import FencedError, NotFoundError, TrimmedError, UrsulaError, log, unsupported_by_gateway
+from ..errors import FencedError, NotFoundError, TrimmedError, UrsulaError, log
 from ..events import Event
 from ..outbox import LAST_ATTEMPT_SECONDS
 from ..reader import Reader
@@ -124,9 +124,6 @@ class Job:
     async def _run(self) -> None:
         try:
             await self._serve_all()
-            # An older gateway makes no pause before a claim.
-            if self._link.has_failed and self._link.attempt is None and not self._worker.is_stopped:
-                await asyncio.sleep(PAUSE_SECONDS)
         except NotFoundError:
             # The stream was deleted.
             return
@@ -146,8 +143,7 @@ class Job:
                 if not await self._serve(event):
                     return
                 link.done = event.next
-                if self._attempt is not None:
-                    self._attempt = 1
+                self._attempt = 1
                 if link.done < link.tail and not self._may_go_on:
                     return
         # The last claimed events can be trimmed.
@@ -293,16 +289,13 @@ class Job:
     def _note_failure(self, error: Exception) -> None:
         link = self._link
         link.has_failed = True
-        if isinstance(error, Retry) and error.after is not None and link.attempt is None:
-            error = unsupported_by_gateway("Retry(after=...)")
         link.reason = reason_of(error)
 
-        attempt = self._attempt or "unknown"
         if isinstance(error, Retry):
             link.retry_after = error.after
-            log.info("a message of %s is postponed (attempt %s): %s", link.stream, attempt, error)
+            log.info("a message of %s is postponed (attempt %s): %s", link.stream, self._attempt, error)
         elif self._worker.options.retry:
-            log.error("a message of %s has failed (attempt %s): %r", link.stream, attempt, error, exc_info=error)
+            log.error("a message of %s has failed (attempt %s): %r", link.stream, self._attempt, error, exc_info=error)
         else:
             self._worker.fail(error)
 

@@ -33,9 +33,9 @@ class Link:
         self.stream: str = claimed["path"]
         self.acked: str = claimed["acked_offset"]
         self.tail: str = claimed["tail_offset"]
-        self.attempt: int | None = claimed.get("attempt")
-        """That of the first event. An older gateway sends neither this nor the producer id."""
-        self.producer_id: str | None = claimed.get("producer_id")
+        self.attempt: int = claimed["attempt"]
+        """That of the first event."""
+        self.producer_id: str = claimed["producer_id"]
         self.done = self.acked
         """The offset after the last event that was handled or skipped."""
         self.is_finished = False
@@ -80,10 +80,6 @@ class Lease:
         """When its last job ended."""
         self._suspects: list[Link] = []
         """One invalid offset refuses a whole report. These links are then acknowledged one at a time."""
-
-    @property
-    def is_of_older_gateway(self) -> bool:
-        return any(link.attempt is None for link in self.links)
 
     @property
     def failed(self) -> list[Link]:

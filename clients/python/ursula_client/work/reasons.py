@@ -1,29 +1,10 @@
-"""The reasons of failures: their text, and whether the gateways take them. Sends nothing."""
+"""The reason of a failure, as a report has it."""
 
 from __future__ import annotations
-
-import math
-import time
 
 from .options import Retry
 
 REASON_BYTES_MAX = 256
-# After a refusal, reports have no reasons for so long.
-REFUSED_SECONDS = 300
-
-
-class ReasonSupport:
-    """A gateway of 0.4.0 refuses a whole request that has a reason. One address can lead to gateways of both kinds."""
-
-    def __init__(self) -> None:
-        self._refused_at = -math.inf
-
-    @property
-    def is_likely(self) -> bool:
-        return time.monotonic() >= self._refused_at + REFUSED_SECONDS
-
-    def note_refused(self) -> None:
-        self._refused_at = time.monotonic()
 
 
 def reason_of(error: Exception) -> str | None:

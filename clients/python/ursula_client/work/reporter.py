@@ -19,7 +19,6 @@ from ..retries import Failure
 from ..session import Session
 from . import renewals
 from .lease import Lease, Report
-from .reasons import ReasonSupport
 from .renewals import Result
 
 LEASES_PER_REQUEST = 1024
@@ -44,7 +43,6 @@ class Reporter:
         self._session = session
         self._path = path
         self._listener = listener
-        self._reasons = ReasonSupport()
         self._held: set[Lease] = set()
         """The leases with jobs that are not lost."""
         self._ending: set[Lease] = set()
@@ -137,7 +135,7 @@ class Reporter:
 
     async def _request(self, reports: list[Report], earlier: list[asyncio.Task[None]]) -> None:
         try:
-            outcomes = await renewals.send(self._session, self._path, reports, self._reasons)
+            outcomes = await renewals.send(self._session, self._path, reports)
         except Exception as error:
             self._abandon(reports, error)
             return

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from .. import ending, timers
 from ..aio_stream import AsyncStream, AsyncWriter
-from ..errors import FencedError, unsupported_by_gateway
+from ..errors import FencedError
 from ..outbox import BUFFER_BYTES, Outbox
 from ..producer import Fence, identity
 from ..session import Attempts, Session
@@ -27,8 +27,6 @@ class Writers:
         self._unflushed: set[Outbox] = set()
 
     def get(self, stream: AsyncStream) -> AsyncWriter:
-        if self._link.producer_id is None:
-            raise unsupported_by_gateway("event.writer")
         with self._lock:
             if stream.name not in self._writers:
                 fence = Fence(self._lease.generation, self.check, self._note_fenced)
@@ -55,8 +53,6 @@ class Writers:
 
     async def change_timer(self, stream: AsyncStream, request: timers.Request) -> None:
         """Comes after what was written to the stream, and is fenced like that."""
-        if self._link.producer_id is None:
-            raise unsupported_by_gateway("a timer")
         self.check()
         if writer := self._writers.get(stream.name):
             await writer.flush()
