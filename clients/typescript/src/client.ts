@@ -16,7 +16,6 @@ import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
 import { Subscription } from "./subscription.js"
 import { reportAtExit } from "./unstored.js"
-import { needsUpgrade } from "./workers/endpoint.js"
 
 /**
  * A client for the server at `url`. A path in the URL is a bucket, such as `https://streams.example.com/shop`, the prefix of a
@@ -114,14 +113,9 @@ export class Ursula {
     return waitForErasure(this.#http, id, signal)
   }
 
-  /** Fails if the gateway has ignored a setting, as older ones do with the default lifetime. */
+  /** Fails unless the response has the new settings. After a redirect, it can be that of a `GET`. */
   async #configure(method: "PUT" | "PATCH", options: BucketOptions): Promise<BucketSettings> {
-    const { defaultTtlSeconds } = options
-    const settings = await this.#settings({ method, headers: bucketHeaders(options) }).catch((error) => {
-      const isIgnored = defaultTtlSeconds !== undefined && isOneOf(error, ["missing_setting"])
-      throw isIgnored ? needsUpgrade("`defaultTtlSeconds`") : error
-    })
-    if (defaultTtlSeconds && !settings.defaultTtlSeconds) throw needsUpgrade("`defaultTtlSeconds`", true)
+    const settings = await this.#settings({ method, headers: bucketHeaders(options) })
 
     const ignored = ignoredOption(options, settings)
     if (ignored) throw malformed(`the settings of the bucket without the new \`${ignored}\``)

@@ -1,6 +1,6 @@
 // Requests about the deleted streams that a bucket keeps, and about erasures.
 
-import { UrsulaError, isOneOf, malformed, withOutcome } from "./errors.js"
+import { malformed, withOutcome } from "./errors.js"
 import { filterQuery } from "./find/filter.js"
 import type { Conditions } from "./find/filter.js"
 import { nextOffset, pause } from "./http.js"
@@ -16,7 +16,7 @@ const POLL_MAX_MS = 5000
 /** The most streams that one request erases or lists. The server also limits its time. */
 const PIECE_STREAMS = 10_000
 const PAGE_STREAMS = 1000
-/** An older gateway refuses this selector. Beside `prefix` or `all`, it could ignore the conditions. */
+/** The selector of an erasure by conditions. */
 const MATCHING = "matching=true"
 const OPTIONS_OF_NAMES = ["stream", "prefix", "all", "openEnded", "forks", "onProgress", "signal"]
 const OPTIONS_OF_MATCHING = ["where", "before", "within", "openEnded", "forks", "onProgress", "signal"]
@@ -127,28 +127,15 @@ function checkFolder({ prefix, within, openEnded }: EraseOptions): void {
 }
 
 async function erasePiece(http: Http, selector: string, after?: string, signal?: AbortSignal) {
-  const send = (paging: string) => http.send(`/__ds/erasures?${selector}${paging}`, { method: "POST", signal })
-  const { body } = await send(`&${query({ limit: PIECE_STREAMS, after })}`).catch(async (error) => {
-    if (!isOneOf(error, ["invalid_query"])) throw error
-    // Some older gateways refuse `limit`, and erase everything in one request.
-    if (!selector.startsWith(MATCHING)) return send("")
-    // A gateway without conditions has no previews either, which tells it from a malformed condition.
-    await preview(http, selector, signal).next()
-    throw error
-  })
+  const { body } = await http.send(`/__ds/erasures?${selector}&${query({ limit: PIECE_STREAMS, after })}`, { method: "POST", signal })
   const piece = parseObject(body)
   if (after && piece.next === after && !piece.streams) throw malformed("an erasure that does not advance")
   return piece
 }
 
 export async function* preview(http: Http, selector: string, signal?: AbortSignal): AsyncGenerator<SelectedStream> {
-  try {
-    for await (const page of pages(http, `/__ds/erasures?${selector}&limit=${PAGE_STREAMS}&`, undefined, signal)) {
-      for (const { name, deleted, bucket } of page.streams) yield { name, isDeleted: deleted, bucket }
-    }
-  } catch (error) {
-    if (!isOneOf(error, ["method_not_allowed"])) throw error
-    throw new UrsulaError("unsupported", "the gateway must be upgraded for conditions and previews of erasures")
+  for await (const page of pages(http, `/__ds/erasures?${selector}&limit=${PAGE_STREAMS}&`, undefined, signal)) {
+    for (const { name, deleted, bucket } of page.streams) yield { name, isDeleted: deleted, bucket }
   }
 }
 

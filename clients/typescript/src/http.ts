@@ -93,8 +93,6 @@ export interface Request {
   /** Keeps the response out of the cache of a browser, which would make a second tab wait for the first. */
   isLive?: boolean
   patienceMs?: number | undefined
-  /** Replaces the token of the client. */
-  token?: string
   /** The request concerns the bucket itself, which `/v1/stream` does not stand for. */
   isBucket?: boolean
   /** A success has no body, and no header of the protocol. */
@@ -305,7 +303,7 @@ export class Http {
     const { origin } = this.address
     const { method = "GET", body, isLive = false } = request
     const headers = headersOf(request.headers)
-    const token = request.token ?? (await connection.during((connection.token = this.#tokens.get())))
+    const token = await connection.during((connection.token = this.#tokens.get()))
     if (token) headers.set("authorization", `Bearer ${token}`)
     const init: RequestInit = { method, headers, body: body as BodyInit }
     if (isLive) init.cache = "no-store"
@@ -437,16 +435,16 @@ export class Retries {
   }
 
   /** Waits until the next attempt. Throws if there is none. */
-  async after(thrown: unknown, { method, token, isRepeatable = true }: Request = {}): Promise<void> {
+  async after(thrown: unknown, { method, isRepeatable = true }: Request = {}): Promise<void> {
     this.signal?.throwIfAborted()
     if (thrown === PREEMPTED) return pause(PREEMPTED_MS, this.signal)
     // A position is invalid, or this library has a fault.
     if (thrown instanceof SyntaxError || thrown instanceof RangeError) throw thrown
     const { address, options } = this.http
     const error = lost(address.origin, thrown)
-    // Only a request with a method changes something, and only the token of the client can be renewed.
+    // Only a request with a method changes something.
     this.#isUncertain ||= method !== undefined && error.mayBeApplied
-    const isRenewable = typeof options.token === "function" && token === undefined && !this.#isRenewed
+    const isRenewable = typeof options.token === "function" && !this.#isRenewed
     const decision = decide(error, isRepeatable, isRenewable)
     if (decision === "fail") throw this.#final(error)
     if (decision === "renew") {

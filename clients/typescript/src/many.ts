@@ -1,6 +1,6 @@
 // Follows many streams of a bucket on one connection.
 
-import { UrsulaError, isOneOf } from "./errors.js"
+import { UrsulaError, foreign } from "./errors.js"
 import { message, recordOf } from "./events.js"
 import type { Message } from "./events.js"
 import { Heartbeats } from "./heartbeats.js"
@@ -104,13 +104,13 @@ export async function* followMany<T>(
   const retries = http.retries(signal)
   retries.isLive = true
   const heartbeats = new Heartbeats(http)
-  for (let isSupported = !isList(start); isSupported;) {
+  // Only polling can continue from its own positions.
+  for (let mustPoll = isList(start); !mustPoll;) {
     const connection = retries.connect()
     let waitMs = 0
     try {
       const response = await heartbeats.open(`?live=sse${selection}${after}`, connection)
-      isSupported = isEventStream(response)
-      if (!isSupported) continue
+      if (!isEventStream(response)) throw foreign(response.status, response.headers)
       retries.patienceMs = Infinity
       received.open()
       const parser = new EventParser()
@@ -131,15 +131,9 @@ export async function* followMany<T>(
       waitMs = reconnectMs(parser)
     } catch (error) {
       const hasId = /^&after=(?!start$)/.test(after)
-      if (error === BUFFERED) {
-        if (hasId || options.changes) throw needsStreams()
-        break
-      }
-
-      // Some nodes of the cluster have an earlier version.
-      const isUpgrade = isOneOf(error, ["upgrade_pending"])
-      isSupported = !isUpgrade || hasId
-      if (isSupported) await retries.after(error)
+      mustPoll = error === BUFFERED
+      if (!mustPoll) await retries.after(error)
+      else if (hasId || options.changes) throw needsStreams()
     } finally {
       connection.end()
     }
@@ -189,7 +183,7 @@ function isList(from: string | Date): from is string {
   return typeof from === "string" && from.startsWith("[")
 }
 
-/** Reads all streams again and again, and returns no changes of them. */
+/** Reads all streams again and again, for a `fetch` without streams. Returns no changes of them. */
 async function* poll<T>(
   http: Requests,
   options: FollowManyOptions,

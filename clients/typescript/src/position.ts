@@ -8,11 +8,8 @@
  */
 export type Position = string | Date | { offset: string; next: string }
 
-/**
- * A position as the server takes it. `skip` counts the messages after `offset` that come before the position: only servers
- * that do not return the offset of each message need it.
- */
-export type Place = { offset: string; skip: number } | { at: number }
+/** A position as the server takes it. */
+export type Place = { offset: string } | { at: number }
 
 /** The start of every stream. */
 export const START = "0000000000000000_0000000000000000"
@@ -36,12 +33,10 @@ export function end(position: Position): Place {
 }
 
 export function place(position: string | Date, now: number = Date.now()): Place {
-  if (position === "start") return { offset: "-1", skip: 0 }
+  if (position === "start") return { offset: "-1" }
   // Offsets never contain a colon, times always do.
-  if (typeof position === "string" && position && !position.includes(":")) {
-    const [, offset = position, skip = 0] = /^(.+)\+(\d{9,})$/.exec(position) ?? []
-    return { offset, skip: Number(skip) }
-  }
+  if (typeof position === "string" && position && !position.includes(":")) return { offset: position }
+
   const at = position instanceof Date ? position.getTime() : (clock(position, now) ?? Date.parse(position))
   if (Number.isNaN(at)) throw new RangeError(`${JSON.stringify(position)} is neither an offset nor a time`)
   return { at }
@@ -59,14 +54,9 @@ function clock(text: string, now: number): number | undefined {
   return time <= now ? time : on(today.getDate() - 1)
 }
 
-/** The offset `skip` messages after `offset`. It sorts between the offsets of the server. */
-export function plus(offset: string, skip: number): string {
-  return skip ? `${offset}+${String(skip).padStart(9, "0")}` : offset
-}
-
 /** The text of a place, to continue there. */
 export function text(place: Place): string | Date {
-  return "at" in place ? new Date(place.at) : plus(place.offset, place.skip)
+  return "at" in place ? new Date(place.at) : place.offset
 }
 
 /** A place as a part of a query. */

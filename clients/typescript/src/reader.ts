@@ -2,19 +2,19 @@
 
 import type { Connection } from "./connection.js"
 import { UrsulaError, foreign, isOneOf, malformed, refusal } from "./errors.js"
-import { content, isJson, isText, message, parseRecord, recordOf } from "./events.js"
+import { message, parseRecord, recordOf } from "./events.js"
 import type { Event, RecordJson } from "./events.js"
 import { Heartbeats } from "./heartbeats.js"
 import { nextOffset, pause } from "./http.js"
 import type { Answer, Requests, Retries, Source } from "./http.js"
 import { parseObject } from "./json.js"
 import { EventParser, Lines } from "./lines.js"
-import { START, begin, end, place, plus, query, text, withoutCheck } from "./position.js"
+import { START, begin, end, place, query, text, withoutCheck } from "./position.js"
 import type { Place, Position } from "./position.js"
 import { readSnapshot } from "./snapshots.js"
 import { BUFFERED } from "./streaming.js"
 
-/** Messages of one response. A server without `format=records` takes this for a number of bytes. */
+/** Messages of one response. */
 const PAGE = 1_000_000
 /** The longest pause after a planned end, unless the server names another. */
 const RECONNECT_MS = 150
@@ -113,33 +113,18 @@ export async function* read<T, S>(
   let until = options.to === undefined ? undefined : end(options.to)
   const retries = http.retries(signal, patienceMs)
   let left = limit
-  let page = PAGE
-  let inner = innerMessages(cursor.at, until)
   let isEndChecked = false
   while (left > 0) {
     const connection = retries.connect()
-    const { at } = cursor
     let isTranslating = false
     try {
-      const target = `${path}?${query(at)}&format=records&limit=${Math.min(left + skipped(at), page)}`
+      const target = `${path}?${query(cursor.at)}&format=records&limit=${Math.min(left, PAGE)}`
       const response = await http.open(target, {}, connection)
       const { headers } = response
       const next = checkPage(response, cursor)
-      const isOld = !headers.get("content-type")?.startsWith("application/x-ndjson")
-      if (isOld && ("at" in at || (until && "at" in until))) {
-        throw new UrsulaError("unsupported", "this server does not know the time of messages")
-      }
-      if (isOld && page > 1 && needsRecords(headers, until, next)) {
-        page = 1
-        continue
-      }
-      const parts =
-        isOld && "offset" in at ? plain(connection, response, at.offset, bigInts) : records(connection, response, bigInts)
-      let skip = skipped(at)
-      for await (const part of parts) {
+      for await (const part of records(connection, response, bigInts)) {
         for (const record of part) {
           retries.reset()
-          if (skip-- > 0) continue
           // Only the server knows whether another check belongs to the stream, so it is asked once.
           if (until && !isComparable(until, record.next, isEndChecked)) {
             isTranslating = true
@@ -147,7 +132,7 @@ export async function* read<T, S>(
             isTranslating = false
             isEndChecked = true
           }
-          if (until && !isBefore(record, until) && inner-- <= 0) return { next: record.offset, isClosed: false }
+          if (until && !isBefore(record, until)) return { next: record.offset, isClosed: false }
           cursor.begin(headers, record.offset)
           cursor.at = place(record.next)
           yield cursor.take<T, S>(record)
@@ -156,7 +141,7 @@ export async function* read<T, S>(
         }
       }
       cursor.begin(headers, next)
-      cursor.at = { offset: next, skip: Math.max(skip, 0) }
+      cursor.at = { offset: next }
       if (isComplete(headers)) return { next, isClosed: headers.has("stream-closed"), afterTrim: cursor.afterTrim }
     } catch (error) {
       // No snapshot replaces an end that is gone.
@@ -184,18 +169,12 @@ async function translate({ http, path }: Source, until: Place, signal?: AbortSig
   return place(parseRecord(new TextDecoder().decode(answer.body))?.offset ?? nextOffset(answer))
 }
 
-/** The messages after the offset of `until` that come before it. */
-function innerMessages(at: Place, until: Place | undefined): number {
-  if (!until || "at" in until) return 0
-  if (until.skip === 0 || "at" in at) return until.skip
-  if (at.offset > until.offset) throw new UrsulaError("unsupported", "this server cannot compare these positions")
-  return at.offset === until.offset ? until.skip - at.skip : until.skip
-}
-
 /** The offset after a page. Throws unless the page continues at the cursor. */
 function checkPage(response: Response, cursor: Cursor): string {
   const { headers } = response
   const next = checkStream(response)
+  if (!headers.get("content-type")?.startsWith("application/x-ndjson")) throw foreign(response.status, headers)
+
   // The server begins with the earliest message, and a snapshot may replace those before it.
   if (cursor.isAt("-1") && (headers.get("stream-earliest-offset") ?? START) !== START) {
     throw new UrsulaError("offset_gone", "the beginning of the stream was trimmed", { status: 410, headers })
@@ -230,10 +209,6 @@ export async function describe({ http, path }: Source, signal?: AbortSignal): Pr
   }
 }
 
-function skipped(at: Place): number {
-  return "skip" in at ? at.skip : 0
-}
-
 function isBefore(record: RecordJson, until: Place): boolean {
   // Without a time, the message is from before times were stored.
   return "at" in until ? !(Date.parse(record.time ?? "") > until.at) : record.offset < until.offset
@@ -244,34 +219,6 @@ async function* records(connection: Connection, response: Response, bigInts?: bo
   for await (const chunk of connection.body(response)) {
     yield lines.push(chunk).map((line) => recordOf(line, bigInts))
   }
-}
-
-/** Whether a page of a server without `format=records` must end with each record. */
-function needsRecords(headers: Headers, until: Place | undefined, next: string): boolean {
-  const type = headers.get("content-type") ?? ""
-  return (!isJson(type) && !isText(type)) || (until !== undefined && "offset" in until && next > until.offset)
-}
-
-/** A page of a server without `format=records`. Positions of messages are counted from its start. */
-async function* plain(
-  connection: Connection,
-  response: Response,
-  from: string,
-  bigInts?: boolean,
-): AsyncGenerator<RecordJson[], void> {
-  const { headers } = response
-  const body = await connection.bytes(response)
-  if (body.length === 0) return
-  const type = headers.get("content-type") ?? ""
-  const data = content(type, body, bigInts)
-  const messages = isJson(type) ? data : [data]
-  if (!Array.isArray(messages)) throw malformed("no array of messages")
-  const start = from === "-1" ? START : from
-  const after = headers.get("stream-next-offset") ?? ""
-  yield messages.map((data, n) => {
-    const next = n + 1 < messages.length ? plus(start, n + 1) : after
-    return { offset: plus(start, n), next, data }
-  })
 }
 
 /**
@@ -355,26 +302,23 @@ async function* followEvents<T, S>(source: Source, options: FollowOptions, wait:
       if (isWaiting && !isNow) wait.end ??= http.hintAtBucket(path)
       const parser = new EventParser()
       let hasContent = false
-      reading: for await (const chunk of heartbeats.body(response, connection, parser)) {
+      for await (const chunk of heartbeats.body(response, connection, parser)) {
         hasContent = true
-        for (const { event, data, id } of parser.push(chunk)) {
+        for (const { event, data } of parser.push(chunk)) {
           retries.reset()
           if (event === "error") throw reported(http, connection, data)
           // Even an empty stream has a first event.
           if (isWaiting) wait.end?.()
           isWaiting = false
-          const skip = skipped(cursor.at)
           if (event === "data") {
-            const record = parseRecord(data, bigInts)
-            mustPoll = record?.next !== id
-            if (!record || mustPoll) break reading
-            cursor.at = { offset: id, skip: Math.max(skip - 1, 0) }
-            if (skip === 0) yield cursor.take<T, S>(record)
+            const record = recordOf(data, bigInts)
+            cursor.at = { offset: record.next }
+            yield cursor.take<T, S>(record)
           } else if (event === "control") {
             const { streamClosed, streamNextOffset: offset } = parseObject(data)
             if (streamClosed) return
             if (typeof offset !== "string") throw malformed("a control event without an offset")
-            cursor.at = { offset, skip }
+            cursor.at = { offset }
           }
         }
       }
@@ -410,7 +354,7 @@ export function reconnectMs({ retryMs = RECONNECT_MS }: EventParser): number {
 }
 
 /**
- * Follows a stream with long polls, if `fetch` has no streams or the server lacks `format=records`.
+ * Follows a stream with long polls, if `fetch` has no streams.
  * @param isWaiting whether the stream need not exist yet
  */
 async function* poll<T, S>(source: Source, cursor: Cursor, isWaiting: boolean, signal?: AbortSignal): AsyncGenerator<Event<T, S>, void> {

@@ -13,7 +13,7 @@ import { afterReadyEvents, isolatesRequests } from "./runtime.js"
 /** How long a line waits for the end of the request before it. */
 const LINGER_MS = 5
 const LINES_MAX = 1000
-/** The time until the next try, after an earlier server or a proxy has refused a shared request. */
+/** The time until the next try, after a proxy has refused a shared request. */
 const REFUSED_MS = 60_000
 
 export class Sender {

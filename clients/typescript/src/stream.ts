@@ -10,7 +10,7 @@ import type { Event, Message } from "./events.js"
 import { nextOffset, sources } from "./http.js"
 import type { Http } from "./http.js"
 import { Content, Events } from "./iterable.js"
-import { parseJson, toJson } from "./json.js"
+import { toJson } from "./json.js"
 import { encodeName, sourceOf } from "./names.js"
 import { START, end } from "./position.js"
 import type { Place, Position } from "./position.js"
@@ -191,18 +191,17 @@ export class Stream<T = unknown, S = never> {
     const { http, encoder } = this.#target
     const { messages, closed, ...settings } = options
     const fork = new Stream<T, S>(http, name, { ...this.options, attributes: undefined, ...settings })
-    const place = at === undefined ? undefined : await this.#locate(end(at))
+    const offset = at === undefined ? undefined : await this.#locate(end(at))
     const source = defined({
       "stream-forked-from": `${(await http.paths()).streams}/${encodeName(this.name)}`,
-      "stream-fork-offset": place?.offset,
-      "stream-fork-sub-offset": place?.skip || undefined,
+      "stream-fork-offset": offset,
     })
     await fork.#put({ ...settings, messages, closed, type: messages && encoder.type }, source)
     return fork
   }
 
-  /** The append that contains a place, and how many of its messages come before. */
-  async #locate(place: Place): Promise<{ offset: string; skip: number }> {
+  /** The offset of a fork or a trim, for which the server takes neither the start, nor now, nor a time. */
+  async #locate(place: Place): Promise<string> {
     if ("at" in place) {
       const events = read<T, S>(this.#target, { from: new Date(place.at + 1), limit: 1 })
       const { done, value } = await events.next()
@@ -210,21 +209,13 @@ export class Stream<T = unknown, S = never> {
       await events.next()
 
       // A time that may be trimmed counts as the start, where the server refuses a fork and a trim changes nothing.
-      if ("afterTrim" in value && value.afterTrim) return { offset: START, skip: 0 }
-      return { offset: done ? value.next : value.offset, skip: 0 }
+      if ("afterTrim" in value && value.afterTrim) return START
+      return done ? value.next : value.offset
     }
-    let { offset, skip } = place
-    if (offset === "-1") return { offset: START, skip }
-    if (offset === "now") return { offset: (await this.info()).next, skip }
-    // Only positions of servers without `format=records` are not exact already. A page there has one append.
-    while (skip > 0) {
-      const { headers, body } = await this.#target.http.send(`${this.#target.path}?offset=${offset}&limit=1`)
-      const { length } = parseJson(body)
-      if (length > skip || length === 0) break
-      skip -= length
-      offset = headers.get("stream-next-offset") ?? ""
-    }
-    return { offset, skip }
+
+    if (place.offset === "-1") return START
+    if (place.offset === "now") return (await this.info()).next
+    return place.offset
   }
 
   /** Returns whether the stream is new. */
@@ -240,9 +231,6 @@ export class Stream<T = unknown, S = never> {
     const isHedged = body === undefined && Object.keys(more).length === 0
     const answer = await http.send(path, { method: "PUT", headers, body, signal, isHedged })
     nextOffset(answer)
-    if (options.attributes && !answer.headers.has("stream-attributes")) {
-      throw new UrsulaError("unsupported", "this server does not know attributes", { mayBeApplied: true })
-    }
     return answer.status === 201
   }
 
@@ -305,7 +293,7 @@ export class Stream<T = unknown, S = never> {
 
   /** Removes the messages before an offset or an event, or those up to a time. */
   async trim(before: Position, { loseState }: TrimOptions = {}): Promise<void> {
-    const { offset } = await this.#locate(end(before))
+    const offset = await this.#locate(end(before))
     await this.#target.http.remove(`${this.#target.path}?before=${encodeURIComponent(offset)}${loseState ? "&lose-state=true" : ""}`)
   }
 

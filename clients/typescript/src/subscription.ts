@@ -1,19 +1,20 @@
 // A handle of one subscription: its settings, and the start of its workers.
 
-import { UrsulaError, amended, isOneOf } from "./errors.js"
+import { UrsulaError, amended, isOneOf, malformed } from "./errors.js"
 import type { Http } from "./http.js"
 import { parseObject } from "./json.js"
 import type { StreamOptions } from "./settings.js"
 import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
-import { Endpoint, NOT_FOUND, jsonRequest, needsUpgrade } from "./workers/endpoint.js"
-import { checkEcho, creationOf, infoOf, patchOf, revisionOf } from "./workers/settings.js"
+import { Endpoint, jsonRequest } from "./workers/endpoint.js"
+import { creationOf, infoOf, patchOf, revisionOf } from "./workers/settings.js"
 import type { SubscriptionInfo, SubscriptionOptions, SubscriptionUpdate } from "./workers/settings.js"
 import type { LeasedHandler } from "./workers/task.js"
 import { Worker } from "./workers/worker.js"
 import type { WorkOptions } from "./workers/worker.js"
 
 const WAKES_MAX_AGE_SECONDS = 3600
+const EXISTS = "SUBSCRIPTION_ALREADY_EXISTS"
 const START_ADVICE = 'have messages already: pass `from: "start"` to handle them, or `from: "now"` to skip them for good'
 
 /** One subscription. `T` is the type of its messages. Creating a handle sends nothing. */
@@ -56,27 +57,22 @@ export class Subscription<T = unknown> {
    */
   async create(options: SubscriptionOptions): Promise<boolean> {
     const creation = creationOf(options)
-    // An older gateway would create a subscription that has skipped the existing messages.
-    if (options.from === "start") {
-      await this.#patch({}, "`from`").catch((error) => {
-        if (!isOneOf(error, [NOT_FOUND])) throw error
-      })
-    }
     if (creation.wake_stream) await this.#ensure(creation.wake_stream, { maxAgeSeconds: WAKES_MAX_AGE_SECONDS })
     if (options.deadLetter) await this.#ensure(options.deadLetter)
 
     const response = await this.#http.send(this.#path, jsonRequest("PUT", creation)).catch((error) => {
       if (isOneOf(error, ["START_REQUIRED"])) throw amended(error, { message: `the streams of ${this.id} ${START_ADVICE}` })
-      if (!isOneOf(error, ["SUBSCRIPTION_ALREADY_EXISTS"])) throw error
+      if (!isOneOf(error, [EXISTS])) throw error
       if (options.update) return undefined
-      throw amended(error, { message: `${this.id} exists with other settings: pass \`update: true\` to change them` })
+      throw amended(error, { message: this.#existsAdvice })
     })
     const isNew = response?.status === 201
 
     // A repeated PUT neither compares nor changes `pendingOnly`.
     const needsPatch = !response || (!isNew && options.update && options.pendingOnly !== undefined)
-    const found = needsPatch ? await this.#patch(revisionOf(options, creation), "`update`") : parseObject(response.body)
-    checkEcho(found, options)
+    const found = needsPatch ? await this.#patch(revisionOf(options, creation)) : described(response.body)
+    const isPendingOnly = found.pending_only === true
+    if ((options.pendingOnly ?? isPendingOnly) !== isPendingOnly) throw new UrsulaError(EXISTS, this.#existsAdvice)
     return isNew
   }
 
@@ -84,11 +80,11 @@ export class Subscription<T = unknown> {
   async update({ clearMissed, ...changes }: SubscriptionUpdate): Promise<void> {
     const patch = { ...patchOf(changes), missed: clearMissed ? null : undefined }
     if (changes.deadLetter) {
-      // Fails before the stream is created if the subscription is missing, or the gateway is older.
-      await this.#patch({}, "`update`")
+      // Fails before the stream is created if the subscription is missing.
+      await this.#patch({})
       await this.#ensure(changes.deadLetter)
     }
-    checkEcho(await this.#patch(patch, "`update`"), changes)
+    await this.#patch(patch)
   }
 
   /** The settings, the status, and streams with work. */
@@ -102,20 +98,18 @@ export class Subscription<T = unknown> {
     return this.#http.remove(this.#path)
   }
 
-  async #patch(patch: object, feature: string): Promise<unknown> {
-    try {
-      const { body } = await this.#http.send(this.#path, jsonRequest("PATCH", patch))
-      return parseObject(body)
-    } catch (error) {
-      throw hasStatus(error, 405) ? needsUpgrade(feature) : error
-    }
+  get #existsAdvice(): string {
+    return `${this.id} exists with other settings: pass \`update: true\` to change them`
+  }
+
+  async #patch(patch: object): Promise<Description> {
+    const { body } = await this.#http.send(this.#path, jsonRequest("PATCH", patch))
+    return described(body)
   }
 
   async #ensure(name: string, options: StreamOptions = {}): Promise<void> {
-    // The stream must never expire. An older server has no default, and refuses "none".
-    const bucket = await this.#http.send("", { isBucket: true })
-    const ttlSeconds = parseObject(bucket.body).default_ttl ? "none" : undefined
-    const stream = new Stream(this.#http, name, { ...options, ttlSeconds })
+    // The default lifetime of the bucket must not apply.
+    const stream = new Stream(this.#http, name, { ...options, ttlSeconds: "none" })
     try {
       await stream.create()
     } catch (refusal) {
@@ -126,6 +120,17 @@ export class Subscription<T = unknown> {
       })
     }
   }
+}
+
+interface Description {
+  pending_only?: boolean
+}
+
+/** The subscription in the response to a change. A login page can be JSON, too. */
+function described(body: Uint8Array): Description {
+  const json = parseObject(body)
+  if (typeof json.id !== "string") throw malformed("no description of a subscription")
+  return json
 }
 
 function hasStatus(error: unknown, status: number): boolean {

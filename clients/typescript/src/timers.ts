@@ -1,6 +1,6 @@
 // The requests that set, cancel, renew and list the timers of a stream. Nothing here runs in the background.
 
-import { UrsulaError, foreign, isOneOf, malformed } from "./errors.js"
+import { foreign, isOneOf, malformed } from "./errors.js"
 import type { Answer, Http, Request, Source } from "./http.js"
 import { parseObject, toJson } from "./json.js"
 import { query } from "./pages.js"
@@ -112,7 +112,6 @@ async function send(source: Source<Http>, parameters: string, base: Request, cal
     try {
       return await source.http.attempt(`/__ds/timers${source.path}${parameters}`, request, retries.connect())
     } catch (error) {
-      if (isOneOf(error, ["not_found"])) throw new UrsulaError("unsupported", "this server is too old for timers")
       // An operator can hold a cluster at its feature level for days.
       if (isOneOf(error, ["upgrade_pending"]) || call.isSingleAttempt) throw error
       await retries.after(error, request)

@@ -12,7 +12,7 @@ import { Proxy, Server, clientOf, freshName, suiteOwner } from "./lib/processes.
 import type { Fault } from "./lib/processes.js"
 
 const LINES = "/__ds/append"
-/** What earlier gateways and proxies answer. */
+/** What proxies answer. */
 const REFUSALS: Fault[] = [
   { fault: "status", status: 404, body: { error: { code: "not_found", message: "m", retry: "no" } } },
   { fault: "status", status: 501, body: { error: { code: "not_implemented", message: "m", retry: "no" } } },

@@ -7,7 +7,7 @@ import { follow } from "ursula-client/find"
 import { YjsProvider } from "ursula-client/yjs"
 import * as Y from "yjs"
 
-import { Server, clientOf, eventually, freshName, suiteOwner } from "./lib/processes.js"
+import { Server, bufferedFetch, clientOf, eventually, freshName, suiteOwner } from "./lib/processes.js"
 
 for (const body of [undefined, null]) {
   suite(`a fetch whose responses have the body ${body}`, { concurrency: true }, () => {
@@ -22,13 +22,7 @@ for (const body of [undefined, null]) {
 
     /** A client that has had no response yet, and the statuses that it gets. */
     function phone(statuses: number[] = []): Ursula {
-      const buffered: typeof fetch = async (url, init) => {
-        const response = await fetch(url, init)
-        await response.clone().arrayBuffer()
-        statuses.push(response.status)
-        return Object.defineProperty(response, "body", { value: body })
-      }
-      return clientOf(server, { fetch: buffered })
+      return clientOf(server, { fetch: bufferedFetch(body, statuses) })
     }
 
     test("reads messages, states, snapshots and lists", async () => {

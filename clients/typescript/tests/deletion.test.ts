@@ -184,18 +184,6 @@ suite("deletion", () => {
     assert.equal((await u.updateBucket({ defaultTtlSeconds: null })).defaultTtlSeconds, undefined)
   })
 
-  test("names what an older gateway lacks", async () => {
-    const u = await keeping("older", proxy)
-    await proxy.fail(refused("POST", 400, "invalid_query"), refused("GET", 405, "method_not_allowed"))
-    await assert.rejects(u.erase({ where: "/user=ada" }), { code: "unsupported", mayBeApplied: false })
-    await proxy.fail({ ...refused("POST", 400, "invalid_query"), path: "limit=", times: 2 })
-    assert.equal((await u.erase({ all: true })).streams, 0)
-    await proxy.fail(refused("PATCH", 400, "missing_setting"))
-    await assert.rejects(u.updateBucket({ defaultTtlSeconds: 600 }), { code: "unsupported", mayBeApplied: false })
-    await proxy.fail({ fault: "status", status: 201, body: { bucket: "older", ack: "quorum" } })
-    await assert.rejects(u.createBucket({ defaultTtlSeconds: 600 }), { code: "unsupported", mayBeApplied: true })
-  })
-
   test("a signal ends a wait", async () => {
     const time = "2030-01-31T12:00:00Z"
     const body = { id: "a-1", status: "pending", requested_at: time, deadline: time }

@@ -1,10 +1,10 @@
 // `ursula-client/find` with invalid arguments, and with responses that a current server rarely or never sends.
 import assert from "node:assert/strict"
-import { suite, test } from "node:test"
+import { test } from "node:test"
 
 import { ursula } from "ursula-client"
 import type { Ursula } from "ursula-client"
-import { attributes, folders, follow, last, read, search, streams, updateAttributes } from "ursula-client/find"
+import { follow, last, read, search, streams } from "ursula-client/find"
 
 type Scripted = [headers: Record<string, string>, body: string, status?: number]
 
@@ -24,30 +24,6 @@ function scripted(...responses: Scripted[]): Ursula {
   }
   return ursula("http://host", { fetch })
 }
-
-suite("a server that ignores the parameters is an error", () => {
-  const all: Scripted = [{ ...RECORDS, "stream-next-offset": OFFSET, "stream-up-to-date": "true" }, line({ data: 1 })]
-  const live: Scripted = [EVENTS, `event: data\ndata:${line({ stream: "a", data: 1 })}id:${OFFSET}\n\n`]
-  const names: Scripted = [JSON_TYPE, '{"bucket":"default","streams":[{"name":"a/b"}]}']
-  const cases: [string, Scripted, (u: Ursula) => PromiseLike<unknown>][] = [
-    ["last", all, (u) => last(u.stream("a"), 1)],
-    ["read with a filter", all, (u) => read(u.stream("a"), { contains: "x" })],
-    ["read with an end", all, (u) => read(u.stream("a"), { until: OFFSET })],
-    ["follow with last", all, (u) => follow(u.stream("a"), { last: 1 }).next()],
-    ["follow with a filter", live, (u) => follow(u.stream("a"), { where: "/a" }).next()],
-    ["many with a filter", live, (u) => follow(u, { where: "/a" }).next()],
-    ["many with attributes", live, (u) => follow(u, { attributes: true }).next()],
-    ["search", [JSON_TYPE, '{"bucket":"default","ack":"quorum"}'], (u) => search(u, { contains: "x" })],
-    ["streams", names, (u) => streams(u)],
-    ["folders", names, (u) => folders(u)],
-    ["create with attributes", [{ "stream-next-offset": OFFSET }, "", 201], (u) => u.stream("a", { attributes: { b: 1 } }).create()],
-    ["attributes", refusal(404, "not_found", "no"), (u) => attributes(u.stream("a"))],
-    ["updateAttributes", refusal(404, "not_found", "no"), (u) => updateAttributes(u.stream("a"), {})],
-  ]
-  for (const [name, response, call] of cases) {
-    test(name, () => assert.rejects(async () => call(scripted(response)), { code: "unsupported" }))
-  }
-})
 
 test("a reader of attributes waits for the end of an upgrade", async () => {
   const change = 'event: attributes\ndata:{"stream":"a","attributes":{"b":1}}\nid:7\n\n'

@@ -9,7 +9,7 @@ import type { TestContext } from "node:test"
 
 import type { StreamMessage } from "ursula-client"
 
-import { Proxy, Server, clientOf, clientOfOldServer, eventually, freshName, suiteOwner } from "./lib/processes.js"
+import { Proxy, Server, bufferedFetch, clientOf, eventually, freshName, suiteOwner } from "./lib/processes.js"
 
 /** A client of a server that sends these event streams, and the queries that the server gets. */
 async function scripted(t: TestContext, responses: string[]) {
@@ -44,9 +44,9 @@ suite("many streams", () => {
     assert.deepEqual(seen, [[2, true], [3, undefined]])
   })
 
-  for (const version of ["this server", "a server that follows single streams only"]) {
-    test(`returns the messages of all streams with a prefix, and continues after the last: ${version}`, async () => {
-      const u = version === "this server" ? clientOf(proxy) : clientOfOldServer(proxy)
+  for (const form of ["an event stream", "polling"]) {
+    test(`returns the messages of all streams with a prefix, and continues after the last: ${form}`, async () => {
+      const u = clientOf(proxy, form === "polling" ? { fetch: bufferedFetch(null) } : {})
       const folder = `${freshName()}/`
       const [a, b] = ["a", "b: c"].map((name) => u.stream<string>(`${folder}${name}`))
       assert.ok(a && b)

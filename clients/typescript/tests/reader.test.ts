@@ -8,7 +8,7 @@ import { before, suite, test } from "node:test"
 
 import type { Stream, Ursula } from "ursula-client"
 
-import { Proxy, Server, clientOf, clientOfOldServer, eventually, freshName, suiteOwner } from "./lib/processes.js"
+import { Proxy, Server, clientOf, eventually, freshName, suiteOwner } from "./lib/processes.js"
 
 const range = (length: number) => Array.from({ length }, (_, n) => n)
 const dataOf = <T>(events: readonly { data: T }[]) => events.map(({ data }) => data)
@@ -25,68 +25,62 @@ suite("reader", () => {
   let server: Server
   let proxy: Proxy
   let u: Ursula
-  let old: Ursula
 
   before(async () => {
     server = await Server.start(owner)
     proxy = await Proxy.start(owner, server.url)
     u = clientOf(proxy)
-    old = clientOfOldServer(proxy)
   })
 
-  for (const version of ["this server", "a server without records"]) {
-    const client = () => (version === "this server" ? u : old)
+  test("reads from and to any position", async () => {
+    const run = u.stream<number>(freshName())
+    const writer = run.writer()
+    for (const n of range(5)) writer.append(n)
+    await writer.flush()
+    await write(run, [5, 6, 7])
+    const events = await run.read()
+    assert.deepEqual(dataOf(events), range(8))
+    for (const [n, event] of events.entries()) {
+      assert.deepEqual(dataOf(await run.read({ from: event })), range(8).slice(n + 1))
+      assert.deepEqual(dataOf(await run.read({ from: event.offset })), range(8).slice(n))
+      assert.deepEqual(dataOf(await run.read({ to: event })), range(8).slice(0, n))
+      assert.deepEqual(dataOf(await run.read({ from: event.offset, limit: 2 })), range(8).slice(n, n + 2))
+    }
+    assert.deepEqual(dataOf(await run.read({ from: "now" })), [])
+    await assert.rejects(async () => run.read({ from: "25:00" }), RangeError)
+  })
 
-    test(`reads from and to any position: ${version}`, async () => {
-      const run = client().stream<number>(freshName())
-      const writer = run.writer()
-      for (const n of range(5)) writer.append(n)
-      await writer.flush()
-      await write(run, [5, 6, 7])
-      const events = await run.read()
-      assert.deepEqual(dataOf(events), range(8))
-      for (const [n, event] of events.entries()) {
-        assert.deepEqual(dataOf(await run.read({ from: event })), range(8).slice(n + 1))
-        assert.deepEqual(dataOf(await run.read({ from: event.offset })), range(8).slice(n))
-        assert.deepEqual(dataOf(await run.read({ to: event })), range(8).slice(0, n))
-        assert.deepEqual(dataOf(await run.read({ from: event.offset, limit: 2 })), range(8).slice(n, n + 2))
-      }
-      assert.deepEqual(dataOf(await run.read({ from: "now" })), [])
-      await assert.rejects(async () => run.read({ from: "25:00" }), RangeError)
-    })
+  test("follows a stream from before its creation to its end", async () => {
+    const run = u.stream<number>(freshName())
+    const seen: number[] = []
+    const reading = (async () => {
+      for await (const { data } of run.follow()) seen.push(data)
+    })()
+    await sleep(50)
+    await write(run, range(10))
+    await eventually(() => seen.length === 10, "ten messages")
+    await run.writer().finish(10)
+    await reading
+    assert.deepEqual(seen, range(11))
+  })
 
-    test(`follows a stream from before its creation to its end: ${version}`, async () => {
-      const run = client().stream<number>(freshName())
-      const seen: number[] = []
-      const reading = (async () => {
-        for await (const { data } of run.follow()) seen.push(data)
-      })()
-      await sleep(50)
-      await write(run, range(10))
-      await eventually(() => seen.length === 10, "ten messages")
-      await run.writer().finish(10)
-      await reading
-      assert.deepEqual(seen, range(11))
-    })
-
-    test(`returns text and bytes as they were appended: ${version}`, async () => {
-      const text = client().stream<string>(freshName(), { type: "text/plain" })
-      await write(text, ["one\n", "  two", "\r\n", "dr\u00e9i \u{1f600}"])
-      assert.equal(dataOf(await text.read()).join(""), "one\n  two\r\ndr\u00e9i \u{1f600}")
-      const bytes = client().stream<Uint8Array>(freshName(), { type: "application/octet-stream" })
-      const records = range(20).map((n) => Uint8Array.from(range(n * 13 + 1), (m) => m * 7 + n))
-      const following = (async () => {
-        const seen: Uint8Array[] = []
-        for await (const { data } of bytes.follow()) seen.push(data)
-        return seen
-      })()
-      const writer = bytes.writer()
-      for (const record of records) writer.append(record)
-      await writer.finish()
-      assert.deepEqual(dataOf(await bytes.read()), records)
-      assert.deepEqual(await following, records)
-    })
-  }
+  test("returns text and bytes as they were appended", async () => {
+    const text = u.stream<string>(freshName(), { type: "text/plain" })
+    await write(text, ["one\n", "  two", "\r\n", "dr\u00e9i \u{1f600}"])
+    assert.equal(dataOf(await text.read()).join(""), "one\n  two\r\ndr\u00e9i \u{1f600}")
+    const bytes = u.stream<Uint8Array>(freshName(), { type: "application/octet-stream" })
+    const records = range(20).map((n) => Uint8Array.from(range(n * 13 + 1), (m) => m * 7 + n))
+    const following = (async () => {
+      const seen: Uint8Array[] = []
+      for await (const { data } of bytes.follow()) seen.push(data)
+      return seen
+    })()
+    const writer = bytes.writer()
+    for (const record of records) writer.append(record)
+    await writer.finish()
+    assert.deepEqual(dataOf(await bytes.read()), records)
+    assert.deepEqual(await following, records)
+  })
 
   test("asks the server for an end from before a restore", async () => {
     const stream = clientOf(proxy).stream<number>(freshName())
@@ -134,15 +128,6 @@ suite("reader", () => {
     const seen: number[] = []
     for await (const { data } of run.read()) seen.push(data)
     assert.deepEqual(seen, range(10_000))
-  })
-
-  test("refuses times if the server does not know them", async () => {
-    const run = old.stream<number>(freshName())
-    await run.append(1)
-    for (const options of [{ from: new Date(0) }, { to: "14:32" }]) {
-      await assert.rejects(async () => run.read(options), { code: "unsupported" })
-    }
-    await assert.rejects(run.state((sum, n) => sum + n, 0).at(new Date()), { code: "unsupported" })
   })
 
   test("on request, continues with a snapshot if the messages were trimmed", async () => {

@@ -9,7 +9,7 @@ import { promisify } from "node:util"
 
 import { ursula } from "ursula-client"
 
-import { Server, clientOf, subscribe } from "./lib/processes.js"
+import { Server } from "./lib/processes.js"
 
 const textOf = (path: string) => readFileSync(new URL(`../${path}`, import.meta.url), "utf8")
 
@@ -21,10 +21,6 @@ async function runExamples(t: TestContext, path: string, times: number): Promise
     Array.from(text.matchAll(new RegExp(`^\`\`\`${language}\\n([^]*?)^\`\`\`$`, "gm")), ([, block = ""]) => block).join(
       "",
     )
-  // What the commands of the first README do.
-  await clientOf(server).stream("wakes").create()
-  const subscription = { type: "pull-wake", pattern: "mail/*", wake_stream: "wakes", from: "start" }
-  await subscribe(server, "mail", subscription)
   const program = fileURLToPath(new URL("readme.mjs", import.meta.url))
   writeFileSync(program, blocks("js").replaceAll("http://127.0.0.1:4437", server.url))
   for (let n = 0; n < times; n += 1) {
@@ -35,8 +31,6 @@ async function runExamples(t: TestContext, path: string, times: number): Promise
 }
 
 test("the examples of the README, twice", (t) => runExamples(t, "README.md", 2))
-
-test("the examples of the first README", (t) => runExamples(t, "tests/first-readme.md", 1))
 
 test("the reference has every export, method, field and error code", () => {
   const files = readdirSync(new URL("../src", import.meta.url), { recursive: true, encoding: "utf8" }).filter((name) => /^(?!yjs|ag-ui|ai-sdk|claude).*\.ts$/.test(name))

@@ -25,14 +25,6 @@ function token() {
   return readFileSync(options.token_file, "utf8")
 }
 
-function attemptOf(task) {
-  try {
-    return { attempt: task.attempt }
-  } catch (error) {
-    return { attempt_error: textOf(error) }
-  }
-}
-
 async function write(task, { id, target, data, finish }) {
   try {
     const writer = task.writer(target)
@@ -90,7 +82,7 @@ async function handle(task, lost, isOnInterrupt = false) {
   lost.addEventListener("abort", onLoss)
 
   const { stream, data, afterTrim = false } = task
-  report("start", { id, stream, data, after_trim: afterTrim, is_on_interrupt: isOnInterrupt, ...attemptOf(task) })
+  report("start", { id, stream, data, after_trim: afterTrim, is_on_interrupt: isOnInterrupt, attempt: task.attempt })
   const inbox = on(commands, String(id))
   try {
     await obey(task, inbox)

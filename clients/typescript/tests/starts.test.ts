@@ -4,7 +4,7 @@ import { before, suite, test } from "node:test"
 
 import type { Event, Ursula } from "ursula-client"
 
-import { Server, clientOf, clientOfOldServer, eventually, freshName, pushFold, suiteOwner, vectors } from "./lib/processes.js"
+import { Server, clientOf, eventually, freshName, pushFold, suiteOwner, vectors } from "./lib/processes.js"
 
 function shown(event: Event<number, number>): object {
   if (event.kind === "snapshot") return { snapshot: event.data }
@@ -43,9 +43,8 @@ suite("starts", () => {
   for (const { name, snapshot, snapshots, trimmed, from, events, error, state } of cases) {
     test(name, async () => {
       const { run, offsets } = await prepare(trimmed, snapshot)
-      const old = clientOfOldServer(server).stream<number, number>(run.name)
       for (const options of from === "start" ? [{ snapshots }, { snapshots, from }] : [{ snapshots, from: offsets[from]! }]) {
-        for (const reader of [run.read(options), run.follow(options), old.read(options), old.follow(options)]) {
+        for (const reader of [run.read(options), run.follow(options)]) {
           if (error) await assert.rejects(all(reader), { code: error })
           else assert.deepEqual(await all(reader), events)
         }

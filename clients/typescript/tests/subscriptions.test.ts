@@ -339,6 +339,7 @@ suite("subscriptions", () => {
     const hook = clientOf(own).subscription("hook")
     const settings = { streams: ["a"], webhook: `${own.url}/first`, deadLetter: "dead", description: "mail" }
     assert.deepEqual([await hook.create(settings), await hook.create(settings)], [true, false])
+    await assert.rejects(hook.create({ ...settings, pendingOnly: false }), /update: true/)
     await hook.update({ authorization: "Bearer madeup" })
     assert.equal(await hook.create({ ...settings, authorization: "Bearer madeup" }), false)
     await assert.rejects(hook.update({ webhook: `${own.url}/second` }), /needs webhook.authorization/)

@@ -74,7 +74,7 @@ suite("timers", () => {
     const old = await serverWithoutTimers(t)
     const stream = ursula(old.url, { onRetry: () => assert.fail("a retry") }).stream("a")
     await stream.create()
-    const refusal = { code: /^(upgrade_pending|unsupported)$/ }
+    const refusal = { code: "upgrade_pending" }
     await Promise.all([
       assert.rejects(stream.setTimer("a", { afterMs: 1, data: 1 }), refusal),
       assert.rejects(stream.writer({ abandonAfterMs: HOUR_MS }).append(1), refusal),

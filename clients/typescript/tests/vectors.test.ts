@@ -68,7 +68,7 @@ suite("offsets", () => {
   })
   for (const { value, offset, at_ms, now } of positions) {
     test(`${value} ${now ?? ""}`, () => {
-      const expected = offset === undefined ? { at: at_ms } : { offset, skip: 0 }
+      const expected = offset === undefined ? { at: at_ms } : { offset }
       assert.deepEqual(place(value, now && Date.parse(now)), expected)
     })
   }

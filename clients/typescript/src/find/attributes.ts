@@ -1,11 +1,11 @@
 // Reads and changes the attributes of a stream.
 
-import { foreign, isOneOf } from "../errors.js"
+import { foreign } from "../errors.js"
 import type { Answer, Request, Source } from "../http.js"
 import { parseObject, toJson } from "../json.js"
 import { defined } from "../settings.js"
 import type { RequestOptions, Stream } from "../stream.js"
-import { sourceFor, tooOld } from "./requests.js"
+import { sourceFor } from "./requests.js"
 
 /** The attributes of a stream. `A` is their type. */
 export interface StoredAttributes<A = Record<string, unknown>> {
@@ -41,9 +41,7 @@ export async function updateAttributes(
 }
 
 async function ask({ http, path, patienceMs }: Source, request: Request): Promise<Answer & { etag: string }> {
-  const answer = await http.send(`/__ds/attributes${path}`, { ...request, patienceMs }).catch((error) => {
-    throw isOneOf(error, ["not_found"]) ? tooOld("attributes") : error
-  })
+  const answer = await http.send(`/__ds/attributes${path}`, { ...request, patienceMs })
   const etag = answer.headers.get("etag")
   const expectedStatus = request.method === "PATCH" ? 204 : 200
   if (etag === null || answer.status !== expectedStatus) throw foreign(answer.status, answer.headers)

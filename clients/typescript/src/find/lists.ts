@@ -7,7 +7,7 @@ import { pages, query } from "../pages.js"
 import type { RequestOptions } from "../stream.js"
 import { filterQuery } from "./filter.js"
 import type { Conditions } from "./filter.js"
-import { checkCount, sourceFor, timeOf, tooOld } from "./requests.js"
+import { checkCount, sourceFor, timeOf } from "./requests.js"
 
 export interface StreamsOptions extends RequestOptions {
   /** Only streams whose names begin with this text. */
@@ -103,7 +103,6 @@ async function* list<A>(http: Requests, options: StreamsOptions): AsyncGenerator
 
 function detailsOf<A>(entry: any): StreamDetails<A> {
   const { name, content_type: type, bytes, tail: next, closed, earliest, attributes, timers = 0 } = entry
-  if (!attributes) throw tooOld("lists with details")
   const [createdAt, appendedAt] = [entry.created_at, entry.appended_at].map((time) => (time ? new Date(time) : undefined))
   const history = { createdAt, appendedAt, forkedFrom: entry.forked_from, forkOffset: entry.fork_offset }
   return { name, type, bytes, next, isClosed: closed === true, earliest, ...history, attributes, timers }

@@ -1,6 +1,6 @@
 // What the requests of `ursula-client/find` share: their arguments, and the proof that the server has understood them.
 
-import { UrsulaError, isOneOf } from "../errors.js"
+import { malformed } from "../errors.js"
 import { sources } from "../http.js"
 import type { Requests, Source } from "../http.js"
 import { Lines } from "../lines.js"
@@ -27,7 +27,6 @@ export function boundOf(position: Position | undefined): string | number | undef
   if (position === undefined || position === "now") return undefined
   const bound = end(position)
   if ("at" in bound) return bound.at
-  if (bound.skip > 0) throw new RangeError("this position is of a server that did not know the offset of each message")
   return bound.offset === "-1" ? START : bound.offset
 }
 
@@ -39,21 +38,17 @@ export function timeOf(name: string, time: string | Date | undefined): number | 
   throw new RangeError(`\`${name}\` is a time, not ${JSON.stringify(time)}`)
 }
 
-/** Whether another request may find more. Throws if the server has ignored the parameters, as earlier versions do. */
+/** Whether another request may find more. */
 export function hasMore({ headers }: { headers: Headers }): boolean {
-  if (!headers.has("stream-has-more")) throw tooOld("last, until, filters and searches")
+  if (!headers.has("stream-has-more")) throw malformed("no Stream-Has-More")
   return headers.get("stream-has-more") === "true"
-}
-
-export function tooOld(what: string): UrsulaError {
-  return new UrsulaError("unsupported", `this server is too old for ${what}`)
 }
 
 export function linesOf(body: Uint8Array): string[] {
   return new Lines().push(body)
 }
 
-/** A client that adds parameters to each request for messages, and accepts only responses that have applied them. */
+/** A client that adds parameters to each request for messages. */
 export function adding(http: Requests, parameters: string): Requests {
   if (!parameters) return http
   return {
@@ -64,17 +59,7 @@ export function adding(http: Requests, parameters: string): Requests {
     retries: http.retries.bind(http),
     forget: http.forget.bind(http),
     hintAtBucket: http.hintAtBucket.bind(http),
-    async open(path, request, connection) {
-      try {
-        // A page with a filter can take long.
-        const isHedged = request.isLive ?? false
-        const response = await http.open(path + parameters, { ...request, isHedged }, connection)
-        if (response.status !== 204) hasMore(response)
-        return response
-      } catch (error) {
-        // After this code, a reader of many streams would read them one by one for good, and miss their attributes.
-        throw isOneOf(error, ["upgrade_pending"]) ? new UrsulaError("unsupported", error.message, error) : error
-      }
-    },
+    // A page with a filter can take long.
+    open: (path, request, connection) => http.open(path + parameters, { ...request, isHedged: request.isLive ?? false }, connection),
   }
 }

@@ -2,7 +2,6 @@
 
 import { Retry } from "../errors.js"
 import type { Writer } from "../writer.js"
-import { needsUpgrade } from "./endpoint.js"
 import type { Endpoint } from "./endpoint.js"
 import type { Watch } from "./interrupts.js"
 import type { Outputs } from "./outputs.js"
@@ -13,8 +12,8 @@ import { TaskTimers, keyOf } from "./timers.js"
 /** What an attempt knows about its lease. */
 export interface Delivery {
   endpoint: Endpoint
-  /** An older gateway does not count attempts. */
-  number: number | undefined
+  /** Which attempt this is, from 1. */
+  number: number
   outputs: Outputs
   lost: AbortSignal
   watch: Watch | undefined
@@ -80,17 +79,13 @@ export class Attempt<T> {
 
   #leased(task: Task<T>, timers: TaskTimers, ending: AbortSignal | undefined): LeasedTask<T> {
     const { number, outputs } = this.delivery
-    const getAttempt = () => {
-      if (number === undefined) throw needsUpgrade("`attempt`")
-      return number
-    }
     const getWriter: Outputs["writer"] = (name, options) => {
       const writer = outputs.writer(name, options)
       return ending ? endingWith(ending, writer) : writer
     }
 
     const members = {
-      attempt: { get: getAttempt },
+      attempt: { value: number },
       writer: { value: getWriter },
       step: { value: this.#steps.run.bind(this.#steps) },
       setTimer: { value: timers.set.bind(timers) },

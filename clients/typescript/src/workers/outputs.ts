@@ -9,7 +9,6 @@ import type { StreamOptions } from "../settings.js"
 import { Stream } from "../stream.js"
 import type { TimerCall } from "../timers.js"
 import { Writer } from "../writer.js"
-import { needsUpgrade } from "./endpoint.js"
 import type { Link } from "./endpoint.js"
 import type { Lease } from "./lease.js"
 
@@ -35,7 +34,6 @@ export class Outputs {
     const known = this.#writers.get(name)
     if (known) return known
     const { lease, link } = this
-    if (link.producer_id === undefined) throw needsUpgrade("`writer`")
     if (this.#isClosed) throw ended()
     const target = sources.get(new Stream(this.http, name, options)) as Target
     const fence: Fence = {
@@ -53,7 +51,6 @@ export class Outputs {
   /** Changes a timer of the leased stream. Earlier messages are stored first, so the timer cannot overtake them. */
   async changeTimer(change: TimerChange): Promise<void> {
     const { http, lease, link } = this
-    if (link.producer_id === undefined) throw needsUpgrade("a timer")
     await this.#writers.get(link.path)?.flush()
     if (this.#isClosed) throw ended()
     lease.check(link.path)

@@ -6,7 +6,7 @@ import { pause } from "../http.js"
 import { sourceOf } from "../names.js"
 import { read } from "../reader.js"
 import { Attempt, isCausedBy } from "./attempt.js"
-import { CLAIM_POLL_MS, needsUpgrade } from "./endpoint.js"
+import { CLAIM_POLL_MS } from "./endpoint.js"
 import type { Endpoint, Link } from "./endpoint.js"
 import type { Interrupts } from "./interrupts.js"
 import type { Lease } from "./lease.js"
@@ -90,7 +90,7 @@ export class Runner<T> {
   /** Returns at the first message that fails. Throws if the stream cannot be read, or `signal` is aborted. */
   async #handleAll(link: Link, outputs: Outputs, signal: AbortSignal): Promise<void> {
     const { lease } = this
-    const isRetried = (link.attempt ?? 1) > 1
+    const isRetried = link.attempt > 1
     let attempt = link.attempt
     let hasGap = false
     for await (const task of this.#pending(link, signal)) {
@@ -113,7 +113,7 @@ export class Runner<T> {
       lease.advance(link.path, next)
       hasGap = !isSelected && task.afterTrim === true
       if (!isSelected) this.#mustAcknowledge = true
-      if (attempt !== undefined) attempt = 1
+      attempt = 1
       // Handlers that never wait for I/O give the timer of the renewals no turn.
       const isRenewalDue = performance.now() >= lease.renewAt
       if (isRenewalDue || (isRetried && isSelected)) await lease.acknowledge()
@@ -129,7 +129,7 @@ export class Runner<T> {
   }
 
   /** Resolves with whether the message is done. Throws if the stream cannot be read. */
-  async #handle(task: Task<T>, number: number | undefined, outputs: Outputs, signal: AbortSignal): Promise<boolean> {
+  async #handle(task: Task<T>, number: number, outputs: Outputs, signal: AbortSignal): Promise<boolean> {
     const { endpoint, interrupts } = this.assignment
     const lost = this.lease.lost(task.stream)
     const watch = interrupts?.watch(task, lost)
@@ -142,7 +142,7 @@ export class Runner<T> {
     }
   }
 
-  async #try(attempt: Attempt<T>, stream: string, number: number | undefined): Promise<boolean> {
+  async #try(attempt: Attempt<T>, stream: string, number: number): Promise<boolean> {
     try {
       await attempt.run(this.assignment.handler, this.assignment.onInterrupt)
     } catch (error) {
@@ -156,18 +156,13 @@ export class Runner<T> {
   }
 
   /** Counts an attempt, unless a stop or the loss of the lease has ended the handler. */
-  #blame(stream: string, attempt: number | undefined, error: unknown): void {
+  #blame(stream: string, attempt: number, error: unknown): void {
     const { endpoint, retry, signal, fail } = this.assignment
     if (this.lease.lost(stream).aborted || isCausedBy(signal, error)) return
-    const isOldGateway = attempt === undefined
-    if (isOldGateway) this.#needsBackoff = true
-    if (error instanceof Retry) {
-      if (isOldGateway && error.afterMs !== undefined) fail(needsUpgrade("the pause of `Retry`"))
-      else this.lease.fail(stream, reasonOf(error), error.afterMs)
-      return
-    }
+    if (error instanceof Retry) return this.lease.fail(stream, reasonOf(error), error.afterMs)
+
     this.lease.fail(stream, reasonOf(error))
-    if (retry) endpoint.warn(`a message of ${stream} has failed${isOldGateway ? "" : ` in attempt ${attempt}`}:`, error)
+    if (retry) endpoint.warn(`a message of ${stream} has failed in attempt ${attempt}:`, error)
     else fail(error)
   }
 

@@ -1,7 +1,6 @@
 // The settings and the description of a subscription, and their JSON. Sends nothing.
 
 import { malformed } from "../errors.js"
-import { needsUpgrade } from "./endpoint.js"
 
 /** The settings that can change while a subscription exists. */
 export interface SubscriptionChanges {
@@ -95,8 +94,6 @@ export interface PendingStream {
   reason?: string | undefined
 }
 
-const ECHOED = ["leases", "leaseTtlMs", "deadLetter", "maxAttempts", "description", "from"] as const
-
 type Body = Record<string, unknown> & { wake_stream?: string }
 
 /** The body that creates a subscription. @throws TypeError */
@@ -145,20 +142,6 @@ export function patchOf(changes: SubscriptionChanges): Record<string, unknown> {
     patch["dead_letter"] = { stream: deadLetter, max_attempts: maxAttempts }
   }
   return patch
-}
-
-/** An older gateway ignores the settings that it does not know. */
-export function checkEcho(description: any, options: SubscriptionOptions): void {
-  const info = infoOf(description)
-  for (const name of ECHOED) {
-    const wanted = options[name]
-    if (wanted !== undefined && wanted !== (info[name] ?? null)) {
-      throw needsUpgrade(`\`${name}\`: the subscription exists without this setting`, true)
-    }
-  }
-  if (options.authorization && !description.webhook?.has_authorization) {
-    throw needsUpgrade("`authorization`: the subscription exists without this setting", true)
-  }
 }
 
 export function infoOf(json: any): SubscriptionInfo {

@@ -247,7 +247,7 @@ export class Worker<T> {
       if (isShort && isExpired) this.#checks.spend()
       connection.end()
       if (hasWork) return
-      // The gateway is older, or the request has failed. A claim finds the work, or reports the error.
+      // The request has failed. A claim finds the work, or reports the error.
       if (hasWork === undefined) return pauseUntil(since + CLAIM_POLL_MS, signal)
     }
   }

@@ -163,17 +163,14 @@ export function clientOf({ url }: { url: string }, options: ClientOptions = {}):
   return ursula(url, options)
 }
 
-/** A client that gets the answers of a server without `format=records` and without streams of many streams. */
-export function clientOfOldServer({ url }: { url: string }): Ursula {
-  return ursula(url, {
-    fetch: (input, init) => {
-      const address = new URL(String(input))
-      const isBucket = address.pathname.split("/").length === 2
-      const unknown = isBucket ? ["live", "heartbeat", "prefix", "stream", "after", "at"] : ["format", "at"]
-      if (!address.searchParams.has("list")) for (const name of unknown) address.searchParams.delete(name)
-      return fetch(address, init)
-    },
-  })
+/** A `fetch` that has no stream for the body, and resolves only when the response is complete. It notes each status. */
+export function bufferedFetch(body: null | undefined, statuses: number[] = []): typeof fetch {
+  return async (url, init) => {
+    const response = await fetch(url, init)
+    await response.clone().arrayBuffer()
+    statuses.push(response.status)
+    return Object.defineProperty(response, "body", { value: body })
+  }
 }
 
 /** Creates a subscription. */

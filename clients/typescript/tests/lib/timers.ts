@@ -23,9 +23,7 @@ export class Wire {
   }
 }
 
-/** A server at feature level 2, or the program of an earlier release that URSULA_OLD_PROGRAM names. */
+/** A server at feature level 2. */
 export function serverWithoutTimers(owner: Owner): Promise<{ url: string }> {
-  const flags = [...DEV, "--listen", "127.0.0.1:0"]
-  const old = process.env["URSULA_OLD_PROGRAM"]
-  return old ? start(owner, old, flags) : start(owner, program(), flags, { URSULA_DEV_NODE: "{feature_level_max=2}" })
+  return start(owner, program(), [...DEV, "--listen", "127.0.0.1:0"], { URSULA_DEV_NODE: "{feature_level_max=2}" })
 }
