@@ -170,10 +170,7 @@ async fn handle(inbox: &Inbox, id: u64, event: Event) -> Result<(), Failure> {
     let mut call = Call { inbox, id, is_finished: false };
     let mut start = json!({ "report": "start", "id": id, "stream": *event.stream, "after_trim": event.after_trim });
     start["data"] = event.json().unwrap_or_default();
-    match event.attempt() {
-        Ok(attempt) => start["attempt"] = attempt.into(),
-        Err(error) => start["attempt_error"] = error.to_string().into(),
-    }
+    start["attempt"] = event.attempt().expect("the event is from a worker").into();
     report(&start);
     let result = obey(id, &event, commands).await;
     call.is_finished = true;

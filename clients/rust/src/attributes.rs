@@ -61,7 +61,7 @@ impl Stream {
     /// The stream is missing, the token does not permit reading, or the server has no attributes.
     pub async fn attributes(&self) -> Result<TaggedAttributes, Error> {
         let request = Request::new(Method::GET, self.resource_path("attributes").await?, Repeat::Read);
-        let response = self.transport().hedged().send(&request).await.map_err(explained)?;
+        let response = self.transport().hedged().send(&request).await?;
         let data = serde_json::from_slice(&response.body).map_err(|error| {
             Error::malformed(format!("the server did not return attributes: {error}; check the URL"))
         })?;
@@ -110,8 +110,6 @@ fn etag(response: &Response) -> Result<String, Error> {
 
 fn explained(error: Error) -> Error {
     match error.code() {
-        // The server does not know the address.
-        Some("not_found") => Error::unsupported("attributes"),
         // A program that repeats its change after a conflict would apply it twice.
         Some(code::ATTRIBUTES_MISMATCH) if error.may_be_applied() => error
             .with_code(code::OUTCOME_UNKNOWN)

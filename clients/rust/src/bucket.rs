@@ -166,20 +166,9 @@ impl Client {
     ) -> Result<BucketSettings, Error> {
         let mut request = Request::new(method, self.bucket_path().await?, repeat);
         request.headers = options.0.clone().into_iter().collect();
-        // An older gateway ignores this header.
-        let default_ttl = options.0.get(DEFAULT_TTL);
-        let too_old = || Error::unsupported("a default lifetime for buckets");
-        let response = match self.send(&request).await {
-            Err(error) if default_ttl.is_some() && error.has_code("missing_setting") => return Err(too_old()),
-            response => response?,
-        };
-        let settings: BucketSettings = serde_json::from_slice(&response.body).map_err(|error| {
+        let response = self.send(&request).await?;
+        serde_json::from_slice(&response.body).map_err(|error| {
             Error::malformed(format!("the server did not return the settings of a bucket: {error}; check the URL"))
-        })?;
-        if default_ttl.is_some_and(|sent| sent != NONE) && settings.default_ttl.is_none() {
-            // The bucket has the other settings now.
-            return Err(too_old().uncertain());
-        }
-        Ok(settings)
+        })
     }
 }

@@ -3,12 +3,11 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::stream::{StreamExt, try_unfold};
-use http::{Method, StatusCode};
+use http::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use tokio::time::sleep;
 
-use crate::error::code;
 use crate::request::{Repeat, Request, encoded};
 use crate::{Client, Error, Filter, Found, time};
 
@@ -105,7 +104,6 @@ impl Erase {
             Names::Stream(_) if self.has_conditions() => {
                 return Err(Error::invalid("conditions need Erase::prefix() or Erase::all(), not one stream"));
             }
-            // An older gateway refuses this selector. Beside `prefix` or `all`, it could ignore the conditions.
             Names::Prefix(prefix) if self.has_conditions() => format!("matching=true&within={}", encoded(prefix)),
             Names::All if self.has_conditions() => "matching=true".to_owned(),
             Names::Stream(name) => format!("stream={}", encoded(name)),
@@ -188,7 +186,7 @@ impl Client {
     ///
     /// # Errors
     /// The name, the prefix or a filter is empty, the prefix does not end with `/`, the streams have forks
-    /// ([`Error::forks`]), the token lacks the permission `erase`, or the server is too old for conditions.
+    /// ([`Error::forks`]), or the token lacks the permission `erase`.
     pub async fn erase(&self, streams: &Erase) -> Result<Erasure, Error> {
         self.erase_with_progress(streams, |_| {}).await
     }
@@ -251,28 +249,12 @@ impl Client {
     }
 
     async fn erase_piece(&self, streams: &Erase, after: &str) -> Result<Piece, Error> {
-        match self.ask_erasures(Method::POST, &streams.page(PIECE_STREAMS, after)?, Repeat::Idempotent).await {
-            // A gateway without conditions has no previews either, which tells it from a malformed condition.
-            Err(refusal) if streams.has_conditions() && refusal.has_code("invalid_query") => {
-                match self.preview_page(streams, "").await {
-                    Err(error) if error.has_code(code::UNSUPPORTED) => Err(error),
-                    _ => Err(refusal),
-                }
-            }
-            // Some older gateways refuse `limit`, and erase everything in one request.
-            Err(refusal) if refusal.has_code("invalid_query") => {
-                self.ask_erasures(Method::POST, &streams.query()?, Repeat::Idempotent).await
-            }
-            piece => piece,
-        }
+        self.ask_erasures(Method::POST, &streams.page(PIECE_STREAMS, after)?, Repeat::Idempotent).await
     }
 
     async fn preview_page(&self, streams: &Erase, after: &str) -> Result<PreviewPage, Error> {
         let limit = if after.is_empty() { FIRST_PAGE_STREAMS } else { PAGE_STREAMS };
         match self.ask_erasures::<PreviewPage>(Method::GET, &streams.page(limit, after)?, Repeat::Read).await {
-            Err(error) if error.status() == Some(StatusCode::METHOD_NOT_ALLOWED) => {
-                Err(Error::unsupported("conditions and previews of erasures"))
-            }
             Ok(page) if page.next.as_deref() == Some(after) => {
                 Err(Error::malformed("the preview does not advance: check the URL"))
             }

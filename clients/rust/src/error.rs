@@ -50,7 +50,6 @@ pub(crate) mod code {
     pub(crate) const MALFORMED_RESPONSE: &str = "malformed_response";
     pub(crate) const INVALID_ADDRESS: &str = "invalid_address";
     pub(crate) const TOKEN_UNAVAILABLE: &str = "token_unavailable";
-    pub(crate) const UNSUPPORTED: &str = "unsupported";
     pub(crate) const LEASE_LOST: &str = "lease_lost";
     pub(crate) const RETRY_REQUESTED: &str = "retry_requested";
 }
@@ -97,7 +96,7 @@ pub enum ErrorKind {
     Malformed,
     /// The caller passed something that cannot be sent or used.
     Invalid,
-    /// The server is of an earlier version, and has ignored a part of the request.
+    /// The cluster cannot do this until its feature level has risen.
     Unsupported,
 }
 
@@ -125,11 +124,6 @@ impl Error {
 
     pub(crate) fn malformed(message: impl Into<String>) -> Error {
         Error::new(ErrorKind::Malformed, message).with_code(code::MALFORMED_RESPONSE)
-    }
-
-    pub(crate) fn unsupported(what: &str) -> Error {
-        let message = format!("the server is of an earlier version without {what}: upgrade it");
-        Error::new(ErrorKind::Unsupported, message).with_code(code::UNSUPPORTED)
     }
 
     pub(crate) fn lease_lost() -> Error {
@@ -167,7 +161,11 @@ impl Error {
 
     pub(crate) fn refused(refusal: Refusal) -> Error {
         let Refusal { code, message, retry, status, headers, forks, .. } = refusal;
-        let kind = if code.is_some() { ErrorKind::Refused } else { ErrorKind::Foreign };
+        let kind = match code.as_deref() {
+            Some(code::UPGRADE_PENDING) => ErrorKind::Unsupported,
+            Some(_) => ErrorKind::Refused,
+            None => ErrorKind::Foreign,
+        };
         let code = code.or_else(|| Some(code::FOREIGN_RESPONSE.to_owned()));
         let is_temporary = matches!(retry, Retry::Later | Retry::IfIdempotent);
         let (message, hint) = match code.as_deref() {

@@ -133,7 +133,7 @@ pub(crate) fn lines(body: &Bytes) -> impl Iterator<Item = Bytes> {
     body.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).map(|line| body.slice_ref(line))
 }
 
-/// Parses a record. `None` if this is something else: a server without `format=records` ignores the parameter.
+/// Parses a record. `None` if this is something else.
 pub(crate) fn record(json: &Bytes, stream: &Arc<str>) -> Option<Event> {
     let Record { stream: name, offset, next, time, data, base64, joined } = serde_json::from_slice(json).ok()?;
     let data = match (data, base64) {

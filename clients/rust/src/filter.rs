@@ -74,16 +74,10 @@ impl Filter {
     }
 }
 
-/// Whether another request may find more. Fails if the server has ignored the parameters, because the response then has other
-/// messages than those that were asked for.
+/// Whether another request may find more.
 pub(crate) fn has_more(headers: &HeaderMap) -> Result<bool, Error> {
     match headers.contains_key("stream-has-more") {
         true => Ok(is(headers, "stream-has-more")),
-        false => Err(unconfirmed()),
+        false => Err(Error::malformed("the response has no Stream-Has-More header: check the URL")),
     }
-}
-
-/// The error for a response without `Stream-Has-More`.
-pub(crate) fn unconfirmed() -> Error {
-    Error::unsupported("last, filters and searches")
 }

@@ -5,7 +5,6 @@ mod marks;
 mod names;
 mod received;
 mod resume;
-mod separate;
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Debug, Formatter};
@@ -20,7 +19,6 @@ use self::gaps::OpenGaps;
 use self::marks::Marks;
 use self::received::Received;
 use self::resume::Resume;
-use self::separate::Separate;
 use crate::event::record;
 use crate::reader::{Batches, Live, LiveEvent, PAUSE, Watchdog, parsed};
 use crate::request::encoded;
@@ -120,7 +118,7 @@ impl Follow {
         Follow { streams, from, with_changes: false, with_attributes: false, filter: Filter::default() }
     }
 
-    /// The parameters that choose events, which the server must confirm.
+    /// The parameters that choose events.
     fn choice(&self) -> String {
         self.filter.query() + if self.with_attributes { "&attributes=true" } else { "" }
     }
@@ -137,20 +135,15 @@ pub struct ManyEvents {
     resume: Resume,
 }
 
-/// Where an event is among those of all streams.
-enum Place {
-    /// All streams have one connection. Events that are sent together have one id, at the last of them.
-    Together {
-        /// The last id, or the beginning.
-        after: Option<String>,
-        /// Whether `marks` replace those of the previous event, instead of adding to them.
-        has_new_id: bool,
-        marks: Marks,
-        /// `None` if they are those of the previous event.
-        gaps: Option<OpenGaps>,
-    },
-    /// Each stream has a connection of its own. Contains positions of other streams that became known.
-    Separate(Vec<(String, Offset)>),
+/// Where an event is among those of all streams. Events that are sent together have one id, at the last of them.
+struct Place {
+    /// The last id, or the beginning.
+    after: Option<String>,
+    /// Whether `marks` replace those of the previous event, instead of adding to them.
+    has_new_id: bool,
+    marks: Marks,
+    /// `None` if they are those of the previous event.
+    gaps: Option<OpenGaps>,
 }
 
 impl ManyEvents {
@@ -187,7 +180,7 @@ impl futures_util::Stream for ManyEvents {
             try_unfold(reader, next).boxed()
         });
         next.map_ok(|(event, place)| {
-            self.resume.pass(&event, place);
+            self.resume.pass(place);
             event
         })
     }
@@ -197,17 +190,11 @@ impl futures_util::Stream for ManyEvents {
 struct Reader {
     client: Client,
     streams: Follow,
-    connection: Option<Connection>,
+    connection: Option<Live>,
     /// Connections since something was received.
     attempts: u32,
     received: Received,
     watchdog: Watchdog,
-}
-
-enum Connection {
-    Live(Live),
-    /// A connection for each stream, if the server does not support one for all.
-    Separate(Separate),
 }
 
 /// The data of an event about a stream.
@@ -221,7 +208,7 @@ impl Reader {
     fn new(client: Client, mut streams: Follow) -> Reader {
         let mut received = Received::default();
         if let Begin::After(text) = &streams.from
-            && let Resume { after: Some(after), streams: marks, gaps, .. } = Resume::parse(text)
+            && let Resume { after: Some(after), streams: marks, gaps } = Resume::parse(text)
         {
             received = Received::new(marks, gaps);
             streams.from = Begin::After(after);
@@ -231,23 +218,17 @@ impl Reader {
 
     async fn next(&mut self) -> Result<Vec<(Event, Place)>, Error> {
         loop {
-            let events = match &mut self.connection {
-                None => {
-                    self.connection = Some(self.connect().await?);
-                    continue;
-                }
-                Some(Connection::Separate(separate)) => {
-                    let (event, positions) = separate.next().await?;
-                    vec![(event, Place::Separate(positions))]
-                }
-                Some(Connection::Live(live)) => {
-                    let received = live.events(&mut self.watchdog).await?;
-                    if received.is_empty() {
-                        self.connection = None;
-                    }
-                    self.accept(received)?
-                }
+            let Some(live) = &mut self.connection else {
+                self.connection = Some(self.connect().await?);
+                continue;
             };
+
+            let received = live.events(&mut self.watchdog).await?;
+            if received.is_empty() {
+                self.connection = None;
+            }
+
+            let events = self.accept(received)?;
             if !events.is_empty() {
                 return Ok(events);
             }
@@ -289,21 +270,13 @@ impl Reader {
         Ok(events)
     }
 
-    async fn connect(&mut self) -> Result<Connection, Error> {
+    async fn connect(&mut self) -> Result<Live, Error> {
         self.attempts += 1;
         if self.attempts > 1 && !self.watchdog.has_alarm() {
             sleep(PAUSE).await;
         }
         let choice = self.streams.choice();
         let from = match &self.streams.from {
-            Begin::After(resume) if Resume::is_separate(resume) && !choice.is_empty() => {
-                return Err(Error::invalid(
-                    "this position is of an earlier server, and cannot continue with a filter or attributes",
-                ));
-            }
-            Begin::After(resume) if Resume::is_separate(resume) => {
-                return Separate::new(self.client.clone(), &self.streams).await.map(Connection::Separate);
-            }
             Begin::After(resume) => match resume.strip_prefix(AT) {
                 Some(time) => format!("&{AT}{}", encoded(time)),
                 None => format!("&after={}", encoded(resume)),
@@ -320,13 +293,11 @@ impl Reader {
         let streams = names::query(&self.streams.streams, choice.len());
         let path = format!("{}?live=sse{streams}{from}{choice}", self.client.bucket_path().await?);
         let transport = self.client.transport();
-        let live = Live::open(transport, &path, &mut self.watchdog).await?.confirming(!choice.is_empty())?;
-        if live.is_event_stream() {
-            self.client = self.client.patient();
-            self.received.reconnect();
-            return Ok(Connection::Live(live));
-        }
-        Separate::new(self.client.clone(), &self.streams).await.map(Connection::Separate)
+        let live = Live::open(transport, &path, &mut self.watchdog).await?.checked()?;
+
+        self.client = self.client.patient();
+        self.received.reconnect();
+        Ok(live)
     }
 }
 

@@ -1,6 +1,5 @@
 //! Positions in a stream: an offset, a time, the start or the tail.
 
-use std::cmp::Ordering;
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -14,15 +13,10 @@ use crate::{Error, START, time};
 /// A position that the server returned. Store it as text, and pass it back to continue there.
 ///
 /// Of two offsets of a stream, the greater one is the later position.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Offset {
     text: Arc<str>,
-    /// Messages after `text` that come before this position. Only servers that return no offsets of messages need this.
-    skipped: u32,
 }
-
-/// Separates the offset and the number of messages to skip.
-const SKIPPED: char = '+';
 
 impl Offset {
     /// The start of every stream. Unlike [`Position::Start`], a read from here fails if messages were trimmed.
@@ -30,19 +24,13 @@ impl Offset {
         Offset::from(START)
     }
 
-    /// The position after `messages` more messages.
-    pub(crate) fn plus(&self, messages: u32) -> Offset {
-        Offset { text: self.text.clone(), skipped: self.skipped + messages }
-    }
-
-    /// The offset that the server knows.
-    pub(crate) fn known(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.text
     }
 
     /// The position within the stream as a decimal number. Unlike the whole offset, it stays the same after a restore.
     pub(crate) fn stable_position(&self) -> &str {
-        let digits = self.known().split_once('_').map_or(self.known(), |(_, digits)| digits);
+        let digits = self.as_str().split_once('_').map_or(self.as_str(), |(_, digits)| digits);
         let number = digits.trim_start_matches('0');
         if number.is_empty() { "0" } else { number }
     }
@@ -55,46 +43,26 @@ impl Offset {
 
     /// Whether both begin alike. If not, only the server knows whether they belong to one stream.
     pub(crate) fn has_same_check(&self, other: &Offset) -> bool {
-        let [own, others] = [self, other].map(|offset| offset.known().split_once('_').map(|(stream, _)| stream));
+        let [own, others] = [self, other].map(|offset| offset.as_str().split_once('_').map(|(stream, _)| stream));
         own == others || [self, other].contains(&&Offset::start())
     }
 
     /// The last four digits before the position. The check in front of them changes at the start of a fork's own events.
     fn number(&self) -> Option<&str> {
-        let (stream, _) = self.known().split_once('_')?;
+        let (stream, _) = self.as_str().split_once('_')?;
         stream.get(stream.len().saturating_sub(4)..)
-    }
-
-    /// Messages after the known offset that come before this position.
-    pub(crate) fn skipped(&self) -> u32 {
-        self.skipped
     }
 }
 
 impl From<&str> for Offset {
     fn from(text: &str) -> Offset {
-        let parts = text.rsplit_once(SKIPPED).and_then(|(text, skipped)| Some((text, skipped.parse().ok()?)));
-        let (text, skipped) = parts.unwrap_or((text, 0));
-        Offset { text: text.into(), skipped }
+        Offset { text: text.into() }
     }
 }
 
 impl Display for Offset {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)?;
-        if self.skipped > 0 { write!(f, "{SKIPPED}{}", self.skipped) } else { Ok(()) }
-    }
-}
-
-impl Ord for Offset {
-    fn cmp(&self, other: &Offset) -> Ordering {
-        (&self.text, self.skipped).cmp(&(&other.text, other.skipped))
-    }
-}
-
-impl PartialOrd for Offset {
-    fn partial_cmp(&self, other: &Offset) -> Option<Ordering> {
-        Some(self.cmp(other))
+        f.write_str(&self.text)
     }
 }
 
@@ -129,14 +97,9 @@ impl Position {
         match self {
             Position::Start => "offset=-1".to_owned(),
             Position::Now => "offset=now".to_owned(),
-            Position::Offset(offset) => format!("offset={}", encoded(offset.known())),
+            Position::Offset(offset) => format!("offset={}", encoded(offset.as_str())),
             Position::Time(time) => format!("at={}", time::milliseconds(*time)),
         }
-    }
-
-    /// Messages that the server returns and that come before this position.
-    pub(crate) fn skipped(&self) -> u32 {
-        if let Position::Offset(offset) = self { offset.skipped() } else { 0 }
     }
 
     /// Parses what a person types; see the implementation of [`FromStr`].

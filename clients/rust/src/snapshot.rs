@@ -182,7 +182,7 @@ pub(crate) async fn read(transport: &Transport, path: &str, until: &Position) ->
     let query = match until {
         Position::Start => format!("?before={}", Offset::start()),
         Position::Now => String::new(),
-        Position::Offset(offset) => format!("?before={}", encoded(offset.known())),
+        Position::Offset(offset) => format!("?before={}", encoded(offset.as_str())),
         Position::Time(_) => format!("?{}", until.query()),
     };
     let request = Request::new(Method::GET, format!("{path}/snapshot{query}"), Repeat::Read);

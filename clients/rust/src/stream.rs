@@ -149,7 +149,7 @@ impl Stream {
     /// Those of [`Stream::trim`].
     pub async fn trim_with(&self, before: &Offset, options: &TrimOptions) -> Result<Offset, Error> {
         let consent = if options.loses_state { "&lose-state=true" } else { "" };
-        let path = format!("{}?before={}{consent}", self.own_path()?, encoded(before.known()));
+        let path = format!("{}?before={}{consent}", self.own_path()?, encoded(before.as_str()));
         let response =
             self.transport().send(&Request::new(Method::DELETE, path, Repeat::Idempotent)).await?.deleted()?;
         Ok(response.header("stream-earliest-offset").map_or_else(|| before.clone(), Offset::from))

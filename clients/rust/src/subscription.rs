@@ -10,7 +10,6 @@ mod delivery;
 mod handler;
 mod info;
 mod lease;
-mod reasons;
 mod reporter;
 mod settings;
 mod steps;
@@ -65,7 +64,7 @@ impl<P> Subscription<P> {
     ///
     /// # Errors
     /// The subscription exists with other settings that [`SubscriptionOptions::update`] does not change, its streams have
-    /// events and no [start](SubscriptionOptions::from_start) is chosen, a setting is invalid, or the gateway does not know one.
+    /// events and no [start](SubscriptionOptions::from_start) is chosen, or a setting is invalid.
     pub async fn create(&self, options: &SubscriptionOptions) -> Result<SubscriptionInfo, Error> {
         settings::create(&self.client, &self.id, options).boxed().await
     }
@@ -73,7 +72,7 @@ impl<P> Subscription<P> {
     /// Changes the settings that `options` names, and keeps all pending work.
     ///
     /// # Errors
-    /// The subscription is missing, a setting is invalid or cannot be changed, or the gateway is too old.
+    /// The subscription is missing, or a setting is invalid or cannot be changed.
     pub async fn update(&self, options: &SubscriptionOptions) -> Result<SubscriptionInfo, Error> {
         settings::update(&self.client, &self.id, options).boxed().await
     }

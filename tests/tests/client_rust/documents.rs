@@ -1,4 +1,4 @@
-//! The examples of the README, those of earlier versions, and the completeness of the reference.
+//! The examples of the README, and the completeness of the reference.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,14 +25,6 @@ fn the_examples_of_the_readme_run_twice() {
             assert_eq!(printed(name, &server), outputs[index + 1], "{name}");
         }
     }
-}
-
-#[test]
-fn the_examples_of_earlier_readmes_run() {
-    let server = Server::dev();
-    let words = ["I", "see", "a", "bear"].map(|word| format!("{{\"text\":\"{word}\"}}\n")).concat();
-    assert_eq!(printed("earlier_quickstart", &server), words + "{\"end\":\"done\"}\n");
-    assert_eq!(printed("earlier_balance", &server), "now: 40\noverdrawn by -80\nbefore: 70, after: -10\n");
 }
 
 /// The public types, functions, constants, fields and variants, and the error codes, in the sources below a path.

@@ -175,14 +175,10 @@ fn the_worker_of_the_documents_handles_messages() {
     let page = std::fs::read_to_string(format!("{CLIENTS}/../docs/guides/subscriptions.md")).expect("a document");
     assert_eq!(blocks("clients/rust/README.md", "rust")[4], source);
     assert!(page.contains(&format!("```rust\n{source}```\n")), "the page has another worker");
-    handles_a_message("worker");
-    handles_a_message("earlier_worker");
-}
 
-fn handles_a_message(example: &str) {
     let server = Server::dev();
     block(subscribe(&server, "mail"));
-    let worker = Process::start(&format!("examples/{example}"), &[&server.base_url], &[]);
+    let worker = Process::start("examples/worker", &[&server.base_url], &[]);
     let message = json!([{ "to": "ada@example.com" }]).to_string();
     let headers = [("content-type", "application/json")];
     let created = Http::connect(&server.base_url).request("PUT", "/v1/stream/mail/7", &headers, message);

@@ -1,10 +1,10 @@
-//! Pieces of erasures, and older gateways.
+//! Pieces and previews of erasures.
 
 use serde_json::json;
 
 use super::*;
+use crate::ErrorKind;
 use crate::scripted::{Scripted, error, response};
-use crate::{BucketOptions, ErrorKind};
 
 fn piece(id: &str, streams: u64, next: Option<&str>) -> String {
     let time = "2030-01-31T12:00:00Z";
@@ -31,13 +31,6 @@ async fn erases_in_pieces_and_retries_one() {
             format!("?matching=true&within=run&where=%2Fuser%3Dada&open-ended=true&forks=false&limit=10000{after}");
         assert!(request.ends_with(&query), "{request}");
     }
-}
-
-#[tokio::test]
-async fn erases_in_one_request_if_the_gateway_refuses_pieces() {
-    let server = Scripted::start([error(400, "invalid_query"), piece("1", 3, None)]).await;
-    assert_eq!(server.client.erase(&Erase::prefix("run/")).await.expect("an erasure").streams, Some(3));
-    assert!(server.requests()[1].ends_with("?prefix=run%2F&forks=false"));
 }
 
 #[tokio::test]
@@ -68,23 +61,4 @@ async fn sends_no_selection_that_could_erase_more() {
         assert_eq!(server.client.erase(&unclear).await.expect_err("it is unclear").kind(), ErrorKind::Invalid);
     }
     assert!(server.requests().is_empty());
-}
-
-#[tokio::test]
-async fn names_what_an_older_gateway_lacks() {
-    let server = Scripted::start([
-        error(400, "invalid_query"),
-        error(405, "method_not_allowed"),
-        error(400, "missing_setting"),
-        response(201, &[], r#"{"ack":"quorum"}"#),
-    ])
-    .await;
-    let lifetime = BucketOptions::default().default_ttl(Duration::from_secs(600));
-    let errors = [
-        server.client.erase(&Erase::all().matching(of_ada())).await.expect_err("no conditions"),
-        server.client.update_bucket(&lifetime).await.expect_err("no setting"),
-        server.client.create_bucket(&lifetime).await.expect_err("no echo"),
-    ];
-    assert!(errors.iter().all(|error| error.kind() == ErrorKind::Unsupported), "{errors:?}");
-    assert_eq!(errors.map(|error| error.may_be_applied()), [false, false, true]);
 }

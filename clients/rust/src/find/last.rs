@@ -76,7 +76,7 @@ pub(crate) async fn last(
     if count == 0 {
         return Err(Error::invalid("the number of last events must be at least 1"));
     }
-    let before = |offset: &Offset| format!("&before={}", encoded(offset.known()));
+    let before = |offset: &Offset| format!("&before={}", encoded(offset.as_str()));
     let mut bound = match &options.before {
         None | Some(Position::Now) => String::new(),
         Some(Position::Start) => return Ok(Last { events: Vec::new(), next: Offset::start(), earliest_offset: None }),
@@ -103,7 +103,7 @@ pub(crate) async fn last(
         let start = response.header("stream-start-offset").map(Offset::from);
         let start = start.ok_or_else(|| Error::malformed("the response has no Stream-Start-Offset header"))?;
         if has_more && covered.as_ref().is_some_and(|(last, _)| *last == start) {
-            return Err(Error::stuck(start.known()));
+            return Err(Error::stuck(start.as_str()));
         }
         let page: Option<Vec<Event>> = lines(&response.body).map(|line| record(&line, stream)).collect();
         let page = page.ok_or_else(|| Error::malformed("the server sent an invalid record"))?;

@@ -176,7 +176,6 @@ struct PageBody<'a> {
 #[derive(Deserialize)]
 struct Marks {
     name: String,
-    tail: Option<Offset>,
     #[serde(default)]
     maybe_repeated: bool,
 }
@@ -197,10 +196,7 @@ impl Pages {
         }
         let mut streams = Vec::with_capacity(entries.len());
         for entry in entries {
-            let Marks { name, tail, maybe_repeated } = parsed(entry.get().as_bytes())?;
-            if tail.is_none() {
-                return Err(Error::unsupported("details in lists"));
-            }
+            let Marks { name, maybe_repeated } = parsed(entry.get().as_bytes())?;
             let is_new = !self.list.is_recent || self.list.has_repeats || self.listed.insert(name);
             if is_new || !maybe_repeated {
                 streams.push(parsed(entry.get().as_bytes())?);

@@ -1,9 +1,9 @@
-//! Pages that a real server sends only in a race, and servers that ignore the parameters.
+//! Pages that a real server sends only in a race.
 
 use serde_json::json;
 
-use crate::scripted::{Scripted, error, events, record, records, response};
-use crate::{CreateOptions, Error, ErrorKind, Filter, Follow, List, Position, Search};
+use crate::scripted::{Scripted, record, response};
+use crate::{ErrorKind, Filter, List, Search};
 
 fn text() -> Filter {
     Filter::default().contains("a")
@@ -72,31 +72,4 @@ async fn a_trim_between_two_pages_ends_the_last_events() {
     assert_eq!(server.requests()[1], "GET a?format=records&last=2&before=7_4");
     let replaced = server.client.stream("a").last(3).await.expect_err("another stream has the name");
     assert_eq!(replaced.code(), Some("offset_gone"));
-}
-
-#[tokio::test]
-async fn a_server_that_ignores_the_request_is_an_error() {
-    let (all, live) = (records(1, &["1"]), events(1, &[("data", record(0, "1"))]));
-    let (names, bucket) = (response(200, &[], r#"{"streams":[{"name":"a"}]}"#), response(200, &[], "{}"));
-    let created = response(201, &["stream-next-offset: 0", "location: /a"], "");
-    let missing = error(404, "not_found");
-    let script = [&all, &all, &all, &live, &live, &live, &names, &names, &bucket, &created, &missing, &missing];
-    let server = Scripted::start(script.map(String::clone)).await;
-    let (client, stream) = (&server.client, server.client.stream("a"));
-    let options = CreateOptions::default().attributes(&json!({ "a": 1 })).expect("an object");
-    let errors: [Option<Error>; 12] = [
-        stream.last(1).await.err(),
-        stream.follow_last(1).into_vec().await.err(),
-        stream.read(Position::Start).matching(text()).into_vec().await.err(),
-        stream.follow(Position::Now).matching(text()).into_vec().await.err(),
-        client.follow(Follow::prefix("").matching(text())).next().await.and_then(Result::err),
-        client.follow(Follow::prefix("").with_attributes()).next().await.and_then(Result::err),
-        client.streams(List::prefix("").recent()).into_vec().await.err(),
-        client.folders("").await.err(),
-        client.search(Search::new("", text())).into_vec().await.err(),
-        stream.create_with(&options).await.err(),
-        stream.attributes().await.err(),
-        stream.update_attributes(&json!({})).await.err(),
-    ];
-    assert_eq!(errors.map(|error| error.map(|error| error.kind())), [Some(ErrorKind::Unsupported); 12]);
 }

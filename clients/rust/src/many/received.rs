@@ -35,7 +35,7 @@ impl Received {
 
     /// The place of the newest event. `after` is the last id.
     pub(super) fn place(&mut self, after: Option<String>) -> Place {
-        Place::Together {
+        Place {
             after,
             has_new_id: take(&mut self.has_new_id),
             marks: take(&mut self.changed),

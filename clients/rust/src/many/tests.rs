@@ -138,26 +138,6 @@ async fn an_empty_list_selects_no_stream() {
 }
 
 #[tokio::test]
-async fn follows_each_stream_if_the_server_does_not_follow_many() {
-    let bucket = response(200, &["content-type: application/json"], r#"{"bucket":"default"}"#);
-    let names =
-        response(200, &["content-type: application/json"], r#"{"bucket":"default","streams":[{"name":"a/1"}]}"#);
-    let server = Scripted::start([bucket, names, crate::scripted::records(1, &["1"]), error(403, "forbidden")]).await;
-    let mut events = server.client.follow(Follow::prefix("a/").from(Position::Start));
-    assert_eq!(next(&mut events).await, r#"a/1 2 Json(b"1")"#);
-    let resume = events.resume().expect("a position");
-    assert_eq!(resume, r#"{"streams":{"a/1":"2"}}"#);
-    assert_eq!(events.next().await.expect("an event").expect_err("a refusal").code(), Some("forbidden"));
-    assert!(events.next().await.is_none());
-
-    let names = response(200, &[], r#"{"bucket":"default","streams":[{"name":"a/1"}]}"#);
-    let server = Scripted::start([names, crate::scripted::records(2, &["2"])]).await;
-    let mut events = server.client.follow(Follow::prefix("a/").after(&resume));
-    assert_eq!(next(&mut events).await, r#"a/1 3 Json(b"2")"#);
-    assert_eq!(server.requests()[1], "GET a/1?offset=2&format=records");
-}
-
-#[tokio::test]
 async fn events_that_are_sent_again_are_left_out() {
     let without_id =
         |response: String, id: &str| response.replace(&format!("id: {id}\n"), "").replace("content-length", "x");

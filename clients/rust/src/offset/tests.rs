@@ -18,8 +18,6 @@ fn later_offsets_are_greater() {
     let vectors = vectors();
     let offsets: Vec<Offset> = texts(&vectors["order"]).map(Offset::from).collect();
     assert!(offsets.len() > 1 && offsets.is_sorted_by(|earlier, later| earlier < later));
-    let [first, second] = [&offsets[0], &offsets[1]];
-    assert!(*first < first.plus(2) && first.plus(2) < first.plus(10) && first.plus(10) < *second);
 }
 
 #[test]
@@ -32,10 +30,6 @@ fn only_the_incarnation_number_decides_whether_offsets_can_be_compared() {
 
 #[test]
 fn offsets_remain_text() {
-    for offset in [Offset::from("0000_18"), Offset::from("0000_18").plus(3)] {
-        assert_eq!(Offset::from(&*offset.to_string()), offset);
-    }
-    assert_eq!(Offset::from("0000_18").plus(3).to_string(), "0000_18+3");
     assert_eq!(Offset::from("new+format").to_string(), "new+format");
 }
 

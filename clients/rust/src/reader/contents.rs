@@ -68,7 +68,6 @@ pub struct Contents {
     path: String,
     position: Position,
     follows: bool,
-    page_bytes: u32,
     source: Source,
     watchdog: Box<Watchdog>,
 }
@@ -91,24 +90,7 @@ enum Source {
 
 impl Contents {
     pub(crate) fn new(transport: Transport, path: String, position: Position, follows: bool) -> Contents {
-        Contents {
-            transport,
-            path,
-            position,
-            follows,
-            page_bytes: PAGE_BYTES,
-            source: Source::Pages,
-            watchdog: Box::default(),
-        }
-    }
-
-    /// Returns each record on its own, which takes a request for each.
-    pub(crate) fn by_record(self) -> Contents {
-        Contents { page_bytes: 1, ..self }
-    }
-
-    pub(crate) fn is_by_record(&self) -> bool {
-        self.page_bytes == 1
+        Contents { transport, path, position, follows, source: Source::Pages, watchdog: Box::default() }
     }
 
     /// The next part. `None` after the end of a closed stream, or after the tail if the stream is not followed.
@@ -167,7 +149,7 @@ impl Contents {
             if let Some(content) = next {
                 let is_empty = content.bytes.is_empty() || content.kind == ContentKind::Json && content.bytes == "[]";
                 if !is_empty && self.is_at(&content.next) {
-                    return Err(Error::stuck(content.next.known()));
+                    return Err(Error::stuck(content.next.as_str()));
                 }
                 self.position = Position::Offset(content.next.clone());
                 if content.is_end {
@@ -184,7 +166,7 @@ impl Contents {
 
     /// The next page; with `waits`, at the tail also one that is not there yet.
     async fn page(&mut self, waits: bool) -> Result<Content, Error> {
-        let how = if waits { "live=long-poll".to_owned() } else { format!("limit={}", self.page_bytes) };
+        let how = if waits { "live=long-poll".to_owned() } else { format!("limit={PAGE_BYTES}") };
         let path = format!("{}?{}&{how}", self.path, self.position.query());
         let transport = if waits { self.transport.long_polling() } else { self.transport.hedged() };
         let response = transport.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
@@ -192,7 +174,7 @@ impl Contents {
         let kind = response.header("content-type").map_or(ContentKind::Binary, ContentKind::of);
         let (next, is_tail) = (response.next_offset()?, response.is("stream-up-to-date"));
         if !is_tail && !waits && self.is_at(&next) {
-            return Err(Error::stuck(next.known()));
+            return Err(Error::stuck(next.as_str()));
         }
         let is_end = is_tail && response.is("stream-closed");
         if is_tail && !is_end && !waits {

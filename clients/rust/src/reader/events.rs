@@ -3,7 +3,6 @@
 
 mod filtered;
 mod other_bucket;
-mod unrecorded;
 
 use std::fmt::{self, Debug, Formatter};
 use std::pin::Pin;
@@ -15,10 +14,8 @@ use http::Method;
 use tokio::time::sleep;
 
 use self::other_bucket::BucketCheck;
-use self::unrecorded::ends_within;
 use super::batches::Batches;
-use super::contents::{ContentKind, Contents};
-use super::live::{EVENT_STREAM, Live, LiveEvent, PAUSE, Watchdog};
+use super::live::{Live, LiveEvent, PAUSE, Watchdog};
 use super::records::Records;
 use crate::error::code;
 use crate::event::record;
@@ -27,7 +24,7 @@ use crate::stream::{may_be_state, properties, refuse_state};
 use crate::transport::Transport;
 use crate::{Error, ErrorKind, Event, EventData, Filter, Offset, Position, Snapshot, snapshot};
 
-/// The type of a response with records. Servers without them ignore the parameter, and respond with the type of the stream.
+/// The type of a response with records.
 const RECORDS: &str = "application/x-ndjson";
 /// How many responses may break off, and how many snapshots may be trimmed, before an event arrives.
 const ATTEMPTS_MAX: u32 = 20;
@@ -145,10 +142,6 @@ struct Reader {
     gap: Option<Offset>,
     /// Whether the server has accepted the end as an offset of this stream.
     has_checked_end: bool,
-    /// Events that the server returns again, and that come before the position.
-    skipped: u32,
-    /// Events before the end that come after the last offset that the server knows.
-    last: u32,
     /// Whether the tail was reached, so that new events come from a live connection.
     is_live: bool,
     /// Whether a missing stream is waited for: a reader may come before the writer that creates the stream.
@@ -167,8 +160,6 @@ enum Connection {
     Records(Records),
     /// New records as they are stored.
     Live(Box<Live>),
-    /// Content of a server without records.
-    Contents(Contents),
     /// The stream is closed, or everything was read.
     End,
 }
@@ -176,8 +167,7 @@ enum Connection {
 impl Reader {
     fn new(transport: Transport, mut plan: Plan) -> Reader {
         plan.follows &= plan.to != Some(Position::Now);
-        let (position, skipped) = (plan.from.clone(), plan.from.skipped());
-        let last = plan.to.as_ref().map_or(0, Position::skipped);
+        let position = plan.from.clone();
         let is_live = plan.follows && position == Position::Now;
         let waits_for_stream = plan.follows && !matches!(position, Position::Offset(_));
         let (attempts, snapshots, connection) = (0, 0, Connection::None);
@@ -188,8 +178,6 @@ impl Reader {
             requested: None,
             gap: None,
             has_checked_end: false,
-            skipped,
-            last,
             is_live,
             waits_for_stream,
             bucket_check: BucketCheck::Unscheduled,
@@ -214,18 +202,6 @@ impl Reader {
                 },
                 Connection::Records(_) => self.records().await,
                 Connection::Live(_) => self.live().await,
-                Connection::Contents(contents) => match contents.next().await {
-                    Ok(Some(content)) if ends_within(&self.plan, &content) => {
-                        if contents.is_by_record() {
-                            return Err(Error::malformed("the server does not know the offset at which to end"));
-                        }
-                        self.connection = self.contents(true)?;
-                        continue;
-                    }
-                    Ok(Some(content)) => self.events_of(&content),
-                    Ok(None) => return Ok(None),
-                    Err(error) => Err(error),
-                },
             };
             let events = match read {
                 Err(error) if error.has_code(code::OFFSET_GONE) => {
@@ -261,12 +237,10 @@ impl Reader {
         Ok(())
     }
 
-    /// Leaves out events before the position and after the end, and moves the position.
+    /// Leaves out events after the end, and moves the position.
     fn accept(&mut self, mut events: Vec<Event>) -> Result<Vec<Event>, Error> {
-        if let Some(repeated) =
-            events.iter().find(|event| Some(&event.next) == self.requested.as_ref() && event.next.skipped() == 0)
-        {
-            return Err(Error::stuck(repeated.next.known()));
+        if let Some(repeated) = events.iter().find(|event| Some(&event.next) == self.requested.as_ref()) {
+            return Err(Error::stuck(repeated.next.as_str()));
         }
         if let Some(first) = events.first_mut() {
             first.after_trim = self.gap.take().is_some_and(|earliest| self.is_filtered() || first.offset <= earliest);
@@ -280,14 +254,9 @@ impl Reader {
             (self.attempts, self.snapshots) = (0, 0);
         }
         self.end_if_passed();
-        let skipped = events.len().min(self.skipped as usize);
-        events.drain(..skipped);
-        self.skipped -= skipped as u32;
-        let last = &mut self.last;
         let is_after = |event: &Event| match &self.plan.to {
             Some(Position::Start) => true,
-            Some(Position::Offset(end)) if event.offset.known() < end.known() => false,
-            Some(Position::Offset(_)) => last.checked_sub(1).map(|left| *last = left).is_none(),
+            Some(Position::Offset(end)) => event.offset >= *end,
             Some(Position::Time(end)) => event.time.is_some_and(|time| time > *end),
             Some(Position::Now) | None => false,
         };
@@ -338,7 +307,7 @@ impl Reader {
                 (self.attempts, self.is_live) = (0, false);
             }
             live => {
-                self.connection = Connection::Live(Box::new(live?.checked()?.confirming(self.is_filtered())?));
+                self.connection = Connection::Live(Box::new(live?.checked()?));
                 // The address is right, so a reader that follows a stream waits for the server however long it is away.
                 self.transport = self.transport.patient();
             }
@@ -348,7 +317,7 @@ impl Reader {
 
     async fn connect_records(&mut self) -> Result<Option<Event>, Error> {
         // The limit spares the server work. This library counts, too.
-        let limit = self.plan.limit.map(|limit| format!("&limit={}", limit.saturating_add(self.skipped.into())));
+        let limit = self.plan.limit.map(|limit| format!("&limit={limit}"));
         let (limit, scan) = (limit.unwrap_or_default(), self.scan_query());
         let path = format!("{}?{}&format=records{limit}{scan}", self.plan.path, self.position.query());
         let transport = self.transport.hedged_if(!self.is_filtered());
@@ -372,13 +341,11 @@ impl Reader {
         {
             return Ok(Some(snapshot));
         }
-        self.connection = match text(response.headers(), "content-type") {
-            Some(media) if media.starts_with(RECORDS) => Connection::Records(Records::new(response, is_scanned)?),
-            Some(media) if media.starts_with(EVENT_STREAM) => {
-                return Err(Error::malformed("the server sent an event stream instead of records"));
-            }
-            media => self.contents(media.map_or(ContentKind::Binary, ContentKind::of) == ContentKind::Binary)?,
-        };
+        if !text(response.headers(), "content-type").is_some_and(|media| media.starts_with(RECORDS)) {
+            return Err(Error::malformed("the server did not send records: check the URL"));
+        }
+
+        self.connection = Connection::Records(Records::new(response, is_scanned)?);
         Ok(None)
     }
 
@@ -399,8 +366,8 @@ impl Reader {
                 let (next, is_tail, is_closed) = (records.next.clone(), records.is_tail, records.is_closed);
                 // The scan has reached the end of the read, which lies before the tail.
                 let is_cut = records.is_scanned && !is_tail;
-                if !is_tail && !is_cut && self.requested.as_ref().is_some_and(|begin| begin.known() == next.known()) {
-                    return Err(Error::stuck(next.known()));
+                if !is_tail && !is_cut && self.requested.as_ref().is_some_and(|begin| *begin == next) {
+                    return Err(Error::stuck(next.as_str()));
                 }
                 (self.position, self.attempts) = (next.into(), 0);
                 let is_end = is_cut || is_tail && (is_closed || !self.plan.follows);
@@ -424,17 +391,12 @@ impl Reader {
             self.connection = Connection::None;
         }
         let mut events: Vec<Event> = Vec::new();
-        for (event, id) in received {
+        for (event, _) in received {
             match event {
-                LiveEvent::Data(data) => match record(&data.into(), &self.plan.stream) {
-                    Some(event) if id.is_empty() || id == event.next.to_string() => events.push(event),
-                    // The server, or the gateway after a reconnect, does not know records.
-                    _ => {
-                        self.position = events.last().map_or_else(|| self.position.clone(), |last| (&last.next).into());
-                        self.connection = self.contents(false)?;
-                        break;
-                    }
-                },
+                LiveEvent::Data(data) => {
+                    let event = record(&data.into(), &self.plan.stream);
+                    events.push(event.ok_or_else(|| Error::malformed("the server sent an invalid record"))?);
+                }
                 LiveEvent::Control(control) => {
                     if let Some(next) = &control.stream_next_offset {
                         self.position = Offset::from(&**next).into();
@@ -470,7 +432,7 @@ impl Reader {
         let found = snapshot::read(&self.transport, &self.plan.path, &Position::Now).await?;
         let Some(snapshot) = found.filter(fits) else { return Ok(None) };
         let (offset, next) = (snapshot.offset.clone(), snapshot.offset.clone());
-        (self.position, self.skipped, self.connection) = ((&next).into(), 0, Connection::None);
+        (self.position, self.connection) = ((&next).into(), Connection::None);
         (self.attempts, self.gap, self.plan.limit) = (0, None, self.plan.limit.map(|limit| limit - 1));
         let (stream, data) = (self.plan.stream.clone(), EventData::Snapshot(snapshot));
         Ok(Some(Event { stream, offset, next, time: None, data, after_trim: false, joined: None, delivery: None }))

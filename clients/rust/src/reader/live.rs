@@ -13,12 +13,12 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::heartbeats::{Heartbeats, SILENCE};
 use super::sse::{Parser, ServerEvent};
+use crate::Error;
 use crate::request::{Repeat, Request, text};
 use crate::transport::{GRACE, Permit, Silence, Transport, peer};
-use crate::{Error, filter};
 
 /// The type of a response with server-sent events.
-pub(crate) const EVENT_STREAM: &str = "text/event-stream";
+const EVENT_STREAM: &str = "text/event-stream";
 /// Pause before a reconnect, if the last connection delivered nothing.
 pub(crate) const PAUSE: Duration = Duration::from_millis(500);
 
@@ -74,8 +74,6 @@ pub(crate) struct Live {
     parser: Parser,
     content_type: Option<String>,
     in_base64: bool,
-    /// Whether the server has applied the parameters that choose events.
-    is_confirmed: bool,
     /// Whether an event has arrived.
     pub(crate) has_delivered: bool,
 }
@@ -96,7 +94,6 @@ impl Live {
         }
         let in_base64 = text(response.headers(), "stream-sse-data-encoding") == Some("base64");
         let content_type = text(response.headers(), "content-type").map(str::to_owned);
-        let is_confirmed = filter::has_more(response.headers()).is_ok();
         Ok(Live {
             transport: transport.clone(),
             address: peer(response.extensions()),
@@ -105,24 +102,14 @@ impl Live {
             parser: Parser::default(),
             content_type,
             in_base64,
-            is_confirmed,
             has_delivered: false,
         })
     }
 
-    /// Whether the response is an event stream. Servers that do not support a request may respond with something else.
-    pub(crate) fn is_event_stream(&self) -> bool {
-        self.content_type.as_deref().is_some_and(|value| value.starts_with(EVENT_STREAM))
-    }
-
     /// Fails unless the response is an event stream.
     pub(crate) fn checked(self) -> Result<Live, Error> {
-        if self.is_event_stream() { Ok(self) } else { Err(Error::foreign(StatusCode::OK)) }
-    }
-
-    /// Fails if the request `chooses` events, and the server has ignored that.
-    pub(crate) fn confirming(self, chooses: bool) -> Result<Live, Error> {
-        if self.is_confirmed || !chooses { Ok(self) } else { Err(filter::unconfirmed()) }
+        let is_event_stream = self.content_type.as_deref().is_some_and(|value| value.starts_with(EVENT_STREAM));
+        if is_event_stream { Ok(self) } else { Err(Error::foreign(StatusCode::OK)) }
     }
 
     /// Whether the data of events is encoded.

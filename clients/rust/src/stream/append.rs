@@ -159,7 +159,7 @@ impl Stream {
         // The greater epoch fences an earlier append that was given up and is still on its way.
         let epoch = appends.epochs.fetch_add(1, Ordering::Relaxed);
         let mut request = producer_request(&path, self.content_type(), &producer, Repeat::Idempotent, (epoch, 0));
-        request.headers.extend(condition.iter().map(|tail| ("if-match", format!("\"{}\"", tail.known()))));
+        request.headers.extend(condition.iter().map(|tail| ("if-match", format!("\"{}\"", tail.as_str()))));
         request.body = messages.body(self.kind());
         let mut creates = if condition.as_ref().is_none_or(|tail| *tail == Offset::start()) { CREATES_MAX } else { 0 };
         let mut is_uncertain = false;

@@ -122,12 +122,7 @@ impl Stream {
         // The source of a fork can grow between the original and a copy.
         let is_hedged = options.body.is_empty() && options.settings.fork_of.is_none();
         let response = self.transport().hedged_if(is_hedged).send(&request).await?;
-        let created = Created { is_new: response.header("location").is_some(), next: response.next_offset()? };
-        if options.attributes.is_some() && response.header("stream-attributes").is_none() {
-            // The stream exists now, but without them.
-            return Err(Error::unsupported("attributes").uncertain());
-        }
-        Ok(created)
+        Ok(Created { is_new: response.header("location").is_some(), next: response.next_offset()? })
     }
 
     /// Creates a stream in the same bucket that begins with the messages of this one before an offset, up to a time, or up to now.
@@ -194,11 +189,7 @@ impl Settings {
             ("stream-retention-max-snapshots", self.max_snapshots.map(|count| count.to_string())),
             ("stream-fold", self.fold.clone()),
             ("stream-forked-from", self.fork_of.as_ref().map(|name| path_of(bucket, name))),
-            ("stream-fork-offset", fork.map(|offset| offset.known().to_owned())),
-            (
-                "stream-fork-sub-offset",
-                fork.map(Offset::skipped).filter(|count| *count > 0).map(|count| count.to_string()),
-            ),
+            ("stream-fork-offset", fork.map(|offset| offset.as_str().to_owned())),
         ])
     }
 }

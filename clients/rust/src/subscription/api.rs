@@ -3,17 +3,15 @@
 use std::ops::Not;
 use std::sync::Arc;
 
-use http::{Method, StatusCode};
+use http::Method;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::info::Leases;
-use super::reasons::{ReasonSupport, may_refuse_reasons};
-use crate::error::{code, warn};
 use crate::request::{Repeat, Request, Response, encoded};
 use crate::transport::Silence;
-use crate::{Client, Error, ErrorKind, Offset};
+use crate::{Client, Error, Offset};
 
 /// Another worker has the lease, or there is nothing to do.
 const IDLE: [&str; 2] = ["ALREADY_CLAIMED", "NO_PENDING_WORK"];
@@ -23,12 +21,11 @@ pub(super) struct Api {
     pub(super) client: Client,
     pub(super) id: Arc<str>,
     worker: Arc<str>,
-    reasons: ReasonSupport,
 }
 
 impl Api {
     pub(super) fn new(client: &Client, id: Arc<str>, worker: Arc<str>) -> Api {
-        Api { client: client.without_retries(), id, worker, reasons: ReasonSupport::default() }
+        Api { client: client.without_retries(), id, worker }
     }
 
     /// The leases for up to this number of streams; none if there is no work for this worker.
@@ -37,15 +34,11 @@ impl Api {
         if streams > 1 {
             content["max_streams"] = streams.into();
         }
-        let mut first: Claim = match self.post("claim", &content, None).await {
+        let mut first: Claim = match self.post("claim", &content).await {
             Err(error) if IDLE.iter().any(|code| error.has_code(code)) => return Ok(Vec::new()),
             response => parsed(&response?)?,
         };
         let mut claims = std::mem::take(&mut first.further);
-        // An older gateway names the kind only in the first claim.
-        for claim in &mut claims {
-            claim.leases = first.leases;
-        }
         claims.insert(0, first);
         Ok(claims)
     }
@@ -60,20 +53,15 @@ impl Api {
         let _ = self.renew(&[]).await;
     }
 
-    /// A long poll that says whether there is unclaimed work. `None` from an older gateway.
-    pub(super) async fn wait(&self) -> Result<Option<bool>, Error> {
-        match self.post("wait", &json!({}), None).await {
-            Err(error) if is_unknown_route(&error) => Ok(None),
-            response => Ok(Some(parsed::<WaitBody>(&response?)?.has_work)),
-        }
+    /// A long poll that says whether there is unclaimed work.
+    pub(super) async fn wait(&self) -> Result<bool, Error> {
+        let WaitBody { has_work } = parsed(&self.post("wait", &json!({})).await?)?;
+        Ok(has_work)
     }
 
-    /// Renews or ends leases, and returns a result for each. `None` from an older gateway.
-    pub(super) async fn renew(&self, reports: &[Report]) -> Result<Option<Vec<Result<Accepted, Error>>>, Error> {
-        let RenewBody { leases, next_wake } = match self.post_reports(reports).await {
-            Err(error) if is_unknown_route(&error) => return Ok(None),
-            response => parsed(&response?)?,
-        };
+    /// Renews or ends leases, and returns a result for each.
+    pub(super) async fn renew(&self, reports: &[Report]) -> Result<Vec<Result<Accepted, Error>>, Error> {
+        let RenewBody { leases, next_wake } = parsed(&self.post("renew", &json!({ "leases": reports })).await?)?;
         if leases.len() != reports.len() {
             return Err(Error::malformed("the server did not answer for each lease"));
         }
@@ -81,53 +69,12 @@ impl Api {
             Some(LeaseError { code, message }) => Err(Error::reported(&code, message)),
             None => Ok(Accepted { token: lease.token, next_wake }),
         });
-        Ok(Some(results.collect()))
+        Ok(results.collect())
     }
 
-    /// Repeats a request that is refused for its reasons at once without them, so that they never cost a report.
-    async fn post_reports(&self, reports: &[Report]) -> Result<Response, Error> {
-        let has_reasons = reports.iter().flat_map(|report| &report.failed).any(|failure| failure.reason.is_some());
-        if !has_reasons || self.reasons.is_expected() {
-            match self.post("renew", &json!({ "leases": reports }), None).await {
-                Err(error) if has_reasons && may_refuse_reasons(&error) => self.reasons.note_refusal(),
-                response => return response,
-            }
-        }
-
-        let reports: Vec<Report> = reports.iter().map(Report::without_reasons).collect();
-        self.post("renew", &json!({ "leases": reports }), None).await
-    }
-
-    /// Renews or ends one lease with the requests of an older gateway.
-    pub(super) async fn ack_or_release(&self, report: &Report) -> Result<Accepted, Error> {
-        let Report { token, wake_id, generation, acks, done, stopped, failed } = report;
-        let releases = *stopped || !failed.is_empty();
-        if !releases || !acks.is_empty() {
-            let done = *done && !releases;
-            let content = json!({ "wake_id": wake_id, "generation": generation, "acks": acks, "done": done });
-            let response = self.post("ack", &content, Some(token)).await?;
-            if !releases {
-                return parsed(&response);
-            }
-        }
-        let mut content = json!({ "wake_id": wake_id, "generation": generation });
-        if *stopped {
-            content["stopped"] = true.into();
-        }
-        self.post("release", &content, Some(token)).await?;
-        // During an upgrade, a newer gateway may have answered the claim.
-        for failure in failed.iter().filter(|failure| failure.retry_after_ms.is_some()) {
-            warn(&format!("{} gets the default pause: {}", failure.stream, needs_upgrade("retry_after")));
-        }
-        Ok(Accepted { token: None, next_wake: true })
-    }
-
-    async fn post(&self, action: &str, content: &Value, lease_token: Option<&str>) -> Result<Response, Error> {
+    async fn post(&self, action: &str, content: &Value) -> Result<Response, Error> {
         let path = path(&self.client, &self.id).await?;
-        let mut request = json_request(Method::POST, format!("{path}/{action}"), content);
-        if let Some(token) = lease_token {
-            request.headers.push(("authorization", format!("Bearer {token}")));
-        }
+        let request = json_request(Method::POST, format!("{path}/{action}"), content);
         let transport = match action {
             "wait" => self.client.transport().long_polling(),
             // A cancelled copy could take leases that nobody knows of.
@@ -159,9 +106,11 @@ pub(super) struct Link {
     pub(super) acked_offset: Offset,
     pub(super) tail_offset: Offset,
     pub(super) has_pending: bool,
-    /// Of the first pending event. An older gateway sends neither this nor the producer id.
-    pub(super) attempt: Option<u32>,
-    pub(super) producer_id: Option<String>,
+    /// Of the first pending event.
+    pub(super) attempt: u32,
+    /// Empty for a stream that is gone, which has no pending events.
+    #[serde(default)]
+    pub(super) producer_id: String,
 }
 
 /// What a worker tells the server about one lease.
@@ -177,16 +126,6 @@ pub(super) struct Report {
     pub(super) stopped: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) failed: Vec<Failure>,
-}
-
-impl Report {
-    fn without_reasons(&self) -> Report {
-        let mut report = self.clone();
-        for failure in &mut report.failed {
-            failure.reason = None;
-        }
-        report
-    }
 }
 
 #[derive(Clone, Serialize)]
@@ -206,7 +145,7 @@ pub(super) struct Failure {
 }
 
 /// The answer to a [`Report`] that was applied.
-#[derive(Clone, Deserialize)]
+#[derive(Clone)]
 pub(super) struct Accepted {
     pub(super) token: Option<String>,
     pub(super) next_wake: bool,
@@ -249,13 +188,4 @@ pub(super) fn json_request(method: Method, path: String, content: &Value) -> Req
 pub(super) fn parsed<T: DeserializeOwned>(response: &Response) -> Result<T, Error> {
     let wrong = |error| Error::malformed(format!("the server did not answer as a subscription does: {error}"));
     serde_json::from_slice(&response.body).map_err(wrong)
-}
-
-pub(super) fn needs_upgrade(feature: &str) -> Error {
-    let message = format!("the gateway is of an earlier version, and must be upgraded for {feature}");
-    Error::new(ErrorKind::Unsupported, message).with_code(code::UNSUPPORTED)
-}
-
-fn is_unknown_route(error: &Error) -> bool {
-    error.status() == Some(StatusCode::NOT_FOUND) && !error.has_code(code::SUBSCRIPTION_NOT_FOUND)
 }

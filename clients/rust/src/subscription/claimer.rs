@@ -19,15 +19,13 @@ use crate::{Error, ErrorKind};
 const CLAIM_INTERVAL: Duration = Duration::from_secs(60);
 /// The same while `wait` cannot be used.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a worker checks whether an older gateway was upgraded.
-const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// The shortest time between the beginnings of waits that lead to no work, as at a gateway that drains.
 const WAIT_INTERVAL_MIN: Duration = Duration::from_millis(200);
 /// The longest `Retry-After` that a worker honours.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
 type Claimed = Result<Vec<Claim>, Error>;
-type Waited = Result<Option<bool>, Error>;
+type Waited = Result<bool, Error>;
 
 /// At most one wait in flight, and one claim that is not overdue.
 pub(super) struct Claimer<'a> {
@@ -171,8 +169,7 @@ impl Schedule<'_> {
             return;
         };
         match result {
-            Ok(Some(has_work)) => self.has_work = has_work,
-            Ok(None) => self.poll_for(PROBE_INTERVAL),
+            Ok(has_work) => self.has_work = has_work,
             // The next claim tells whether the error ends the worker.
             Err(error) => self.poll_for(retry_after(&error).max(POLL_INTERVAL)),
         }

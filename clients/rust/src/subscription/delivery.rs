@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
-use super::api::{Link, needs_upgrade};
+use super::api::Link;
 use super::lease::Lease;
 use crate::error::code;
 use crate::timer::{ProducerEpoch, TimerApi};
@@ -23,16 +23,16 @@ impl Event {
     /// Which attempt on this event the handler makes, from 1.
     ///
     /// # Errors
-    /// The event is not from a worker, or the gateway must be upgraded.
+    /// The event is not from a worker.
     pub fn attempt(&self) -> Result<u32, Error> {
-        self.delivery()?.attempt.ok_or_else(|| needs_upgrade("the attempt of an event"))
+        Ok(self.delivery()?.attempt)
     }
 
     /// Asks for this event again after a pause of at most a day, and makes the error for the handler to return. That
     /// counts as an attempt, and never ends the worker.
     ///
-    /// The event remembers the request, so the error can be converted to any type. For a longer pause, or if the
-    /// gateway must be upgraded, the result is an ordinary error that says so.
+    /// The event remembers the request, so the error can be converted to any type. For a longer pause, the result
+    /// is an ordinary error that says so.
     #[must_use = "the handler must return this error"]
     pub fn retry_after(&self, pause: Duration) -> Error {
         self.request_retry(pause, None)
@@ -52,9 +52,6 @@ impl Event {
         };
         if pause > RETRY_AFTER_MAX {
             return Error::invalid(format!("the pause of retry_after must be at most 24 hours, not {pause:?}"));
-        }
-        if delivery.attempt.is_none() {
-            return needs_upgrade("retry_after");
         }
 
         let cause = reason.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
@@ -80,7 +77,7 @@ impl Event {
     /// flushed before an event counts as done, and sends nothing after the loss of the lease.
     ///
     /// # Errors
-    /// The event is not from a worker, or the gateway must be upgraded.
+    /// The event is not from a worker.
     pub fn writer(&self, target: &str) -> Result<Writer, Error> {
         self.writer_with(target, Settings::default())
     }
@@ -90,7 +87,7 @@ impl Event {
     /// # Errors
     /// Those of [`Event::writer`].
     pub fn writer_with(&self, target: &str, settings: Settings) -> Result<Writer, Error> {
-        self.delivery()?.source.writer(target, settings)
+        Ok(self.delivery()?.source.writer(target, settings))
     }
 
     /// Sets a timer on the stream of this event, after the messages of the lease's writer for that stream. Its
@@ -102,7 +99,7 @@ impl Event {
         let source = &self.delivery()?.source;
         let own_key = self.timer_key(TimerCall::Set, id)?;
         let key = timer.key.as_ref().unwrap_or(&own_key);
-        source.change_timer(source.timer_api(id)?.set(&timer, key).boxed()).await
+        source.change_timer(source.timer_api(id).set(&timer, key).boxed()).await
     }
 
     /// Cancels a timer of the stream of this event, in the same way.
@@ -112,7 +109,7 @@ impl Event {
     pub async fn cancel_timer(&self, id: &str) -> Result<(), Error> {
         let source = &self.delivery()?.source;
         let key = self.timer_key(TimerCall::Cancel, id)?;
-        source.change_timer(source.timer_api(id)?.cancel(&key).boxed()).await
+        source.change_timer(source.timer_api(id).cancel(&key).boxed()).await
     }
 
     /// Counts a call, and returns its key. Streams remember these keys, and all libraries use the same format.
@@ -148,14 +145,14 @@ pub(super) struct RetryRequest {
 /// One call of a handler.
 pub(crate) struct Delivery {
     pub(super) source: Arc<Source>,
-    pub(super) attempt: Option<u32>,
+    pub(super) attempt: u32,
     retry: Mutex<Option<RetryRequest>>,
     /// The number of calls so far, for each id.
     timer_calls: Mutex<BTreeMap<(TimerCall, String), u64>>,
 }
 
 impl Delivery {
-    pub(super) fn new(source: Arc<Source>, attempt: Option<u32>) -> Delivery {
+    pub(super) fn new(source: Arc<Source>, attempt: u32) -> Delivery {
         Delivery { source, attempt, retry: Mutex::default(), timer_calls: Mutex::default() }
     }
 
@@ -191,24 +188,23 @@ impl Source {
         Source { client, subscription, stream, lease, link, writers: Mutex::default() }
     }
 
-    fn writer(&self, target: &str, settings: Settings) -> Result<Writer, Error> {
-        let producer_id = self.link.producer_id.as_ref().ok_or_else(|| needs_upgrade("the writer of a lease"))?;
+    fn writer(&self, target: &str, settings: Settings) -> Writer {
+        let producer_id = &self.link.producer_id;
         let mut writers = lock(&self.writers);
         let writer = writers.entry(target.trim_matches('/').to_owned()).or_insert_with(|| {
             let stream = self.client.stream(target).with_settings(settings);
             Writer::with_fence(stream, WriterOptions::default().name(producer_id), Some(Arc::new(self.fence())))
         });
-        Ok(writer.share())
+        writer.share()
     }
 
     fn fence(&self) -> SourceFence {
         SourceFence { lease: self.lease.clone(), stream: self.link.path.clone() }
     }
 
-    fn timer_api<'a>(&'a self, id: &'a str) -> Result<TimerApi<'a>, Error> {
-        let producer_id = self.link.producer_id.clone().ok_or_else(|| Error::unsupported("timers"))?;
-        let producer = ProducerEpoch { id: producer_id, epoch: self.lease.generation };
-        Ok(TimerApi::new(&self.stream, id).fenced_by(Some(producer)))
+    fn timer_api<'a>(&'a self, id: &'a str) -> TimerApi<'a> {
+        let producer = ProducerEpoch { id: self.link.producer_id.clone(), epoch: self.lease.generation };
+        TimerApi::new(&self.stream, id).fenced_by(Some(producer))
     }
 
     /// Sends a request after the earlier messages for this stream, and only while the lease lasts.

@@ -68,7 +68,7 @@ where
     async fn handle_stream(&self, lease: &Arc<Lease>, link: &Link) -> Result<(), Error> {
         let source = Arc::new(Source::new(self.client.clone(), self.subscription.clone(), lease.clone(), link.clone()));
         let mut pending = Pending::new(&self.client, lease, link);
-        let is_retry = link.attempt.is_some_and(|attempt| attempt > 1);
+        let is_retry = link.attempt > 1;
         let mut attempt = link.attempt;
         let mut has_skipped = false;
         let mut has_gap = false;
@@ -78,7 +78,7 @@ where
                 break;
             };
             let delivery = Arc::new(Delivery::new(source.clone(), attempt));
-            attempt = attempt.and(Some(1));
+            attempt = 1;
             event.delivery = Some(delivery.clone());
             event.after_trim |= take(&mut has_gap);
             if !self.is_work(&event) {
@@ -150,8 +150,7 @@ where
             let text = describe(&error);
             lease.fail(stream, pause, given_reason.or(Some(&text)));
 
-            let attempt = delivery.attempt.map_or("an attempt".to_owned(), |attempt| format!("attempt {attempt}"));
-            warn(&format!("{attempt} on the message at {offset} of {stream} has failed: {text}"));
+            warn(&format!("attempt {} on the message at {offset} of {stream} has failed: {text}", delivery.attempt));
         } else if retry.is_some() {
             lease.fail(stream, pause, given_reason);
         } else {

@@ -11,12 +11,13 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::api::{Accepted, Ack, Claim, Failure, Link, Report};
-use super::reasons;
 use crate::error::{code, warn};
 use crate::{Error, Offset};
 
 /// A lease is renewed this often during its time.
 pub(super) const RENEWALS: u32 = 3;
+/// A report has the beginning of a longer reason.
+const REASON_CHARS_MAX: usize = 256;
 /// A stream of the lease was deleted, and is another one now.
 const INVALID_OFFSET: &str = "INVALID_OFFSET";
 /// Refusals after which only a new claim helps.
@@ -75,10 +76,6 @@ impl Lease {
         Lease { wake_id: claim.wake_id, generation: claim.generation, ttl, links, state, report_due }
     }
 
-    pub(super) fn is_from_older_gateway(&self) -> bool {
-        self.links.iter().all(|link| link.attempt.is_none())
-    }
-
     /// Whether another worker may have the streams. Never becomes false again.
     pub(super) fn is_lost(&self) -> bool {
         self.state.borrow().is_lost()
@@ -124,17 +121,13 @@ impl Lease {
     /// Notes an attempt on the first event of a stream that is not done.
     pub(super) fn fail(&self, stream: &str, retry_after: Option<Duration>, reason: Option<&str>) {
         let retry_after_ms = retry_after.map(|pause| pause.as_millis() as u64);
-        let reason = reason.and_then(reasons::cut);
+        let reason = reason.filter(|text| !text.is_empty()).map(|text| text.chars().take(REASON_CHARS_MAX).collect());
 
         self.state.send_modify(|state| {
             if state.failed.iter().all(|failure| failure.stream != stream) {
                 state.failed.push(Failure { stream: stream.to_owned(), retry_after_ms, reason });
             }
         });
-    }
-
-    pub(super) fn has_failed(&self) -> bool {
-        !self.state.borrow().failed.is_empty()
     }
 
     /// Whether a handler may begin an event of this stream.

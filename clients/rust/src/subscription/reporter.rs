@@ -4,11 +4,10 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::api::{Accepted, Api, Claim, Report};
+use super::api::{Api, Claim, Report};
 use super::lease::{Lease, RENEWALS};
 use crate::transport::{Retries, quick_retries};
 use crate::{Error, ErrorKind};
@@ -43,8 +42,8 @@ impl Reporter {
             let limit = self.leases().iter().map(|lease| lease.ttl / RENEWALS).fold(TIMEOUT_MAX, Duration::min);
             let reports: Vec<Report> = leases.iter().map(|lease| lease.report()).collect();
             let since = Instant::now();
-            let is_older = leases.iter().all(|lease| lease.is_from_older_gateway());
-            let results = send(api, &reports, is_older, limit).await;
+            let results =
+                within(limit, api.renew(&reports)).await.unwrap_or_else(|error| vec![Err(error); reports.len()]);
             let quick_max = results.iter().find_map(|result| result.as_ref().err()).map_or(0, quick_retries);
             let mut needs_retry = false;
             for ((lease, report), result) in leases.iter().zip(&reports).zip(results) {
@@ -89,19 +88,6 @@ impl Drop for Reporter {
             lease.give_up();
         }
     }
-}
-
-/// Returns a result for each report. `is_older`: the gateway is known to lack `renew`.
-async fn send(api: &Api, reports: &[Report], is_older: bool, limit: Duration) -> Vec<Result<Accepted, Error>> {
-    if !is_older {
-        match within(limit, api.renew(reports)).await {
-            Ok(Some(results)) => return results,
-            Ok(None) => {}
-            Err(error) => return vec![Err(error); reports.len()],
-        }
-    }
-    let requests: Vec<_> = reports.iter().map(|report| within(limit, api.ack_or_release(report))).collect();
-    join_all(requests).await
 }
 
 async fn within<T>(limit: Duration, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {

@@ -1,4 +1,4 @@
-//! Creates, changes, describes and deletes subscriptions. A setting that the gateway ignores is an error.
+//! Creates, changes, describes and deletes subscriptions.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
-use super::api::{json_request, needs_upgrade, parsed, path};
+use super::api::{json_request, parsed, path};
 use super::info::{Leases, SubscriptionInfo};
 use crate::error::code;
 use crate::message::JSON;
@@ -16,8 +16,6 @@ use crate::{Client, Error, Settings};
 const DEFAULT_WAKE_STREAM: &str = "wakes";
 /// The retention of a wake stream that this library creates.
 const WAKE_MAX_AGE: Duration = Duration::from_secs(3600);
-/// The settings that a response must confirm. Every gateway knows the others.
-const ECHOED: [&str; 6] = ["from", "leases", "lease_ttl_ms", "dead_letter", "description", "webhook"];
 /// The settings that cannot change.
 const FIXED: [&str; 5] = ["type", "pattern", "streams", "wake_stream", "from"];
 const ALREADY_EXISTS: &str = "SUBSCRIPTION_ALREADY_EXISTS";
@@ -168,13 +166,6 @@ pub(super) async fn create(
     if body["pattern"].is_null() && body["streams"].is_null() {
         return Err(Error::invalid("a subscription needs a pattern, streams, or both"));
     }
-    // An older gateway would create a subscription that skips the existing events.
-    if body["from"] == "start"
-        && let Err(error) = patch(client, id, &json!({}), "a subscription from the start").await
-        && !error.has_code(code::SUBSCRIPTION_NOT_FOUND)
-    {
-        return Err(error);
-    }
     if body["from"].is_null() {
         body["from"] = ASK.into();
     }
@@ -195,7 +186,7 @@ pub(super) async fn create(
     let request = json_request(Method::PUT, path(client, id).await?, &body);
     let response = match client.send(&request).await {
         Err(error) if error.has_code(ALREADY_EXISTS) && options.updates => {
-            patch(client, id, &options.revision(&body)?, "an update of a subscription").await?
+            patch(client, id, &options.revision(&body)?).await?
         }
         Err(error) if error.has_code(ALREADY_EXISTS) => {
             let advice = "add `update(true)` to the options to change them, which keeps its pending work";
@@ -207,7 +198,7 @@ pub(super) async fn create(
         }
         response => response?,
     };
-    confirmed(&body, &response)
+    parsed(&response)
 }
 
 pub(super) async fn update(
@@ -223,7 +214,7 @@ pub(super) async fn update(
     if let Some(name) = body["dead_letter"]["stream"].as_str() {
         create_missing(client, name, None).await?;
     }
-    confirmed(&body, &patch(client, id, &body, "an update of a subscription").await?)
+    parsed(&patch(client, id, &body).await?)
 }
 
 pub(super) async fn info(client: &Client, id: &str) -> Result<SubscriptionInfo, Error> {
@@ -236,19 +227,13 @@ pub(super) async fn delete(client: &Client, id: &str) -> Result<(), Error> {
     client.send(&request).await?.deleted().map(drop)
 }
 
-/// `feature` is what the error of an older gateway names.
-async fn patch(client: &Client, id: &str, body: &Value, feature: &str) -> Result<Response, Error> {
-    let request = json_request(Method::PATCH, path(client, id).await?, body);
-    match client.send(&request).await {
-        Err(error) if error.status() == Some(StatusCode::METHOD_NOT_ALLOWED) => Err(needs_upgrade(feature)),
-        response => response,
-    }
+async fn patch(client: &Client, id: &str, body: &Value) -> Result<Response, Error> {
+    client.send(&json_request(Method::PATCH, path(client, id).await?, body)).await
 }
 
 /// Creates a JSON stream that never expires, unless a stream has this name.
 async fn create_missing(client: &Client, name: &str, max_age: Option<Duration>) -> Result<(), Error> {
-    // An older server has no default, and refuses `NO_TTL`.
-    let ttl = client.bucket_settings().await?.default_ttl.map(|_| Settings::NO_TTL);
+    let ttl = Some(Settings::NO_TTL);
     let stream = client.stream(name).with_settings(Settings { ttl, max_age, ..Settings::default() });
     match stream.create_missing(JSON).await {
         // A subscriber needs only the permission to append to a stream that exists.
@@ -258,29 +243,4 @@ async fn create_missing(client: &Client, name: &str, max_age: Option<Duration>) 
         },
         created => created,
     }
-}
-
-/// The description in a response, if it has the settings that were `sent`.
-fn confirmed(sent: &Value, response: &Response) -> Result<SubscriptionInfo, Error> {
-    let info = parsed(response)?;
-    let mut echo: Map<String, Value> = parsed(response)?;
-    echo.entry("from").or_insert("now".into());
-    echo.entry("leases").or_insert(json!(Leases::default()));
-    for name in ECHOED {
-        let echoed = echo.get(name).unwrap_or(&Value::Null);
-        let is_confirmed = match sent.get(name) {
-            None => true,
-            Some(start) if name == "from" && start == ASK => true,
-            Some(Value::Object(fields)) => fields.iter().all(|(field, value)| match field.as_str() {
-                "authorization" => (echoed["has_authorization"] == true) == value.is_string(),
-                _ => echoed[field] == *value,
-            }),
-            Some(value) => echoed == value,
-        };
-        if !is_confirmed {
-            // The subscription exists now, but without this setting.
-            return Err(needs_upgrade(&format!("the setting {name}")).uncertain());
-        }
-    }
-    Ok(info)
 }

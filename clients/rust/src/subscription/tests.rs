@@ -1,4 +1,4 @@
-//! The requests of a worker, in their order, at a gateway without `renew`. `tests/tests/client_rust.rs` and the shared
+//! The requests of a worker, in their order. `tests/tests/client_rust.rs` and the shared
 //! scenarios have the tests against real servers.
 
 mod reasons;
@@ -8,23 +8,27 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use self::renewals::reports;
 use crate::scripted::{Scripted, error, records, response};
-use crate::{Error, ErrorKind, Event, Leases, SubscriptionOptions};
+use crate::{Error, Event, SubscriptionOptions};
 
 const ACTIONS: &str = "/default/__ds/subscriptions/mail";
 
-/// A claim of `stream` from offset 1 on. The lease is so long that it is not renewed.
+/// A claim of the stream `a` from offset 1 on. The lease is so long that it is not renewed.
 fn claim(tail: u32) -> String {
-    let stream = json!({ "path": "a", "acked_offset": "1", "tail_offset": tail.to_string(), "has_pending": true });
-    let other = json!({ "path": "b", "acked_offset": "1", "tail_offset": "1", "has_pending": false });
-    let claim = json!({
-        "wake_id": "w", "generation": 7, "token": "t", "streams": [stream, other], "lease_ttl_ms": 600_000,
-    });
-    response(200, &[], &claim.to_string())
+    renewals::claim(tail, 1, renewals::LONG_MS)
 }
 
 fn acknowledged(next_wake: bool) -> String {
-    response(200, &[], &json!({ "ok": true, "next_wake": next_wake }).to_string())
+    response(200, &[], &json!({ "leases": [{}], "next_wake": next_wake }).to_string())
+}
+
+fn refused(code: &str) -> String {
+    response(
+        200,
+        &[],
+        &json!({ "leases": [{ "error": { "code": code, "message": "" } }], "next_wake": false }).to_string(),
+    )
 }
 
 /// The requests without the claims, as path and body.
@@ -54,46 +58,47 @@ async fn messages_are_acknowledged_when_they_are_done() {
     let (seen, worked) = work(&server, None).await;
     assert!(worked.is_ok(), "{worked:?}");
     assert_eq!(seen, [1, 2]);
-    assert_eq!(requests(&server), ["POST /claim", "GET a?offset=1&format=records", "POST /ack"]);
-    let done = json!({ "wake_id": "w", "generation": 7, "acks": [{ "stream": "a", "offset": "3" }], "done": true });
+    assert_eq!(requests(&server), ["POST /claim", "GET a?offset=1&format=records", "POST /renew"]);
+    let acks = json!([{ "stream": "a", "offset": "3" }]);
+    let done = json!({ "leases": [{ "token": "t", "wake_id": "w", "generation": 7, "acks": acks, "done": true }] });
     assert_eq!(bodies(&server), [json!({ "worker": "me", "pending_only": true }), done]);
-    assert_eq!(server.tokens(), ["", "", "t"]);
 }
 
 #[tokio::test]
 async fn a_failed_message_is_given_back() {
-    let script = [claim(4), records(1, &["1", "2", "3"]), acknowledged(false), response(204, &[], "")];
-    let server = Scripted::start(script).await;
+    let server = Scripted::start([claim(4), records(1, &["1", "2", "3"]), acknowledged(false)]).await;
     let (seen, worked) = work(&server, Some(2)).await;
     assert_eq!(worked.expect_err("the error of the handler").message(), "the handler failed");
     assert_eq!(seen, [1, 2]);
-    assert_eq!(requests(&server)[2..], ["POST /ack", "POST /release"]);
-    let done = json!({ "wake_id": "w", "generation": 7, "acks": [{ "stream": "a", "offset": "2" }], "done": false });
-    assert_eq!(bodies(&server)[1..], [done, json!({ "wake_id": "w", "generation": 7 })]);
+
+    let report = &reports(&server)[0];
+    assert_eq!(report["acks"], json!([{ "stream": "a", "offset": "2" }]));
+    assert_eq!(report["failed"][0]["stream"], "a");
 }
 
 #[tokio::test]
 async fn a_worker_without_lease_claims_again() {
-    let script = [claim(2), records(1, &["1"]), error(409, "FENCED"), error(409, "ALREADY_CLAIMED")];
+    let script = [claim(2), records(1, &["1"]), refused("FENCED"), error(409, "ALREADY_CLAIMED")];
     let server = Scripted::start(script).await;
     let (seen, worked) = work(&server, None).await;
     assert!(worked.is_ok(), "{worked:?}");
     assert_eq!(seen, [1]);
-    assert_eq!(requests(&server)[2..], ["POST /ack", "POST /claim"]);
+    assert_eq!(requests(&server)[2..], ["POST /renew", "POST /claim"]);
 }
 
 #[tokio::test]
 async fn a_replaced_stream_does_not_undo_the_work_on_the_others() {
-    let link = |path| json!({ "path": path, "acked_offset": "1", "tail_offset": "2", "has_pending": true });
+    let link =
+        |path| json!({ "path": path, "acked_offset": "1", "tail_offset": "2", "has_pending": true, "attempt": 1 });
     let streams = [link("a"), link("b")];
     let both = json!({ "wake_id": "w", "generation": 7, "token": "t", "streams": streams, "lease_ttl_ms": 600_000 });
-    let (invalid, released) = (|| error(409, "INVALID_OFFSET"), response(204, &[], ""));
+    let invalid = || refused("INVALID_OFFSET");
     let work_on_both = [response(200, &[], &both.to_string()), records(1, &["1"]), records(1, &["2"])];
-    let ending = [invalid(), invalid(), acknowledged(false), released, error(409, "NO_PENDING_WORK")];
+    let ending = [invalid(), invalid(), acknowledged(false), acknowledged(true), error(409, "NO_PENDING_WORK")];
     let server = Scripted::start(work_on_both.into_iter().chain(ending)).await;
     assert!(work(&server, None).await.1.is_ok());
-    assert_eq!(requests(&server)[3..], ["POST /ack", "POST /ack", "POST /ack", "POST /release", "POST /claim"]);
-    assert_eq!(bodies(&server)[3]["acks"], json!([{ "stream": "b", "offset": "2" }]));
+    assert_eq!(requests(&server)[3..], ["POST /renew", "POST /renew", "POST /renew", "POST /renew", "POST /claim"]);
+    assert_eq!(reports(&server)[2]["acks"], json!([{ "stream": "b", "offset": "2" }]));
 }
 
 #[tokio::test]
@@ -101,54 +106,20 @@ async fn deleted_and_trimmed_streams_do_not_stop_a_worker() {
     let script = [claim(2), error(404, "stream_not_found"), acknowledged(true), error(409, "NO_PENDING_WORK")];
     let server = Scripted::start(script).await;
     assert!(work(&server, None).await.1.is_ok());
-    assert_eq!(bodies(&server)[1]["acks"], json!([]));
+    assert_eq!(reports(&server)[0]["acks"], json!([]));
 
     let body = r#"{"error":{"code":"offset_gone","message":"a message","retry":"no"}}"#;
     let gone = response(410, &["stream-earliest-offset: 3"], body);
     let script = [claim(4), gone, records(3, &["3"]), acknowledged(false)];
     let server = Scripted::start(script).await;
     assert_eq!(work(&server, None).await.0, [3]);
-    assert_eq!(bodies(&server)[1]["acks"][0]["offset"], "4");
-}
-
-#[tokio::test]
-async fn new_features_ask_for_an_upgrade() {
-    let server = Scripted::start([claim(2), records(1, &["1"]), response(204, &[], "")]).await;
-    let handle = async |event: Event| {
-        assert_eq!(event.attempt().expect_err("no attempt").kind(), ErrorKind::Unsupported);
-        assert_eq!(event.writer("out").expect_err("no writer").kind(), ErrorKind::Unsupported);
-        Err(event.retry_after(Duration::ZERO))
-    };
-    let failed = server.client.subscription("mail").run(handle).await.expect_err("no pause");
-    assert!(failed.message().contains("must be upgraded"), "{failed}");
-}
-
-#[tokio::test]
-async fn a_subscription_from_the_start_is_refused_before_anything_is_created() {
-    let server = Scripted::start([error(405, "method_not_allowed")]).await;
-    let options = SubscriptionOptions::default().pattern("*").from_start(true);
-    let failed = server.client.subscription("mail").create(&options).await.expect_err("an older gateway");
-    assert_eq!(failed.kind(), ErrorKind::Unsupported);
-    assert_eq!(requests(&server), ["PATCH "]);
-}
-
-#[tokio::test]
-async fn an_ignored_setting_is_an_error() {
-    let echo = json!({ "id": "mail", "lease_ttl_ms": 30_000, "status": "active" });
-    let bucket = response(200, &[], r#"{"ack":"quorum"}"#);
-    let server = Scripted::start([bucket, error(409, "stream_exists"), response(201, &[], &echo.to_string())]).await;
-    let options = SubscriptionOptions::default().pattern("*").leases(Leases::Stream);
-    let failed = server.client.subscription("mail").create(&options).await.expect_err("no echo");
-    assert!(failed.message().contains("the setting leases") && failed.may_be_applied(), "{failed}");
+    assert_eq!(reports(&server)[0]["acks"][0]["offset"], "4");
 }
 
 #[tokio::test]
 async fn create_with_update_patches_the_named_settings_and_repeats_the_fixed_ones() {
     let echo = json!({ "id": "mail", "lease_ttl_ms": 5000, "status": "active" });
-    let refusal = || {
-        let bucket = response(200, &[], r#"{"ack":"quorum"}"#);
-        [bucket, error(409, "stream_exists"), error(409, "SUBSCRIPTION_ALREADY_EXISTS")]
-    };
+    let refusal = || [error(409, "stream_exists"), error(409, "SUBSCRIPTION_ALREADY_EXISTS")];
     let script = refusal().into_iter().chain(refusal()).chain([response(200, &[], &echo.to_string())]);
     let server = Scripted::start(script).await;
     let mail = server.client.subscription("mail");
@@ -169,8 +140,7 @@ async fn create_with_update_patches_the_named_settings_and_repeats_the_fixed_one
 
 #[tokio::test]
 async fn a_program_that_chooses_no_start_lets_the_server_ask() {
-    let bucket = response(200, &[], r#"{"ack":"quorum"}"#);
-    let server = Scripted::start([bucket, error(409, "stream_exists"), error(409, "START_REQUIRED")]).await;
+    let server = Scripted::start([error(409, "stream_exists"), error(409, "START_REQUIRED")]).await;
     let options = SubscriptionOptions::default().pattern("*");
 
     let refused = server.client.subscription("mail").create(&options).await.expect_err("there are events");

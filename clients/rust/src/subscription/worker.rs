@@ -98,10 +98,5 @@ async fn end<E>(job: Job, is_readable: bool, stop: &Stop<impl Future<Output = ()
     if !is_readable {
         let _ = timeout(PAUSE, stop.requested()).await;
     }
-    let outcome = job.lease.end().await;
-    // The claims of an older gateway can ignore the pause of a failed event.
-    if job.lease.has_failed() && job.lease.is_from_older_gateway() {
-        let _ = timeout(PAUSE, stop.requested()).await;
-    }
-    (job.slots, outcome)
+    (job.slots, job.lease.end().await)
 }

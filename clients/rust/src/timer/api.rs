@@ -70,7 +70,7 @@ impl<'a> TimerApi<'a> {
     }
 
     async fn send(&self, request: &Request, expected: &[StatusCode]) -> Result<(), Error> {
-        let response = self.transport.send(request).await.map_err(explained)?;
+        let response = self.transport.send(request).await?;
         let is_from_gateway = expected.contains(&response.status) && response.body.is_empty();
         if is_from_gateway { Ok(()) } else { Err(Error::foreign(response.status)) }
     }
@@ -83,9 +83,4 @@ pub(crate) fn random_key() -> String {
 /// The gateway has waited for the feature level of a new cluster. An upgrade takes longer than a caller should wait.
 pub(super) fn transport(stream: &Stream) -> Transport {
     stream.transport().hedged().without_awaiting_upgrade()
-}
-
-/// An older gateway does not know the route.
-pub(super) fn explained(error: Error) -> Error {
-    if error.has_code("not_found") { Error::unsupported("timers").uncertain_if(error.may_be_applied()) } else { error }
 }

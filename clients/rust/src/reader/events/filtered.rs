@@ -32,7 +32,7 @@ impl Reader {
             _ if !self.is_filtered() => return String::new(),
             None | Some(Position::Now) => String::new(),
             Some(Position::Start) => "&until=0".to_owned(),
-            Some(Position::Offset(end)) => format!("&until={}", encoded(end.known())),
+            Some(Position::Offset(end)) => format!("&until={}", encoded(end.as_str())),
             // The events of the last millisecond belong to the read.
             Some(Position::Time(end)) => format!("&until={}", time::milliseconds(*end) + 1),
         };

@@ -1,4 +1,4 @@
-//! Events of servers with and without records, and after lost connections, trims and expired tokens.
+//! Events of a stream, also after lost connections, trims and expired tokens.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -48,7 +48,6 @@ async fn limits_and_ends_are_exact() {
     assert_eq!(read(stream().await.read(&from).to(Offset::from("3"))).await.expect("events"), ["1..2 1", "2..3 2"]);
     let time = time::parse("1970-01-01T00:00:02Z").expect("a time");
     assert_eq!(read(stream().await.read(&from).to(time)).await.expect("events"), ["1..2 1", "2..3 2"]);
-    assert_eq!(read(stream().await.read(from.plus(3))).await.expect("events"), ["4..5 4"]);
 }
 
 #[tokio::test]
@@ -82,49 +81,17 @@ async fn waits_for_a_missing_stream() {
     assert_eq!(failed.code(), Some("stream_not_found"));
 }
 
-/// A page of a server that ignores `format=records`.
+/// The last page of a closed stream, as it is stored.
 fn page(content_type: &str, next: u32, body: &str) -> String {
     let (kind, next) = (format!("content-type: {content_type}"), format!("stream-next-offset: {next}"));
     response(200, &[&kind, &next, "stream-up-to-date: true", "stream-closed: true"], body)
 }
 
 #[tokio::test]
-async fn counts_messages_of_a_server_without_records() {
-    let page = page("application/json", 9, "[1,\n{\"a\": 2},3]");
-    let server = Scripted::start([page.clone(), page.clone()]).await;
-    let events = read(server.client.stream("a").read(Offset::from("4"))).await;
-    assert_eq!(events.expect("events"), ["4..4+1 1", "4+1..4+2 {\"a\": 2}", "4+2..9 3"]);
-    assert_eq!(server.requests(), ["GET a?offset=4&format=records", "GET a?offset=4&limit=4194304"]);
-    let server = Scripted::start([page.clone(), page]).await;
-    let events = read(server.client.stream("a").follow(Offset::from("4+2"))).await;
-    assert_eq!(events.expect("events"), ["4+2..9 3"]);
-}
-
-#[tokio::test]
-async fn ends_at_an_offset_of_a_server_without_records() {
-    let whole = page("application/json", 9, "[1,2,3]");
-    let first = page("application/json", 6, "[1,2]")
-        .replace("stream-closed: true\r\n", "")
-        .replace("stream-up-to-date: true\r\n", "");
-    let server = Scripted::start([whole.clone(), whole.clone(), first, page("application/json", 9, "[3]")]).await;
-    let events = read(server.client.stream("a").read(Offset::from("4")).to(Offset::from("6"))).await;
-    assert_eq!(events.expect("events"), ["4..4+1 1", "4+1..6 2"]);
-    assert_eq!(server.requests()[2..], ["GET a?offset=4&limit=1", "GET a?offset=6&limit=1"]);
-    let server = Scripted::start([whole.clone(), whole]).await;
-    let events = read(server.client.stream("a").read(Offset::from("4")).to(Offset::from("4+2"))).await;
-    assert_eq!(events.expect("events"), ["4..4+1 1", "4+1..4+2 2"]);
-}
-
-#[tokio::test]
-async fn reads_text_of_a_server_without_records() {
-    let page = page("text/plain", 9, "a\r\n\"b");
-    let server = Scripted::start([page.clone(), page]).await;
-    let events = server.client.stream("a").read(Offset::from("4")).into_vec().await.expect("events");
-    assert_eq!(events.iter().map(|event| event.text().expect("text")).collect::<Vec<_>>(), ["a\r\n\"b"]);
-    let time = time::parse("1970-01-01T00:00:02Z").expect("a time");
-    let server = Scripted::start([self::page("text/plain", 9, "a")]).await;
-    let failed = read(server.client.stream("a").read(time)).await.expect_err("no times");
-    assert!(failed.to_string().contains("does not know the times"), "{failed}");
+async fn a_page_without_records_is_an_error() {
+    let server = Scripted::start([page("application/json", 9, "[1]")]).await;
+    let failed = read(server.client.stream("a").read(Offset::from("4"))).await.expect_err("no records");
+    assert_eq!(failed.code(), Some("malformed_response"));
 }
 
 #[tokio::test]

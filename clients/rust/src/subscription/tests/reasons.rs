@@ -3,7 +3,6 @@
 use super::renewals::{LONG_MS, claim, renewed, reports};
 use super::*;
 use crate::SubscriptionInfo;
-use crate::subscription::reasons::{REFUSAL_TIME, ReasonSupport};
 
 /// The responses that give a worker one event.
 fn job() -> [String; 2] {
@@ -25,27 +24,13 @@ async fn the_reason_is_the_beginning_of_the_error() {
 }
 
 #[tokio::test]
-async fn a_refused_report_is_repeated_without_its_reason_and_the_next_one_has_none() {
-    let more_work = response(200, &[], r#"{"leases":[{}],"next_wake":true}"#);
-    let first = job().into_iter().chain([error(400, "INVALID_REQUEST"), more_work]);
-    let server = Scripted::start(first.chain(job()).chain([renewed()])).await;
+async fn a_pause_has_its_reason() {
+    let server = Scripted::start(job().into_iter().chain([renewed()])).await;
     let handle = async |event: Event| Err(event.retry_with_reason(Duration::from_secs(5), "rate limit"));
 
     server.client.subscription("mail").until_idle().run(handle).await.expect("a pause is no error");
 
-    let with_reason = json!({ "stream": "a", "retry_after_ms": 5000, "reason": "rate limit" });
-    let without = json!({ "stream": "a", "retry_after_ms": 5000 });
-    assert_eq!(failures(&server), [with_reason, without.clone(), without]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn reasons_are_tried_again_some_minutes_after_a_refusal() {
-    let support = ReasonSupport::default();
-    support.note_refusal();
-    assert!(!support.is_expected());
-
-    tokio::time::advance(REFUSAL_TIME).await;
-    assert!(support.is_expected());
+    assert_eq!(failures(&server), [json!({ "stream": "a", "retry_after_ms": 5000, "reason": "rate limit" })]);
 }
 
 #[test]

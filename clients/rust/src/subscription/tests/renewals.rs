@@ -1,4 +1,4 @@
-//! The reports of a worker to a gateway with `renew`, and what its handlers can do there.
+//! The reports of a worker, and what its handlers can do.
 
 use std::future::{pending, ready};
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -125,7 +125,7 @@ async fn evidence_moves_a_wait() {
         api.renew(&[]).await.expect("the answer to the copy");
     };
     let (waited, ()) = tokio::join!(soon(api.wait()), renewal);
-    assert_eq!(waited.expect("the second wait"), Some(true));
+    assert!(waited.expect("the second wait"));
 }
 
 #[tokio::test]
