@@ -16,7 +16,7 @@ import { badge, button, emptyState, failure, icon, loading, messageOf, note, ope
  * @property {string} summary
  * @property {{ message: string, runbook: string }[]} problems
  * @property {{ id: number, address: string, zone?: string, up: boolean, state: string, version?: string, disk?: Disk }[]} nodes
- * @property {import("../lib/traffic.js").Counters} [traffic] Absent if the gateway is older.
+ * @property {import("../lib/traffic.js").Counters} traffic
  * @property {{ id: number, leader: number | null, replicas: Replica[] }[]} groups
  */
 
@@ -45,14 +45,14 @@ export function clusterScreen({ server, signal }) {
   const refresh = async () => {
     /** @type {Health} */
     const health = await server.json(request, signal)
-    const traffic = health.traffic && trafficFigures(meter.add(health.traffic, performance.now()))
+    const traffic = trafficFigures(meter.add(health.traffic, performance.now()))
     render(content, view(health, traffic, showRunbook))
   }
   poll(REFRESH_MS, signal, refresh, (error) => render(content, hasStatus(error, 403, 404) ? forbidden() : failure(error)))
   return { element: div("page", h("h1", {}, "Cluster"), content), title: "Cluster", requests: () => [request] }
 }
 
-/** @param {Health} health @param {HTMLElement | undefined} traffic @param {(entry: string) => void} showRunbook */
+/** @param {Health} health @param {HTMLElement} traffic @param {(entry: string) => void} showRunbook */
 function view({ status, summary, problems, nodes, groups }, traffic, showRunbook) {
   const causes = problems.map(({ message, runbook }) => {
     const entry = button("What to do", () => showRunbook(runbook), { class: "button small" })

@@ -69,7 +69,7 @@ export function orientationTests(stage) {
     assert.equal((await dev.send("GET", "../shop/NEW_NAME")).text, "old")
   })
 
-  test("orientation: the cluster shows its disk space and traffic, and works without them", async (t) => {
+  test("orientation: the cluster shows its disk space and traffic, and works without a disk", async (t) => {
     const { owner, start } = stage(t)
     const { dev, tab, page } = await start(["--data-dir", owner.folder()])
     await dev.create("load")
@@ -84,10 +84,9 @@ export function orientationTests(stage) {
     await eventually(async () => assert.deepEqual(await violations(page), []))
 
     const health = JSON.parse((await dev.send("GET", "../v1/cluster")).text)
-    delete health.traffic
     delete health.nodes[0].disk
     await page.route(/v1\/cluster/, (route) => route.fulfill({ json: health }))
-    await traffic.waitFor({ state: "detached" })
+    await page.getByText("Free disk space").waitFor({ state: "detached" })
     await tab.sees(/Leads\s+Node 1/)
   })
 }
