@@ -290,9 +290,9 @@ fn a_server_that_ignores_the_request_is_an_error() {
         &["tail", "a", "-n", "1"],
         &["tail", "a", "--contains", "2"],
     ] {
-        fails(&url, flags, 1, &["earlier version"]);
+        fails(&url, flags, 1, &["Stream-Has-More"]);
     }
-    assert!(stream(&url, &["export"]).2.contains("earlier version"));
+    assert!(stream(&url, &["export"]).2.contains("Stream-Has-More"));
 }
 
 #[test]

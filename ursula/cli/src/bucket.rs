@@ -116,7 +116,6 @@ async fn dispatch(command: &BucketCommand, client: &Client, output: &Output) -> 
 
             let response = client.send(&request).await?;
             let bucket = description(&response)?;
-            settings.check_applied(&bucket)?;
 
             let text = if response.status == 201 { "created" } else { "exists already with these settings" };
             output.result(text, &bucket);
@@ -134,7 +133,6 @@ async fn dispatch(command: &BucketCommand, client: &Client, output: &Output) -> 
             }
 
             let bucket = description(&client.send(&request).await?)?;
-            settings.check_applied(&bucket)?;
             output.result("updated", &bucket);
         }
         BucketCommand::Delete { target } => {

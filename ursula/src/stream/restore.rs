@@ -10,9 +10,8 @@ use serde_json::{Value, json};
 use ursula_cli::failure::Failure;
 use ursula_cli::output::Output;
 use ursula_cli::stream::ServerFlags;
-use ursula_cli::stream::copy::unlimited_ttl;
 use ursula_cli::stream::spool::Spool;
-use ursula_client::Client;
+use ursula_client::{Client, Settings};
 use ursula_common::{BucketName, StreamKey, StreamName};
 use ursula_storage_node::restore::{ExtractError, Extraction};
 
@@ -80,9 +79,8 @@ pub(super) async fn restore(
         let streams = streams.map(|it| Candidate { name: it.key().name.as_str(), created: it.created().time() });
         erasures::check(client, found.backup.cluster, bucket, &streams.collect::<Vec<_>>()).await?;
     }
-    let ttl = unlimited_ttl(client).await?;
     for target in &mut targets {
-        target.settings.ttl = ttl;
+        target.settings.ttl = Some(Settings::NO_TTL);
     }
     if let Err(mut failure) = copy(&found, extraction, &mut targets).await {
         let created: Vec<&str> = targets.iter().filter(|target| target.is_created).map(Target::name).collect();

@@ -1,10 +1,7 @@
 //! The flags with the settings of a bucket that can change. Each is a header of the request.
 
 use clap::Args;
-use serde_json::Value;
 use ursula_common::units::{self, UnitError};
-
-use crate::failure::Failure;
 
 /// The value that removes a setting.
 const NONE: &str = "none";
@@ -53,18 +50,6 @@ impl Settings {
         ];
 
         all.into_iter().filter_map(|(header, value)| Some((header, value.clone()?))).collect()
-    }
-
-    /// Fails if the description of the bucket lacks the default lifetime, whose header an older gateway ignores.
-    pub(super) fn check_applied(&self, bucket: &Value) -> Result<(), Failure> {
-        let Some(default_ttl) = &self.default_ttl else { return Ok(()) };
-        if default_ttl == NONE || !bucket["default_ttl"].is_null() {
-            return Ok(());
-        }
-
-        Err(Failure::refused(
-            "this gateway ignores --default-ttl, and has applied the other settings: upgrade all gateways",
-        ))
     }
 }
 

@@ -110,10 +110,6 @@ pub(super) async fn push(flags: &PushFlags) -> Result<Printed, Failure> {
     let Some(version) = pushed["version"].as_str() else {
         return Err(Failure::refused("the server did not return a fold: check --url"));
     };
-    if *skip_refused && pushed["skipRefused"] != true {
-        let reason = "the server is an earlier version that cannot skip events";
-        return Err(Failure::refused(format!("pushed {name}, but it stops at events that it refuses: {reason}")));
-    }
     Ok(Printed(format!("pushed {name} for streams {streams}: {version}{}", options(&pushed)), vec![pushed.clone()]))
 }
 
@@ -149,5 +145,5 @@ fn fold_path(common: &CommonFlags, name: &str) -> String {
 }
 
 fn unexpected(error: &serde_json::Error) -> Failure {
-    Failure::refused(format!("the server did not answer like one with folds: {error}; it may be an earlier version"))
+    Failure::refused(format!("the server did not answer like one with folds: {error}; check --url"))
 }

@@ -15,7 +15,6 @@ use ursula_common::limits::APPEND_BYTES_MAX;
 use super::input::Input;
 use super::lines::{self, Progress, Stored};
 use super::messages::{Found, Messages};
-use super::say;
 use crate::failure::Failure;
 
 /// How often a single record is sent again because a concurrent run has the same producer.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Method;
 use ursula_client::request::{Repeat, Request, Response};
-use ursula_client::{Client, CreateOptions, Error, Settings, SnapshotInfo, Stream};
+use ursula_client::{Client, CreateOptions, Error, SnapshotInfo, Stream};
 use ursula_common::{ClientOffset, ContentType, Offset};
 
 use super::http::{ServerFlags, reworded};
@@ -50,11 +50,6 @@ enum Step<'a> {
     Publish,
     /// Takes the place of the snapshot with this etag.
     Replace(&'a str),
-}
-
-/// The `ttl` with which a copy never expires. `None` unless the bucket has a default, because older servers refuse it.
-pub async fn unlimited_ttl(client: &Client) -> Result<Option<Duration>, Failure> {
-    Ok(client.bucket_settings().await?.default_ttl.map(|_| Settings::NO_TTL))
 }
 
 impl<'a> Copier<'a> {

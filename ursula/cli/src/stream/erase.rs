@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
-use ursula_client::{Client, Erase, Erasure, Error, ErrorKind, SelectedStream};
+use ursula_client::{Client, Erase, Erasure, Error, SelectedStream};
 use ursula_common::Millis;
 
 use super::deleted::{date, failure};
@@ -173,8 +173,6 @@ async fn sample(client: &Client, streams: &Erase) -> Result<Vec<String>, Failure
             Ok(None) => return Ok(lines),
             Ok(Some(Ok(_))) if lines.len() == SAMPLE_STREAMS => break "(and more)",
             Ok(Some(Ok(stream))) => lines.push(line(&stream)),
-            // An older gateway still erases by name, and refuses conditions.
-            Ok(Some(Err(error))) if error.kind() == ErrorKind::Unsupported => return Ok(lines),
             Ok(Some(Err(error))) => return Err(refusal(error)),
             Err(_) => break "(the search continues during the erasure)",
         }

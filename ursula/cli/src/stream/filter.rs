@@ -32,5 +32,5 @@ pub(super) fn filter_of(conditions: &[String], texts: &[String]) -> Filter {
 
 /// The failure for a response without `Stream-Has-More`: its content is not what was asked for.
 pub(super) fn unconfirmed() -> Failure {
-    Failure::refused("the server is of an earlier version without filters and reads up to a position: upgrade it")
+    Failure::refused("the response has no Stream-Has-More header: check --url")
 }

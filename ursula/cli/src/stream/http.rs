@@ -150,7 +150,9 @@ pub(super) fn reworded(error: &Error, mut text: String) -> Failure {
         text += "; behind a proxy that repeats requests, this append may be stored";
     }
     // The output has only codes of the server.
-    let code = error.code().filter(|code| error.kind() == ErrorKind::Refused || *code == "invalid_json");
+    let code = error
+        .code()
+        .filter(|code| matches!(error.kind(), ErrorKind::Refused | ErrorKind::Unsupported) || *code == "invalid_json");
     let server_message = error.status().map(|_| error.message().to_owned());
     Failure { text, end, code: code.map(str::to_owned), server_message }
 }

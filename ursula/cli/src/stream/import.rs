@@ -8,7 +8,6 @@ mod source;
 mod target;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -18,7 +17,7 @@ use self::parse::{Activity, Item, Parser};
 use self::source::{Place, Source};
 use self::target::{Pass, Target};
 use super::archive::Totals;
-use super::copy::{timers_not_set, unlimited_ttl};
+use super::copy::timers_not_set;
 use super::http::ServerFlags;
 use super::terminal::{Meter, counted, printable};
 use crate::failure::{End, Failure};
@@ -47,8 +46,6 @@ struct Run<'a> {
     /// What the first pass has found; `None` during that pass.
     total: Option<Totals>,
     counts: Counts,
-    /// The `ttl` for streams that had no lifetime.
-    unlimited_ttl: Option<Duration>,
 }
 
 /// The result of a pass.
@@ -75,7 +72,7 @@ pub(super) async fn import(
     let unchanged = |failure| ending(failure, "nothing was imported");
     let source = Source::open(flags.file.as_deref()).await.map_err(unchanged)?;
     let parser = &mut Parser::new(source, flags.new_prefix.clone(), !flags.no_settings);
-    let mut run = Run { client, parser, meter, total: None, counts: Counts::default(), unlimited_ttl: None };
+    let mut run = Run { client, parser, meter, total: None, counts: Counts::default() };
     run.items(Pass::Check).await.map_err(unchanged)?;
     let Counts { read: total, trimmed, timers, mut streams, .. } = std::mem::take(&mut run.counts);
     if trimmed > 0 && !run.parser.has_snapshots() {
@@ -84,9 +81,6 @@ pub(super) async fn import(
              you need them",
             counted(trimmed, "trimmed stream")
         ));
-    }
-    if !flags.no_settings && !streams.is_empty() {
-        run.unlimited_ttl = unlimited_ttl(client).await.map_err(unchanged)?;
     }
     run.total = Some(total);
     streams.sort_unstable();
@@ -128,10 +122,7 @@ impl Run<'_> {
             let within = |name: &str, failure| about(&format!("line {}: {name}", place.line), failure);
             match item {
                 None => return Ok(()),
-                Some(Item::Stream(mut wanted)) => {
-                    if wanted.settings.ttl.is_none() && wanted.settings.expires_at.is_none() {
-                        wanted.settings.ttl = self.unlimited_ttl;
-                    }
+                Some(Item::Stream(wanted)) => {
                     counts.streams.extend((pass == Pass::Check).then_some((wanted.activity, place)));
                     counts.trimmed += u64::from(wanted.positions.start > 0);
                     counts.timers += wanted.timers;

@@ -67,9 +67,7 @@ pub(super) async fn list(client: &Client, stream: &Stream, format: Format) -> Re
     let request = Request::new(Method::GET, format!("{}/snapshot?list", stream.path()), Repeat::Read);
     let response = client.send(&request).await?;
     let Snapshots { snapshots } = serde_json::from_slice(&response.body).map_err(|error| {
-        Failure::refused(format!(
-            "the server did not return a list of snapshots: {error}; it may be an earlier version"
-        ))
+        Failure::refused(format!("the server did not return a list of snapshots: {error}; check --url"))
     })?;
     let line = |snapshot: &Value| match format {
         Format::Json => format!("{snapshot}\n"),

@@ -110,7 +110,7 @@ fn dead_letters(found: &Value, replay: &Advice) -> Vec<Row> {
     let dead = &found["dead_letters"];
     let count = dead["count"].as_u64();
     let value = match (count, dead["is_partial"] == true) {
-        (None, _) => "unknown: the gateway cannot read their stream, or is too old to count".to_owned(),
+        (None, _) => "unknown: the gateway cannot read their stream".to_owned(),
         (Some(0), true) => "unknown: the gateway has read only a part of their stream".to_owned(),
         (Some(count), true) => format!("at least {count}"),
         (Some(count), false) => count.to_string(),

@@ -1,7 +1,6 @@
 //! The values of the flags for settings.
 
 use clap::Parser;
-use serde_json::json;
 
 use super::*;
 
@@ -19,12 +18,4 @@ fn durations_become_seconds() {
     for text in ["", "-1", "1.5", "500ms", "1w", "never"] {
         assert!(seconds_or_none(text).expect_err(text).contains("s, m, h or d"));
     }
-}
-
-#[test]
-fn an_ignored_default_lifetime_is_a_failure() {
-    let settings = Line::parse_from(["update", "--default-ttl", "1m"]).settings;
-
-    assert!(settings.check_applied(&json!({ "bucket": "shop", "default_ttl": 60 })).is_ok());
-    assert!(settings.check_applied(&json!({ "bucket": "shop" })).is_err());
 }

@@ -220,9 +220,14 @@ impl Parser {
         let name = format!("{}{rest}", self.new_prefix.as_deref().unwrap_or(prefix));
         check_name(&name).map_err(|why| format!("{name}: {why}"))?;
         let content_type = content_type_of(&found.content_type)?;
-        let settings = if self.keeps_settings { found.settings.settings() } else { Settings::default() };
+        let mut settings = if self.keeps_settings { found.settings.settings() } else { Settings::default() };
         check_settings(&settings)
             .map_err(|why| format!("{name}: {why}; --no-settings imports streams without them"))?;
+        if self.keeps_settings && settings.expires_at.is_none() {
+            // The default lifetime of the bucket must not apply to a stream that had none.
+            settings.ttl.get_or_insert(Settings::NO_TTL);
+        }
+
         let attributes =
             attributes_of(&found.attributes).map_err(|why| format!("the attributes are refused: {why}"))?;
         let (at, tail) = (beginning(found.earliest.as_ref())?, position(&found.tail.to_string())?);

@@ -8,7 +8,7 @@ use super::*;
 async fn records(content_type: &str, text: &'static str) -> Vec<(String, u64)> {
     let messages = (ContentKind::of(content_type) == ContentKind::Json).then(Messages::default);
     let input = Input::new(std::io::Cursor::new(text), None);
-    let mut records = Records { input, messages, lines: 0, is_text: true };
+    let mut records = Records { input, messages, lines: 0 };
     let mut found = Vec::new();
     while let Some(record) = records.next().await.expect("it is valid") {
         found.push((String::from_utf8_lossy(&record).into_owned(), records.line()));
