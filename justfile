@@ -108,7 +108,7 @@ soak-ci *flags: (soak "--appends 1000000 --faults 88 --hang-max 5 --minutes 15" 
 leader-kills *flags: (soak "--kinds kill-leader --faults 50 --minutes 10" flags)
 
 # Without an object store, so that only the log is measured
-own := "target/release/ursula dev --store none --listen 127.0.0.1:{port} --operations-listen 127.0.0.1:{port2} --node-operations-listen 127.0.0.1:{port3} --data-dir {dir}/data --ring-bytes 268435456"
+own := "target/release/ursula dev --store none --listen 127.0.0.1:{port} --operations-listen 127.0.0.1:{port2} --node-operations-listen 127.0.0.1:{port3} --data-dir {dir}/data --hot-bytes 268435456"
 
 # How long a killed node with 1 GiB of log and 100,000 streams takes to be ready again. Goal: at most 10 s
 restart *flags:

@@ -47,11 +47,11 @@ plain="$list | grep -o '<Key>[^<]*' | sed 's|<Key>|url = \"$endpoint/bucket/|; s
 
 cat >"$scratch/ursula.toml" <<TOML
 [node]
-ring_bytes = 67108864
-log_bytes = 134217728
+hot_bytes = 67108864
+log_retain_bytes = 134217728
 segment_bytes = 25165824
 checkpoint_bytes = 8388608
-entries_kept = 1
+log_retain_entries = 1
 disk_reserve_bytes = 0
 store = "s3://bucket/bench"
 store_endpoint = "$endpoint"

@@ -10,7 +10,6 @@ mod hints;
 mod notation;
 mod paths;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use figment::error::Kind;
@@ -89,29 +88,13 @@ pub trait Settings: Serialize + DeserializeOwned + Default {
     }
 }
 
-/// Settings whose values were not checked yet.
-pub struct Unchecked<S> {
-    /// The settings, which may still be changed.
-    pub settings: S,
-    names: Names,
-}
-
-impl<S: Settings> Unchecked<S> {
-    /// Checks the settings.
-    ///
-    /// # Errors
-    /// [`ConfigError::Rule`], with the names of keys that the user wrote.
-    pub fn check(self) -> Result<S, ConfigError> {
-        let Unchecked { settings, names } = self;
-        let key = |path: &str| path.rsplit('.').next().unwrap_or_default().to_owned();
-        let as_written = |word: &str| {
-            let renamed = names.0.iter().find(|(new, _)| key(new) == word);
-            renamed.map_or_else(|| word.to_owned(), |(_, old)| key(old))
-        };
-        let rewrite = |rule: String| rule.split(' ').map(as_written).collect::<Vec<_>>().join(" ");
-        settings.check().map_err(|rule| ConfigError::Rule(rewrite(rule)))?;
-        Ok(settings)
-    }
+/// Checks settings that [`read`] has returned.
+///
+/// # Errors
+/// [`ConfigError::Rule`].
+pub fn checked<S: Settings>(settings: S) -> Result<S, ConfigError> {
+    settings.check().map_err(ConfigError::Rule)?;
+    Ok(settings)
 }
 
 /// Merges defaults, `file`, the environment and `flags`, and checks the result.
@@ -119,7 +102,7 @@ impl<S: Settings> Unchecked<S> {
 /// # Errors
 /// [`ConfigError`] for an unreadable file, an unknown key or a wrong value.
 pub fn load<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<S, ConfigError> {
-    read(file, flags)?.check()
+    checked(read(file, flags)?)
 }
 
 /// Merges defaults, `file`, the environment and `flags`. A flag that is `None` sets nothing. The key of a flag may name its
@@ -127,7 +110,7 @@ pub fn load<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<
 ///
 /// # Errors
 /// [`ConfigError`] for an unreadable file, an unknown key or a value of the wrong type.
-pub fn read<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<Unchecked<S>, ConfigError> {
+pub fn read<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<S, ConfigError> {
     let file = file.map(File::read).transpose()?;
     let refuse = |source: &str, WrongValue { key, why }| {
         ConfigError::Value(format!("{}: {why}", place::<S>(&key, source, file.as_ref())))
@@ -139,12 +122,11 @@ pub fn read<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<
     sources.push(Source::of_environment(S::ENV_PREFIX));
     sources.push(Source::of(Serialized::defaults(flags)).with_tables());
 
-    let (mut figment, mut names) = (Figment::from(Serialized::defaults(S::default())), Names::default());
+    let mut figment = Figment::from(Serialized::defaults(S::default()));
     let mut ambiguous_paths = Vec::new();
     for mut source in sources {
         let name = source.metadata.name.clone();
         source.normalise().map_err(|wrong| refuse(&name, wrong))?;
-        source.use_new_keys::<S>(&mut names).map_err(|wrong| refuse(&name, wrong))?;
         ambiguous_paths.extend(source.resolve_paths());
         figment = figment.merge(source);
     }
@@ -154,15 +136,8 @@ pub fn read<S: Settings>(file: Option<&Path>, flags: &impl Serialize) -> Result<
         return Err(refuse(FILE, path));
     }
 
-    match figment.extract() {
-        Ok(settings) => Ok(Unchecked { settings, names }),
-        Err(error) => Err(ConfigError::Value(explain::<S>(&error, &names, file.as_ref()))),
-    }
+    figment.extract().map_err(|error| ConfigError::Value(explain::<S>(&error, file.as_ref())))
 }
-
-/// The old names of keys that are in use, by their new names. Both are paths such as `node.hot_bytes`.
-#[derive(Default)]
-struct Names(BTreeMap<String, String>);
 
 /// The name of the source that is a file. Variables have the name of their prefix.
 const FILE: &str = "file";
@@ -226,40 +201,6 @@ impl Source {
     fn normalise(&mut self) -> Result<(), WrongValue> {
         self.data.iter_mut().flat_map(Map::values_mut).try_for_each(|top| notation::normalise(top, ""))
     }
-
-    /// Replaces old keys by new ones. Aliases of serde cannot do that: defaults have the new key already, and a second key for
-    /// the same field is an error.
-    ///
-    /// # Errors
-    /// If the old and the new key are both set.
-    fn use_new_keys<S: Settings>(&mut self, names: &mut Names) -> Result<(), WrongValue> {
-        for top in self.data.iter_mut().flat_map(Map::values_mut) {
-            for (table, settings) in S::TABLES {
-                let keys = if table.is_empty() {
-                    &mut *top
-                } else {
-                    let Some(Value::Dict(_, keys)) = top.get_mut(*table) else { continue };
-                    keys
-                };
-                for (new, old) in settings.iter().filter_map(|setting| Some((setting.key, setting.old_key?))) {
-                    let path = |key: &str| if table.is_empty() { key.to_owned() } else { format!("{table}.{key}") };
-                    match (keys.remove(old), keys.contains_key(new)) {
-                        (Some(_), true) => {
-                            let why = format!("{} is set, too, and is the same setting: remove one of them", path(new));
-                            return Err(WrongValue { key: path(old), why });
-                        }
-                        (Some(value), false) => {
-                            keys.insert(new.to_owned(), value);
-                            names.0.insert(path(new), path(old));
-                        }
-                        (None, true) => drop(names.0.remove(&path(new))),
-                        (None, false) => {}
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
 }
 
 impl Provider for Source {
@@ -313,7 +254,7 @@ impl File {
 }
 
 /// Describes a wrong value: its source, its key as written there, and the reason.
-fn explain<S: Settings>(error: &figment::Error, names: &Names, file: Option<&File>) -> String {
+fn explain<S: Settings>(error: &figment::Error, file: Option<&File>) -> String {
     let mut key = error.path.join(".");
     let why = match &error.kind {
         Kind::UnknownField(name, known) => {
@@ -325,7 +266,7 @@ fn explain<S: Settings>(error: &figment::Error, names: &Names, file: Option<&Fil
         kind => kind.to_string(),
     };
     let source = error.metadata.as_ref().map_or("", |source| &source.name);
-    format!("{}: {why}", place::<S>(names.0.get(&key).unwrap_or(&key), source, file))
+    format!("{}: {why}", place::<S>(&key, source, file))
 }
 
 /// A key, after the file and line or the environment variable that set it.

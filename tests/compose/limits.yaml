@@ -5,7 +5,7 @@ services:
     memswap_limit: 512m
     environment:
       # A variable without a value is not set.
-      URSULA_NODE_RING_BYTES:
+      URSULA_NODE_HOT_BYTES:
       URSULA_NODE_ERASE_DEADLINE_MS: "480000"
   storage-node-2: *node
   storage-node-3: *node

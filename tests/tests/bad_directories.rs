@@ -369,7 +369,7 @@ fn opens_with_another_number_of_cores() {
 #[ignore = "slow"]
 fn opens_with_other_sizes() {
     let (folder, dir) = spoiled();
-    let settings = "segment_bytes = 33554432\nring_bytes = 268435456\ndisk_reserve_bytes = 0\n";
+    let settings = "segment_bytes = 33554432\nhot_bytes = 268435456\ndisk_reserve_bytes = 0\n";
     let file = folder.path().join("other.toml");
     fs::write(&file, format!("[node]\n{settings}")).expect("a file");
     let server = Server::dev_with(&["--config", text(&file), "--data-dir", text(&dir)]);

@@ -72,7 +72,7 @@ fn a_damaged_replica_is_refused_and_repaired() {
 #[test]
 #[ignore = "slow"]
 fn damage_at_runtime_is_reported_and_repaired() {
-    let mut world = World::with(&["--cores", "1", "--ring-bytes", "33554432"]);
+    let mut world = World::with(&["--cores", "1", "--hot-bytes", "33554432"]);
     let mut http = world.connect();
     // These bytes are no longer in memory.
     assert_eq!(http.request("PUT", &stream(STREAMS), &[TEXT], "").status, 201);

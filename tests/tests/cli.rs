@@ -74,8 +74,8 @@ fn a_wrong_value_is_an_error_that_names_its_key() {
     }
     let file = file(&folder, "op_timeout_ms = 0\n");
     assert_fails_with(&with_file("ursula-gateway", &[], &file, &["--check"]), &["op_timeout_ms must be"]);
-    assert_fails_with(&run("ursula-storage-node", &["--ring-bytes", "1", "--check"], &[]), &["ring_bytes must be"]);
-    assert_fails_with(&run("ursula", &["dev", "--ring-bytes", "1", "--check"], &[]), &["ring_bytes must be"]);
+    assert_fails_with(&run("ursula-storage-node", &["--hot-bytes", "1", "--check"], &[]), &["hot_bytes must be"]);
+    assert_fails_with(&run("ursula", &["dev", "--hot-bytes", "1", "--check"], &[]), &["hot_bytes must be"]);
 }
 
 #[test]

@@ -24,14 +24,14 @@ fn start(s3: &S3) -> Cluster {
 fn start_with(mut node_flags: Vec<String>, node_env: Vec<(String, String)>) -> Cluster {
     for (flag, value) in [
         ("--cores", "1"),
-        ("--ring-bytes", "33554432"),
+        ("--hot-bytes", "33554432"),
         ("--segment-bytes", "25165824"),
         ("--disk-reserve-bytes", "0"),
-        ("--log-bytes", "100663296"),
+        ("--log-retain-bytes", "100663296"),
         ("--checkpoint-bytes", "1048576"),
-        ("--entries-kept", "1"),
-        ("--pack-bytes", "1048576"),
-        ("--pack-interval-ms", "100"),
+        ("--log-retain-entries", "1"),
+        ("--offload-bytes", "1048576"),
+        ("--offload-interval-ms", "100"),
     ] {
         node_flags.extend([flag, value].map(str::to_owned));
     }
@@ -180,9 +180,9 @@ fn garbage_collection_deletes_orphans() {
         ("--groups", "1"),
         ("--segment-bytes", "25165824"),
         ("--disk-reserve-bytes", "0"),
-        ("--pack-interval-ms", "100"),
-        ("--store-grace-ms", "300"),
-        ("--store-clean-ms", "300"),
+        ("--offload-interval-ms", "100"),
+        ("--gc-grace-ms", "300"),
+        ("--gc-interval-ms", "300"),
     ] {
         node_flags.extend([flag, value].map(str::to_owned));
     }

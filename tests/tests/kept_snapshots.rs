@@ -129,7 +129,7 @@ fn a_reader_learns_which_snapshot_to_continue_from() {
 fn a_restore_keeps_all_snapshots_and_their_times() {
     let s3 = S3::start();
     let start = |place| {
-        let flags = ["--cores", "1", "--groups", "2", "--pack-interval-ms", "200"].map(str::to_owned);
+        let flags = ["--cores", "1", "--groups", "2", "--offload-interval-ms", "200"].map(str::to_owned);
         let node_flags = flags.into_iter().chain(s3.flags(place)).collect();
         Cluster::start(Options { nodes: 2, gateways: 1, node_flags, node_env: S3::env(), ..Options::default() })
     };

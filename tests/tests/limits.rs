@@ -10,7 +10,7 @@ const BYTES: (&str, &str) = ("Content-Type", "application/octet-stream");
 const MIB: usize = 1 << 20;
 
 /// A single core, so that all streams share a budget.
-const SMALL_RING: [&str; 4] = ["--ring-bytes", "33554432", "--cores", "1"];
+const SMALL_RING: [&str; 4] = ["--hot-bytes", "33554432", "--cores", "1"];
 const RING_BYTES: f64 = 33_554_432.0;
 
 /// Appends 1 MiB to one stream after the other until an append is rejected. Returns the number of accepted appends.

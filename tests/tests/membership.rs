@@ -175,7 +175,7 @@ fn membership_changes_survive_killed_leaders() {
 #[test]
 #[ignore = "slow"]
 fn a_lagging_node_catches_up_by_snapshot_while_a_leader_is_killed() {
-    let flags = ["--groups", "2", "--checkpoint-bytes", "65536", "--entries-kept", "1"];
+    let flags = ["--groups", "2", "--checkpoint-bytes", "65536", "--log-retain-entries", "1"];
     let mut world = World::new(Options::default(), &flags);
     world.append("before ", 100);
     world.cluster.kill(Member::Node(3));

@@ -9,7 +9,7 @@ use ursula_tests::{Http, Server, address_of, eventually};
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 const HTTPS: (&str, &str) = ("X-Forwarded-Proto", "https");
 /// Fits only small appends.
-const SMALL_RING: [&str; 4] = ["--ring-bytes", "33554432", "--cores", "1"];
+const SMALL_RING: [&str; 4] = ["--hot-bytes", "33554432", "--cores", "1"];
 
 fn with_config(gateway: &str, flags: &[&str]) -> (TempDir, Server) {
     let folder = tempfile::tempdir().expect("a folder");

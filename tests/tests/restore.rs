@@ -102,12 +102,12 @@ pub(super) fn options(s3: &S3, prefix: &str, nodes: u32, groups: &str, interval_
     for (flag, value) in [
         ("--cores", "1"),
         ("--groups", groups),
-        ("--ring-bytes", "33554432"),
+        ("--hot-bytes", "33554432"),
         ("--segment-bytes", "25165824"),
         ("--disk-reserve-bytes", "0"),
-        ("--log-bytes", "100663296"),
-        ("--pack-bytes", "262144"),
-        ("--pack-interval-ms", interval_ms),
+        ("--log-retain-bytes", "100663296"),
+        ("--offload-bytes", "262144"),
+        ("--offload-interval-ms", interval_ms),
     ] {
         node_flags.extend([flag, value].map(str::to_owned));
     }

@@ -46,10 +46,8 @@ fn every_source_takes_units_and_localhost() {
     assert_prints(&gateway, &["page_bytes_max = 268435456"]);
 
     for command in ["dev", "storage-node"] {
-        for flag in ["--hot-bytes", "--ring-bytes"] {
-            let output = ursula(&folder, &format!("{command} {flag} 64MiB --print-config"), &[]);
-            assert_prints(&output, &["hot_bytes = 67108864"]);
-        }
+        let output = ursula(&folder, &format!("{command} --hot-bytes 64MiB --print-config"), &[]);
+        assert_prints(&output, &["hot_bytes = 67108864"]);
     }
 }
 

@@ -344,7 +344,7 @@ fn every_gateway_of_a_cluster_serves_snapshots() {
 fn a_restore_needs_only_the_snapshot() {
     let s3 = S3::start();
     let start = |place| {
-        let flags = ["--cores", "1", "--groups", "2", "--pack-interval-ms", "200"].map(str::to_owned);
+        let flags = ["--cores", "1", "--groups", "2", "--offload-interval-ms", "200"].map(str::to_owned);
         let node_flags = flags.into_iter().chain(s3.flags(place)).collect();
         Cluster::start(Options { nodes: 2, gateways: 1, node_flags, node_env: S3::env(), ..Options::default() })
     };

@@ -21,7 +21,7 @@ const SETTINGS: &str = "[node]
 segment_bytes = 25165824
 disk_reserve_bytes = 0
 checkpoint_bytes = 65536
-entries_kept = 1
+log_retain_entries = 1
 ";
 const LARGE_BYTES: usize = 9 << 20;
 const LARGE_APPENDS: usize = 3;

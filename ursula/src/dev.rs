@@ -201,7 +201,8 @@ pub(crate) struct DevFlags {
     #[arg(long, value_name = "BYTES")]
     #[serde(rename = "node.hot_bytes")]
     hot_bytes: Option<usize>,
-    #[arg(long, hide = true, conflicts_with = "hot_bytes")]
+    // So that the refusal can name the current key.
+    #[arg(long, hide = true)]
     #[serde(rename = "node.ring_bytes")]
     ring_bytes: Option<usize>,
 }
@@ -213,15 +214,15 @@ pub(crate) fn run(flags: &DevFlags) -> Result<(), Failure> {
 }
 
 fn settings(flags: &DevFlags, file: Option<&Path>) -> Result<DevConfig, ConfigError> {
-    let mut read = config::read::<DevConfig>(file, flags)?;
-    read.settings.settle_operations();
-    read.settings.creates_certificate = flags.tls;
-    let node = &mut read.settings.node;
+    let mut settings = config::read::<DevConfig>(file, flags)?;
+    settings.settle_operations();
+    settings.creates_certificate = flags.tls;
+    let node = &mut settings.node;
     node.choose_cores(Formation::Alone);
     if node.data_dir.is_some() {
         node.store.get_or_insert_with(|| NodeConfig::STORE_LOCAL.to_owned());
     }
-    read.check()
+    config::checked(settings)
 }
 
 async fn serve(settings: DevConfig, flags: &DevFlags) -> Result<(), Failure> {

@@ -1,4 +1,4 @@
-//! Old names of settings work in a file, in the environment and as flags.
+//! The old name of a setting is refused with its new one: in a file, in the environment and as a flag.
 
 use std::fs;
 use std::process::{Command, Output};
@@ -26,18 +26,11 @@ fn ursula(arguments: &[&str], environment: &[(String, String)]) -> Output {
 }
 
 #[track_caller]
-fn prints(arguments: &[&str], environment: &[(String, String)], line: &str) {
-    let output = ursula(&[arguments, &["--print-config"]].concat(), environment);
-    let (printed, error) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(printed.lines().any(|printed| printed == line), "{arguments:?}, {environment:?}: no {line}: {error}");
-}
-
-#[track_caller]
-fn refuses(arguments: &[&str], environment: &[(String, String)], code: i32, names: [&str; 2]) {
+fn refuses(arguments: &[&str], environment: &[(String, String)], new: &str) {
     let output = ursula(&[arguments, &["--check"]].concat(), environment);
     let error = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "{arguments:?}, {environment:?}: {error}");
-    assert!(names.iter().all(|name| error.contains(name)), "{names:?} are missing: {error}");
+    assert_eq!(output.status.code(), Some(1), "{arguments:?}, {environment:?}: {error}");
+    assert!(error.contains(&format!("it was renamed to {new}")), "{arguments:?}, {environment:?}: {error}");
 }
 
 /// Writes a file for one test.
@@ -48,42 +41,17 @@ fn file(name: &str, text: &str) -> String {
 }
 
 #[test]
-fn old_names_work_in_each_source() {
+fn old_names_are_refused_in_each_source() {
     for (old, new, value) in RENAMED {
-        let line = format!("{new} = {value}");
         let path = file(&format!("old-{old}"), &format!("{old} = {value}\n"));
-        prints(&["storage-node", "--config", &path], &[], &line);
+        refuses(&["storage-node", "--config", &path], &[], new);
         let variable = (format!("URSULA_NODE_{}", old.to_uppercase()), value.to_owned());
-        prints(&["storage-node"], &[variable], &line);
+        refuses(&["storage-node"], &[variable], new);
         let flag = format!("--{}", old.replace('_', "-"));
-        prints(&["storage-node", &flag, value], &[], &line);
+        refuses(&["storage-node", &flag, value], &[], new);
 
         let path = file(&format!("old-dev-{old}"), &format!("[node]\n{old} = {value}\n"));
-        prints(&["dev", "--config", &path], &[], &line);
-        let variable = ("URSULA_DEV_NODE".to_owned(), format!("{{{old}={value}}}"));
-        prints(&["dev"], &[variable], &line);
+        refuses(&["dev", "--config", &path], &[], new);
     }
-    prints(&["dev", "--ring-bytes", "9663676416"], &[], "hot_bytes = 9663676416");
-}
-
-#[test]
-fn a_stronger_source_may_use_the_other_name() {
-    for (old, new, value) in RENAMED {
-        let path = file(&format!("weaker-{old}"), &format!("{new} = 1\n"));
-        let variable = (format!("URSULA_NODE_{}", old.to_uppercase()), value.to_owned());
-        prints(&["storage-node", "--config", &path], &[variable], &format!("{new} = {value}"));
-    }
-}
-
-#[test]
-fn both_names_in_one_source_are_refused() {
-    for (old, new, value) in RENAMED {
-        let path = file(&format!("both-{old}"), &format!("{old} = {value}\n{new} = {value}\n"));
-        refuses(&["storage-node", "--config", &path], &[], 1, [old, new]);
-        let variable = |key: &str| (format!("URSULA_NODE_{}", key.to_uppercase()), value.to_owned());
-        refuses(&["storage-node"], &[variable(old), variable(new)], 1, [old, new]);
-        let [old, new] = [old, new].map(|key| format!("--{}", key.replace('_', "-")));
-        refuses(&["storage-node", &old, value, &new, value], &[], 2, [&old, &new]);
-    }
-    refuses(&["dev", "--ring-bytes", "1", "--hot-bytes", "1"], &[], 2, ["--ring-bytes", "--hot-bytes"]);
+    refuses(&["dev", "--ring-bytes", "9663676416"], &[], "hot_bytes");
 }

@@ -7,7 +7,7 @@ pub struct Setting {
     pub group: &'static str,
     /// The name in files; in upper case and after a prefix, also the name of the environment variable.
     pub key: &'static str,
-    /// An older name, which is still accepted everywhere.
+    /// An older name, which is refused with the current one.
     pub old_key: Option<&'static str>,
     /// The default in words, where it depends on the machine or on other settings.
     pub default: Option<&'static str>,
@@ -106,7 +106,8 @@ macro_rules! settings {
                 $key: Option<$type>,
             )?)+)+
             $($($(
-                #[arg(long, hide = true, conflicts_with = stringify!($key))]
+                // So that the refusal can name the current key.
+                #[arg(long, hide = true)]
                 $old: Option<$type>,
             )?)+)+
         }

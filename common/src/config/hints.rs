@@ -9,6 +9,11 @@ const LISTED_KEYS_MAX: usize = 10;
 
 /// Advice for a key that is not among the `known` ones of its table.
 pub(super) fn for_unknown_key(key: &str, known: &[&str], tables: &[(&str, &[Setting])]) -> String {
+    let mut settings = tables.iter().flat_map(|(_, settings)| *settings);
+    if let Some(renamed) = settings.find(|setting| setting.old_key == Some(key)) {
+        return format!("it was renamed to {}", renamed.key);
+    }
+
     let has_key = |settings: &[Setting]| settings.iter().any(|setting| setting.key == key);
     if let Some((table, _)) = tables.iter().find(|(table, settings)| !table.is_empty() && has_key(settings)) {
         return format!("it belongs in the table [{table}]");

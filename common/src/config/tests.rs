@@ -114,7 +114,7 @@ fn hides_secrets() {
     assert_eq!(shown(&guarded), "cores = 1\nadmin_token = \"left out\"\n");
 }
 
-/// Settings with two names.
+/// A setting with an old name.
 #[cfg(feature = "cli")]
 #[allow(unreachable_pub, reason = "declared settings are public")]
 mod renamed {
@@ -172,27 +172,33 @@ mod renamed {
     }
 
     #[test]
-    fn accepts_an_old_key_in_each_source() {
-        let none = Flags::default();
-        assert_eq!(load_both("", &none), Ok(7));
-        assert_eq!(load_both("[node]\nring_bytes = 1", &none), Ok(1));
-        assert_eq!(load_both("[node]\nring_bytes = 1", &Flags { new: Some(2), old: None }), Ok(2));
-        assert_eq!(load_both("[node]\ncache_bytes = 1", &Flags { new: None, old: Some(3) }), Ok(3));
+    fn a_flag_overrides_the_key_of_a_table() {
+        assert_eq!(load_both("", &Flags::default()), Ok(7));
+        assert_eq!(load_both("[node]\ncache_bytes = 1", &Flags::default()), Ok(1));
+        assert_eq!(load_both("[node]\ncache_bytes = 1", &Flags { new: Some(2), old: None }), Ok(2));
     }
 
     #[test]
-    fn errors_name_the_key_as_written() {
+    fn errors_name_the_key_and_its_line() {
         let none = Flags::default();
         let refused = |text: &str, words: &str| {
             let error = load_both(text, &none).expect_err(text);
             assert!(error.contains(words), "{error}");
         };
-        refused("[node]\nring_bytes = true", "example.toml, line 2: node.ring_bytes: invalid type");
-        refused("[node]\nring_bytes = \"1MB\"", "line 2: node.ring_bytes: \"1MB\" cannot be read: use a whole number");
+        refused("[node]\ncache_bytes = true", "example.toml, line 2: node.cache_bytes: invalid type");
+        refused(
+            "[node]\ncache_bytes = \"1MB\"",
+            "line 2: node.cache_bytes: \"1MB\" cannot be read: use a whole number",
+        );
         refused("cache_bytes = 1", "line 1: cache_bytes: there is no such key; it belongs in the table [node]");
-        refused("[node]\nring_bytes = 0", "ring_bytes must be at least 1");
         refused("[node]\ncache_bytes = 0", "cache_bytes must be at least 1");
-        refused("[node]\ncache_bytes = 1\nring_bytes = 1", "line 3: node.ring_bytes: node.cache_bytes is set, too");
+        refused(
+            "[node]\nring_bytes = 1",
+            "line 2: node.ring_bytes: there is no such key; it was renamed to cache_bytes",
+        );
+
+        let flag = load_both("", &Flags { new: None, old: Some(3) }).expect_err("an old flag");
+        assert!(flag.contains("it was renamed to cache_bytes"), "{flag}");
     }
 
     #[test]

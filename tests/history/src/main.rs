@@ -201,9 +201,9 @@ fn urls(cluster: &Cluster) -> Vec<String> {
 fn start(cli: &Cli, s3: &S3, prefix: &str, nodes: u32) -> Cluster {
     let mut node_flags = s3.flags(prefix);
     for (flag, value) in [
-        ("--ring-bytes", cli.ring * MIB),
-        ("--pack-memory-bytes", cli.pack_memory * MIB),
-        ("--log-bytes", cli.log * MIB),
+        ("--hot-bytes", cli.ring * MIB),
+        ("--offload-memory-bytes", cli.pack_memory * MIB),
+        ("--log-retain-bytes", cli.log * MIB),
         ("--disk-reserve-bytes", 0),
     ] {
         node_flags.extend([flag.to_owned(), value.to_string()]);

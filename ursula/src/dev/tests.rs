@@ -40,9 +40,8 @@ fn tables<S: Settings>(settings: &[Setting], flags: &Command) -> String {
             group = setting.group;
             text += &format!("\n### {group}\n\n| setting | default | flag | meaning |\n|---|---|---|---|\n");
         }
-        let old = setting.old_key.map(|old| format!(" Old name: `{old}`.")).unwrap_or_default();
         let (default, flag) = (default(setting), flag(setting).unwrap_or_default());
-        text += &format!("| `{}` | {default} | {flag} | {}{old} |\n", setting.key, setting.paragraphs().join(" "));
+        text += &format!("| `{}` | {default} | {flag} | {} |\n", setting.key, setting.paragraphs().join(" "));
     }
     text
 }
