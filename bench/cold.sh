@@ -60,7 +60,7 @@ store_path_style = true
 cache_bytes = ${CACHE_BYTES:-33554432}
 TOML
 "$target/release/ursula-bench" cold --dir "$scratch/server" --plain "$plain" \
-    --gone "curl --silent http://127.0.0.1:{port3}/metrics | grep -q '^ursula_node_unpacked_bytes.* 0$'" \
+    --gone "curl --silent http://127.0.0.1:{port3}/metrics | grep -q '^ursula_node_offload_lag_bytes.* 0$'" \
     --server "$target/release/ursula dev --config $scratch/ursula.toml --data-dir {dir}/data --listen 127.0.0.1:{port}
         --operations-listen 127.0.0.1:{port2} --node-operations-listen 127.0.0.1:{port3}" \
     "$@"

@@ -1,6 +1,5 @@
 //! A registry of metrics. Nothing is global: two nodes in one process have two registries.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Recorder};
@@ -12,14 +11,9 @@ use tokio::task::JoinHandle;
 /// Hands out handles to metrics and renders them for Prometheus.
 pub struct Registry {
     recorder: PrometheusRecorder,
-    old_names: &'static [OldName],
     /// Sorts the samples of histograms into buckets, also while nothing renders them.
     upkeep: JoinHandle<()>,
 }
-
-/// An old name of a counter or gauge, and the series that has its value now, such as `retries_total{reason="moved"}`. The
-/// series is rendered a second time under the old name, so that dashboards and alerts of earlier versions keep working.
-pub type OldName = (&'static str, &'static str);
 
 impl Drop for Registry {
     fn drop(&mut self) {
@@ -71,19 +65,12 @@ impl Registry {
                 handle.run_upkeep();
             }
         });
-        let registry = Registry { recorder, old_names: &[], upkeep };
+        let registry = Registry { recorder, upkeep };
         let version = [("version", env!("CARGO_PKG_VERSION"))];
         registry.gauge_of("ursula_build_info", "Always 1; the label has the version", &version).set(1.0);
         #[cfg(target_os = "linux")]
         metrics::with_local_recorder(&registry.recorder, || Collector::default().describe());
         Ok(registry)
-    }
-
-    /// Renders some metrics under their old names, too.
-    #[must_use]
-    pub fn with_old_names(mut self, old_names: &'static [OldName]) -> Registry {
-        self.old_names = old_names;
-        self
     }
 
     /// A counter; its name ends in `_total`.
@@ -135,13 +122,7 @@ impl Registry {
         metrics::with_local_recorder(&self.recorder, || Collector::default().collect());
         let handle = self.recorder.handle();
         handle.run_upkeep();
-        let mut text = handle.render();
-        // An empty line separates the metrics. Each has a line with its type, followed by its series.
-        let metrics = text.split("\n\n").filter_map(|metric| metric.split_once("# TYPE ")?.1.split_once(' '));
-        let metrics: BTreeMap<&str, &str> = metrics.collect();
-        let old: String = self.old_names.iter().filter_map(|(old, series)| repeated(&metrics, series, old)).collect();
-        text.push_str(&old);
-        text
+        handle.render()
     }
 }
 
@@ -196,16 +177,6 @@ macro_rules! metrics {
     };
 }
 
-/// The lines of a series under its old name; `None` if there is no such series. `metrics` has the type and the series of each
-/// name.
-fn repeated(metrics: &BTreeMap<&str, &str>, series: &str, old: &str) -> Option<String> {
-    let (kind, lines) = metrics.get(series.split('{').next()?)?.split_once('\n')?;
-    let values = lines.lines().filter_map(|line| line.strip_prefix(series));
-    let values = values.filter(|rest| rest.starts_with([' ', '{'])).map(|rest| format!("{old}{rest}\n"));
-    let values: String = values.collect();
-    (!values.is_empty()).then(|| format!("# HELP {old} Old name of {series}\n# TYPE {old} {kind}\n{values}\n"))
-}
-
 fn key(name: &'static str, labels: &[(&'static str, &str)]) -> Key {
     let label = |(name, value): &(&'static str, &str)| Label::new(*name, (*value).to_owned());
     Key::from_parts(name, labels.iter().map(label).collect::<Vec<_>>())
@@ -227,6 +198,3 @@ impl Drop for OpenGauge {
         self.0.decrement(1.0);
     }
 }
-
-#[cfg(test)]
-mod tests;

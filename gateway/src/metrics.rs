@@ -10,7 +10,7 @@ use std::time::Duration;
 use http::StatusCode;
 use metrics::{Counter, Gauge, Histogram};
 use ursula_common::NodeId;
-use ursula_common::metrics::{OldName, Registry};
+use ursula_common::metrics::Registry;
 use ursula_protocol::Quota;
 use ursula_tls::HandshakeFailure;
 
@@ -18,16 +18,6 @@ use crate::config::GatewayConfig;
 use crate::http::requests::{Operation, Requests};
 pub(crate) use folds::FoldMetrics;
 use subscriptions::SubscriptionMetrics;
-
-const OLD_NAMES: [OldName; 7] = [
-    ("ursula_gateway_leaders_followed_total", "ursula_gateway_leader_changes_total"),
-    ("ursula_gateway_resent_lane_lost_total", "ursula_gateway_retries_total{reason=\"connection_lost\"}"),
-    ("ursula_gateway_resent_moved_total", "ursula_gateway_retries_total{reason=\"leader_changed\"}"),
-    ("ursula_gateway_resent_not_leader_total", "ursula_gateway_retries_total{reason=\"not_leader\"}"),
-    ("ursula_gateway_resent_undone_total", "ursula_gateway_retries_total{reason=\"outcome_unknown\"}"),
-    ("ursula_gateway_scouts_total", "ursula_gateway_leader_probes_total"),
-    ("ursula_gateway_unannounced_total", "ursula_gateway_proxy_header_missing_total"),
-];
 
 const RETRIES: &str = "Ops sent again, by reason";
 
@@ -172,7 +162,7 @@ impl Metrics {
     /// # Errors
     /// If the registry cannot be made.
     pub(crate) fn new(config: &GatewayConfig) -> std::io::Result<Arc<Metrics>> {
-        let metrics = Metrics::register(Registry::new().map_err(std::io::Error::other)?.with_old_names(&OLD_NAMES));
+        let metrics = Metrics::register(Registry::new().map_err(std::io::Error::other)?);
         let limits = [
             (
                 "ursula_gateway_connections_max",

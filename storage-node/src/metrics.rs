@@ -8,29 +8,12 @@ use std::sync::Arc;
 
 use metrics::{Counter, Gauge, Histogram};
 use ursula_common::GroupId;
-use ursula_common::metrics::{OldName, Registry};
+use ursula_common::metrics::Registry;
 
 use crate::history::object_store::ObjectStoreMetrics;
 pub(crate) use connections::{Connections, Refusal};
 use placement::PlacementGauges;
 pub(crate) use replicas::{ReplicaGauges, Standing};
-
-const OLD_NAMES: [OldName; 14] = [
-    ("ursula_node_held_answers", "ursula_node_acks_waiting_for_offload"),
-    ("ursula_node_pack_ahead_bytes", "ursula_node_readahead_bytes"),
-    ("ursula_node_pack_got_bytes_total", "ursula_node_store_fetched_bytes_total"),
-    ("ursula_node_raft_behind_entries", "ursula_node_raft_replication_lag_entries"),
-    ("ursula_node_raft_unapplied_entries", "ursula_node_raft_apply_lag_entries"),
-    ("ursula_node_ring_budget_bytes", "ursula_node_hot_budget_bytes"),
-    ("ursula_node_ring_used_bytes", "ursula_node_hot_used_bytes"),
-    ("ursula_node_store_deletes_total", "ursula_node_store_requests_total{op=\"delete\"}"),
-    ("ursula_node_store_gets_total", "ursula_node_store_requests_total{op=\"get\"}"),
-    ("ursula_node_store_lists_total", "ursula_node_store_requests_total{op=\"list\"}"),
-    ("ursula_node_store_puts_total", "ursula_node_store_requests_total{op=\"put\"}"),
-    ("ursula_node_store_sizes_total", "ursula_node_store_requests_total{op=\"head\"}"),
-    ("ursula_node_unpacked_bytes", "ursula_node_offload_lag_bytes"),
-    ("ursula_node_unpacked_streams", "ursula_node_offload_lag_streams"),
-];
 
 ursula_common::metrics! {
     /// Handles to every metric of one node.
@@ -171,7 +154,7 @@ impl Metrics {
     /// # Errors
     /// If the registry cannot be made.
     pub(crate) fn new(cores: usize) -> std::io::Result<Arc<Metrics>> {
-        let registry = Registry::new().map_err(std::io::Error::other)?.with_old_names(&OLD_NAMES);
+        let registry = Registry::new().map_err(std::io::Error::other)?;
         Ok(Arc::new(Metrics::register(registry, cores)))
     }
 

@@ -109,7 +109,7 @@ damaged_store() {
   hammer 262144 old
   check "much is appended" eventually 240 tests/compose/ask query 'sum(ursula_gateway_appended_bytes_total) > 1e9'
   calm
-  check "everything is offloaded" eventually 60 tests/compose/ask query 'sum(ursula_node_unpacked_bytes) == 0'
+  check "everything is offloaded" eventually 60 tests/compose/ask query 'sum(ursula_node_offload_lag_bytes) == 0'
   check "bytes of packs are damaged" damage_packs
   check "HistoryDamaged fires: readers need them" eventually 120 read_beginnings
 }

@@ -127,7 +127,7 @@ fn nightly_offloaded_streams_stay_readable() {
             records += 1;
         }
         eventually("a store that is missed", || (sum(&cluster, "ursula_node_store_failing") > 0.0).then_some(()));
-        assert!(sum(&cluster, "ursula_node_unpacked_bytes") > 0.0);
+        assert!(sum(&cluster, "ursula_node_offload_lag_bytes") > 0.0);
         s3.faults().plan(&[], 1);
         cluster.wait_until_offloaded();
     }

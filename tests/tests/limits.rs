@@ -46,7 +46,7 @@ fn a_full_hot_buffer_rejects_appends_until_streams_are_deleted() {
     let streams = 4;
     let taken = fill(&mut http, streams);
     assert!(taken >= 16, "half of the budget is of use at least: {taken} MiB");
-    assert!(server.node_metrics().value("ursula_node_ring_used_bytes") <= RING_BYTES);
+    assert!(server.node_metrics().value("ursula_node_hot_used_bytes") <= RING_BYTES);
     assert!(server.node_metrics().value("ursula_node_refused_memory_total") >= 1.0);
 
     let page = http.request("GET", &path(0), &[], "");
@@ -75,7 +75,7 @@ fn memory_of_deleted_streams_is_always_freed() {
         assert_eq!(http.request("DELETE", &path, &[], "").status, 204);
     }
     eventually("the ring to be empty", || {
-        (server.node_metrics().value("ursula_node_ring_used_bytes") == 0.0).then_some(())
+        (server.node_metrics().value("ursula_node_hot_used_bytes") == 0.0).then_some(())
     });
 }
 

@@ -13,8 +13,6 @@ struct Metric {
     kind: String,
     help: String,
     labels: BTreeSet<String>,
-    /// Names under which it was exposed earlier, each with the labels that it stands for.
-    old_names: Vec<(String, String)>,
 }
 
 impl Metric {
@@ -25,7 +23,7 @@ impl Metric {
     }
 }
 
-/// Fetches the metrics of a process, by name. A series under an old name counts as part of its metric.
+/// Fetches the metrics of a process, by name.
 fn fetch(url: &str) -> BTreeMap<String, Metric> {
     let text = Http::connect(url).request("GET", address_of(url).1, &[], "").text();
     let mut metrics: BTreeMap<String, Metric> = BTreeMap::new();
@@ -43,14 +41,6 @@ fn fetch(url: &str) -> BTreeMap<String, Metric> {
             metric.labels.extend(names.filter(|name| name != "le"));
         }
     }
-    let is_old = |metric: &Metric| metric.help.starts_with("Old name of ");
-    let old: Vec<String> = metrics.iter().filter(|(_, metric)| is_old(metric)).map(|(name, _)| name.clone()).collect();
-    for old in old {
-        let series = metrics.remove(&old).expect("it is there").help.replace("Old name of ", "");
-        let (name, labels) = series.split_once('{').unwrap_or((&series, ""));
-        let metric = metrics.get_mut(name).unwrap_or_else(|| panic!("{old} stands for {name}, which is missing"));
-        metric.old_names.push((old, labels.trim_end_matches('}').to_owned()));
-    }
     metrics
 }
 
@@ -58,15 +48,9 @@ fn table<'a>(metrics: impl IntoIterator<Item = (&'a String, &'a Metric)>) -> Str
     let row = |(name, metric): (&String, &Metric)| {
         let (meaning, limit) = metric.meaning();
         let code = |text: &str| if text.is_empty() { String::new() } else { format!("`{text}`") };
-        let old = metric.old_names.iter().map(|(old, labels)| match labels.as_str() {
-            "" => code(old),
-            labels => format!("{} ({})", code(old), code(labels)),
-        });
-        let old: Vec<String> = old.collect();
-        let old = if old.is_empty() { String::new() } else { format!(". Also exposed as {}", old.join(", ")) };
         let labels: Vec<String> = metric.labels.iter().map(|label| code(label)).collect();
         let limit = if limit.contains('_') && !limit.contains(' ') { code(limit) } else { limit.to_owned() };
-        format!("| `{name}` | {} | {} | {meaning}{old} | {limit} |\n", metric.kind, labels.join(", "))
+        format!("| `{name}` | {} | {} | {meaning} | {limit} |\n", metric.kind, labels.join(", "))
     };
     let rows: String = metrics.into_iter().map(row).collect();
     format!("\n| metric | type | labels | meaning | limit |\n|---|---|---|---|---|\n{rows}")

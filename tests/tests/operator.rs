@@ -72,7 +72,7 @@ fn a_debug_report_contains_no_stream_content() {
     assert!(read("nodes/1.txt").contains("protocol_min"));
     let status: Value = serde_json::from_str(&read("status.json")).expect("an object");
     assert_eq!(status["nodes"][0]["id"], 1);
-    for (address, metric) in [(&gateway, "ursula_gateway_requests_total"), (&storage, "ursula_node_ring_used_bytes")] {
+    for (address, metric) in [(&gateway, "ursula_gateway_requests_total"), (&storage, "ursula_node_hot_used_bytes")] {
         let page = |page: &str| read(&format!("operations/{}/{page}.txt", address.replace(':', "-")));
         assert!(page("metrics").contains(metric));
         assert!(page("health").starts_with("# 200") && page("ready").starts_with("# 200"));

@@ -80,7 +80,7 @@ fn reads_client_addresses_from_the_proxy_protocol() {
     assert!(
         end.as_ref().is_ok_and(Vec::is_empty) || end.is_err_and(|error| error.kind() == ErrorKind::ConnectionReset)
     );
-    assert_eq!(server.gateway_metrics().value("ursula_gateway_unannounced_total"), 1.0);
+    assert_eq!(server.gateway_metrics().value("ursula_gateway_proxy_header_missing_total"), 1.0);
     let (_folder, other) = with_config("trusted_proxies = ['10.0.0.0/8']\nproxy_protocol = true\n", &[]);
     let mut direct = other.connect();
     assert_eq!(direct.request("GET", "/health", &[], "").status, 200, "no proxy, so no header");

@@ -282,14 +282,14 @@ fn an_interrupted_upload_changes_nothing() {
     broken.send(large(5 * MIB));
     // The first piece is stored.
     eventually("the second piece to come", || {
-        let used = server.node_metrics().value("ursula_node_ring_used_bytes");
+        let used = server.node_metrics().value("ursula_node_hot_used_bytes");
         (used > (4 * MIB) as f64).then_some(())
     });
     drop(broken);
     assert_refused(&http.request("GET", &at(&first), &[], ""), 404, "snapshot_not_found");
     assert_eq!(http.request("DELETE", STREAM, &[], "").status, 204);
     eventually("the upload to end with its stream", || {
-        let used = server.node_metrics().value("ursula_node_ring_used_bytes");
+        let used = server.node_metrics().value("ursula_node_hot_used_bytes");
         (used == 0.0).then_some(())
     });
 }

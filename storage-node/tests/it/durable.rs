@@ -97,7 +97,7 @@ async fn reads_evicted_bytes_from_the_log() {
     let indexes = || std::fs::read_dir(dir.path().join("log")).expect("the log").flatten();
     let is_index = |file: &std::fs::DirEntry| file.path().extension().is_some_and(|kind| kind == "index");
     eventually("indexes of full segments", async || indexes().filter(is_index).count() >= 3).await;
-    assert!(world.metric("ursula_node_ring_used_bytes") <= RING_BYTES as f64);
+    assert!(world.metric("ursula_node_hot_used_bytes") <= RING_BYTES as f64);
     check(&world, &keys, &contents).await;
     // A tail that begins far behind reaches the end without a gap.
     let mut tail = world.tail(&keys[1], 0).await;

@@ -183,14 +183,14 @@ async fn counts_json_messages_in_inherited_records() {
 async fn deletes_a_hidden_source_with_its_last_fork() {
     let mut world = World::start().await;
     let [a, b, c] = chain(&world, "cascade");
-    let empty = world.metric("ursula_node_ring_used_bytes");
+    let empty = world.metric("ursula_node_hot_used_bytes");
     stream(&mut world, &a, BINARY, &["from a, "]).await;
     created(world.submit(fork(&b, &a, None, 0)).await);
     world.append(&b, BINARY, "from b, ").await;
     created(world.submit(fork(&c, &b, None, 0)).await);
     world.append(&c, BINARY, "from c").await;
     eventually("streams are counted", async || world.metric("ursula_node_streams") == 3.0).await;
-    assert!(world.metric("ursula_node_ring_used_bytes") > empty);
+    assert!(world.metric("ursula_node_hot_used_bytes") > empty);
 
     world.delete(&a).await;
     world.delete(&b).await;
@@ -209,7 +209,7 @@ async fn deletes_a_hidden_source_with_its_last_fork() {
         world.describe(&a).await == Err(Error::StreamNotFound) && world.describe(&b).await == Err(Error::StreamNotFound)
     })
     .await;
-    eventually("their memory is free", async || world.metric("ursula_node_ring_used_bytes") == empty).await;
+    eventually("their memory is free", async || world.metric("ursula_node_hot_used_bytes") == empty).await;
     eventually("no stream is left", async || world.metric("ursula_node_streams") == 0.0).await;
     for key in [&a, &b, &c] {
         assert!(world.create(key, BINARY).await.new);

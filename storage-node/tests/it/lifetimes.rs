@@ -61,7 +61,7 @@ async fn an_unused_stream_expires() {
 #[tokio::test]
 async fn expiry_frees_the_memory_of_streams() {
     let (mut world, clock) = world().await;
-    let (empty, now) = (world.metric("ursula_node_ring_used_bytes"), clock.now());
+    let (empty, now) = (world.metric("ursula_node_hot_used_bytes"), clock.now());
     for group in 1..=4 {
         let key = sliding(&mut world, group, "sliding").await;
         world.append(&key, BINARY, vec![0; 5000]).await;
@@ -72,10 +72,10 @@ async fn expiry_frees_the_memory_of_streams() {
         world.append(&key, BINARY, "an append does not put off a fixed end").await;
     }
     eventually("streams are counted", async || world.metric("ursula_node_streams") == 8.0).await;
-    assert!(world.metric("ursula_node_ring_used_bytes") >= empty + 8.0 * 5000.0);
+    assert!(world.metric("ursula_node_hot_used_bytes") >= empty + 8.0 * 5000.0);
     clock.advance(TTL);
     eventually("streams are gone", async || world.metric("ursula_node_streams") == 0.0).await;
-    assert_eq!(world.metric("ursula_node_ring_used_bytes"), empty);
+    assert_eq!(world.metric("ursula_node_hot_used_bytes"), empty);
 }
 
 #[tokio::test]

@@ -37,9 +37,9 @@ async fn refuses_appends_beyond_the_memory_budget_of_a_core() {
     let share = RING_BYTES / CORES;
     // The unused budget is less than one record with its overhead.
     assert!((share - 2 * RECORD.len() - stored * 1000..=share).contains(&(stored * RECORD.len())), "{stored} records");
-    eventually("gauges follow", async || world.metric("ursula_node_ring_used_bytes") > 0.9 * share as f64).await;
-    assert!(world.metric("ursula_node_ring_used_bytes") <= share as f64, "within the budget of one core");
-    assert_eq!(world.metric("ursula_node_ring_budget_bytes"), RING_BYTES as f64);
+    eventually("gauges follow", async || world.metric("ursula_node_hot_used_bytes") > 0.9 * share as f64).await;
+    assert!(world.metric("ursula_node_hot_used_bytes") <= share as f64, "within the budget of one core");
+    assert_eq!(world.metric("ursula_node_hot_budget_bytes"), RING_BYTES as f64);
     assert_eq!(world.metric("ursula_node_refused_memory_total"), 1.0);
 
     let got = world.read(&full, Range::from(0)).await.expect("a page");

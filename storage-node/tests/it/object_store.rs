@@ -73,7 +73,7 @@ fn files(dir: &Path, folder: &str, ending: &str) -> usize {
 }
 
 async fn packed(world: &World) {
-    eventually("packs with everything", async || world.metric("ursula_node_unpacked_streams") == 0.0).await;
+    eventually("packs with everything", async || world.metric("ursula_node_offload_lag_streams") == 0.0).await;
 }
 
 #[tokio::test]
@@ -338,10 +338,14 @@ async fn collects_orphans_but_not_in_a_prefix_of_another_cluster() {
     fs::write(&orphan, "of the other cluster").expect("written");
     // No reply waits for an offload, so the refusal comes from the garbage collection.
     let world = start(config).await;
-    let lists_of_the_start = world.metric("ursula_node_store_lists_total");
+    let lists_of_the_start = world.metric("ursula_node_store_requests_total{op=\"list\"}");
     assert_eq!(lists_of_the_start, f64::from(GROUPS + 1), "each group has compared its log with the store");
 
     eventually("a store that is refused", async || world.metric("ursula_node_store_failing") == 1.0).await;
-    assert_eq!(world.metric("ursula_node_store_lists_total"), lists_of_the_start, "it is not searched for orphans");
+    assert_eq!(
+        world.metric("ursula_node_store_requests_total{op=\"list\"}"),
+        lists_of_the_start,
+        "it is not searched for orphans"
+    );
     assert!(orphan.exists());
 }

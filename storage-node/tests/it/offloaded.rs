@@ -14,7 +14,7 @@ use super::cluster::Cluster;
 use super::gate::{Gate, Mood};
 use super::world::{BINARY, GROUPS, Lane, OpResult, World, append, appended, close, create, created, eventually, fork};
 
-const HELD: &str = "ursula_node_held_answers";
+const HELD: &str = "ursula_node_acks_waiting_for_offload";
 
 fn bucket() -> BucketName {
     BucketName::parse("safe").expect("a name")

@@ -230,12 +230,12 @@ async fn stale_and_failing_listings_cause_no_report_and_no_deletion() {
         .await;
     };
     gate.set(Mood::Stale);
-    grows("ursula_node_store_lists_total", f64::from(4 * (GROUPS + 1))).await;
+    grows("ursula_node_store_requests_total{op=\"list\"}", f64::from(4 * (GROUPS + 1))).await;
     gate.set(Mood::Away);
     grows("ursula_node_store_errors_total", 8.0).await;
     assert_eq!(world.metric("ursula_node_store_repaired_total"), 0.0);
     assert_eq!(world.metric("ursula_node_store_orphans_total"), 0.0);
     // On a slow machine, the start of the groups leaves enough packs for a merge, whose inputs are rightly deleted.
-    let deletes = world.metric("ursula_node_store_deletes_total");
+    let deletes = world.metric("ursula_node_store_requests_total{op=\"delete\"}");
     assert!(deletes == 0.0 || world.metric("ursula_node_store_merged_total") > 0.0);
 }

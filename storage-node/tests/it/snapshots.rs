@@ -164,7 +164,7 @@ async fn snapshot_retention_trims_up_to_the_snapshot() {
     for upload in [1, 2] {
         assert_eq!(world.describe(&key.companion(upload)).await, Err(Error::StreamNotFound));
     }
-    eventually("packs with everything", async || world.metric("ursula_node_unpacked_streams") == 0.0).await;
+    eventually("packs with everything", async || world.metric("ursula_node_offload_lag_streams") == 0.0).await;
     within(world.node.stop()).await.expect("a stop");
     let world = start().await;
     assert!(newest(&world, &key).await == Some((tail, folded(3, UPLOAD_BYTES))));

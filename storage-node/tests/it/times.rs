@@ -238,7 +238,7 @@ async fn finds_records_in_packs() {
     }
     // Enough to push the first records out of the log.
     streams.fill(&mut world, 250, 250_000).await;
-    eventually("packs with everything", async || world.metric("ursula_node_unpacked_streams") == 0.0).await;
+    eventually("packs with everything", async || world.metric("ursula_node_offload_lag_streams") == 0.0).await;
     let gets = world.metric("ursula_node_pack_gets_total");
     // The log is removed some time after the offload.
     eventually("a read from packs", async || {

@@ -129,7 +129,7 @@ async fn neither_packs_nor_log_retain_trimmed_bytes() {
         }
         world.submit(append(&other, BINARY, "x")).await.expect("appended");
     }
-    eventually("packs with everything", async || world.metric("ursula_node_unpacked_streams") == 0.0).await;
+    eventually("packs with everything", async || world.metric("ursula_node_offload_lag_streams") == 0.0).await;
     assert!(all(&world, &key).await == wanted.concat());
     let logs = || {
         let files = fs::read_dir(dir.path().join("data/log")).expect("a folder").flatten();

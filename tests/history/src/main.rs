@@ -216,7 +216,7 @@ fn start(cli: &Cli, s3: &S3, prefix: &str, nodes: u32) -> Cluster {
 fn until_packed(cluster: &Cluster) -> Duration {
     let started = Instant::now();
     loop {
-        let left: f64 = node_metrics(cluster).iter().map(|node| node.value("ursula_node_unpacked_streams")).sum();
+        let left: f64 = node_metrics(cluster).iter().map(|node| node.value("ursula_node_offload_lag_streams")).sum();
         if left == 0.0 {
             return started.elapsed();
         }

@@ -91,7 +91,7 @@ impl Watched {
         let status = fs::read_to_string(format!("/proc/{}/status", self.process)).unwrap_or_default();
         let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let rss = rss.and_then(|rss| rss.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0);
-        let unpacked = Metrics::fetch(&self.metrics).value("ursula_node_unpacked_bytes") as u64;
+        let unpacked = Metrics::fetch(&self.metrics).value("ursula_node_offload_lag_bytes") as u64;
         Node { rss: rss << 10, log: folder_bytes(&self.folder), unpacked }
     }
 }

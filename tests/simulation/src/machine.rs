@@ -24,7 +24,7 @@ use crate::plan::{Accident, Plan};
 const SECTION_BYTES: usize = 64 << 10;
 /// Interval between checks of the metrics.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(500);
-const UNPACKED: &str = "ursula_node_unpacked_streams{";
+const UNPACKED: &str = "ursula_node_offload_lag_streams{";
 const PACK_GETS: &str = "ursula_node_pack_gets_total";
 const SYNCS: &str = "ursula_node_log_sync_seconds_count";
 const FRAMES: [&str; 2] = ["ursula_node_frame_ops_count", "ursula_node_peer_frame_messages_count"];
