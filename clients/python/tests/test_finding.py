@@ -36,8 +36,8 @@ class OneStream(ServerTest):
         self.assertEqual(page, list(stream.read())[-2:])
         self.assertEqual(data_of(stream.last(2, page[0])), ["1", "2"])
         self.assertEqual(data_of(stream.last(10**9, page[0].offset)), ["0", "1", "2"])
-        self.assertEqual([stream.last(1, "start"), stream.last(1, until=PAST), stream.last(1, "now")], [[], [], page[1:]])
-        self.assertEqual(data_of(stream.read(last=3, until=page[1], limit=2)), ["1", "2"])
+        self.assertEqual([stream.last(1, "start"), stream.last(1, before=PAST), stream.last(1, "now")], [[], [], page[1:]])
+        self.assertEqual(data_of(stream.read(last=3, stop=page[1], limit=2)), ["1", "2"])
         self.assertRaises(NotFoundError, self.stream().last, 1)
 
     def test_the_last_records_of_other_types_can_exceed_a_response(self) -> None:
@@ -53,8 +53,8 @@ class OneStream(ServerTest):
         pass_time(stream.info().appended_at)
         stream.append(3)
         time = stream.last(1)[0].time
-        self.assertEqual([data_of(stream.read(until=time)), data_of(stream.read(until=time, where=">1"))], [[1, 2], [2]])
-        self.assertEqual(data_of(stream.last(1, until=time)), [2])
+        self.assertEqual([data_of(stream.read(stop=time)), data_of(stream.read(stop=time, where=">1"))], [[1, 2], [2]])
+        self.assertEqual(data_of(stream.last(1, before=time)), [2])
 
     def test_a_mapping_keeps_texts_and_keys_apart_from_conditions(self) -> None:
         stream, id = self.stream(), UUID(int=7)
@@ -81,12 +81,10 @@ class OneStream(ServerTest):
             (ValueError, "at least 1", lambda: stream.follow(last=-1)),
             (TypeError, "number of events", lambda: stream.read(last=True)),
             (TypeError, "not both", lambda: stream.read("now", last=1)),
-            (TypeError, "another name of stop", lambda: stream.read(stop="now", until="now")),
-            (TypeError, "another name of before", lambda: stream.last(1, "now", until="now")),
             (TypeError, "no option 'until'", lambda: stream.follow(until="now")),
             (TypeError, "not bytes", lambda: stream.read(contains=b"a")),
             (TypeError, "not with list", lambda: stream.read(where={"/a": [1]})),
-            (ValueError, "not '10m'", lambda: list(stream.read(until="10m"))),
+            (ValueError, "not '10m'", lambda: list(stream.read(stop="10m"))),
             (ValueError, "JSON pointer", lambda: stream.read(where={"type": 1})),
             (TypeError, "mapping", lambda: stream.create(attributes="{}")),
             (TypeError, "mapping", lambda: stream.update_attributes([])),

@@ -39,7 +39,7 @@ class Forks(ServerTest):
             for count, event in enumerate(self.events, 1):
                 offset = check + event.next[12:]
                 with self.subTest(offset):
-                    self.assertEqual(data_of(self.fork.read(until=offset)), ALL[:count])
+                    self.assertEqual(data_of(self.fork.read(stop=offset)), ALL[:count])
                     self.assertEqual(data_of(self.fork.read(offset)), ALL[count:])
 
     def test_the_last_events_reach_across_fork_points(self) -> None:
@@ -72,7 +72,7 @@ class Forks(ServerTest):
 
         self.assertRaises(TrimmedError, list, fork.read(stored))
         self.assertRaises(TrimmedError, next, fork.follow(stored))
-        self.assertRaises(TrimmedError, list, fork.read(until=stored))
+        self.assertRaises(TrimmedError, list, fork.read(stop=stored))
 
     def test_the_tail_of_a_deleted_fork_is_no_condition(self) -> None:
         self.fork.append(7)
@@ -93,4 +93,4 @@ class Forks(ServerTest):
     def test_a_later_offset_of_the_source_is_no_end_in_the_fork(self) -> None:
         later = self.source.append(9)
 
-        self.assertRaises(TrimmedError, list, self.fork.read(until=later))
+        self.assertRaises(TrimmedError, list, self.fork.read(stop=later))

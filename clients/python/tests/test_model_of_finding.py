@@ -128,9 +128,9 @@ class Run:
         start, until = (self.random.choice([None, *events]) for _ in range(2))
         limit, last = self.random.choice([None, 1, 3]), self.random.randint(1, 8)
         expected = [event for event in events if matches(event.data) and not (until and event.offset >= until.offset)]
-        agree(unmarked(await collect(stream.read(last=last, until=until, **filter))), expected[-last:])
+        agree(unmarked(await collect(stream.read(last=last, stop=until, **filter))), expected[-last:])
         expected = [event for event in expected if not start or event.offset > start.offset]
-        agree(unmarked(await collect(stream.read(start or "start", until=until, limit=limit, **filter))), expected[:limit])
+        agree(unmarked(await collect(stream.read(start or "start", stop=until, limit=limit, **filter))), expected[:limit])
 
     async def check_follow(self) -> None:
         name, last, (filter, matches) = self.name(), self.random.choice([None, 1, 4]), self.random.choice([*FILTERS[:-1], EVERYTHING])

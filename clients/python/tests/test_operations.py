@@ -28,18 +28,11 @@ class Operations(ServerTest):
         self.assertEqual({name: getattr(info, name) for name in settings}, settings)
         self.assertEqual((info.fold, info.is_closed, info.expires_at, data_of(stream.read())), ("chosen", True, None, [1, [2]]))
 
-    def test_the_earlier_names_of_settings_stay(self) -> None:
-        stream = self.stream()
-        stream.create(retention_max_age=70, retention_max_bytes=8000, retention_max_snapshots=3, retention_snapshot=True, ttl=None)
-        info = stream.info()
-        self.assertEqual((info.max_age, info.max_bytes, info.max_snapshots, info.trims_at_snapshot), (70, 8000, 3, True))
-
     def test_refuses_unknown_settings(self) -> None:
         stream, wrong = self.stream(), dict[str, Any](max_size=1)
         self.assertRaisesRegex(TypeError, "max_size", stream.create, **wrong)
         self.assertRaisesRegex(TypeError, "max_size", self.client.stream, "a", **wrong)
         self.assertRaisesRegex(TypeError, "max_size", self.client.update_bucket, **wrong)
-        self.assertRaisesRegex(TypeError, "another name", stream.create, max_age=1, retention_max_age=2)
         self.assertRaises(NotFoundError, stream.info)
 
     def test_a_name_cannot_lead_to_something_else_than_its_stream(self) -> None:

@@ -143,17 +143,16 @@ class AsyncStream(Generic[T]):
         limit: int | None = None,
         snapshots: bool = False,
         last: int | None = None,
-        until: Position | None = None,
         **filter: Unpack[Filter],
     ) -> AsyncGenerator[Event[T], None]:
-        """The events from `start`, or the `last` ones, to `stop` or the tail. `until` is another name of `stop`.
+        """The events from `start`, or the `last` ones, to `stop` or the tail.
 
         A trimmed offset is an error, and `start` is the earliest message, which has `after_trim` set after a trim. With `snapshots`,
         the newest snapshot replaces a trimmed beginning, as an event of the kind `snapshot`.
         With a filter, `last` and `limit` count matches.
         """
-        end, query = one_end("stop", stop, until), self._filter(filter)
-        return flatten(self._read(start, end, checked_limit(limit), snapshots, checked_last(last, start), query), self._convert)
+        query = self._filter(filter)
+        return flatten(self._read(start, stop, checked_limit(limit), snapshots, checked_last(last, start), query), self._convert)
 
     def follow(
         self, start: Position = "start", *, snapshots: bool = False, last: int | None = None, **filter: Unpack[Filter]
@@ -164,15 +163,13 @@ class AsyncStream(Generic[T]):
         """
         return flatten(self._follow(start, snapshots, checked_last(last, start), self._filter(filter)), self._convert)
 
-    async def last(
-        self, count: int, before: Position | None = None, *, until: Position | None = None, **filter: Unpack[Filter]
-    ) -> list[Event[T]]:
+    async def last(self, count: int, before: Position | None = None, **filter: Unpack[Filter]) -> list[Event[T]]:
         """The newest `count` events or matches, oldest first. There are fewer only if the stream has no more.
 
-        The first event is the `before` of the page before. `until` is another name of `before`.
+        The first event is the `before` of the page before.
         """
-        end, query = one_end("before", before, until), self._filter(filter)
-        found, _ = await self._last(checked_count("count", count), end, query)
+        query = self._filter(filter)
+        found, _ = await self._last(checked_count("count", count), before, query)
         return list(map(convert, found)) if (convert := self._convert) else found
 
     async def info(self) -> StreamInfo:
@@ -454,12 +451,6 @@ def checked_last(last: int | None, start: Position) -> int | None:
     if last is not None and start != "start":
         raise TypeError("a read begins at start or with the last events, not both")
     return None if last is None else checked_count("last", last)
-
-
-def one_end(name: str, end: Position | None, until: Position | None) -> Position | None:
-    if end is not None and until is not None:
-        raise TypeError(f"until is another name of {name}, which is given already")
-    return until if end is None else end
 
 
 def with_content(entry: Entry) -> Entry:

@@ -29,11 +29,6 @@ class StreamOptions(TypedDict, total=False):
     """The fold of the bucket with which the server computes the state of the stream."""
     attributes: Mapping[str, Any] | None
     """The first attributes. A stream that exists keeps its own."""
-    # Other names of the same settings.
-    retention_max_age: int | None
-    retention_max_bytes: int | None
-    retention_max_snapshots: int | None
-    retention_snapshot: bool
 
 
 class BucketOptions(TypedDict, total=False):
@@ -62,10 +57,6 @@ STREAM_HEADERS = {
     "trims_at_snapshot": "stream-retention-snapshot",
     "fold": "stream-fold",
     "attributes": "stream-attributes",
-    "retention_max_age": "stream-retention-max-age",
-    "retention_max_bytes": "stream-retention-max-bytes",
-    "retention_max_snapshots": "stream-retention-max-snapshots",
-    "retention_snapshot": "stream-retention-snapshot",
 }
 # A stream has one of these, or none.
 LIFETIMES = {"stream-ttl", "stream-expires-at"}
@@ -81,8 +72,6 @@ def stream_headers(options: Mapping[str, Any], encoder: Encoder) -> dict[str, st
             value = True if value else None
         if value is None:
             continue
-        if header in headers:
-            raise TypeError(f"{name} is another name of a setting that is given already")
         headers[header] = encoder.encode_attributes(value) if name == "attributes" else header_text(name, value)
     return headers
 

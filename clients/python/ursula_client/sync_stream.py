@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from . import attributes, timers
-from .aio_stream import AsyncStream, AsyncWriter, checked_last, checked_limit, condition, one_end
+from .aio_stream import AsyncStream, AsyncWriter, checked_last, checked_limit, condition
 from .attributes import Attributes
 from .descriptions import Folded, SnapshotInfo, StreamInfo
 from .encoding import JSON
@@ -118,18 +118,17 @@ class Stream(Generic[T]):
         limit: int | None = None,
         snapshots: bool = False,
         last: int | None = None,
-        until: Position | None = None,
         **filter: Unpack[Filter],
     ) -> Generator[Event[T], None, None]:
-        """The events from `start`, or the `last` ones, to `stop` or the tail. `until` is another name of `stop`.
+        """The events from `start`, or the `last` ones, to `stop` or the tail.
 
         A trimmed offset is an error, and `start` is the earliest message, which has `after_trim` set after a trim. With `snapshots`,
         the newest snapshot replaces a trimmed beginning, as an event of the kind `snapshot`.
         With a filter, `last` and `limit` count matches.
         """
-        end, query = one_end("stop", stop, until), self._stream._filter(filter)
+        query = self._stream._filter(filter)
         return portal.iterate(
-            self._stream._read(start, end, checked_limit(limit), snapshots, checked_last(last, start), query), self._stream._convert
+            self._stream._read(start, stop, checked_limit(limit), snapshots, checked_last(last, start), query), self._stream._convert
         )
 
     def follow(
@@ -143,15 +142,13 @@ class Stream(Generic[T]):
             self._stream._follow(start, snapshots, checked_last(last, start), self._stream._filter(filter)), self._stream._convert
         )
 
-    def last(
-        self, count: int, before: Position | None = None, *, until: Position | None = None, **filter: Unpack[Filter]
-    ) -> list[Event[T]]:
+    def last(self, count: int, before: Position | None = None, **filter: Unpack[Filter]) -> list[Event[T]]:
         """The newest `count` events or matches, oldest first. There are fewer only if the stream has no more.
 
-        The first event is the `before` of the page before. `until` is another name of `before`.
+        The first event is the `before` of the page before.
         """
-        end, query = one_end("before", before, until), self._stream._filter(filter)
-        found, _ = portal.call(self._stream._last(checked_count("count", count), end, query))
+        query = self._stream._filter(filter)
+        found, _ = portal.call(self._stream._last(checked_count("count", count), before, query))
         return list(map(convert, found)) if (convert := self._stream._convert) else found
 
     def info(self) -> StreamInfo:

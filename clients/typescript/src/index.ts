@@ -1,4 +1,4 @@
-// What programs import from `ursula-client`, or from its alias `ursula-client/batching`.
+// What programs import from `ursula-client`.
 
 export type { AppendOptions } from "./appender.js"
 export { ursula } from "./client.js"

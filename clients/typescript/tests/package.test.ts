@@ -34,7 +34,6 @@ suite("package", () => {
     const size = (...args: Parameters<typeof bundle>) => gzipSync(bundle(...args)).length
     const [main, yjs] = [size("ursula-client"), size("ursula-client/yjs", "--external:yjs", "--external:y-protocols")]
     assert.ok(main < MAIN_BYTES_MAX, `ursula-client has ${main} bytes`)
-    assert.equal(bundle("ursula-client/batching"), bundle("ursula-client"))
     assert.ok(yjs < BUNDLE_BYTES_MAX, `ursula-client/yjs has ${yjs} bytes`)
     assert.equal(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies, undefined)
   })

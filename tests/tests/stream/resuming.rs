@@ -136,9 +136,7 @@ fn an_export_selects_whole_streams_by_attributes_and_time() {
     let time = appended_at("b");
     assert_ne!(time, earlier);
     let time = time.as_str().expect("a time");
-    for (flag, value, name) in
-        [("--at", time, "b"), ("--until", time, "a"), ("--before", time, "a"), ("--contains", "ADA", "b")]
-    {
+    for (flag, value, name) in [("--at", time, "b"), ("--until", time, "a"), ("--contains", "ADA", "b")] {
         assert_eq!(names(&done(url, &["export", flag, value])), [name], "{flag}");
     }
     let export = done(url, &["export", "--where", "/user=ada"]);

@@ -20,7 +20,7 @@ pub(super) struct WantedFlags {
     #[arg(long, value_name = "TIME", value_parser = time_flag::for_server)]
     pub(super) at: Option<String>,
     /// Preview the state of this built-in fold, such as "count by /type", which need not be pushed. Stores nothing.
-    #[arg(long, alias = "preview", value_name = "FOLD")]
+    #[arg(long, value_name = "FOLD")]
     fold: Option<String>,
     /// Let the previewed fold skip the events that it refuses, instead of stopping at the first one.
     #[arg(long, requires = "fold")]

@@ -27,7 +27,7 @@ pub(in crate::stream) struct ExportFlags {
     #[arg(long, value_name = "TIME", value_parser = limit_of)]
     at: Option<TimeLimit>,
     /// Only streams whose last append is before this time.
-    #[arg(long, visible_alias = "before", value_name = "TIME", value_parser = limit_of)]
+    #[arg(long, value_name = "TIME", value_parser = limit_of)]
     until: Option<TimeLimit>,
     /// Write to this file instead of standard output. If it has a part of the same export, continue that.
     #[arg(long, value_name = "FILE")]
