@@ -42,7 +42,7 @@ resource "aws_instance" "node" {
     # Gateways with TLS would not reach the nodes of an older cluster.
     postcondition {
       condition     = var.tls != "required" || lookup(self.tags, "Tls", "off") != "off"
-      error_message = "This node was created without TLS. Set tls = \"off\" and tokens = false to keep the cluster as it is, or switch it to TLS: see docs/reference/earlier-versions.md#on-aws."
+      error_message = "This node was created without TLS. Set tls = \"off\" and tokens = false to keep the cluster as it is, or switch it to TLS: see the upgrade from 0.1.0 in CHANGELOG.md."
     }
   }
 }

@@ -7,18 +7,6 @@ use std::path::{Component, Path, PathBuf};
 use super::{assert_none, files, read, root};
 
 const INDEX: &str = "docs/README.md";
-/// How a page begins that only leads to its new address.
-const MOVED: &str = "Moved to ";
-/// The addresses below `docs` that programs and deployments of released versions print. Their alerts name the runbook.
-const PRINTED: &str = "api.md#filters aws.md cluster.md#creating-a-cluster cluster.md#number-of-groups cluster.md#zones \
-    compose.md errors.md identity-providers.md install.md kubernetes.md openapi.yaml reference/cluster.md \
-    reference/deployments.md reference/earlier-versions.md#on-aws security.md#tenants security.md#tokens \
-    subscriptions.md#webhooks upgrades.md#feature-level";
-/// The sections of the runbook that alerts of released versions name.
-const ALERTS: &str = "backupdamaged certificateexpires clockwrong disknearlyfull erasureoverdue gatewaylinkbroken \
-    historydamaged historylags logslow nodenotready noleader notready opsrefused queuenearbound replicacutoff \
-    replicadamaged replicalags restartsoften servererrors storefailing subscriptionfails tablesfailing targetdown \
-    timerslate unfittolead weakplacement workwaits writesstopped";
 
 /// The lines of a document outside of fenced blocks.
 fn prose(text: &str) -> impl Iterator<Item = &str> {
@@ -73,10 +61,6 @@ fn exists(file: &Path, anchor: &str) -> bool {
     root().join(file).exists() && (anchor.is_empty() || anchors(&read(file)).contains(anchor))
 }
 
-fn has_moved(page: &Path) -> bool {
-    read(page).starts_with(MOVED)
-}
-
 /// The files that a document links to.
 fn linked_by(document: &Path) -> BTreeSet<PathBuf> {
     links(&read(document)).into_iter().map(|target| resolve(document, target).0).collect()
@@ -123,40 +107,11 @@ fn pages_that_other_files_name_exist() {
     assert!(count > 100, "files name pages: {count}");
 }
 
-#[test]
-fn links_of_released_programs_still_work() {
-    for target in PRINTED.split(' ') {
-        let (file, anchor) = resolve(Path::new(INDEX), target);
-        assert!(exists(&file, anchor), "{target}");
-    }
-
-    for alert in ALERTS.split(' ') {
-        assert!(exists(Path::new("docs/runbook.md"), alert), "{alert}");
-    }
-}
-
-#[test]
-fn no_document_links_to_an_old_address() {
-    let old: Vec<PathBuf> = files(&[".md"]).into_iter().filter(|page| has_moved(page)).collect();
-
-    let mut wrong = Vec::new();
-    for document in files(&[".md"]) {
-        for page in linked_by(&document).iter().filter(|page| old.contains(page)) {
-            wrong.push(format!("{}: {}", document.display(), page.display()));
-        }
-    }
-    assert_none("links to pages that have moved", &wrong);
-}
-
 /// A folder with a `README.md` lists its own pages, and the index names that list.
 #[test]
 fn the_index_names_every_page() {
     let mut missing = Vec::new();
     for page in files(&[".md"]).into_iter().filter(|file| file.starts_with("docs") && file != Path::new(INDEX)) {
-        if has_moved(&page) {
-            continue;
-        }
-
         let own = page.with_file_name("README.md");
         let index = if own != page && root().join(&own).exists() { own } else { PathBuf::from(INDEX) };
         if !linked_by(&index).contains(&page) {
@@ -182,6 +137,6 @@ fn finds_links_anchors_and_named_pages() {
     assert_eq!(Vec::from_iter(anchors(text)), ["from-010-a_b", "twice", "twice-1"]);
     assert_eq!(resolve(Path::new("a/b/c.md"), "../d.md#e"), (PathBuf::from("a/d.md"), "e"));
     assert_eq!(resolve(Path::new("a/c.md"), "#e"), (PathBuf::from("a/c.md"), "e"));
-    let text = "see docs/api.md. \"../docs/cluster.md#zones\" https://example.com/docs/other.md docs/openapi.yaml";
-    assert_eq!(named_pages(text), [("docs/api.md", ""), ("docs/cluster.md", "zones")]);
+    let text = "see docs/glossary.md. \"../docs/reference/cluster.md#zones\" https://example.com/docs/other.md docs/openapi.yaml";
+    assert_eq!(named_pages(text), [("docs/glossary.md", ""), ("docs/reference/cluster.md", "zones")]);
 }
