@@ -13,8 +13,8 @@ use crate::{NodeChannel, from_status};
 /// The newest protocol version between nodes. Two nodes use the newest version that both support, and refuse each other
 /// if there is none.
 pub const PROTOCOL: u32 = 2;
-/// The oldest supported version: that of [`OLDEST_PEER`](crate::OLDEST_PEER), and of all releases before it.
-pub const PROTOCOL_MIN: u32 = 1;
+/// The oldest supported version: that of [`OLDEST_PEER`](crate::OLDEST_PEER).
+pub const PROTOCOL_MIN: u32 = 2;
 
 /// A client of the admin service, over any channel.
 pub type AdminClient = Generated<NodeChannel>;

@@ -1,5 +1,5 @@
-//! The oldest release whose running servers this one works with. Stored data of older releases still opens, and their
-//! clients are still served. See `docs/adr/0075-servers-have-a-floor.md`.
+//! The oldest release whose running servers this one works with. Stored data of older releases still opens.
+//! See `docs/adr/0075-servers-have-a-floor.md`.
 //!
 //! Code that only serves a running server of an earlier release has a comment that begins with "Fallback for" and that
 //! release. A test finds those that are below the floor.
@@ -11,7 +11,7 @@ use ursula_common::FeatureLevel;
 use crate::admin::v1::NodeStatus;
 
 /// The floor.
-pub const OLDEST_PEER: &str = "0.4.0";
+pub const OLDEST_PEER: &str = "0.5.0";
 
 /// Metadata of a lane: the highest feature level that its gateway supports.
 const GATEWAY_LEVEL: &str = "ursula-feature-level";

@@ -422,18 +422,18 @@ fn nodes_without_a_common_version_of_the_protocol_refuse_each_other() {
             .collect::<Vec<_>>()
     };
     // A node of the last release, and one of the next, which supports this version too.
-    introduce(&[("ursula-peer-version", "1")]);
+    introduce(&[("ursula-peer-version", "2")]);
     introduce(&[("ursula-peer-version", "3"), ("ursula-peer-version-min", "2")]);
     assert_eq!(refusals(), [""; 0]);
-    // A node of the release after the next, and one before the first.
-    for (index, version) in ["4", "0"].into_iter().enumerate() {
+    // A node of the release after the next, and one below the floor.
+    for (index, version) in ["4", "1"].into_iter().enumerate() {
         // A node logs the rejection once. On a busy machine the call may time out before.
         let said = eventually("the refusal", || {
             introduce(&[("ursula-peer-version", version), ("ursula-peer-version-min", version)]);
             refusals().get(index).cloned()
         });
         let words = format!(
-            "node 1 speaks versions 1 to 2 of the peer protocol, node 2 speaks {version} to {version}: bring both to \
+            "node 1 speaks versions 2 to 2 of the peer protocol, node 2 speaks {version} to {version}: bring both to \
              versions of the program that are one apart at most"
         );
         assert!(said.contains(&words), "{said}");

@@ -114,7 +114,7 @@ impl ChangeCursor {
             let shared = shared.lock().take().filter(|shared| shared.comes_from(&link));
             async move {
                 match shared {
-                    Some(shared) => shared.receive(query).await,
+                    Some(shared) => shared.receive().await,
                     None => link.list_recent(query).await,
                 }
             }

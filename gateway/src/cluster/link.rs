@@ -141,16 +141,20 @@ impl NodeLink {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// # Errors
-    /// [`Error::ClusterRefused`] if the node is below the floor.
     pub(crate) async fn ping(&self) -> Result<v1::PingReply, Error> {
-        match self.client().ping(v1::PingRequest {}).await {
-            Ok(reply) => Ok(reply.into_inner()),
+        Ok(self.client().ping(v1::PingRequest {}).await.map_err(error_of)?.into_inner())
+    }
+
+    /// Makes an empty call that no release below the floor knows.
+    ///
+    /// # Errors
+    /// The refusal of such a node, with the steps to take.
+    pub(crate) async fn check_release(&self) -> Result<(), String> {
+        match self.client().list_recent_of_groups(v1::ListRecentOfGroupsRequest::default()).await {
             Err(status) if is_unknown_call(&status) => {
-                let reason = below_floor(&format!("the storage node at {}", self.address()), "a version before 0.4.0");
-                Err(Error::ClusterRefused { reason: reason.into() })
+                Err(below_floor(&format!("the storage node at {}", self.address()), "an earlier version"))
             }
-            Err(status) => Err(from_status(&status)),
+            Ok(_) | Err(_) => Ok(()),
         }
     }
 
@@ -235,11 +239,6 @@ impl NodeLink {
             }
             on_progress();
         }
-    }
-
-    /// Fallback for 0.4.0: a tail with a call of its own.
-    pub(crate) async fn tail(&self, request: v1::TailRequest) -> Result<Messages<v1::TailEvent>, Error> {
-        Ok(self.client().tail(request).await.map_err(error_of)?.into_inner().boxed())
     }
 
     pub(crate) async fn list(

@@ -11,10 +11,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, timeout};
-use tracing::{error, info, warn};
-use ursula_common::logs::LoggedReasons;
+use tracing::{info, warn};
 use ursula_common::task::spawn;
-use ursula_common::{Error, GroupId, NodeId};
+use ursula_common::{GroupId, NodeId};
 
 use super::contact::ContactWatch;
 use super::link::NodeLink;
@@ -36,14 +35,12 @@ const RETURN_AFTER_PINGS: u32 = 10;
 pub(super) struct Routes {
     views: SharedView,
     contact: Arc<ContactWatch>,
-    /// Nodes below the floor, by their id.
-    refused: Arc<LoggedReasons>,
     metrics: Arc<Metrics>,
 }
 
 impl Routes {
     pub(super) fn new(views: SharedView, contact: Arc<ContactWatch>, metrics: Arc<Metrics>) -> Routes {
-        Routes { views, contact, refused: Arc::default(), metrics }
+        Routes { views, contact, metrics }
     }
 
     /// Runs until the task is aborted.
@@ -147,14 +144,7 @@ impl Routes {
     }
 
     async fn ping(self, node: NodeId, link: NodeLink) -> bool {
-        let reply = match timeout(PING_TIMEOUT, link.ping()).await {
-            Ok(Ok(reply)) => reply,
-            Ok(Err(Error::ClusterRefused { reason })) if self.refused.is_due(&node.to_string(), &reason) => {
-                error!(%node, "{reason}");
-                return false;
-            }
-            Ok(Err(_)) | Err(_) => return false,
-        };
+        let Ok(Ok(reply)) = timeout(PING_TIMEOUT, link.ping()).await else { return false };
 
         self.contact.answered(reply.has_quorum);
         for led in reply.led {

@@ -15,7 +15,7 @@ use ursula_common::limits::{APPEND_BYTES_MAX, TAIL_PAGE_BYTES};
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, Offset, RecordEnd, StreamId, pieces};
 use ursula_proto::in_process::Messages;
-use ursula_proto::{TargetRef, from_status, is_unknown_call, to_status, v1};
+use ursula_proto::{TargetRef, from_status, to_status, v1};
 
 use super::link::{NodeLink, RangeRequest, ReadRange};
 use crate::metrics::Metrics;
@@ -65,13 +65,7 @@ impl Tails {
         let call = self.call_of_this_thread(&link);
         let memory = self.memory.share(&target.key.bucket);
         let open = call.open(request.clone(), memory.open());
-
-        match open.accepted().await {
-            Ok(()) => {}
-            // Fallback for 0.4.0: it needs a call for each tail.
-            Err(status) if is_unknown_call(&status) => return link.tail(request).await,
-            Err(status) => return Err(from_status(&status)),
-        }
+        open.accepted().await.map_err(|status| from_status(&status))?;
 
         let tail = Box::new(Tail { call, target, request, open: Some(open), memory, metrics: self.metrics.clone() });
         Ok(stream::unfold(tail, async |mut tail| Some((tail.next().await, tail))).boxed())

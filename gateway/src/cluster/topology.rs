@@ -86,8 +86,8 @@ impl TopologyFollower {
             Ok(Err(status)) => return FollowResult::Failed(reason(&status)),
             Err(_) => return FollowResult::Failed(format!("no answer within {} s", SILENCE_MAX.as_secs())),
         };
-        if let Ok(Err(Error::ClusterRefused { reason })) = timeout(SILENCE_MAX, link.ping()).await {
-            return FollowResult::Failed(reason.to_string());
+        if let Ok(Err(refusal)) = timeout(SILENCE_MAX, link.check_release()).await {
+            return FollowResult::Failed(refusal);
         }
 
         let since = Instant::now();

@@ -23,7 +23,7 @@ use ursula_proto::{NodeChannel, local, node_server, to_status, v1};
 use super::changes::{self, FakeChanges};
 use super::groups::FakeGroups;
 use super::lane::{FakeLane, LaneCall};
-use super::stored::{self, Stored, Tail};
+use super::stored::{self, Stored};
 use super::tails;
 use super::topologies::{address, topology};
 use crate::cluster::Seed;
@@ -56,8 +56,6 @@ struct Inner {
     buckets: Mutex<BTreeMap<String, BucketSettings>>,
     bucket_lookups: AtomicUsize,
     is_below_floor: AtomicBool,
-    /// Whether it knows the call for all tails, and how often that was made.
-    shares_tails: AtomicBool,
     tail_calls: AtomicUsize,
     recent: Mutex<RecentCalls>,
 }
@@ -91,7 +89,6 @@ impl FakeNode {
             buckets: Mutex::new(BTreeMap::from([(OFFLOADED.to_owned(), BucketSettings::new(Ack::Offloaded))])),
             bucket_lookups: AtomicUsize::new(0),
             is_below_floor: AtomicBool::new(false),
-            shares_tails: AtomicBool::new(true),
             tail_calls: AtomicUsize::new(0),
             recent: Mutex::default(),
         };
@@ -185,11 +182,6 @@ impl FakeNode {
         self.inner.is_below_floor.store(is_below, Ordering::Relaxed);
     }
 
-    /// Makes the node refuse the call for all tails, as 0.4.0 does.
-    pub(crate) fn forget_shared_tails(&self) {
-        self.inner.shares_tails.store(false, Ordering::Relaxed);
-    }
-
     /// How many calls for all tails it has accepted.
     pub(crate) fn tail_calls(&self) -> usize {
         self.inner.tail_calls.load(Ordering::Relaxed)
@@ -268,7 +260,6 @@ impl v1::node_server::Node for Service {
     type LaneStream = Messages<v1::ReplyBatch>;
     type ReadStream = Messages<v1::ReadChunk>;
     type TailsStream = Messages<v1::TailFrame>;
-    type TailStream = Messages<v1::TailEvent>;
     type FollowStream = Messages<v1::FollowEvent>;
     type ListRecentOfGroupsStream = Messages<v1::RecentOfGroup>;
     type WatchTopologyStream = Messages<v1::Topology>;
@@ -308,9 +299,6 @@ impl v1::node_server::Node for Service {
 
     async fn tails(&self, request: Request<Streaming<v1::TailOrders>>) -> Result<Response<Self::TailsStream>, Status> {
         self.alive().await?;
-        if !self.0.shares_tails.load(Ordering::Relaxed) {
-            return Err(Status::unimplemented(""));
-        }
         self.0.tail_calls.fetch_add(1, Ordering::Relaxed);
 
         let service = self.clone();
@@ -326,13 +314,6 @@ impl v1::node_server::Node for Service {
         let orders =
             in_process::request_messages(request).flat_map(|orders| stream::iter(orders.expect("orders").opened));
         Ok(in_process::response(true, self.guard(orders.flat_map_unordered(None, open).boxed())))
-    }
-
-    async fn tail(&self, request: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
-        let request = request.into_inner();
-        let stored = self.stored(request.target.as_ref()).await?;
-        let tail = Tail::open(stored, &request, self.role())?;
-        Ok(Response::new(self.guard(stream::unfold(tail, Tail::next).boxed())))
     }
 
     async fn follow(&self, request: Request<v1::FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
@@ -440,14 +421,11 @@ impl v1::node_server::Node for Service {
         self.alive().await?;
         let known = self.0.buckets.lock().get(&request.get_ref().bucket).copied();
         let settings = known.ok_or_else(|| to_status(Error::BucketNotFound))?;
-        Ok(Response::new(v1::DescribeBucketReply { settings: encode_settings(settings).into(), ..Default::default() }))
+        Ok(Response::new(v1::DescribeBucketReply { ack: 0, settings: encode_settings(settings).into() }))
     }
 
     async fn ping(&self, _: Request<v1::PingRequest>) -> Result<Response<v1::PingReply>, Status> {
         self.alive().await?;
-        if self.0.is_below_floor.load(Ordering::Relaxed) {
-            return Err(Status::unimplemented(""));
-        }
         Ok(Response::new(v1::PingReply { has_quorum: true, led: Vec::new() }))
     }
 

@@ -8,7 +8,7 @@ fn check(version: &str) -> Result<(), String> {
 
 #[test]
 fn refuses_only_versions_below_the_floor() {
-    for version in ["0.1.0", "0.3.0", "0.3.12"] {
+    for version in ["0.1.0", "0.4.0", "0.4.12"] {
         let refusal = check(version).expect_err(version);
         assert!(refusal.starts_with(&format!("node 2 runs version {version}, ")), "{refusal}");
         assert!(refusal.contains("stop all of them"), "{refusal}");

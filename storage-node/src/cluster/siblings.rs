@@ -21,8 +21,7 @@ pub(crate) struct Siblings {
 impl Siblings {
     /// The siblings of a group with the group itself, as a node with `own_cores` sees them. `None` if it has none.
     ///
-    /// The replica with the fewest cores decides, so that all of them agree. A node that reports no cores would hand
-    /// groups back, so there are no siblings while it runs.
+    /// The replica with the fewest cores decides, so that all of them agree.
     pub(crate) fn of(cluster: &Cluster, group: GroupId, own_cores: usize, fitness: &Fitness) -> Option<Siblings> {
         let replicas = &cluster.groups.get(&group)?.replicas;
         let reported = replicas.iter().filter_map(|node| fitness.cores_of(*node));

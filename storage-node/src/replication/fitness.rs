@@ -112,7 +112,6 @@ pub(crate) struct PeerReport {
     /// The groups whose replicas there have lost data.
     pub(crate) damaged: BTreeSet<GroupId>,
     pub(crate) usual_sync: Option<Duration>,
-    /// Fallback for 0.4.0: it reports 0.
     pub(crate) cores: usize,
     /// Whether a replica there was restarted and has not caught up since.
     pub(crate) catching_up: bool,

@@ -233,22 +233,6 @@ impl Peers {
         }
     }
 
-    /// Refuses a caller below the floor. A caller that does not tell its release is admitted.
-    ///
-    /// # Errors
-    /// The reason, for the caller and its log.
-    pub(crate) async fn check_release(&self, caller: &Handshake) -> Result<(), String> {
-        // Fallback for 0.4.0: it has the same version of the protocol as the releases below the floor.
-        if caller.version > PROTOCOL_MIN.into() {
-            return Ok(());
-        }
-        let channel = self.read().peers.get(&NodeId(caller.from)).and_then(|peer| peer.calls.clone());
-        let Some(channel) = channel else { return Ok(()) };
-        let Ok(status) = reach::status(channel).await else { return Ok(()) };
-
-        status.check_release().inspect_err(|reason| self.log_refusal(caller.from, reason))
-    }
-
     /// The cluster that last expected another data directory at the address of this node, and when.
     pub(crate) fn stray_call(&self) -> Option<(u128, Instant)> {
         *self.0.stray_call.lock()

@@ -9,7 +9,6 @@ mod peers;
 mod read;
 mod recent;
 mod stored;
-mod tail;
 mod tails;
 
 use std::rc::Rc;
@@ -82,7 +81,6 @@ impl v1::node_server::Node for NodeService {
     type LaneStream = Messages<v1::ReplyBatch>;
     type ReadStream = Messages<v1::ReadChunk>;
     type TailsStream = Messages<v1::TailFrame>;
-    type TailStream = Messages<v1::TailEvent>;
     type FollowStream = Messages<v1::FollowEvent>;
     type ListRecentOfGroupsStream = Messages<v1::RecentOfGroup>;
     type WatchTopologyStream = Messages<v1::Topology>;
@@ -116,11 +114,6 @@ impl v1::node_server::Node for NodeService {
         let stays_here = in_process::is_accepted(&request);
         let orders = in_process::request_messages(request);
         Ok(in_process::response(stays_here, tails::open(orders, self.directory.clone(), self.metrics.clone())))
-    }
-
-    async fn tail(&self, request: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
-        let events = tail::open(request.into_inner(), self.directory.clone(), self.metrics.clone());
-        events.map(Response::new).map_err(to_status)
     }
 
     async fn list(&self, request: Request<v1::ListRequest>) -> Result<Response<v1::ListReply>, Status> {
@@ -253,8 +246,6 @@ impl v1::node_server::Node for NodeService {
         Ok(Response::new(v1::DescribeBucketReply {
             ack: encode_ack(settings.ack),
             settings: encode_settings(settings).into(),
-            can_configure: true,
-            can_set_max_snapshots: true,
         }))
     }
 

@@ -4,6 +4,7 @@ use ursula_common::verb::{Ack, Appended, Created, Lifetime, Op, ReadFrom, Reply}
 use ursula_common::{BucketName, Check, ClusterId, ContentType, Error, GroupId, NodeId, Offset, StreamKey};
 use ursula_proto::{TargetRef, from_status, node_client, v1};
 
+use super::tail_client::Tail;
 use super::world::{BINARY, GROUPS, Range, TEXT, World, append, close, create, created, key, within};
 
 #[tokio::test]
@@ -154,8 +155,7 @@ async fn refuses_ops_for_unknown_groups() {
     let status = within(world.client.clone().read(read)).await.expect_err("no such group");
     assert_eq!(from_status(&status), Error::NOT_HERE);
     let tail = v1::TailRequest { target, stream_id: 1, ..Default::default() };
-    let mut events = within(world.client.clone().tail(tail)).await.expect("a call").into_inner();
-    assert_eq!(from_status(&within(events.message()).await.expect_err("no such group")), Error::NOT_HERE);
+    assert_eq!(Tail::new(world.client.clone(), tail).error().await, Error::NOT_HERE);
 }
 
 #[tokio::test]

@@ -18,7 +18,8 @@ use ursula_proto::{AdminClient, NodeClient, TargetRef, admin_client, cluster_id_
 use ursula_storage_node::{Formation, Node, NodeConfig, Platform, Sizes, serve};
 
 use super::gate::{Gate, Mood};
-use super::world::{Lane, OpResult, TEXT, Tail, append, appended, create, created, eventually, fork, metric, within};
+use super::tail_client::Tail;
+use super::world::{Lane, OpResult, TEXT, append, appended, create, created, eventually, fork, metric, within};
 
 const GROUPS: u32 = 3;
 const ID: ClusterId = ClusterId(0xc1);
@@ -317,8 +318,8 @@ async fn only_the_leader_reports_a_missing_pack_as_damage() {
     for node in 1..=3 {
         let request =
             v1::TailRequest { target: target(), from: stream.earliest.0, stream_id: stream.id.0, ..Default::default() };
-        let error = Tail(within(cluster.client(node).tail(request)).await.expect("a tail").into_inner()).error().await;
-        assert_eq!(error.code(), if node == leader { "history_damaged" } else { Error::Unavailable.code() });
+        let error = Tail::new(cluster.client(node), request).error().await;
+        assert_eq!(error.code(), if node == leader { "history_damaged" } else { Error::NOT_HERE.code() });
     }
     gate.set(Mood::Open);
     cluster.stop().await;

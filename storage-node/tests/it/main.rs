@@ -20,6 +20,7 @@ mod sessions;
 mod slow_reads;
 mod snapshots;
 mod tables;
+mod tail_client;
 mod tails;
 mod times;
 mod trim;

@@ -7,7 +7,8 @@ use ursula_common::verb::Op;
 use ursula_common::{Error, Offset, StreamId, StreamKey};
 use ursula_proto::v1;
 
-use super::world::{BINARY, Tail, World, append, appended, close, created, eventually, fork, key, within};
+use super::tail_client::Tail;
+use super::world::{BINARY, World, append, appended, close, created, eventually, fork, key, within};
 
 async fn stream(world: &mut World, name: &str) -> StreamKey {
     let key = key(name);
@@ -147,7 +148,7 @@ async fn a_tail_follows_one_incarnation() {
         lane.answer().await.expect("an answer").1.expect("done");
     }
     assert_eq!(ended.await.expect("no panic"), Error::StreamNotFound);
-    assert_eq!(world.tail_of(&key, old, 0).await.error().await, Error::StreamNotFound);
+    assert_eq!(world.tail_of(&key, old, 0).error().await, Error::StreamNotFound);
     let first = world.describe(&key).await.expect("a stream").earliest;
     assert_eq!(world.tail(&key, first.0).await.event().await.data, "other bytes");
 }
@@ -165,7 +166,7 @@ async fn a_tail_refuses_offsets_outside_the_stream() {
     world.append(&forked, BINARY, "own").await;
     assert_eq!(take(&mut tail, 5, 3).await, b"own");
     let unknown = super::world::key("unknown");
-    assert_eq!(world.tail_of(&unknown, StreamId(1), 0).await.error().await, Error::StreamNotFound);
+    assert_eq!(world.tail_of(&unknown, StreamId(1), 0).error().await, Error::StreamNotFound);
 }
 
 #[tokio::test]

@@ -20,6 +20,8 @@ use ursula_common::{Check, Clock, ContentType, Error, GroupId, Offset, StreamId,
 use ursula_proto::{NodeClient, TargetRef, from_status, node_client, v1};
 use ursula_storage_node::{Formation, Node, NodeConfig};
 
+use crate::tail_client::Tail;
+
 pub(crate) type OpResult = Result<Reply, Error>;
 
 /// Time limit of every test.
@@ -224,13 +226,13 @@ impl World {
     /// Tails the current incarnation of a stream.
     pub(crate) async fn tail(&self, key: &StreamKey, from: u64) -> Tail {
         let stream = self.describe(key).await.expect("a stream").id;
-        self.tail_of(key, stream, from).await
+        self.tail_of(key, stream, from)
     }
 
-    pub(crate) async fn tail_of(&self, key: &StreamKey, stream: StreamId, from: u64) -> Tail {
+    pub(crate) fn tail_of(&self, key: &StreamKey, stream: StreamId, from: u64) -> Tail {
         let target = Some(self.target(key, None));
         let request = v1::TailRequest { target, from, stream_id: stream.0, ..Default::default() };
-        Tail(within(self.client.clone().tail(request)).await.expect("a tail").into_inner())
+        Tail::new(self.client.clone(), request)
     }
 
     /// Sum of a metric over its labels.
@@ -287,24 +289,6 @@ pub(crate) struct Got {
 impl Got {
     pub(crate) fn bytes(&self) -> Vec<u8> {
         self.parts.concat()
-    }
-}
-
-/// The events of one tail.
-pub(crate) struct Tail(pub(crate) Streaming<v1::TailEvent>);
-
-impl Tail {
-    /// The next event; `None` after the last one.
-    pub(crate) async fn next(&mut self) -> Result<Option<v1::TailEvent>, Error> {
-        within(self.0.message()).await.map_err(|status| from_status(&status))
-    }
-
-    pub(crate) async fn event(&mut self) -> v1::TailEvent {
-        self.next().await.expect("no error").expect("an event")
-    }
-
-    pub(crate) async fn error(&mut self) -> Error {
-        self.next().await.expect_err("an error")
     }
 }
 

@@ -8,7 +8,7 @@ use super::{JSON, TEXT};
 /// The commits of the releases, oldest first.
 pub(super) const RELEASES: [&str; 6] = ["480765f", "d08a7f4", "8e8f8869", "4f88abdd", "347a938e", "bccc6c04"];
 /// The newest release below the floor.
-const BELOW_FLOOR: &str = RELEASES[3];
+const BELOW_FLOOR: &str = RELEASES[4];
 const STREAMS: usize = 100;
 const PRODUCER: [(&str, &str); 4] = [TEXT, ("Producer-Id", "p"), ("Producer-Epoch", "3"), ("Producer-Seq", "0")];
 
@@ -113,7 +113,7 @@ fn nightly_stopped_servers_of_all_releases_keep_their_data_and_reach_the_highest
 fn nightly_running_nodes_below_the_floor_are_refused_with_the_steps() {
     let earlier = Some(old_release(Some(BELOW_FLOOR)));
     let mut cluster = Cluster::start(Options { gateways: 1, earlier, ..Options::default() });
-    let steps = "upgrade all servers to 0.4.0 first";
+    let steps = "upgrade all servers to 0.5.0 first";
 
     let flags = ["--listen", "127.0.0.1:0", "--operations-listen", "127.0.0.1:0", "--node", &cluster.node_address(1)];
     Process::start("ursula-gateway", &flags, &[]).line_with(steps);

@@ -7,7 +7,7 @@ use tonic::{Request, Status};
 use ursula_common::verb::StreamInfo;
 use ursula_common::{CommitPosition, Error, GroupId, Selection, StreamName};
 use ursula_proto::v1::recent_of_group;
-use ursula_proto::{decode_failure, in_process, is_unknown_call, v1};
+use ursula_proto::{decode_failure, in_process, v1};
 
 use super::{NodeLink, error_of, listed_stream};
 
@@ -42,10 +42,7 @@ pub(crate) struct SharedAnswer {
     outcome: oneshot::Receiver<Outcome>,
 }
 
-enum Outcome {
-    Answered(Result<RecentStreams, Error>),
-    UnknownCall,
-}
+type Outcome = Result<RecentStreams, Error>;
 
 impl NodeLink {
     /// Selected streams that changed after a position, from the memory of the leader.
@@ -81,11 +78,7 @@ impl SharedCall {
         let Err(status) = self.receive().await else { return };
 
         for sender in self.waiting.into_iter().flatten() {
-            let outcome = match is_unknown_call(&status) {
-                true => Outcome::UnknownCall,
-                false => Outcome::Answered(Err(error_of(status.clone()))),
-            };
-            drop(sender.send(outcome));
+            drop(sender.send(Err(error_of(status.clone()))));
         }
     }
 
@@ -117,7 +110,7 @@ impl SharedCall {
         };
 
         // Another node may have answered the query meanwhile.
-        drop(sender.send(Outcome::Answered(result)));
+        drop(sender.send(result));
     }
 }
 
@@ -127,14 +120,9 @@ impl SharedAnswer {
     }
 
     /// The same result as that of [`NodeLink::list_recent`].
-    pub(crate) async fn receive(self, query: RecentQuery<'_>) -> Result<RecentStreams, Error> {
-        match self.outcome.await {
-            Ok(Outcome::Answered(result)) => result,
-            // Fallback for 0.4.0: it needs a call for each group.
-            Ok(Outcome::UnknownCall) => self.link.list_recent(query).await,
-            // A call that is reset on its way can look as if it had ended.
-            Err(_) => Err(Error::Unavailable),
-        }
+    pub(crate) async fn receive(self) -> Result<RecentStreams, Error> {
+        // A call that is reset on its way can look as if it had ended.
+        self.outcome.await.unwrap_or(Err(Error::Unavailable))
     }
 }
 

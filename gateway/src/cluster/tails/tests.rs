@@ -130,17 +130,6 @@ async fn tails_without_memory_continue_with_pages() {
     assert_eq!(tails.iter().map(|(stored, _)| stored.reads.lock().len()).sum::<usize>(), 17);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_node_of_the_last_release_gets_a_call_for_each_tail() {
-    let world = World::new(MEMORY_BYTES_MAX);
-    world.node.forget_shared_tails();
-
-    let (stored, mut events) = world.open("old").await;
-    stored.append(b"bytes");
-    take_all(&mut events, &stored, &mut 0).await;
-    assert_eq!(world.node.tail_calls(), 0);
-}
-
 #[test]
 fn changes_with_a_gap_are_not_joined() {
     let (mut table, context) = (Table::default(), Context::from_waker(Waker::noop()));

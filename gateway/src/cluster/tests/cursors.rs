@@ -83,17 +83,6 @@ async fn results_are_in_the_order_of_the_steps() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_of_the_last_release_gets_a_call_for_each_group() {
-    let world = TwoNodes::new().await;
-    world.nodes[0].forget_shared_recent();
-
-    assert_eq!(world.step_all().await, Ok(Duration::ZERO));
-
-    assert_eq!(world.calls(1), [[1], [3], [5]]);
-    assert_eq!(world.calls(2), [[4, 2]]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_refused_group_goes_to_its_new_leader_at_once() {
     let world = TwoNodes::new().await;
     world.nodes[0].fail_recent(3, Error::NotLeader { leader: Some(NodeId(2)), term: 2 });

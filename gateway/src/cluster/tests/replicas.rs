@@ -175,8 +175,8 @@ async fn asks_another_node_when_a_group_is_leaderless() {
 async fn takes_no_topology_from_a_node_below_the_floor() {
     let node = FakeNode::new();
     node.be_below_floor(true);
-    let Err(Error::ClusterRefused { reason }) = node.link().ping().await else { panic!("the node is accepted") };
-    assert!(reason.contains("upgrade all servers to 0.4.0 first"), "{reason}");
+    let reason = node.link().check_release().await.expect_err("the node is too old");
+    assert!(reason.contains("upgrade all servers to 0.5.0 first"), "{reason}");
 
     let connect = Arc::new(ursula_proto::remote);
     let cluster = Cluster::start(vec![node.seed()], connect, None, 1, TIMEOUT, usize::MAX, crate::tests::metrics());

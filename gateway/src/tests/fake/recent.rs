@@ -1,6 +1,7 @@
 //! How a fake node answers the calls for recent changes.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -16,7 +17,6 @@ use super::{FakeNode, Service};
 pub(super) struct RecentCalls {
     /// The groups of each answered call.
     answered: Vec<Vec<u32>>,
-    refuses_shared: bool,
     /// Groups that fail. Those without an error never answer.
     faults: BTreeMap<u32, Option<Error>>,
 }
@@ -25,11 +25,6 @@ impl FakeNode {
     /// The groups of each call for recent changes since the last time.
     pub(crate) fn take_recent_calls(&self) -> Vec<Vec<u32>> {
         std::mem::take(&mut self.inner.recent.lock().answered)
-    }
-
-    /// Makes the node refuse the call for several groups, as 0.4.0 does.
-    pub(crate) fn forget_shared_recent(&self) {
-        self.inner.recent.lock().refuses_shared = true;
     }
 
     pub(crate) fn fail_recent(&self, group: u32, error: Error) {
@@ -51,11 +46,14 @@ impl Service {
         &self,
         requests: Vec<v1::ListRecentRequest>,
     ) -> Result<Messages<v1::RecentOfGroup>, Status> {
-        let mut calls = self.0.recent.lock();
-        if calls.refuses_shared {
+        if self.0.is_below_floor.load(Ordering::Relaxed) {
             return Err(Status::unimplemented(""));
         }
-        calls.answered.push(requests.iter().map(|request| request.group).collect());
+
+        let mut calls = self.0.recent.lock();
+        if !requests.is_empty() {
+            calls.answered.push(requests.iter().map(|request| request.group).collect());
+        }
 
         let answers = FuturesUnordered::new();
         // A real node answers in any order.

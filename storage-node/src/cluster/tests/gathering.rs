@@ -148,18 +148,6 @@ async fn a_node_that_is_catching_up_attracts_no_group_at_once() {
     assert_eq!(leaders(&world), SPREAD);
 }
 
-#[tokio::test(start_paused = true)]
-async fn groups_stay_spread_beside_a_node_that_would_hand_them_back() {
-    let world = formed(&[1, 2, 3]).await;
-    world.set_cores(3, 0);
-    world.pass(20).await;
-    let before = terms(&world);
-
-    pass_with(&world, LIGHT, 90).await;
-
-    assert_eq!((leaders(&world), terms(&world)), (SPREAD, before));
-}
-
 /// After any restarts, drains and loads, the leaders are those of the last load, and then stay.
 #[tokio::test(start_paused = true)]
 async fn leadership_settles_after_random_faults_and_loads() {

@@ -20,7 +20,6 @@ impl v1::node_server::Node for TopologyOnly {
     type LaneStream = Messages<v1::ReplyBatch>;
     type ReadStream = Messages<v1::ReadChunk>;
     type TailsStream = Messages<v1::TailFrame>;
-    type TailStream = Messages<v1::TailEvent>;
     type FollowStream = Messages<v1::FollowEvent>;
     type ListRecentOfGroupsStream = Messages<v1::RecentOfGroup>;
     type WatchTopologyStream = Messages<v1::Topology>;
@@ -35,9 +34,6 @@ impl v1::node_server::Node for TopologyOnly {
         no()
     }
     async fn tails(&self, _: Request<Streaming<v1::TailOrders>>) -> Result<Response<Self::TailsStream>, Status> {
-        no()
-    }
-    async fn tail(&self, _: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
         no()
     }
     async fn follow(&self, _: Request<v1::FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {

@@ -158,7 +158,7 @@ impl World {
         self.restart(id);
     }
 
-    /// Restarts a node with this number of cores. A node of 0.4.0 reports 0.
+    /// Restarts a node with this number of cores.
     pub(super) fn set_cores(&self, id: u64, cores: usize) {
         self.kill(id);
         self.lock().nodes.get_mut(&NodeId(id)).expect("a node").identity.cores = cores;

@@ -147,8 +147,9 @@ fn check_settings(me: &Identity, survey: &Survey) -> Result<(), String> {
 
 /// Whether this node has a protocol version in common with another one.
 pub(super) fn check_protocol(name: &str, status: &NodeStatus) -> Result<(), String> {
+    status.check_release()?;
     if status.protocol < PROTOCOL_MIN || status.protocol_min > PROTOCOL {
         return Err(format!("{name} runs version {}, which is not compatible with that of this node", status.version));
     }
-    status.check_release()
+    Ok(())
 }

@@ -44,7 +44,6 @@ impl v1::peer_server::Peer for PeerService {
 
     async fn exchange(&self, request: Request<Streaming<v1::Frame>>) -> Result<Response<Messages<v1::Frame>>, Status> {
         let caller = self.peers.admit(request.metadata()).map_err(refusal)?;
-        self.peers.check_release(&caller).await.map_err(refusal)?;
         self.peers.merge_caller_starts(&caller, request.metadata()).await?;
         let (peers, directory) = (self.peers.clone(), self.directory.clone());
         let shares_zone = self.peers.shares_zone(request.metadata());
@@ -112,12 +111,6 @@ impl v1::peer_server::Peer for PeerService {
 /// Decodes an op that one group may send to another; all other ops are refused.
 fn decode_group_op(op: Bytes) -> Result<Op, Error> {
     match wire::decode_op(op)? {
-        // Fallback for 0.4.0: its leaders ask in this way whether a node knows a rule, also before each snapshot.
-        Op::EvictProducers
-        | Op::EnableBucketSettings
-        | Op::EnablePackTimes
-        | Op::EnableMaxSnapshots
-        | Op::ExemptInternalStreams => Err(Error::NOT_HERE),
         op @ (Op::InstallBucket(_) | Op::DropBucket(_) | Op::AcquireFork(_) | Op::ReleaseFork(_)) => Ok(op),
         op @ (Op::InstallLimitedBucket(_) | Op::AskAllotment(_) | Op::CollectAllotment(_)) => Ok(op),
         // A restore sends these to any node, which forwards them to the leader.
@@ -137,6 +130,11 @@ fn decode_group_op(op: Bytes) -> Result<Op, Error> {
         | Op::Erase(_)
         | Op::EraseUnchanged(_)
         | Op::Upkeep(_)
+        | Op::EvictProducers
+        | Op::EnableBucketSettings
+        | Op::EnablePackTimes
+        | Op::EnableMaxSnapshots
+        | Op::ExemptInternalStreams
         | Op::BeginLevelFive
         | Op::RequestErasure(_)
         | Op::MarkErasure(_)

@@ -44,7 +44,7 @@ pub(super) fn open(
 }
 
 /// Adds tails to a group. If it has no replica here, they are dropped, which tells their gateway.
-pub(super) async fn open_on_core(directory: &Directory, group: GroupId, tails: Vec<(StreamKey, Tail)>) {
+async fn open_on_core(directory: &Directory, group: GroupId, tails: Vec<(StreamKey, Tail)>) {
     if !directory.has(group) {
         return tails.into_iter().for_each(|(_, tail)| tail.fail(Error::NOT_HERE));
     }

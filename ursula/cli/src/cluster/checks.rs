@@ -24,6 +24,7 @@ pub(super) fn is_named_node(at: &NodeAt, status: &NodeStatus) -> Result<(), Fail
             status.node
         )));
     }
+    status.check_release().map_err(Failure::refused)?;
     if status.protocol < PROTOCOL_MIN || status.protocol_min > PROTOCOL {
         return Err(Failure::refused(format!(
             "node {id} runs version {} with protocol {} to {}, and this program supports {PROTOCOL_MIN} to {PROTOCOL}: \
@@ -31,7 +32,7 @@ pub(super) fn is_named_node(at: &NodeAt, status: &NodeStatus) -> Result<(), Fail
             status.version, status.protocol_min, status.protocol
         )));
     }
-    status.check_release().map_err(Failure::refused)
+    Ok(())
 }
 
 /// Whether the protocol versions of all nodes overlap.

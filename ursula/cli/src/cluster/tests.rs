@@ -125,15 +125,15 @@ fn parses_commands() {
 fn refuses_another_node_or_version() {
     let at = NodeAt { id: NodeId(2), address: "node-2:4438".to_owned() };
     let view = view(3, 2);
-    let of = |id| NodeStatus { version: "0.4.0".to_owned(), ..view.nodes[&NodeId(id)].clone().expect("a status") };
+    let of = |id| NodeStatus { version: "0.5.0".to_owned(), ..view.nodes[&NodeId(id)].clone().expect("a status") };
     assert_eq!(checks::is_named_node(&at, &of(2)), Ok(()));
     refused(checks::is_named_node(&at, &of(3)), "is node 3, not 2");
-    let older = NodeStatus { version: "0.3.0".to_owned(), ..of(2) };
-    refused(checks::is_named_node(&at, &older), "upgrade all servers to 0.4.0 first");
+    let older = NodeStatus { version: "0.4.0".to_owned(), ..of(2) };
+    refused(checks::is_named_node(&at, &older), "upgrade all servers to 0.5.0 first");
     let newer = NodeStatus { protocol: 9, protocol_min: 8, ..of(2) };
     refused(checks::is_named_node(&at, &newer), "protocol 8 to 9");
     assert_eq!(checks::are_compatible(&[of(1), NodeStatus { protocol: 8, ..of(2) }]), Ok(()));
-    refused(checks::are_compatible(&[of(1), newer]), "node 1 runs version 0.4.0 and node 2");
+    refused(checks::are_compatible(&[of(1), newer]), "node 1 runs version 0.5.0 and node 2");
 }
 
 #[test]

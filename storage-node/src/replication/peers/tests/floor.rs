@@ -8,7 +8,7 @@ use ursula_proto::{OLDEST_PEER, admin_server};
 use super::*;
 
 const STEPS: &str =
-    "node 2 runs version 0.3.0, and this program works only with servers of 0.4.0 or later. Either upgrade";
+    "node 2 runs version 0.4.0, and this program works only with servers of 0.5.0 or later. Either upgrade";
 
 /// Node 2, which only tells its release.
 struct Member(&'static str);
@@ -20,24 +20,10 @@ impl Member {
 }
 
 #[tokio::test]
-async fn refuses_the_links_of_a_member_below_the_floor() {
-    let earlier = Handshake { version: PROTOCOL_MIN.into(), ..caller(2) };
-
-    let one = node(1, 10, Some(CLUSTER));
-    one.peers.set(NodeId(2), Member("0.3.0").address());
-    let refusal = one.peers.check_release(&earlier).await.expect_err("below the floor");
-    assert!(refusal.starts_with(STEPS), "{refusal}");
-
-    let one = node(1, 10, Some(CLUSTER));
-    one.peers.set(NodeId(2), Member(OLDEST_PEER).address());
-    assert_eq!(one.peers.check_release(&earlier).await, Ok(()));
-}
-
-#[tokio::test]
 async fn ends_before_a_replica_starts_beside_a_member_below_the_floor() {
     let recovered = RecoveredGroup { vote: Some(Bytes::new()), ..RecoveredGroup::default() };
 
-    for (release, ends) in [("0.3.0", true), (OLDEST_PEER, false)] {
+    for (release, ends) in [("0.4.0", true), (OLDEST_PEER, false)] {
         let folder = tempfile::tempdir().expect("a folder");
         let (one, dir) = node_on(1, folder.path());
         one.peers.set(NodeId(2), Member(release).address());
