@@ -217,7 +217,7 @@ fn accepts_common_file_encodings() {
     }
     for args in [&[][..], &["--lines"]] {
         assert_eq!(stored(url, "text/plain", args, &marked("a\r\nb\n")), "a\r\nb\n");
-        assert_eq!(stored(url, "text/csv; charset=utf-8", args, &utf16("é;1\n")), "é;1\n");
+        assert_eq!(stored(url, "text/csv; charset=utf-8", args, &utf16("\u{feff}é;1\n")), "é;1\n");
         assert_eq!(stored(url, "text/plain", &[args, &["--encoding", "latin1"]].concat(), b"caf\xe9\n"), "café\n");
     }
     // Binary content keeps its byte order mark.

@@ -81,9 +81,10 @@ fn other_forms_of_an_address_get_the_accepted_ones() {
 fn reads_utf_16_byte_order_marks_and_all_line_ends() {
     let text = "server = \"h\u{f6}st\"\r\ncores = 3\r\n";
     let expected = Example { server: "h\u{f6}st".into(), cores: 3 };
-    let utf16 = |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
+    let utf16 =
+        |to_bytes: fn(u16) -> [u8; 2]| format!("\u{feff}{text}").encode_utf16().flat_map(to_bytes).collect::<Vec<u8>>();
     let marked = [b"\xef\xbb\xbf", text.as_bytes()].concat();
-    for bytes in [marked, [b"\xff\xfe".to_vec(), utf16(u16::to_le_bytes)].concat(), utf16(u16::to_be_bytes)] {
+    for bytes in [marked, utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
         assert_eq!(with_file(bytes, &Flags::default()).expect("valid"), expected);
     }
     assert_eq!(with_file(text.replace("\r\n", "\r"), &Flags::default()).expect("valid"), expected);

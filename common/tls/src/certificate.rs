@@ -79,11 +79,8 @@ pub(crate) fn authorities(path: &Path, contents: &[u8]) -> Result<RootCertStore,
 
 /// All certificates in a file; at least one.
 pub(crate) fn certificates(path: &Path, contents: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let text = match encoding::decode(contents) {
-        // Comments between the certificates may have any encoding.
-        Err(encoding::Malformed::Unknown { .. }) => String::from_utf8_lossy(contents).into_owned(),
-        _ => text(path, contents)?,
-    };
+    // Comments between the certificates may have any encoding.
+    let text = encoding::decode_lossy(contents);
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let found = found.map_err(|error| format!("{} is not valid PEM: {error}", path.display()))?;
     if found.is_empty() { Err(format!("{} has no certificate in PEM format", path.display())) } else { Ok(found) }

@@ -128,6 +128,6 @@ fn files_may_have_another_encoding() {
         fs::write(path, change(text)).expect("a file");
     };
     rewrite(&files.certificate, &|text| format!("\u{feff}{}", text.replace('\n', "\r\n")).into_bytes());
-    rewrite(&files.key, &|text| text.encode_utf16().flat_map(u16::to_le_bytes).collect());
+    rewrite(&files.key, &|text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect());
     assert!(Acceptor::load(files, None, PROTOCOLS).is_ok());
 }

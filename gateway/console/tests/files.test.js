@@ -39,12 +39,17 @@ test("encodings, line endings and byte order marks do not change the result", ()
     for (const ending of ["\n", "\r\n", "\r"]) {
       const plain = text.replaceAll("\n", ending)
       const encode = (text) => [Buffer.from(text), Buffer.from(text, "utf16le"), Buffer.from(text, "utf16le").swap16()]
-      for (const bytes of [...encode(plain), ...encode(`\ufeff${plain}`), Buffer.from(plain, "latin1")]) {
+      for (const bytes of [Buffer.from(plain), ...encode(`\ufeff${plain}`)]) {
         assert.deepEqual(transcriptsIn(decode(bytes)), transcriptsIn(text))
       }
     }
   }
   assert.equal(decode(Buffer.from("Köln ö").subarray(0, -1)), "Köln ")
+})
+
+test("a file that is neither UTF-8 nor marked is refused with its line", () => {
+  assert.throws(() => decode(Buffer.from("{}\n\"Köln\"\n", "latin1")), /line 2 is not UTF-8 text: save it as UTF-8/)
+  assert.throws(() => decode(Buffer.from("{}\n", "utf16le")), /line 1 is not UTF-8/)
 })
 
 test("any value in any member leaves a file that can be shown", () =>

@@ -25,7 +25,7 @@ const RSA_LENGTH: &str = "an RSA key must have 2048 to 8192 bits";
 pub enum KeysError {
     /// The bytes are not text.
     #[error("{0}")]
-    NotText(encoding::Malformed),
+    NotText(encoding::NotText),
     /// Neither JSON nor PEM.
     #[error("it is neither a JSON Web Key Set nor a public key in PEM format")]
     Format,

@@ -130,10 +130,10 @@ fn invalid_input_names_its_line_and_changes_nothing() {
     refused(export.repeat(2).as_bytes(), &["one export at a time"]);
     refused(b"", &["empty"]);
     refused(&gzip(export.as_bytes())[..200], &["gzip", "cut off"]);
-    refused(b"\x28\xb5\x2f\xfd\0", &["packed with zstd"]);
+    refused(b"\x28\xb5\x2f\xfd\0", &["line 1 is not UTF-8", "unpack"]);
     refused(format!("[\n{}]", lines.join(",")).as_bytes(), &["line 1: ", "array", "jq -c"]);
     refused(b"{\"id\":1}\n", &["line 1: the input is no export"]);
-    refused(&[lines[0].as_bytes(), b"\xff\n"].concat(), &["line 2: not UTF-8"]);
+    refused(&[lines[0].as_bytes(), b"\xff\n"].concat(), &["line 2", "not UTF-8"]);
     let deep = format!("{}{}", "[".repeat(127), "]".repeat(127));
     for (old, new, why) in [
         (r#""version":2"#, r#""version":3"#, "version 3"),

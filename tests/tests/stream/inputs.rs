@@ -44,6 +44,23 @@ fn text_keeps_its_carriage_returns_and_says_so() {
 }
 
 #[test]
+fn text_in_an_unknown_encoding_is_refused_at_its_line() {
+    let server = Server::dev();
+    let url = &server.base_url;
+    fill(&server, "text", &[("Content-Type", "text/plain")], &[""; 0]);
+
+    for (input, line) in [(&b"a\ncaf\xe9\n"[..], "line 2 is not UTF-8"), (b"a\0\n\0", "line 1 is not UTF-8")] {
+        let (code, _, err) = ursula(url, &["stream", "append", "text"], input);
+        assert!(code == 1 && err.contains(line) && err.contains("save it as UTF-8"), "{err}");
+    }
+    assert_eq!(done(url, &["read", "text"]), "");
+
+    let (code, _, err) = ursula(url, &["stream", "append", "text", "--lines"], b"a\nb\ncaf\xe9\nd\n");
+    assert!(code == 1 && err.contains("line 3 is not UTF-8") && err.contains("first 2 lines are stored"), "{err}");
+    assert_eq!(done(url, &["read", "text"]), "a\nb\n");
+}
+
+#[test]
 fn a_compressed_file_is_named() {
     let server = Server::dev();
     fill(&server, "json", &[("Content-Type", "application/json")], &[""; 0]);
@@ -55,6 +72,6 @@ fn a_compressed_file_is_named() {
         &["token", "inspect"],
     ] {
         let (code, _, err) = ursula(&server.base_url, args, &gzip(b"{}"));
-        assert!(code == 1 && err.contains("packed with gzip"), "{args:?}: {err}");
+        assert!(code == 1 && err.contains("line 1 is not UTF-8 text: unpack"), "{args:?}: {err}");
     }
 }

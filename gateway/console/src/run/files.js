@@ -28,16 +28,22 @@ const EVENT_BYTES_MAX = (16 << 20) - 3
 /** The members in which a file has the events of a run. */
 const LISTS = ["traj", "history", "messages", "conversations", "items", "events", "spans"]
 
-/** The text of a file in UTF-8, UTF-16 or Windows-1252. @param {Uint8Array} bytes */
+/** The text of a file in UTF-8, or in UTF-16 with a byte order mark. Throws for other files. @param {Uint8Array} bytes */
 export function decode(bytes) {
-  const [first, second] = bytes
-  const encoding = first === 0xfe || first === 0 ? "utf-16be" : first === 0xff || second === 0 ? "utf-16le" : "utf-8"
+  const label = bytes[0] === 0xfe ? "utf-16be" : bytes[0] === 0xff ? "utf-16le" : "utf-8"
+  /** A file may be cut off within a character. @param {boolean} fatal */
+  const textOf = (fatal) => new TextDecoder(label, { fatal }).decode(bytes, { stream: true })
+
   try {
-    // A file that is cut off within a character keeps its encoding.
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes, { stream: true })
+    const text = textOf(true)
+    // UTF-16 without a mark can be valid UTF-8, with a null in every other byte.
+    if (!text.includes("\0")) return text
   } catch {
-    return new TextDecoder("windows-1252").decode(bytes).replace(/^ï»¿/, "")
+    // The error does not tell the line.
   }
+
+  const [before = ""] = textOf(false).replace("\0", "\ufffd").split("\ufffd", 1)
+  throw new Error(`its line ${before.split("\n").length} is not UTF-8 text: save it as UTF-8`)
 }
 
 /** Throws an error that says why, unless the text can be stored. @param {string} file @returns {Transcript[]} */

@@ -92,7 +92,7 @@ export function transcriptTests(stage) {
     const { dev, tab, page } = await begin(t)
     const text = TRANSCRIPTS["claude.jsonl"]
     const windows = `\ufeff${text.replaceAll("\n", "\r\n")}`
-    const variants = [text, windows, Buffer.from(windows, "utf16le"), Buffer.from(text, "utf16le").swap16(), Buffer.from(text, "latin1")]
+    const variants = [text, windows, Buffer.from(windows, "utf16le"), Buffer.from(windows, "utf16le").swap16()]
     for (const [index, content] of [...variants, text.replaceAll("\n", "\r"), gzipSync(text)].entries()) {
       const name = `imports/run${index ? `-${index + 1}` : ""}`
       await drop(page, "run.jsonl", content)
@@ -106,7 +106,8 @@ export function transcriptTests(stage) {
   test("a file that is no transcript is refused with its cause, and nothing is stored", async (t) => {
     const { dev, tab, page } = await begin(t)
     for (const [content, cause] of [
-      [Buffer.from(PIXEL, "base64"), "it is not JSON"],
+      [Buffer.from(PIXEL, "base64"), "its line 1 is not UTF-8"],
+      ["Dear Ada,", "it is not JSON"],
       [`${TRANSCRIPTS["pi.jsonl"]}{"cut\n{}`, "its line 7"],
       [`${TRANSCRIPTS["pi.jsonl"]}{"a":1,}`, "its line 7 has a trailing comma"],
       [`[\n${" 1,\n".repeat(300)} NaN\n]`, "its line 302 has an unexpected “NaN”"],

@@ -9,7 +9,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use ursula_client::request::{Repeat, Request};
 use ursula_client::{Client, ContentKind, Error, EventData, Offset, Stream, WriterOptions};
-use ursula_common::encoding::{self, Decoder, Malformed};
+use ursula_common::encoding::Decoder;
 use ursula_common::limits::APPEND_BYTES_MAX;
 
 use super::input::Input;
@@ -35,8 +35,8 @@ pub(super) struct AppendFlags {
     /// With --lines, take each line for one message, also an array that is the only line.
     #[arg(long, requires = "lines")]
     keep_arrays: bool,
-    /// Encoding of the input, such as windows-1252. The text is stored as UTF-8. Byte order marks and UTF-16 are recognized
-    /// without this flag.
+    /// Encoding of the input, such as windows-1252. The text is stored as UTF-8. Without this flag, the input must be UTF-8,
+    /// or have a byte order mark.
     #[arg(long, value_name = "NAME", conflicts_with = "data", value_parser = encoding_of)]
     encoding: Option<String>,
     /// Content type. The default is that of the stream.
@@ -59,10 +59,8 @@ pub(super) async fn append(
         Some(given) => given.clone(),
         None => stream.properties().await?.content_type().to_owned(),
     };
-    let decoder = flags
-        .encoding
-        .as_deref()
-        .map_or_else(|| (flags.lines || is_text(&content_type)).then(Decoder::default), Decoder::named);
+    let is_text = is_text(&content_type) || flags.lines && !has_other_charset(&content_type);
+    let decoder = flags.encoding.as_deref().map_or_else(|| is_text.then(Decoder::default), Decoder::named);
     let input = match flags.data.as_ref().filter(|data| *data != "-") {
         Some(data) => Input::new(std::io::Cursor::new(data.clone()), None),
         None => Input::open(flags.file.as_deref(), decoder).await?,
@@ -84,8 +82,6 @@ pub(super) async fn append(
     let mut record = input.whole(APPEND_BYTES_MAX).await?;
     if is_json {
         record = value_of(record)?;
-    } else if is_text(&content_type) {
-        check_text(&record, "the input");
     }
     let next = if flags.producer.is_some() {
         produce(stream, &options, record.freeze(), &content_type).await?
@@ -164,24 +160,13 @@ fn encoding_of(name: &str) -> Result<String, String> {
 
 /// Whether content of this type is text in UTF-8. Other content is stored unchanged.
 pub(super) fn is_text(content_type: &str) -> bool {
-    let mut parts = content_type.split(';').map(|part| part.trim().to_ascii_lowercase());
-    let media = parts.next().unwrap_or_default();
-    let charset = parts.find_map(|part| Some(part.strip_prefix("charset=")?.trim_matches('"').to_owned()));
-    let is_utf8 = charset.is_none_or(|charset| ["utf-8", "utf8", "us-ascii"].contains(&&*charset));
-    ContentKind::of(&media) != ContentKind::Binary && is_utf8
+    ContentKind::of(content_type) != ContentKind::Binary && !has_other_charset(content_type)
 }
 
-/// Returns whether a text is UTF-8, and prints a hint if not: its encoding is unknown, so it is stored unchanged.
-pub(super) fn check_text(text: &[u8], what: &str) -> bool {
-    let is_utf8 = std::str::from_utf8(text).is_ok();
-    if !is_utf8 {
-        let hint = match encoding::packing(text) {
-            Some(packing) => Malformed::Packed(packing).to_string(),
-            None => "if it has another encoding, name that with --encoding, such as windows-1252".to_owned(),
-        };
-        say(&format!("{what} is not UTF-8, and is stored unchanged: {hint}"));
-    }
-    is_utf8
+fn has_other_charset(content_type: &str) -> bool {
+    let mut parts = content_type.split(';').map(|part| part.trim().to_ascii_lowercase());
+    let charset = parts.find_map(|part| Some(part.strip_prefix("charset=")?.trim_matches('"').to_owned()));
+    charset.is_some_and(|charset| !["utf-8", "utf8", "us-ascii"].contains(&&*charset))
 }
 
 /// The text if it is one JSON value; otherwise an array of the values in it.

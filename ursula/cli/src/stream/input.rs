@@ -5,7 +5,7 @@ use std::path::Path;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
-use ursula_common::encoding::Decoder;
+use ursula_common::encoding::{Decoder, NotText};
 
 use crate::cluster::paint::size;
 use crate::failure::Failure;
@@ -18,6 +18,8 @@ pub(super) struct Input {
     source: Box<dyn AsyncRead + Unpin>,
     /// Decodes text; `None` for other content.
     decoder: Option<Decoder>,
+    /// Ends the input after the text before it.
+    not_text: Option<NotText>,
     /// Bytes of the last read that were not decoded yet.
     encoded: BytesMut,
     /// Decoded bytes that were not taken yet.
@@ -46,7 +48,16 @@ impl Input {
 
     pub(super) fn new(source: impl AsyncRead + Unpin + 'static, decoder: Option<Decoder>) -> Input {
         let (encoded, buffer) = (BytesMut::new(), BytesMut::new());
-        Input { source: Box::new(source), decoder, encoded, buffer, searched: 0, is_read: false, after_return: None }
+        Input {
+            source: Box::new(source),
+            decoder,
+            not_text: None,
+            encoded,
+            buffer,
+            searched: 0,
+            is_read: false,
+            after_return: None,
+        }
     }
 
     /// Turns CR and CRLF into LF, for content in which line ends mean nothing.
@@ -98,14 +109,19 @@ impl Input {
     /// If the input cannot be read or decoded.
     pub(super) async fn fill(&mut self) -> Result<(), Failure> {
         let wrong = |error: &dyn std::fmt::Display| Failure::refused(format!("cannot read the input: {error}"));
+        if let Some(error) = self.not_text {
+            return Err(wrong(&error));
+        }
+
         let known = self.buffer.len();
         let buffer = if self.decoder.is_some() { &mut self.encoded } else { &mut self.buffer };
         buffer.reserve(READ_BYTES);
         self.is_read = self.source.read_buf(buffer).await.map_err(|error| wrong(&error))? == 0;
         if let Some(decoder) = &mut self.decoder {
-            let text = decoder.decode(&self.encoded, self.is_read).map_err(|error| wrong(&error))?;
-            self.buffer.extend_from_slice(&text);
-            drop(text);
+            let (text, not_text) = decoder.decode(&self.encoded, self.is_read);
+            self.buffer.extend_from_slice(text.as_bytes());
+            self.is_read &= not_text.is_none();
+            self.not_text = not_text;
             self.encoded.clear();
         }
         if let Some(after_return) = &mut self.after_return

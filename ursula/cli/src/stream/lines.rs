@@ -8,7 +8,6 @@ use bytes::Bytes;
 use ursula_client::{ContentKind, Writer};
 use ursula_common::limits::APPEND_BYTES_MAX;
 
-use super::append::{check_text, is_text};
 use super::input::Input;
 use super::messages::{Found, Messages};
 use super::say;
@@ -78,7 +77,7 @@ pub(super) async fn append(
 ) -> Result<Stored, Failure> {
     let messages = if keeps_arrays { Messages::of_lines() } else { Messages::default() };
     let messages = (ContentKind::of(content_type) == ContentKind::Json).then_some(messages);
-    let mut records = Records { input, messages, lines: 0, is_text: is_text(content_type) };
+    let mut records = Records { input, messages, lines: 0 };
     let writer = progress.writer.get_or_init(|| writer);
     let mut appended = 0;
     let read = loop {
@@ -111,8 +110,6 @@ struct Records {
     messages: Option<Messages>,
     /// Number of lines of text.
     lines: u64,
-    /// Whether lines should be UTF-8, and all were so far.
-    is_text: bool,
 }
 
 impl Records {
@@ -144,7 +141,6 @@ impl Records {
         let line = self.lines;
         let numbered = |failure: Failure| Failure { text: format!("line {line}: {}", failure.text), ..failure };
         let Some(mut body) = self.input.line(APPEND_BYTES_MAX).await.map_err(numbered)? else { return Ok(None) };
-        self.is_text = self.is_text && check_text(&body, &format!("line {line}"));
         if !body.ends_with(b"\n") {
             if line == 1 && body.trim_ascii_end().contains(&b'\r') {
                 say(

@@ -5,7 +5,6 @@ use bytes::{Buf, Bytes, BytesMut};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Deserializer, Error};
-use ursula_common::encoding::{self, Malformed};
 use ursula_common::limits::APPEND_BYTES_MAX;
 
 use crate::cluster::paint::size;
@@ -117,7 +116,7 @@ impl Messages {
                 (self.shape, self.searched) = (Shape::Values, 0);
                 return Ok(None);
             }
-            Err(error) => return Err(self.not_json(line, &error)),
+            Err(error) => return Err(self.not_json(&error)),
         };
         if message.len() > MESSAGE_BYTES_MAX {
             return Err(self.too_long());
@@ -161,7 +160,7 @@ impl Messages {
         let end = match <&RawValue>::deserialize(&mut Deserializer::from_slice(bytes)) {
             Ok(value) => value.get().len(),
             Err(error) if error.is_eof() && !is_all => bytes.len() + 1,
-            Err(error) => return Err(self.not_json(bytes, &error)),
+            Err(error) => return Err(self.not_json(&error)),
         };
         if end > MESSAGE_BYTES_MAX {
             return Err(self.too_long());
@@ -183,18 +182,7 @@ impl Messages {
         skipped
     }
 
-    fn not_json(&self, bytes: &[u8], error: &Error) -> Failure {
-        if let Some(packing) = encoding::packing(bytes).filter(|_| self.lines == 0) {
-            return self.wrong(1, &Malformed::Packed(packing).to_string());
-        }
-        // The parser reports invalid UTF-8 only at the end of the value.
-        let invalid = std::str::from_utf8(bytes).err().filter(|invalid| invalid.error_len().is_some());
-        let valid = invalid.map(|invalid| &bytes[..invalid.valid_up_to()]);
-        let line = valid.map(|valid| 1 + valid.iter().filter(|byte| **byte == b'\n').count());
-        if let Some(line) = line.filter(|line| *line <= error.line().max(1)) {
-            let hint = "save it as UTF-8, or name its encoding with --encoding, such as windows-1252";
-            return self.wrong(line, &format!("not UTF-8: {hint}"));
-        }
+    fn not_json(&self, error: &Error) -> Failure {
         let text = error.to_string();
         let why = text.split(" at line ").next().unwrap_or_default();
         let hint = match self.shape == Shape::Lines && error.is_eof() {

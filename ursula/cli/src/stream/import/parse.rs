@@ -15,7 +15,7 @@ use ursula_common::json::compact;
 use ursula_common::limits::{
     APPEND_BYTES_MAX, CONTENT_TYPE_BYTES_MAX, JSON_DEPTH_MAX, RETENTION_BYTES_MAX, SNAPSHOTS_MAX, TTL_SECONDS_MAX,
 };
-use ursula_common::{AttributePatch, Attributes, Clock, ContentType, StreamName, encoding};
+use ursula_common::{AttributePatch, Attributes, Clock, ContentType, StreamName};
 
 use super::source::{Place, Source};
 use crate::cluster::paint::size;
@@ -192,12 +192,9 @@ impl Parser {
 
     fn begin(&mut self, line: &[u8]) -> Result<(), String> {
         if !parsed::<Kind<'_>>(line).is_ok_and(|first| first.kind == "export") {
-            return Err(match encoding::packing(line) {
-                Some(packing) => encoding::Malformed::Packed(packing).to_string(),
-                None if line.trim_ascii_start().starts_with(b"[") => {
-                    format!("{NO_EXPORT}, not with an array; `jq -c '.[]'` turns an array into lines")
-                }
-                None => NO_EXPORT.to_owned(),
+            return Err(match line.trim_ascii_start().starts_with(b"[") {
+                true => format!("{NO_EXPORT}, not with an array; `jq -c '.[]'` turns an array into lines"),
+                false => NO_EXPORT.to_owned(),
             });
         }
         let Beginning { version, prefix, .. } = parsed(line)?;
@@ -342,7 +339,7 @@ impl Parser {
 }
 
 fn parsed<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, String> {
-    let text = str::from_utf8(line).map_err(|_| "not UTF-8")?;
+    let text = str::from_utf8(line).map_err(|_| "not UTF-8: save the file as UTF-8")?;
     if !text.trim_ascii_start().starts_with('{') {
         return Err("not a JSON object".to_owned());
     }

@@ -9,7 +9,7 @@ use std::path::Path;
 use flate2::read::MultiGzDecoder;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
-use ursula_common::encoding::{self, Decoder, Malformed};
+use ursula_common::encoding::Decoder;
 use ursula_common::json;
 use ursula_common::limits::APPEND_BYTES_MAX;
 
@@ -20,8 +20,9 @@ use crate::failure::Failure;
 const READ_BYTES: usize = 64 << 10;
 /// The reads that wait for the parser.
 const READS_AHEAD: usize = 4;
-/// The beginning of the input, which shows how it is packed and encoded.
-const HEAD_BYTES: u64 = 512;
+/// The first two bytes of a file with gzip, and of an export in UTF-8 that is neither marked nor indented.
+const GZIP: &[u8] = b"\x1f\x8b";
+const PLAIN: &[u8] = b"{\"";
 /// The longest value: a record with an escape of JSON for each byte, and its other fields.
 const VALUE_BYTES_MAX: usize = 7 * APPEND_BYTES_MAX;
 
@@ -148,29 +149,28 @@ fn nesting(line: &[u8]) -> i64 {
     json::outside_strings(line, 0).map(|(_, byte)| json::nesting(byte) as i64).sum()
 }
 
-/// Whether a file is UTF-8 without a byte order mark, and not packed.
+/// Whether a file needs no conversion.
 fn is_plain(mut file: &File) -> io::Result<bool> {
     let head = head_of(&mut file)?;
     file.rewind()?;
-    Ok(encoding::packing(&head).is_none() && Decoder::default().decode(&head, false).is_ok_and(|text| *text == *head))
+    Ok(head == PLAIN)
 }
 
 fn head_of(input: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
-    input.take(HEAD_BYTES).read_to_end(&mut head)?;
+    input.take(2).read_to_end(&mut head)?;
     Ok(head)
 }
 
 /// Unpacks and decodes the input, until it ends or the import does. Blocks.
 fn send_text(mut input: impl Read, parts: &mpsc::Sender<Part>) -> Result<(), Failure> {
     let head = head_of(&mut input).map_err(unreadable)?;
-    let packing = encoding::packing(&head);
+    let is_gzip = head == GZIP;
     let input = Cursor::new(head).chain(input);
 
-    match packing {
-        Some("gzip") => send_decoded(MultiGzDecoder::new(input), damaged, parts),
-        Some(packing) => Err(unreadable(Malformed::Packed(packing))),
-        None => send_decoded(input, unreadable, parts),
+    match is_gzip {
+        true => send_decoded(MultiGzDecoder::new(input), damaged, parts),
+        false => send_decoded(input, unreadable, parts),
     }
 }
 
@@ -182,9 +182,12 @@ fn send_decoded(
     let (mut decoder, mut buffer) = (Decoder::default(), vec![0; READ_BYTES]);
     loop {
         let length = text.read(&mut buffer).map_err(failed)?;
-        let part = decoder.decode(&buffer[..length], length == 0).map_err(unreadable)?.to_vec();
+        let (part, error) = decoder.decode(&buffer[..length], length == 0);
+        if let Some(error) = error {
+            return Err(unreadable(error));
+        }
 
-        if parts.blocking_send(Ok(part)).is_err() || length == 0 {
+        if parts.blocking_send(Ok(part.into())).is_err() || length == 0 {
             return Ok(());
         }
     }

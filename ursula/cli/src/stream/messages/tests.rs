@@ -64,11 +64,6 @@ fn errors_name_the_line() {
         let failure = found(input, input.len()).expect_err(input);
         assert!(failure.contains(words), "{failure}");
     }
-    let mut latin = BytesMut::from(&b"1\n\"caf\xe9\"\n"[..]);
-    let mut messages = Messages::default();
-    assert!(matches!(messages.take(&mut latin, true), Ok(Found::Message(_))));
-    let failure = messages.take(&mut latin, true).expect_err("no UTF-8").text;
-    assert!(failure.contains("line 2") && failure.contains("--encoding"), "{failure}");
 }
 
 #[test]
