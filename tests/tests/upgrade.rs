@@ -2,6 +2,7 @@
 
 mod changelog;
 mod releases;
+mod runs;
 mod stores;
 mod subscriptions;
 
@@ -16,8 +17,10 @@ use ursula_tests::{Response, Server};
 
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 const JSON: (&str, &str) = ("Content-Type", "application/json");
-/// Small, so that there are checkpoints, a purged log, and segments with an index.
-const SETTINGS: &str = "[node]
+/// Small, so that there are checkpoints, a purged log, and segments with an index. A subscription can have a webhook.
+const SETTINGS: &str = "[gateway]
+webhook_loopback = true
+[node]
 segment_bytes = 25165824
 disk_reserve_bytes = 0
 checkpoint_bytes = 65536
@@ -27,16 +30,19 @@ const LARGE_BYTES: usize = 9 << 20;
 const LARGE_APPENDS: usize = 3;
 const STREAMS: usize = 20;
 
-/// Data directories of earlier builds, and the check of their content.
-const RECORDED: [(&str, Check); 6] = [
-    ("directory-1", check),
-    ("directory-480765f", check_all),
-    ("directory-8e8f8869", check_all),
-    ("directory-41250c2a", check_all),
-    ("directory-d08a7f4", check_services),
-    ("directory-4f88abdd", check_services),
+/// Data directories of earlier builds, with what has filled them and the check of their content.
+const RECORDED: [(&str, Fill, Check); 8] = [
+    ("directory-1", fill, check),
+    ("directory-480765f", fill_all, check_all),
+    ("directory-8e8f8869", fill_all, check_all),
+    ("directory-41250c2a", fill_all, check_all),
+    ("directory-d08a7f4", fill_services, check_services),
+    ("directory-4f88abdd", fill_services, check_services),
+    ("directory-347a938e", runs::fill_runs, runs::check_runs),
+    ("directory-bccc6c04", runs::fill_webhook, runs::check_webhook),
 ];
 
+type Fill = fn(&Server);
 type Check = fn(&Server, usize);
 
 fn data() -> PathBuf {
@@ -275,7 +281,7 @@ fn stop(server: &Server) {
 #[test]
 #[ignore = "slow"]
 fn opens_directories_of_earlier_builds() {
-    for (name, check) in RECORDED {
+    for (name, _, check) in RECORDED {
         let began = now_ms();
         let folder = unpack(name);
         let dir = folder.path().join("node");
@@ -290,21 +296,24 @@ fn opens_directories_of_earlier_builds() {
     }
 }
 
-/// Records the newest directory of the test above: see `tests/data/README.md`.
+/// Records the first directory of the test above that has no file, and its export: see `tests/data/README.md`.
 #[test]
-#[ignore = "makes a new file of the tree"]
+#[ignore = "makes new files of the tree"]
 fn manual_record_a_directory() {
-    let (name, check) = RECORDED.last().expect("one at least");
+    let archive_of = |name: &str| data().join(format!("{name}.tar.gz"));
+    let (name, fill, check) = RECORDED.iter().find(|(name, ..)| !archive_of(name).exists()).expect("a new name");
     let folder = TempDir::new().expect("a folder");
     let dir = folder.path().join("node");
-    for part in 0..2 {
-        let server = serve(&dir, "");
-        if part == 0 {
-            fill_services(&server);
-        }
-        check(&server, 0);
-        if part == 0 { server.gateway().kill() } else { stop(&server) }
-    }
-    let archive = data().join(format!("{name}.tar.gz"));
-    tar(&["-czSf", text(&archive), "-C", text(folder.path()), "node"]);
+
+    let server = serve(&dir, "");
+    fill(&server);
+    check(&server, 0);
+    server.gateway().kill();
+
+    let server = serve(&dir, "");
+    check(&server, 0);
+    runs::record_export(&server, name);
+    stop(&server);
+
+    tar(&["-czSf", text(&archive_of(name)), "-C", text(folder.path()), "node"]);
 }

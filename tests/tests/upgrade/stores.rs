@@ -188,6 +188,21 @@ fn the_store_of_4f88abdd_is_merged_and_restored() {
     converts("directory-4f88abdd", 2, check_services);
 }
 
+/// These stores have today's packs, so no merge converts them.
+#[test]
+#[ignore = "slow"]
+fn the_stores_of_347a938e_and_bccc6c04_are_restored() {
+    for (name, _, check) in &RECORDED[6..] {
+        let folder = unpack(name);
+        let [dir, restored] = ["node", "restored"].map(|name| folder.path().join(name));
+        assert_eq!(versions(&dir), [3].into());
+        ursula(&["backup", "verify"], &dir);
+
+        ursula(&["restore", "--to-data-dir", text(&restored)], &dir);
+        check(&serve(&restored, ""), 0);
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn level_2_gets_no_compressed_object_from_offloads_merges_repairs_and_restores() {
