@@ -6,14 +6,14 @@
 ARG BINARIES=deploy
 
 # The engine for folds in JavaScript is the same on all platforms. It is built beside the programs, and again only if its sources change.
-FROM --platform=$BUILDPLATFORM rust:1.95-slim-bookworm AS engine
+FROM --platform=$BUILDPLATFORM rust:1.100-slim-bookworm AS engine
 RUN apt-get update && \
     apt-get install --yes --no-install-recommends clang lld wasi-libc libclang-rt-dev-wasm32 && \
     rm -rf /var/lib/apt/lists/*
 COPY gateway/folds/javascript /src
 RUN /src/build /ursula-javascript.wasm && chmod 644 /ursula-javascript.wasm
 
-FROM rust:1.95-slim-bookworm AS sources
+FROM rust:1.100-slim-bookworm AS sources
 WORKDIR /src
 COPY . .
 # Keep the names of functions for backtraces.

@@ -114,12 +114,10 @@ fn return_freed_memory_soon() {
     let memory_bytes = Resources::of_process().memory_bytes();
     let Some((_, delay_ms)) = PURGE_DELAYS.into_iter().find(|(limit, _)| memory_bytes < *limit) else { return };
 
-    // The bindings have no names for these options, which have the same places in all versions.
-    let purge_delay = libmimalloc_sys::mi_option_use_numa_nodes - 1;
-    let arena_reserve = libmimalloc_sys::mi_option_max_warnings + 3;
-
     // An arena stays mapped, and `ulimit -d` and `ulimit -v` count mapped memory. So the first arena is the only one.
-    for (option, value) in [(purge_delay, delay_ms), (arena_reserve, 0)] {
+    for (option, value) in
+        [(libmimalloc_sys::mi_option_purge_delay, delay_ms), (libmimalloc_sys::mi_option_arena_reserve, 0)]
+    {
         // SAFETY: the call sets a number, before the server has started a thread.
         unsafe { libmimalloc_sys::mi_option_set_default(option, value) };
     }

@@ -187,7 +187,7 @@ impl Source {
                     _ if matches!(value, Value::Empty(..)) => {}
                     None => drop(flags.insert(path, value)),
                     Some((table, key)) => {
-                        let table = flags.entry(table.to_owned()).or_insert_with(|| Dict::new().into());
+                        let table = flags.entry(table.to_owned()).or_insert_with(Dict::new);
                         if let Value::Dict(_, table) = table {
                             table.insert(key.to_owned(), value);
                         }
@@ -265,7 +265,10 @@ fn explain<S: Settings>(error: &figment::Error, file: Option<&File>) -> String {
         }
         kind => kind.to_string(),
     };
-    let source = error.metadata.as_ref().map_or("", |source| &source.name);
+    let source = match error.origins() {
+        [origin] => &origin.metadata.name,
+        _ => "",
+    };
     format!("{}: {why}", place::<S>(&key, source, file))
 }
 

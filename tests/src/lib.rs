@@ -27,6 +27,9 @@ mod typescript;
 mod wait;
 mod wall_clock;
 
+// Only for their features: see `Cargo.toml`.
+use {ursula_cold as _, ursula_wal as _};
+
 pub use authority::{Authority, CertificateFiles};
 pub use cluster::{Cluster, Leaders, Member, Options, Release};
 pub use disk::{Disk, Hang};

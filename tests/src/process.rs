@@ -248,7 +248,6 @@ impl Process {
 }
 
 impl Drop for Process {
-    #[expect(clippy::print_stderr, reason = "shown if the test fails, after the reason")]
     fn drop(&mut self) {
         self.signal(Signal::KILL);
         // Not `wait`, which may panic. A killed process exits.

@@ -106,7 +106,6 @@ fn write(front: &str, pause: Duration, stop: &AtomicBool) {
 }
 
 /// Returns tokens that were late although no process was down: the time of the append, and the delay.
-#[expect(clippy::print_stdout, reason = "figures for manual runs")]
 fn follow(pace: &Pace) -> Vec<(u64, u64)> {
     let Some(chromium) = chromium() else {
         println!("left out: there is no Chromium on PATH");

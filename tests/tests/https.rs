@@ -237,7 +237,7 @@ fn slow_clients_are_disconnected() {
     trickle(&mut Http::connect(&server.base_url), [22, 3, 1, 64, 0, 1].into_iter().chain([0].into_iter().cycle()));
     assert_failures(&server, "timeout", 2.0);
 
-    let head = b"GET /health HTTP/1.1\r\nx: ".iter().copied().chain([b'x'].into_iter().cycle());
+    let head = b"GET /health HTTP/1.1\r\nx: ".iter().copied().chain(std::iter::repeat(b'x'));
     trickle(&mut server.connect(), head);
     assert_eq!(server.request("GET", "/health", &[], "").status, 200);
     // The handshake of the last one was complete.

@@ -99,7 +99,10 @@ impl TlsFiles {
         if is_https && trusted.is_empty() {
             return Err(Error::invalid("this machine has no certificates of authorities: install ca-certificates"));
         }
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+
+        #[expect(deprecated, reason = "the servers use ring, too")]
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(wrong)?
             .with_root_certificates(trusted);

@@ -26,6 +26,7 @@ pub use stream::ServerStream;
 pub use trust::TrustStore;
 
 /// The cryptography of all connections.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but tokens and signatures use it already")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

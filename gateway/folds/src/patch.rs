@@ -110,7 +110,8 @@ impl<'a> Walk<'a> {
             }
         }
         let (old, new) = (self.old.next_bytes(2 * PROBE_BYTES), self.new.next_bytes(2 * PROBE_BYTES));
-        let blocks = old.chunks_exact(64).zip(new.chunks_exact(64)).take_while(|(old, new)| old == new).count() * 64;
+        let pairs = old.as_chunks::<64>().0.iter().zip(new.as_chunks::<64>().0);
+        let blocks = pairs.take_while(|(old, new)| old == new).count() * 64;
         let len = blocks + old[blocks..].iter().zip(&new[blocks..]).take_while(|(old, new)| old == new).count();
         self.equal = (self.old.position(), self.new.position(), len);
         len

@@ -45,7 +45,7 @@ pub(crate) fn to_digest(tag: &str) -> Option<[u8; 32]> {
         return None;
     }
     let digit = |byte: u8| (!byte.is_ascii_uppercase()).then(|| char::from(byte).to_digit(16))?;
-    for (byte, pair) in digest.iter_mut().zip(hex.chunks_exact(2)) {
+    for (byte, pair) in digest.iter_mut().zip(hex.as_chunks::<2>().0) {
         *byte = u8::try_from(digit(pair[0])? << 4 | digit(pair[1])?).ok()?;
     }
     Some(digest)

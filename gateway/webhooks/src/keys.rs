@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use rand::TryRngCore;
-use rand::rngs::OsRng;
+use rand::TryRng as _;
+use rand::rngs::SysRng;
 use ring::digest::{SHA256, digest};
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,7 @@ impl Secret {
     /// If the system has no randomness.
     pub fn generate() -> Result<Secret, String> {
         let mut secret = [0; 32];
-        OsRng.try_fill_bytes(&mut secret).map_err(|_| "the system has no randomness".to_owned())?;
+        SysRng.try_fill_bytes(&mut secret).map_err(|_| "the system has no randomness".to_owned())?;
         Ok(Secret(secret))
     }
 }

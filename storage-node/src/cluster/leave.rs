@@ -40,7 +40,7 @@ impl ClusterController {
         loop {
             self.transfer_leadership().await;
             if leads.changed().await.is_err() {
-                return pending().await;
+                pending::<Infallible>().await;
             }
         }
     }

@@ -159,13 +159,13 @@ impl Faults {
         }
         match fault {
             None => self.remember(listing, store(request).await?).await,
-            Some(Fault::Away) => Err(HttpError::new("the connection ends".into())),
+            Some(Fault::Away) => Err(HttpError::from_std_error("the connection ends".into())),
             Some(Fault::Silent | Fault::UnansweredMerge | Fault::UnansweredPut) => {
                 if fault != Some(Fault::Silent) {
                     store(request).await?;
                 }
                 tokio::time::sleep(Duration::from_secs(60)).await;
-                Err(HttpError::new("the connection ends".into()))
+                Err(HttpError::from_std_error("the connection ends".into()))
             }
             Some(Fault::SlowDown) => Ok(failure(StatusCode::SERVICE_UNAVAILABLE, "SlowDown")),
             Some(Fault::FailsAfterwards) => {
@@ -230,7 +230,7 @@ impl Faults {
     async fn remember(&self, listing: Option<String>, response: HttpResponse) -> Result<HttpResponse, HttpError> {
         let Some(query) = listing else { return Ok(response) };
         let (parts, body) = response.into_parts();
-        let body = body.collect().await.map_err(HttpError::new)?.to_bytes();
+        let body = body.collect().await.map_err(HttpError::from_std_error)?.to_bytes();
         self.inner().listings.insert(query, body.clone());
         Ok(Response::from_parts(parts, Body::from(body)))
     }
@@ -241,7 +241,7 @@ async fn odd(response: HttpResponse, query: &str) -> Result<HttpResponse, HttpEr
     if !response.status().is_success() {
         return Ok(response);
     }
-    let page = response.into_body().collect().await.map_err(HttpError::new)?.to_bytes();
+    let page = response.into_body().collect().await.map_err(HttpError::from_std_error)?.to_bytes();
     let page = String::from_utf8_lossy(&page);
     let body = match query.contains("continuation-token=") {
         // This token is before every key.
@@ -265,7 +265,7 @@ fn reversed(page: &str) -> Option<String> {
 /// The response cut in half, or with a wrong bit.
 async fn damaged(response: HttpResponse, fault: Option<Fault>) -> Result<HttpResponse, HttpError> {
     let (parts, body) = response.into_parts();
-    let whole = body.collect().await.map_err(HttpError::new)?.to_bytes();
+    let whole = body.collect().await.map_err(HttpError::from_std_error)?.to_bytes();
     let mut bytes = whole.to_vec();
     let middle = bytes.len() / 2;
     if fault == Some(Fault::Truncated) {

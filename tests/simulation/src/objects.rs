@@ -129,7 +129,7 @@ impl Objects {
         }
         let meets = rand::random_range(0..100) < self.faults.load(Ordering::Relaxed);
         let fault = [Fault::Refused, Fault::Unanswered, Fault::Flipped][rand::random_range(0..3)];
-        match Some(fault).filter(|_| meets) {
+        match meets.then_some(fault) {
             None => work.await,
             Some(Fault::Refused) => unavailable("busy"),
             Some(Fault::Unanswered) => {

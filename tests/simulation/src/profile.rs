@@ -1,7 +1,7 @@
 //! The profiles that seeds take in turn. A profile names what is simulated, and the seed draws everything else.
 
 use clap::ValueEnum;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 

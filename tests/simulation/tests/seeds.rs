@@ -31,7 +31,6 @@ fn from_environment(name: &str, default: u64) -> u64 {
 }
 
 /// Simulates seeds in sequence, and returns those that fail.
-#[expect(clippy::print_stdout, reason = "shown if the test fails")]
 fn failures(first: u64, count: u64) -> Vec<u64> {
     let seeds =
         Seeds { scenario: Scenario::Faults, choice: Choice::default(), first, count, jobs: 1, stop_at_first: false };
@@ -89,7 +88,6 @@ fn has_counted(output: &str, what: &str) -> bool {
 }
 
 /// Simulates seeds with these flags until one raises all counters. Each must pass.
-#[expect(clippy::print_stdout, reason = "shows how rare the situation is")]
 fn reach(flags: &str, counters: &[&str]) {
     for seed in 1..=SEEDS_TO_REACH_MAX {
         let output = simulate(flags, seed);

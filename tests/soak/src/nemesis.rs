@@ -12,7 +12,7 @@ use std::time::Duration;
 pub use kind::Kind;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use ursula_tests::{Cluster, Flow, Member};
 
 use crate::acks::{Acks, Gap};

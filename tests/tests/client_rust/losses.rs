@@ -59,7 +59,7 @@ fn a_writer_in_a_second_runtime_fails_if_the_first_does_not_run() {
         let first = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         first.block_on(writer.append(&1)).expect("it is accepted");
         first.block_on(writer.flush()).expect("it is stored");
-        let _idle = Some(first).filter(|_| !is_dropped);
+        let _idle = (!is_dropped).then_some(first);
         let failed = block(async { writer.append(&2).await.and(writer.flush().await.map(drop)) });
         assert!(failed.expect_err("nothing sends it").message().contains("in one runtime"));
     }
@@ -237,7 +237,6 @@ fn two_processes_never_pop_the_same_item() {
     assert!(proxies.iter().any(|proxy| proxy.state()["left"].as_array().expect("a list").len() < 10));
 }
 
-#[expect(clippy::print_stdout, reason = "the parent process reads it")]
 async fn pop_all(stream: Stream) {
     stream.follow(Position::Start).next().await.expect("an event").expect("the first item");
     let (mut items, mut tail) = (std::collections::VecDeque::new(), Offset::start());

@@ -225,7 +225,6 @@ fn run(plan: &Plan) {
 }
 
 /// Prints how long messages waited for a worker. The death of a gateway is no outage, because the other one serves.
-#[expect(clippy::print_stdout, reason = "the delays are a measurement, not a condition")]
 fn report(shared: &Shared) {
     let (written, read) = (lock(&shared.written), lock(&shared.read));
     let resumed: Vec<Duration> = lock(&shared.outages).iter().filter_map(|(_, end)| *end).collect();

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use rand::Rng;
+use rand::RngExt as _;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::Instant;

@@ -103,7 +103,7 @@ impl Liveness {
                     refusals = Refusals::default();
                     began + interval
                 }
-                Ok(Err(error)) if has_stream_ended(&error) => return std::future::pending().await,
+                Ok(Err(error)) if has_stream_ended(&error) => std::future::pending().await,
                 // This can pass: a writer that the stream has forgotten draws a new epoch.
                 Ok(Err(error)) if error.has_code(code::STALE_EPOCH) => began + interval,
                 Ok(Err(error)) => {

@@ -119,7 +119,7 @@ impl Readers {
     /// Counts another reader. Returns `false` if the quota is used up.
     fn enter(&self) -> bool {
         let another = |open: u32| (open < self.max).then(|| open + 1);
-        self.open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, another).is_ok()
+        self.open.try_update(Ordering::Relaxed, Ordering::Relaxed, another).is_ok()
     }
 
     /// The quota, the free permits, and how long to wait for one.

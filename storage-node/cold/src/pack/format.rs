@@ -107,8 +107,8 @@ impl Trailer {
         bytes[216..220].copy_from_slice(&self.references_bytes.to_le_bytes());
         bytes[220] = self.lacks_references.into();
         let numbers = [self.rows, self.blocks, self.records_at, self.records_bytes, self.records_crc, self.root_crc];
-        for (number, place) in numbers.iter().zip(bytes[120..144].chunks_exact_mut(4)) {
-            place.copy_from_slice(&number.to_le_bytes());
+        for (number, place) in numbers.iter().zip(bytes[120..144].as_chunks_mut().0) {
+            *place = number.to_le_bytes();
         }
         let crc = crc32c(&bytes[..TRAILER_BYTES - CRC_BYTES]);
         bytes[TRAILER_BYTES - CRC_BYTES..].copy_from_slice(&crc.to_le_bytes());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use ursula_common::GroupId;
 use ursula_stream_core::{Change, Tables as _};
 use ursula_wal::io::fault::{Keep, Part};

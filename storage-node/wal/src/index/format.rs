@@ -108,13 +108,13 @@ fn encode_extents(extents: &[Extent], to: &mut Vec<u8>) {
 /// The extents of a row that begins at offset `first`, without commit times, and the checksum of their bytes.
 pub(super) fn decode_extents(bytes: &[u8], first: u64) -> (Vec<Extent>, u32) {
     let mut offset = first;
-    let extent = |bytes: &[u8]| {
+    let extent = |bytes: &[u8; EXTENT_BYTES]| {
         let (at, len, crc) = (number32(bytes, 0), number32(bytes, 4), number32(bytes, 8));
         let extent = Extent { offset, at, len, crc, time: Millis(0) };
         offset = extent.end();
         extent
     };
-    (bytes.chunks_exact(EXTENT_BYTES).map(extent).collect(), crc32c(bytes))
+    (bytes.as_chunks().0.iter().map(extent).collect(), crc32c(bytes))
 }
 
 /// Ends a block with the checksum of the bytes before it.

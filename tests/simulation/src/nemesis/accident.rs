@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use ursula_storage_node::Work;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::{Action, CLOCK_JUMPS_MS, HOLD_MS, Nemesis, pairs};

@@ -1,7 +1,7 @@
 //! Kinds of faults. Important ones are listed several times.
 
 use clap::ValueEnum;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 
@@ -99,7 +99,7 @@ impl Kind {
             1 => kinds.len() / 2,
             _ => random.random_range(1..=FEW),
         };
-        let mut some: Vec<Kind> = kinds.choose_multiple(random, count).copied().flatten().copied().collect();
+        let mut some: Vec<Kind> = kinds.sample(random, count).copied().flatten().copied().collect();
         if plan.has_zones {
             some.extend(vec![Kind::LoseZone; some.len().div_ceil(3)]);
         }

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::sync::oneshot;
 use ursula_soak::{Gateways, LiveRuns};
 use ursula_storage_node::Work;

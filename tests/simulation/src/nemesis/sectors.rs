@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use ursula_wal::io::FaultIo;
 use ursula_wal::io::fault::SECTOR_BYTES;

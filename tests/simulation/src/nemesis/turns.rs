@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use ursula_common::placement::SlotTable;
 use ursula_common::{GroupId, StreamKey};
 use ursula_soak::SharedRequests;

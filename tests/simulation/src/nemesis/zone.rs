@@ -1,6 +1,6 @@
 //! Takes all machines of a zone away at once.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::{Action, HOLD_MS, Nemesis};

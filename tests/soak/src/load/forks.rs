@@ -239,7 +239,7 @@ impl Owner {
     /// A member takes the offset of any relative if it has the content up to there, and only then.
     async fn check_bookmarks(&mut self, index: usize) -> Result<(), Violation> {
         let (path, member) = (self.path(index), self.family.members[index].clone());
-        let chosen = Vec::from_iter(self.bookmarks.choose_multiple(&mut self.random, BOOKMARKS_READ).cloned());
+        let chosen = Vec::from_iter(self.bookmarks.sample(&mut self.random, BOOKMARKS_READ).cloned());
 
         for (offset, content) in chosen.into_iter().filter(|(_, content)| content.len() >= member.earliest) {
             let is_own = member.content.starts_with(&content);

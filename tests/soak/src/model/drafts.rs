@@ -1,6 +1,6 @@
 //! The model of an erasure by an attribute among forks whose sources may be deleted.
 
-use rand::Rng;
+use rand::{Rng, RngExt as _};
 
 /// The most streams of a family.
 const DRAFTS_MAX: usize = 5;

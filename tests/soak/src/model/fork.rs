@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use rand::Rng;
 use rand::seq::IndexedRandom as _;
+use rand::{Rng, RngExt as _};
 
 use super::fail;
 use crate::violation::{Violation, ViolationKind};

@@ -201,7 +201,7 @@ impl Printer {
 /// Exits because standard output cannot be written. A closed pipe is not reported.
 fn stop(error: &io::Error) -> ! {
     if error.kind() != io::ErrorKind::BrokenPipe {
-        fail(&format!("standard output: {error}"));
+        _ = fail(&format!("standard output: {error}"));
     }
     std::process::exit(UNREADABLE.into())
 }

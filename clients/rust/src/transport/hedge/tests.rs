@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use futures_util::future::join_all;
 use http::HeaderMap;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use tokio::time::{advance, sleep};
 
 use super::*;

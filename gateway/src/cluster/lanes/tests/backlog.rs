@@ -2,7 +2,7 @@
 
 use futures_util::stream::FuturesOrdered;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use tokio::task::coop::unconstrained;
 use tokio::time::sleep;
 

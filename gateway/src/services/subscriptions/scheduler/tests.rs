@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use ursula_subscriptions::{Config, Delivery, State, SubscriptionId};
 
 use super::*;

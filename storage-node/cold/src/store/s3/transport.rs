@@ -176,7 +176,9 @@ fn allow_closing(request: &mut http::Request<SdkBody>) {
 /// machine.
 fn proxy(variable: impl Fn(&str) -> Option<String>) -> Result<Matcher, String> {
     let first = |names: [&'static str; 2]| names.into_iter().find_map(|name| Some((name, variable(name)?)));
-    let Some((name, address)) = first(["https_proxy", "HTTPS_PROXY"]) else { return Ok(Matcher::builder().build()) };
+    let Some((name, address)) = first(["https_proxy", "HTTPS_PROXY"]) else {
+        return Ok(Matcher::builder().build_lossy());
+    };
 
     // The matcher ignores an invalid address. The error leaves it out, because it may have a password.
     let url = if address.contains("://") { address } else { format!("http://{address}") };
@@ -186,5 +188,5 @@ fn proxy(variable: impl Fn(&str) -> Option<String>) -> Result<Matcher, String> {
     }
 
     let (_, exceptions) = first(["no_proxy", "NO_PROXY"]).unwrap_or_default();
-    Ok(Matcher::builder().https(url).no(exceptions).build())
+    Ok(Matcher::builder().https(url).no(exceptions).build_lossy())
 }

@@ -137,7 +137,7 @@ impl StateMachine for GroupState {
 
     fn restore(&mut self, Decoded { streams, twin }: Decoded, places: GroupIndex) {
         self.replace_streams(streams);
-        self.replace_bytes(Some(places).filter(|_| self.phase != Phase::Removed));
+        self.replace_bytes((self.phase != Phase::Removed).then_some(places));
         self.tails.end_all(&Error::Unavailable);
         (self.applied, self.twin) = (0, twin);
         if let Some(changes) = &mut self.changes {

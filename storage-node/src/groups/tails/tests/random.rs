@@ -2,7 +2,7 @@
 //! its credit allows, and always reaches the end.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use ursula_cold::pack::{PackId, Version};
 use ursula_cold::reader::{Reader, ReaderOptions, Wanted};
 use ursula_cold::store::Store as _;

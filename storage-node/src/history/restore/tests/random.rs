@@ -99,7 +99,7 @@ impl Walk {
             assert_eq!(info.tail.bytes(), stream.bytes, "seed {}: {name}", self.seed);
             for &(offset, is_kept) in &stream.offsets {
                 let what = format!("seed {}: {offset} of {name}, which ends at {}", self.seed, info.tail);
-                let at = Some(offset.renumbered(info.tail)).filter(|_| is_kept);
+                let at = is_kept.then_some(offset.renumbered(info.tail));
                 let readable = at.filter(|at| *at >= info.earliest);
                 assert_eq!(info.start_of(ReadFrom::At(offset)).ok(), readable, "read; {what}");
                 let [append, trim, fork] = requests(name, offset, &info).map(|op| {

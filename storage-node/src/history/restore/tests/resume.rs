@@ -1,7 +1,7 @@
 //! Copies are interrupted at any request, and continued. The model is the content of the source.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use ursula_cold::pack::{self, Pack};
 use ursula_cold::store::Name;
 use ursula_cold::store::fault::{Fault, FaultStore};

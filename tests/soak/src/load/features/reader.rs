@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use tokio::task::JoinSet;
@@ -105,8 +105,8 @@ impl Round {
             *[(0, 0), (1, 0), (1, 0), (1, 0), (2, 0), (1, 2), (0, 3)].choose(random).expect("there are some");
         let streams = &self.models().history.streams;
         Selection {
-            prefixes: PREFIXES.choose_multiple(random, prefixes).map(|prefix| (*prefix).to_owned()).collect(),
-            names: streams.choose_multiple(random, names).map(|stream| stream.name.clone()).collect(),
+            prefixes: PREFIXES.sample(random, prefixes).map(|prefix| (*prefix).to_owned()).collect(),
+            names: streams.sample(random, names).map(|stream| stream.name.clone()).collect(),
         }
     }
 

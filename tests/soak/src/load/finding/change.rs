@@ -1,6 +1,6 @@
 //! The changes of a seeker: it creates, forks, appends to, trims and deletes streams, and changes their attributes.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 
 use super::{BUCKET, Seeker, header};

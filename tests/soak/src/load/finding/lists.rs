@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::Value;
 
 use super::reads::{at_most, parameter};

@@ -1,6 +1,6 @@
 //! The questions of a seeker about one stream: pages backwards, ranges, and live reads with a filter.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::{Instant, sleep};
 
 use super::{BUCKET, PAGES_MAX, PAUSE, Seeker, endless, entries, header};

@@ -1,6 +1,6 @@
 //! Draws the steps of the load of timers.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::{Owner, Run};

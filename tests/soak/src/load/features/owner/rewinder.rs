@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::super::round::{Round, pause};
 use super::{JOB, Owner, PAUSE_MS, STEPS_MAX, TEMPLATE};
