@@ -18,7 +18,7 @@ defaults:
     shell: bash
 
 env:
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
 
 jobs:
   # The command of the README, as an ordinary user and without the compiler flags of `.ci/run`.
@@ -55,7 +55,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 22
+          node-version: 26
           package-manager-cache: false
       - uses: mamba-org/setup-micromamba@v2
       - uses: taiki-e/install-action@v2

@@ -26,7 +26,7 @@ jobs:
           - { architecture: arm64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
     # Programs that are built on Debian 12 need only the glibc that docs/start/install.md names, and run in the images.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 150
     permissions:
       contents: read
@@ -36,7 +36,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 22
+          node-version: 26
           package-manager-cache: false
       - uses: azure/setup-helm@v5
         with:

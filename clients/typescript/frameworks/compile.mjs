@@ -17,7 +17,7 @@ export function compile(name) {
     packages: "external",
     platform: "node",
     format: "esm",
-    target: "node20",
+    target: "node26",
     jsx: "automatic",
     sourcemap: "inline",
     tsconfigRaw: { compilerOptions: { useDefineForClassFields: false } },

@@ -7,7 +7,7 @@ import { OTLPLogExporter } from "@opentelemetry/exporter-logs-otlp-http"
 import { OTLPTraceExporter as JsonExporter } from "@opentelemetry/exporter-trace-otlp-http"
 import { OTLPTraceExporter as ProtobufExporter } from "@opentelemetry/exporter-trace-otlp-proto"
 import { BatchLogRecordProcessor, LoggerProvider } from "@opentelemetry/sdk-logs"
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base"
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace"
 import { ursula } from "ursula-client"
 import { attributes, search } from "ursula-client/find"
 
@@ -16,7 +16,7 @@ import { Server } from "./harness.js"
 /** The ended spans of a run with two steps. */
 function run(own = {}, ofSteps = {}) {
   const memory = new InMemorySpanExporter()
-  const tracer = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(memory)] }).getTracer("test")
+  const tracer = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter: memory })] }).getTracer("test")
   const root = tracer.startSpan("run", { attributes: own, startTime: [1_700_000_000, 123_456_789] })
   const context = trace.setSpan(ROOT_CONTEXT, root)
   for (const name of ["one", "two"]) tracer.startSpan(name, { attributes: ofSteps }, context).end()

@@ -17,5 +17,5 @@ buildSync({
   packages: "external",
   platform: "node",
   format: "esm",
-  target: "node20",
+  target: "node26",
 })

@@ -4,9 +4,6 @@
 
 import { malformed } from "./errors.js"
 
-/** Stands before the digits of a number while it is a string. No message can guess it. */
-const MARK = `number-${Math.random()}${Math.random()}:`
-const MARKED = new RegExp(`"${MARK}([\\d.e+-]+)"`, "g")
 /** Where an integer beyond 2^53 - 1 can begin. Offsets and fractions do not match. */
 const LARGE_INTEGER = /(?:^|[\s:,[])-?(?:9\d{15}|\d{17})/
 
@@ -18,9 +15,7 @@ export function parseJson(json: string | Uint8Array, bigInts = true): any {
   const text = typeof json === "string" ? json : new TextDecoder().decode(json)
   try {
     if (!bigInts || !LARGE_INTEGER.test(text)) return JSON.parse(text)
-    return JSON.parse(mark(text), (_, value) =>
-      typeof value === "string" && value.startsWith(MARK) ? BigInt(value.slice(MARK.length)) : value,
-    )
+    return JSON.parse(text, keepInteger)
   } catch (cause) {
     throw malformed(`${JSON.stringify(text.slice(0, 100))} instead of JSON`, cause)
   }
@@ -33,13 +28,12 @@ export function parseObject(json: string | Uint8Array, bigInts?: boolean): any {
   return value
 }
 
-/** Turns large integers into strings. Node 20 does not show a reviver the text of a number. */
-function mark(json: string): string {
-  let isText = false
-  return json.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
-    if (token === '"') isText = !isText
-    return !isText && /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${MARK}${token}"` : token
-  })
+/** A reviver that reads a large integer from its digits, because `value` is rounded already. */
+function keepInteger(_key: string, value: unknown, context: { source?: string }): unknown {
+  if (typeof value !== "number" || Math.abs(value) <= Number.MAX_SAFE_INTEGER) return value
+
+  const digits = context.source!
+  return /^-?\d+$/.test(digits) ? BigInt(digits) : value
 }
 
 /**
@@ -50,7 +44,6 @@ export function toJson(value: unknown, bigInts = true): string {
   // A replacer makes `JSON.stringify` several times slower.
   if (isFlat(value)) return JSON.stringify(value)
 
-  let hasMarks = false
   const json: string | undefined = JSON.stringify(value, function (this: Record<string, unknown>, key, converted) {
     // Programs give `BigInt` a method `toJSON`, and that of an invalid date returns null.
     const original = this[key]
@@ -61,12 +54,11 @@ export function toJson(value: unknown, bigInts = true): string {
     // Without an exponent, a large number would be read as an integer, and as another one.
     const isLarge = typeof member === "number" && Math.abs(member) > Number.MAX_SAFE_INTEGER
     if (!isLarge && typeof member !== "bigint") return member
-    hasMarks = true
-    return MARK + (isLarge ? member.toExponential() : member)
+    return JSON.rawJSON(isLarge ? member.toExponential() : String(member))
   })
   if (json === undefined) throw unstorable("", undefined)
 
-  return hasMarks ? json.replace(MARKED, "$1") : json
+  return json
 }
 
 /** Whether this is a plain object of texts, usual numbers and booleans, as a token is. */

@@ -34,7 +34,7 @@ interface Incoming {
 
 const CONNECT_MS = 10_000
 /** Where undici, which implements `fetch`, keeps the global dispatcher. */
-const DISPATCHERS = ["undici.globalDispatcher.1", "undici.globalDispatcher.2"]
+const DISPATCHER = Symbol.for("undici.globalDispatcher.2")
 
 /** The connections of all clients. The key is the origin. */
 const allPools = new Map<string, Pools>()
@@ -45,10 +45,11 @@ export class NodeHttp {
   readonly #host: string
   readonly #port: string
   readonly #fetch = fetch
-  readonly #dispatchers = DISPATCHERS.map((name) => ({ key: Symbol.for(name), checked: undefined as object | undefined }))
+  /** The global dispatcher, when it was last found to be the default. */
+  #dispatcher: object | undefined
   #needsFetch = false
 
-  /** Nothing in other runtimes, before Node 20.16, and if the program has replaced `fetch`. */
+  /** Nothing in other runtimes, and if the program has replaced `fetch`. */
   static to(origin: string): NodeHttp | undefined {
     if (!String(globalThis.fetch).includes("internal/deps/undici")) return undefined
     const url = new URL(origin)
@@ -74,23 +75,17 @@ export class NodeHttp {
   /** What makes `fetch` use a pool. Nothing if the program has its own route. */
   dispatcherOf(pool: Pool): object | undefined {
     if (!this.#hasDefaultFetch()) return undefined
-    const [first, second] = this.#dispatchers.map(({ checked }) => checked)
-    const isWrapped = isWrapper(first)
-    const agent = isWrapped ? second : (first ?? second)
-    const dispatcher = agent && pool.dispatcher(agent.constructor as AgentClass)
-
-    // The `fetch` of an earlier Node needs the wrapper, if the program has loaded undici 8 from a package.
-    return dispatcher && isWrapped ? new (first!.constructor as AgentClass)(dispatcher) : dispatcher
+    return this.#dispatcher && pool.dispatcher(this.#dispatcher.constructor as AgentClass)
   }
 
   #hasDefaultFetch(): boolean {
     if (fetch !== this.#fetch) return false
-    for (const slot of this.#dispatchers) {
-      const dispatcher = Reflect.get(globalThis, slot.key)
-      const isNew = dispatcher && dispatcher !== slot.checked
-      if (isNew && !isWrapper(dispatcher) && !isDefaultDispatcher(dispatcher)) return false
-      slot.checked = dispatcher
-    }
+
+    const dispatcher = Reflect.get(globalThis, DISPATCHER)
+    const isNew = dispatcher && dispatcher !== this.#dispatcher
+    if (isNew && !isDefaultDispatcher(dispatcher)) return false
+
+    this.#dispatcher = dispatcher
     return true
   }
 
@@ -139,11 +134,6 @@ export class NodeHttp {
     this.#needsFetch = true
     return undefined
   }
-}
-
-/** Since version 8, undici fills the first slot with a wrapper of the dispatcher in the second. */
-function isWrapper(dispatcher: object | undefined): boolean {
-  return dispatcher?.constructor?.name === "Dispatcher1Wrapper"
 }
 
 /** Whether this is an `Agent` of undici without settings or interceptors. What is not recognised counts as changed. */

@@ -17,7 +17,7 @@ export function isolatesRequests(): boolean {
   return "WebSocketPair" in globalThis
 }
 
-/** A module of Node, without an import that a bundler would follow. Nothing before Node 20.16. */
+/** A module of Node, without an import that a bundler would follow. Nothing in a browser. */
 export function builtin<Module>(name: string): Module | undefined {
   return process?.getBuiltinModule?.(name) as Module | undefined
 }

@@ -57,7 +57,7 @@ for (const [name, change] of Object.entries(CHANGES)) {
     const { url, senders } = await serve(t)
     const { stderr } = await runProgram(`
       new Headers()
-      const KEY = [2, 1].map((slot) => Symbol.for("undici.globalDispatcher." + slot)).find((key) => globalThis[key])
+      const KEY = Symbol.for("undici.globalDispatcher.2")
       const Agent = globalThis[KEY].constructor
       const earlier = ursula("${url}").stream("a")
       await earlier.append(1)
@@ -68,17 +68,10 @@ for (const [name, change] of Object.entries(CHANGES)) {
   })
 }
 
-test("after a 502, appends and other requests use new connections, also with the dispatchers of undici 8", async (t) => {
+test("after a 502, appends and other requests use new connections", async (t) => {
   const { url, requests, senders } = await serve(t, (response, number) => (number % 2 ? response.writeHead(502).end() : accept(response)))
   const { stderr } = await runProgram(`
     new Headers()
-    const [first, second] = [1, 2].map((slot) => Symbol.for("undici.globalDispatcher." + slot))
-    if (globalThis[first].constructor.name === "Agent") {
-      globalThis[second] = globalThis[first]
-      globalThis[first] = new (class Dispatcher1Wrapper {
-        constructor(agent) { this.dispatch = agent.dispatch.bind(agent) }
-      })(globalThis[second])
-    }
     const stream = ursula("${url}").stream("a")
     await stream.create()
     await stream.append(1)`)

@@ -1,7 +1,6 @@
 // Finds the runs in a transcript file, and the attributes that describe a run. Pure.
 
 import { cut } from "../lib/format.js"
-import { groupBy } from "../lib/groups.js"
 import { elements, fields, isContainer, members, objectOf } from "../lib/json.js"
 import { valuesIn } from "../lib/syntax.js"
 import { runOf } from "./formats.js"
@@ -93,7 +92,7 @@ function eventsOf(value) {
 function byTrace({ events, own }) {
   const isStored = (/** @type {string} */ event) => /^"(span|log)"$/.test(fields(event).get("type") ?? "")
   if (events.length === 0 || !events.every(isStored)) return [{ events, own }]
-  const traces = groupBy(events, (event) => fields(event).get("trace_id"))
+  const traces = Map.groupBy(events, (event) => fields(event).get("trace_id"))
   return Array.from(traces.values(), (events) => ({ events, own }))
 }
 

@@ -1,6 +1,5 @@
 // Divides the requests in an OTLP file by trace, and joins them to batches. Only the server interprets the spans. Pure.
 
-import { groupBy } from "../lib/groups.js"
 import { elements, fields, objectOf, pick } from "../lib/json.js"
 
 /**
@@ -29,7 +28,7 @@ export function splitTraces(values) {
   const records = all.flat()
   const length = records.reduce((sum, { request }) => sum + request.length, 0)
   if (length > TOTAL_LENGTH_MAX) throw new Error("its spans have more than 512 MiB, each with its resource")
-  const traces = [...groupBy(records, ({ trace }) => trace).values()]
+  const traces = [...Map.groupBy(records, ({ trace }) => trace).values()]
   return { traces: traces.map((trace) => trace.map(({ request }) => request)), rest }
 }
 

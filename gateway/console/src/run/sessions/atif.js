@@ -1,6 +1,5 @@
 // The Agent Trajectory Interchange Format (ATIF), versions 1.0 to 1.8. An event is a trajectory or one step. Pure.
 
-import { groupBy } from "../../lib/groups.js"
 import { elements, fields, objectOf, parse } from "../../lib/json.js"
 import { list, looksFailed, partsOf, text } from "../messages.js"
 
@@ -25,7 +24,7 @@ export function atifEvents(value) {
   const head = fields(value)
   if (!head.get("schema_version")?.startsWith('"ATIF') || head.get("steps")?.[0] !== "[") return undefined
   const steps = elements(head.get("steps"))
-  const subagents = groupBy(elements(head.get("subagent_trajectories")), (one) => parse(one)?.trajectory_id)
+  const subagents = Map.groupBy(elements(head.get("subagent_trajectories")), (one) => parse(one)?.trajectory_id)
   head.delete("steps")
   head.delete("subagent_trajectories")
   const events = [[objectOf(head)]]
@@ -113,7 +112,7 @@ function addStep(run, step, defaultModel) {
 
 /** The id of a call counts only within its step. @param {Run} run @param {Json} step */
 function addCalls(run, step) {
-  const results = groupBy(list(step.observation?.results), (result) => text(result.source_call_id))
+  const results = Map.groupBy(list(step.observation?.results), (result) => text(result.source_call_id))
   for (const call of list(step.tool_calls)) {
     const item = run.add("tool", text(call.function_name) || "tool")
     item.id = text(call.tool_call_id)

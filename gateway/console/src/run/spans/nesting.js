@@ -1,6 +1,5 @@
 // Nests spans, and walks through them so that parallel branches follow one another. Pure.
 
-import { groupBy } from "../../lib/groups.js"
 import { read } from "../dialects/index.js"
 
 /**
@@ -26,7 +25,7 @@ export const SLACK_MS = 1
 export function nest(spans) {
   const nodes = spans.map(nodeOf).toSorted((a, b) => a.span.start - b.span.start)
   const ids = new Set(spans.map(({ id }) => id))
-  const children = groupBy(nodes, ({ span }) => span.parentId)
+  const children = Map.groupBy(nodes, ({ span }) => span.parentId)
   // The children of a missing span stay together.
   const roots = [...children].flatMap(([parentId, group]) => (ids.has(parentId) ? [] : group))
   /** @type {Visit[]} */
@@ -67,7 +66,7 @@ function adopt(parent, child) {
 /** A log record belongs to the only tool call with the id that it names, or else to its span. @param {Node[]} nodes */
 function attachLogs(nodes) {
   const tools = nodes.filter(({ role }) => role === "tool")
-  const byCall = groupBy(tools, (tool) => `${tool.span.trace} ${read(tool, "callId")}`)
+  const byCall = Map.groupBy(tools, (tool) => `${tool.span.trace} ${read(tool, "callId")}`)
   for (const log of nodes.filter(({ span }) => span.isLog)) {
     const id = read(log, "describedCall")
     const owners = id ? byCall.get(`${log.span.trace} ${id}`) : [log.parent]
@@ -110,7 +109,7 @@ export function distinctCalls(models, keyOf) {
   const calls = new Set(models.filter((node) => !wrappers.has(node)))
   // A call within the span of a model has its second report already.
   const unwrapped = [...calls].filter(({ parent }) => parent?.role !== "model")
-  for (const group of groupBy(unwrapped, (node) => `${node.span.trace} ${keyOf(node)}`).values()) {
+  for (const group of Map.groupBy(unwrapped, (node) => `${node.span.trace} ${keyOf(node)}`).values()) {
     /** @type {Node[]} */
     let single = []
     for (const inner of group.toSorted((a, b) => a.span.start - b.span.start || b.span.end - a.span.end)) {

@@ -1,7 +1,6 @@
 // Pairs the calls that models ask for with the spans that run them, and with the results in later histories: by id,
 // then by arguments. Names and order alone prove nothing. Without a match, a span keeps its own input and output. Pure.
 
-import { groupBy } from "../../lib/groups.js"
 import { executionOf } from "../dialects/index.js"
 import { decoded } from "../messages.js"
 import { callKey, callKeys } from "./keys.js"
@@ -111,8 +110,8 @@ export function pairCalls(nodes, speakers) {
  */
 function pairUnique(pairs, executions) {
   const keyOf = (/** @type {Node} */ node, /** @type {Turn} */ turn) => `${node.actor} ${turn.id} ${callKey(turn)}`
-  const requests = groupBy([...pairs.values()], ({ origin, request }) => keyOf(origin, request))
-  for (const [key, group] of groupBy([...executions], ([node, turn]) => keyOf(node, turn))) {
+  const requests = Map.groupBy([...pairs.values()], ({ origin, request }) => keyOf(origin, request))
+  for (const [key, group] of Map.groupBy([...executions], ([node, turn]) => keyOf(node, turn))) {
     const call = only(requests.get(key))
     const [node, turn] = only(group) ?? []
     if (!call || !node || !turn?.id) continue
