@@ -14,13 +14,13 @@ thread_local! {
 }
 
 /// Makes room for a page or a state, which `fold` and `load` release.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub extern "C" fn alloc(length: usize) -> *mut u8 {
     Box::into_raw(vec![0_u8; length].into_boxed_slice()).cast()
 }
 
 /// Folds a page: a JSON array of events.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub extern "C" fn fold(page: *mut u8, length: usize) -> i32 {
     let page = take(page, length);
     match serde_json::from_slice::<Vec<Event>>(&page) {
@@ -33,13 +33,13 @@ pub extern "C" fn fold(page: *mut u8, length: usize) -> i32 {
 }
 
 /// The state as JSON.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub extern "C" fn save() -> u64 {
     put(STATE.with(|state| serde_json::to_vec(&*state.borrow())).unwrap_or_default())
 }
 
 /// Replaces the state by a saved one.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub extern "C" fn load(saved: *mut u8, length: usize) -> i32 {
     match serde_json::from_slice(&take(saved, length)) {
         Ok(loaded) => STATE.with(|state| {
@@ -51,7 +51,7 @@ pub extern "C" fn load(saved: *mut u8, length: usize) -> i32 {
 }
 
 /// Why `fold` or `load` did not return 0.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub extern "C" fn error() -> u64 {
     put(TEXT.with(|text| text.take()))
 }
