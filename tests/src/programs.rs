@@ -19,16 +19,18 @@ pub fn program(name: &str) -> PathBuf {
     static BUILT: OnceLock<Result<String, String>> = OnceLock::new();
 
     let this = env::current_exe().expect("a program knows where it is");
-    // Programs are in target/<profile>, tests in target/<profile>/deps.
-    let mut folder = this.parent().expect("a program lies in a folder");
-    if folder.ends_with("deps") {
-        folder = folder.parent().expect("the profile");
-        if env::var_os(PREBUILT).is_none()
-            && let Err(error) = BUILT.get_or_init(|| build(folder))
-        {
-            panic!("{error}");
-        }
+    let beside = this.parent().expect("a program lies in a folder");
+    // Programs are in the folder of their profile, where Cargo keeps its lock. Tests are somewhere below it.
+    let folder = beside.ancestors().find(|folder| folder.join(".cargo-lock").exists()).unwrap_or(beside);
+
+    let is_test = folder != beside;
+    if is_test
+        && env::var_os(PREBUILT).is_none()
+        && let Err(error) = BUILT.get_or_init(|| build(folder))
+    {
+        panic!("{error}");
     }
+
     let program = folder.join(name);
     assert!(program.exists(), "{} is not there: build it with `cargo build --workspace --bins`", program.display());
     program
