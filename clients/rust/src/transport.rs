@@ -377,7 +377,7 @@ impl Transport {
         let mut request = http::Request::builder().method(&ask.method).uri(url);
         for (name, value) in &ask.headers {
             let invalid = |_| AttemptError::Invalid(format!("the header {name} contains a control character"));
-            request = request.header(*name, HeaderValue::from_str(value).map_err(invalid)?);
+            request = request.header(*name, HeaderValue::from_bytes(value.as_bytes()).map_err(invalid)?);
         }
         if !self.renews_ttl {
             request = request.header("stream-renew", "false");

@@ -103,7 +103,8 @@ pub fn location(public_url: Option<&str>, scheme: Option<&str>, uri: &Uri, heade
         (None, Some(host)) => format!("{}://{host}{}", scheme.or(uri.scheme_str()).unwrap_or("http"), uri.path()),
         (None, None) => uri.path().to_owned(),
     };
-    HeaderValue::try_from(text).ok()
+    // A path can have bytes beyond ASCII, which a conversion from text refuses.
+    HeaderValue::try_from(text.into_bytes()).ok()
 }
 
 pub(crate) fn offset(offset: ClientOffset) -> HeaderValue {
@@ -111,7 +112,8 @@ pub(crate) fn offset(offset: ClientOffset) -> HeaderValue {
 }
 
 pub(crate) fn content_type(content_type: &ContentType) -> HeaderValue {
-    HeaderValue::from_str(plain_type(content_type)).unwrap_or(HeaderValue::from_static(ContentType::DEFAULT))
+    HeaderValue::from_bytes(plain_type(content_type).as_bytes())
+        .unwrap_or(HeaderValue::from_static(ContentType::DEFAULT))
 }
 
 pub(crate) fn position(headers: &mut HeaderMap, next: ClientOffset, closed: bool) {

@@ -199,7 +199,7 @@ async fn ask(socket: Socket, target: &Target, message: Message<'_>) -> Result<An
         .body(Full::new(message.body))
         .map_err(|error| lost(error.to_string()))?;
     if let Some(secret) = message.authorization {
-        let mut value = HeaderValue::from_str(secret).map_err(|error| lost(error.to_string()))?;
+        let mut value = HeaderValue::from_bytes(secret.as_bytes()).map_err(|error| lost(error.to_string()))?;
         value.set_sensitive(true);
         request.headers_mut().insert(AUTHORIZATION, value);
     }

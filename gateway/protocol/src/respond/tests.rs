@@ -83,11 +83,12 @@ fn renders_absolute_locations() {
     let locate = |base, scheme, uri: &str, host: Option<&'static str>| {
         let host = host.map(|host| (HOST, HeaderValue::from_static(host)));
         let location = location(base, scheme, &uri.parse().expect("a URI"), &HeaderMap::from_iter(host));
-        location.expect("a location").to_str().expect("ASCII").to_owned()
+        String::from_utf8(location.expect("a location").as_bytes().to_vec()).expect("UTF-8")
     };
     assert_eq!(locate(None, None, "/v1/stream/a%2Fb?x=y", Some("h:4437")), "http://h:4437/v1/stream/a%2Fb");
     assert_eq!(locate(None, None, "https://h2.example/logs/a", None), "https://h2.example/logs/a");
     assert_eq!(locate(None, None, "/logs/a", None), "/logs/a");
+    assert_eq!(locate(None, None, "/logs/café", None), "/logs/café");
     assert_eq!(locate(None, Some("https"), "/logs/a", Some("h")), "https://h/logs/a");
     assert_eq!(locate(None, Some("https"), "http://h2.example/logs/a", None), "https://h2.example/logs/a");
     assert_eq!(

@@ -11,7 +11,8 @@ use super::{FailureLog, LINES_MAX, RequestInfo};
 use crate::http::origin::TrustedProxies;
 
 fn note(failures: &FailureLog, id: Option<&str>, error: Option<Error>) -> Option<String> {
-    let request = id.into_iter().fold(Request::get("/b/s"), |request, id| request.header("x-request-id", id));
+    let request =
+        id.into_iter().fold(Request::get("/b/s"), |request, id| request.header("x-request-id", id.as_bytes()));
     let (head, ()) = request.body(()).expect("a request").into_parts();
     let asked = RequestInfo::new(&TrustedProxies::default(), None, &head);
     let refusal = error.map(|error| Refusal::of_append(error, Context { repeatable: true, ..Context::default() }));
