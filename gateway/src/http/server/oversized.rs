@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 use ursula_protocol::ProtocolError;
 
@@ -102,8 +102,16 @@ fn refusal(gateway: &App, request: &http::HeaderMap) -> Bytes {
 
 impl<S: AsyncRead + Unpin> AsyncRead for ExplainedRefusals<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        // hyper checks the size of a head only between reads, and its buffer can have more room. So one read ends at the limit.
+        let limit = match HEAD_BYTES_MAX.saturating_sub(self.unanswered) {
+            0 => u64::MAX,
+            left => left as u64,
+        };
+        let mut limited = (&mut self.socket).take(limit);
+
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.socket).poll_read(cx, buffer))?;
+        ready!(Pin::new(&mut limited).poll_read(cx, buffer))?;
+
         self.unanswered = self.unanswered.saturating_add(buffer.filled().len() - before);
         if let Some(origin) = &mut self.origin {
             origin.read(&buffer.filled()[before..]);
