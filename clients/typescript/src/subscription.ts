@@ -7,7 +7,7 @@ import type { StreamOptions } from "./settings.js"
 import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
 import { Endpoint, jsonRequest } from "./workers/endpoint.js"
-import { creationOf, infoOf, patchOf, revisionOf } from "./workers/settings.js"
+import { checkApplied, creationOf, infoOf, patchOf, revisionOf } from "./workers/settings.js"
 import type { SubscriptionInfo, SubscriptionOptions, SubscriptionUpdate } from "./workers/settings.js"
 import type { LeasedHandler } from "./workers/task.js"
 import { Worker } from "./workers/worker.js"
@@ -71,6 +71,8 @@ export class Subscription<T = unknown> {
     // A repeated PUT neither compares nor changes `pendingOnly`.
     const needsPatch = !response || (!isNew && options.update && options.pendingOnly !== undefined)
     const found = needsPatch ? await this.#patch(revisionOf(options, creation)) : described(response.body)
+    checkApplied(found, options)
+
     const isPendingOnly = found.pending_only === true
     if ((options.pendingOnly ?? isPendingOnly) !== isPendingOnly) throw new UrsulaError(EXISTS, this.#existsAdvice)
     return isNew
@@ -84,7 +86,9 @@ export class Subscription<T = unknown> {
       await this.#patch({})
       await this.#ensure(changes.deadLetter)
     }
-    await this.#patch(patch)
+
+    const found = await this.#patch(patch)
+    checkApplied(found, changes)
   }
 
   /** The settings, the status, and streams with work. */
