@@ -77,4 +77,4 @@ async def run(chat: script.Chat) -> AsyncIterator[str]:
 
 
 if __name__ == "__main__":
-    serve(run, LangChainInstrumentor().instrument)  # type: ignore[no-untyped-call]
+    serve(run, LangChainInstrumentor().instrument)
