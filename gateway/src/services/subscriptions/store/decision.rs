@@ -169,10 +169,16 @@ impl Store {
             return Ok(known.map(|known| (known, None)));
         }
 
-        let mut has_waited = false;
+        let mut searched_for: Option<Arc<Known>> = None;
         loop {
             let (known, mut turn) = self.take_turn(key, needs, this, check).await?;
             let Some(known) = self.keep_up(key, needs, known, &mut turn).await? else { return Ok(None) };
+
+            // A move of the horizon outdates the searches, and a whole list would then lack their streams. This ends, because
+            // the next move waits until those streams were handed out.
+            let is_whole = matches!(needs, Needs::AllPositions);
+            let is_usable = |earlier: &Arc<Known>| !is_whole || known.state.has_horizons_of(&earlier.state);
+            let has_waited = searched_for.as_ref().is_some_and(is_usable);
 
             let searches = self.searches(key, needs, &known.state, &mut turn);
             let can_proceed = searches.is_empty() || known.state.has_located_work(&turn.tracker.tails, self.now());
@@ -184,11 +190,11 @@ impl Store {
 
             drop(turn);
             await_searches(searches, needs, can_proceed).await?;
-            if has_waited {
+            if searched_for.is_some() {
                 // A search finds nothing in a stream that was deleted after the tails were read.
                 this = Try { began: self.moment(), has_lost: true };
             }
-            has_waited = true;
+            searched_for = Some(known);
         }
     }
 
