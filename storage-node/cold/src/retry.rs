@@ -149,13 +149,13 @@ impl RetryingStore {
         let deadline = Instant::now() + self.options.deadline + transfer;
         let (mut tries, mut pause_max) = (0, pause);
         loop {
-            let turn = breaker.enter()?;
+            let permitted = timeout_at(deadline, breaker.enter()).await.map_err(|_| late(self.options.deadline))??;
             tries += 1;
             calls.tries.fetch_add(1, Ordering::Relaxed);
             let try_deadline = deadline.min(Instant::now() + try_timeout + transfer);
             let answer =
                 timeout_at(try_deadline, attempt()).await.unwrap_or_else(|_| Err(late(try_timeout + transfer)));
-            let goes_on = turn.settle(answer.as_ref().err());
+            let goes_on = permitted.settle(answer.as_ref().err());
             let error = match answer {
                 Ok(answer) => {
                     calls.bytes.fetch_add(bytes, Ordering::Relaxed);

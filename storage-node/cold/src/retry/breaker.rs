@@ -6,12 +6,19 @@
 //!    |                                       +---- it failed: a break twice as long --------+
 //!    +------------------- any call that the store answered ---------------------------------+
 //! ```
+//!
+//! A read makes many calls at once, and cancels the others when one fails. Two rules let it proceed:
+//!
+//! - Each call in flight offsets one failure, because errors arrive sooner than objects. If a store throttles a third of
+//!   30 calls, the first 10 responses are errors.
+//! - Calls wait for a probe. If they were refused, the read would cancel the probe each time.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::RetryOptions;
@@ -47,6 +54,9 @@ pub(super) struct Breaker {
     rest: Duration,
     rest_max: Duration,
     state: Mutex<State>,
+    in_flight: AtomicU32,
+    /// Wakes the calls that wait for a probe.
+    attempt_ended: Notify,
     /// The last error, while its calls fail.
     error: Mutex<Option<Arc<str>>>,
     /// Shared by the breakers of a store.
@@ -55,7 +65,7 @@ pub(super) struct Breaker {
 
 /// Permission for a call. If it is dropped without a result, it says nothing about the store.
 #[derive(Debug)]
-pub(super) struct Turn<'a> {
+pub(super) struct Attempt<'a> {
     breaker: &'a Breaker,
     /// The break before it, if it is an unfinished probe.
     probe: Option<Duration>,
@@ -65,18 +75,32 @@ impl Breaker {
     pub(super) fn new(options: &RetryOptions, health: watch::Sender<Health>) -> Breaker {
         let RetryOptions { failures_max, rest, rest_max, .. } = *options;
         let state = Mutex::new(State::Closed { failures: 0 });
-        Breaker { failures_max, rest, rest_max, state, error: Mutex::default(), health }
+        let (in_flight, attempt_ended, error) = Default::default();
+
+        Breaker { failures_max, rest, rest_max, state, in_flight, attempt_ended, error, health }
     }
 
     pub(super) fn is_failing(&self) -> bool {
         self.error.lock().is_some()
     }
 
-    /// Permits a call.
+    /// Permits a call, after the end of a probe that is in flight.
     ///
     /// # Errors
     /// During a break.
-    pub(super) fn enter(&self) -> Result<Turn<'_>, StoreError> {
+    pub(super) async fn enter(&self) -> Result<Attempt<'_>, StoreError> {
+        loop {
+            let attempt_ended = self.attempt_ended.notified();
+            if let Some(attempt) = self.try_enter()? {
+                return Ok(attempt);
+            }
+
+            attempt_ended.await;
+        }
+    }
+
+    /// `None` while a probe is in flight.
+    fn try_enter(&self) -> Result<Option<Attempt<'_>>, StoreError> {
         let mut state = self.state();
         let probe = match *state {
             State::Closed { .. } => None,
@@ -84,9 +108,12 @@ impl Breaker {
                 *state = State::Probing { rest };
                 Some(rest)
             }
-            State::Open { .. } | State::Probing { .. } => return Err(self.refusal()),
+            State::Open { .. } => return Err(self.refusal()),
+            State::Probing { .. } => return Ok(None),
         };
-        Ok(Turn { breaker: self, probe })
+
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+        Ok(Some(Attempt { breaker: self, probe }))
     }
 
     fn refusal(&self) -> StoreError {
@@ -104,9 +131,12 @@ impl Breaker {
     fn failed(&self, probe: Option<Duration>) -> bool {
         let mut state = self.state();
         let open = |rest: Duration| State::Open { until: Instant::now() + rest, rest };
+        let others_in_flight = self.in_flight.load(Ordering::Relaxed) - 1;
+        let failures_max = self.failures_max + others_in_flight;
+
         *state = match (*state, probe) {
             (_, Some(rest)) => open(rest.saturating_mul(2).min(self.rest_max)),
-            (State::Closed { failures }, None) if failures + 1 >= self.failures_max => open(self.rest),
+            (State::Closed { failures }, None) if failures + 1 >= failures_max => open(self.rest),
             (State::Closed { failures }, None) => State::Closed { failures: failures + 1 },
             // The call began before the break.
             (state, None) => state,
@@ -140,7 +170,7 @@ impl Breaker {
     }
 }
 
-impl Turn<'_> {
+impl Attempt<'_> {
     /// Records the result of the call. Returns whether the next call is allowed.
     pub(super) fn settle(mut self, error: Option<&StoreError>) -> bool {
         let probe = self.probe.take();
@@ -173,10 +203,13 @@ impl Turn<'_> {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         if let Some(rest) = self.probe {
             *self.breaker.state() = State::Open { until: Instant::now(), rest };
         }
+
+        self.breaker.in_flight.fetch_sub(1, Ordering::Relaxed);
+        self.breaker.attempt_ended.notify_waiters();
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::ready;
-use futures_util::{FutureExt as _, StreamExt as _, stream};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::{Instant, advance};
 
 use super::{Calls, Health, RetryOptions, RetryingStore};
@@ -250,9 +250,56 @@ async fn the_next_call_replaces_a_cancelled_probe() {
     store.size(&name()).await.expect_err("three tries");
     store.size(&name()).await.expect_err("the fourth");
     advance(OPTIONS.rest).await;
-    let turn = store.reads.enter().expect("a probe");
-    assert!(store.size(&name()).await.expect_err("one probe at a time").is_transient());
-    drop(turn);
-    assert!(matches!(store.size(&name()).await, Err(StoreError::NotFound(_))), "an answer");
+    let probe = store.reads.enter().await.expect("a probe");
+
+    let object = name();
+    let mut next = store.size(&object);
+    assert!((&mut next).now_or_never().is_none(), "one probe at a time");
+
+    drop(probe);
+    assert!(matches!(next.await, Err(StoreError::NotFound(_))), "an answer");
     assert_eq!(failing(&store), None);
+}
+
+/// Asks for 32 sizes at once, and cancels the other calls when one fails, as a read does.
+async fn fan_out(store: &RetryingStore) -> Result<Vec<u64>, StoreError> {
+    let object = name();
+    stream::repeat_with(|| store.size(&object)).take(32).buffer_unordered(32).try_collect().await
+}
+
+async fn store_with_object() -> (Arc<FaultStore>, RetryingStore) {
+    let (faulty, store) = store();
+    store.put(&name(), Bytes::from_static(b"body")).await.expect("stored");
+
+    (faulty, store)
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_calls_proceed_while_a_third_is_throttled() {
+    let (faulty, store) = store_with_object().await;
+    faulty.plan([Some(Fault::Slow), Some(Fault::Slow), Some(Fault::Refused)].repeat(11));
+
+    assert_eq!(fan_out(&store).await.expect("no break"), [4; 32]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_calls_end_a_break() {
+    let (faulty, store) = store_with_object().await;
+    faulty.plan([Some(Fault::Refused); 4]);
+    store.size(&name()).await.expect_err("three tries");
+    store.size(&name()).await.expect_err("the fourth");
+    advance(OPTIONS.rest).await;
+
+    faulty.plan([Some(Fault::Slow)]);
+    assert_eq!(fan_out(&store).await.expect("the others wait for the probe"), [4; 32]);
+    assert_eq!(failing(&store), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_calls_to_a_silent_store_begin_a_break_after_one_timeout() {
+    let store = RetryingStore::new(Arc::new(Silent), OPTIONS, 7);
+    let start = Instant::now();
+
+    fan_out(&store).await.expect_err("silence");
+    assert_eq!(failing(&store).expect("a break").0, start + OPTIONS.try_timeout);
 }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, StreamExt as _};
@@ -17,6 +18,8 @@ pub enum Fault {
     Refused,
     /// The call has its effect, and the response is lost.
     Unanswered,
+    /// The call works, after calls that began later have failed.
+    Slow,
     /// Permissions are missing.
     Denied,
     /// The bucket is missing.
@@ -77,6 +80,10 @@ impl FaultStore {
             Some(Fault::Unanswered) => {
                 drop(work.await);
                 Err(StoreError::Unavailable("the answer was lost, said the fault".into()))
+            }
+            Some(Fault::Slow) => {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+                work.await
             }
             _ => work.await,
         }
