@@ -1144,6 +1144,7 @@ paths:
         "201":
           description: The bucket was created.
           headers:
+            Settings-Applied: { $ref: "#/components/headers/Settings-Applied" }
             Location: { $ref: "#/components/headers/Location" }
             Bucket-Ack: { $ref: "#/components/headers/Bucket-Ack" }
             Bucket-Public: { $ref: "#/components/headers/Bucket-Public" }
@@ -1159,6 +1160,7 @@ paths:
         "200":
           description: The bucket exists with these settings.
           headers: &bucket-headers
+            Settings-Applied: { $ref: "#/components/headers/Settings-Applied" }
             Bucket-Ack: { $ref: "#/components/headers/Bucket-Ack" }
             Bucket-Public: { $ref: "#/components/headers/Bucket-Public" }
             Bucket-Keep-Deleted: { $ref: "#/components/headers/Bucket-Keep-Deleted" }
@@ -1405,11 +1407,13 @@ paths:
         "201":
           description: The subscription was created.
           headers:
+            Settings-Applied: { $ref: "#/components/headers/Settings-Applied" }
             Cache-Control: { $ref: "#/components/headers/Cache-Control" }
           content: { application/json: { schema: { $ref: "#/components/schemas/Subscription" } } }
         "200": &subscription
           description: The subscription.
           headers:
+            Settings-Applied: { $ref: "#/components/headers/Settings-Applied" }
             Cache-Control: { $ref: "#/components/headers/Cache-Control" }
           content: { application/json: { schema: { $ref: "#/components/schemas/Subscription" } } }
         "409": { $ref: "#/components/responses/SubscriptionConflict" }
@@ -2024,6 +2028,7 @@ components:
     Stream-Earliest-Offset: { description: Where a trimmed stream begins, schema: { $ref: "#/components/schemas/Offset" } }
     Stream-Fold: { description: The fold that computed the state, schema: { type: string } }
     Stream-Fold-Error: { description: "Why the state ends before the requested position, or lacks its beginning", schema: { type: string } }
+    Settings-Applied: { description: "`true` after a `PUT` or `PATCH`, and absent after a `GET`", schema: { type: boolean } }
     Stream-Fold-Skipped: { description: How many events the fold refused and skipped, schema: { type: integer } }
     Stream-Fold-Start: { description: "Where the state begins, if the events before were trimmed", schema: { $ref: "#/components/schemas/Offset" } }
     Stream-Fold-Version: { description: "The version of the fold, unless an earlier one computed the state", schema: { type: string } }

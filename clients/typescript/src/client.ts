@@ -4,13 +4,14 @@ import { erase, erasure, listDeleted, preview, selectorOf, undelete, waitForEras
 import type { DeletedStream, EraseOptions, Erasure, SelectedStream, UndeleteOptions } from "./deletion.js"
 import { isOneOf, malformed } from "./errors.js"
 import { Http, sources } from "./http.js"
-import type { ClientOptions, Request } from "./http.js"
+import type { Answer, ClientOptions } from "./http.js"
 import { Content, Events } from "./iterable.js"
 import { parseObject } from "./json.js"
 import { followMany, list } from "./many.js"
 import type { FollowManyOptions, StreamEvent, StreamMessage } from "./many.js"
 import { checked } from "./reader.js"
-import { bucketHeaders, bucketSettings, ignoredOption } from "./settings.js"
+import { checkApplied } from "./redirects.js"
+import { bucketHeaders, bucketSettings } from "./settings.js"
 import type { BucketOptions, BucketSettings, StreamOptions } from "./settings.js"
 import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
@@ -65,7 +66,7 @@ export class Ursula {
 
   /** The settings of the bucket. */
   bucketSettings(): Promise<BucketSettings> {
-    return this.#settings({})
+    return this.#http.send("", { isBucket: true }).then(settingsIn)
   }
 
   /** Changes these settings of the bucket, and keeps the others. */
@@ -113,18 +114,15 @@ export class Ursula {
     return waitForErasure(this.#http, id, signal)
   }
 
-  /** Fails unless the response has the new settings. After a redirect, it can be that of a `GET`. */
   async #configure(method: "PUT" | "PATCH", options: BucketOptions): Promise<BucketSettings> {
-    const settings = await this.#settings({ method, headers: bucketHeaders(options) })
-
-    const ignored = ignoredOption(options, settings)
-    if (ignored) throw malformed(`the settings of the bucket without the new \`${ignored}\``)
-    return settings
+    const answer = await this.#http.send("", { method, headers: bucketHeaders(options), isBucket: true })
+    checkApplied(answer.headers)
+    return settingsIn(answer)
   }
+}
 
-  async #settings(request: Request): Promise<BucketSettings> {
-    const json = parseObject((await this.#http.send("", { ...request, isBucket: true })).body)
-    if (typeof json.bucket !== "string") throw malformed("no settings of a bucket")
-    return bucketSettings(json)
-  }
+function settingsIn({ body }: Answer): BucketSettings {
+  const json = parseObject(body)
+  if (typeof json.bucket !== "string") throw malformed("no settings of a bucket")
+  return bucketSettings(json)
 }

@@ -4,7 +4,7 @@
 // redirects by itself, and only those that keep the method. A browser hides the status and the address of a redirect, and
 // the `fetch` of a program may follow it unasked. Then the response must show that it is not that of a read.
 
-import { redirected } from "./errors.js"
+import { malformed, redirected } from "./errors.js"
 
 type Fetch = (url: string, init: RequestInit) => Promise<Response>
 
@@ -13,6 +13,11 @@ const REDIRECTS_MAX = 20
 
 export function keepsMethod(status: number): boolean {
   return status === 307 || status === 308
+}
+
+/** Fails unless the gateway has answered a change of settings, and not the GET after a redirect. @throws UrsulaError */
+export function checkApplied(headers: Headers): void {
+  if (!headers.has("settings-applied")) throw malformed("no `Settings-Applied`, so the change may not be applied")
 }
 
 export class Redirects {
@@ -62,10 +67,10 @@ function nextLocation(response: Response, { method }: RequestInit): string | nul
   const { status, headers } = response
   if (keepsMethod(status)) return headers.get("location")
 
-  // Buckets and subscriptions answer a change of their settings just like a GET. It is safe to repeat.
+  // Buckets and subscriptions answer a GET with their settings. A change of them is safe to repeat.
   const isJson = status === 200 && headers.get("content-type") === "application/json"
   const hasSettings = isJson && (method === "PUT" || method === "PATCH") && !headers.has("stream-next-offset")
-  return response.redirected && hasSettings ? response.url : null
+  return response.redirected && hasSettings && !headers.has("settings-applied") ? response.url : null
 }
 
 function withoutToken(init: RequestInit): RequestInit {

@@ -143,14 +143,6 @@ export function bucketSettings(json: Record<string, any>): BucketSettings {
   return settings
 }
 
-/** The first of these options that the settings of a bucket lack. */
-export function ignoredOption(options: BucketOptions, settings: BucketSettings): string | undefined {
-  const names = ["public" as const, ...entries(BUCKET_NUMBERS).map(([name]) => name)]
-  // The server leaves out what is not set.
-  const number = (value: unknown) => Number(value) || 0
-  return names.find((name) => options[name] !== undefined && number(options[name]) !== number(settings[name]))
-}
-
 /** Headers without those that have no value. */
 export function defined(headers: Record<string, string | number | boolean | undefined>): Record<string, string> {
   const given = Object.entries(headers).filter(([, value]) => value !== undefined)

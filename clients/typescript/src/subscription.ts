@@ -1,14 +1,15 @@
 // A handle of one subscription: its settings, and the start of its workers.
 
 import { UrsulaError, amended, isOneOf } from "./errors.js"
-import type { Http } from "./http.js"
+import type { Answer, Http } from "./http.js"
 import { parseObject } from "./json.js"
+import { checkApplied } from "./redirects.js"
 import type { StreamOptions } from "./settings.js"
 import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
 import { Endpoint, jsonRequest } from "./workers/endpoint.js"
-import { checkApplied, creationOf, infoOf, patchOf, revisionOf } from "./workers/settings.js"
-import type { SubscriptionChanges, SubscriptionInfo, SubscriptionOptions, SubscriptionUpdate } from "./workers/settings.js"
+import { creationOf, infoOf, patchOf, revisionOf } from "./workers/settings.js"
+import type { SubscriptionInfo, SubscriptionOptions, SubscriptionUpdate } from "./workers/settings.js"
 import type { LeasedHandler } from "./workers/task.js"
 import { Worker } from "./workers/worker.js"
 import type { WorkOptions } from "./workers/worker.js"
@@ -70,7 +71,7 @@ export class Subscription<T = unknown> {
 
     // A repeated PUT neither compares nor changes `pendingOnly`.
     const needsPatch = !response || (!isNew && options.update && options.pendingOnly !== undefined)
-    const found = needsPatch ? await this.#patch(revisionOf(options, creation), options) : described(response.body, options)
+    const found = needsPatch ? await this.#patch(revisionOf(options, creation)) : described(response)
     const isPendingOnly = found.pending_only === true
     if ((options.pendingOnly ?? isPendingOnly) !== isPendingOnly) throw new UrsulaError(EXISTS, this.#existsAdvice)
     return isNew
@@ -81,10 +82,10 @@ export class Subscription<T = unknown> {
     const patch = { ...patchOf(changes), missed: clearMissed ? null : undefined }
     if (changes.deadLetter) {
       // Fails before the stream is created if the subscription is missing.
-      await this.#patch({}, {})
+      await this.#patch({})
       await this.#ensure(changes.deadLetter)
     }
-    await this.#patch(patch, changes)
+    await this.#patch(patch)
   }
 
   /** The settings, the status, and streams with work. */
@@ -102,9 +103,8 @@ export class Subscription<T = unknown> {
     return `${this.id} exists with other settings: pass \`update: true\` to change them`
   }
 
-  async #patch(patch: object, changes: SubscriptionChanges): Promise<Description> {
-    const { body } = await this.#http.send(this.#path, jsonRequest("PATCH", patch))
-    return described(body, changes)
+  async #patch(patch: object): Promise<Description> {
+    return described(await this.#http.send(this.#path, jsonRequest("PATCH", patch)))
   }
 
   async #ensure(name: string, options: StreamOptions = {}): Promise<void> {
@@ -126,11 +126,10 @@ interface Description {
   pending_only?: boolean
 }
 
-/** The subscription in the response to a change. A login page can be JSON, too. */
-function described(body: Uint8Array, changes: SubscriptionChanges): Description {
-  const json = parseObject(body)
-  checkApplied(json, changes)
-  return json
+/** The subscription in the response to a change. */
+function described({ headers, body }: Answer): Description {
+  checkApplied(headers)
+  return parseObject(body)
 }
 
 function hasStatus(error: unknown, status: number): boolean {

@@ -178,6 +178,14 @@ suite("changes behind a proxy", () => {
     await assert.rejects(subscription(proxy.url).create({ pattern: "new" }), { status: 409 })
   })
 
+  test("a change that no description shows fails after a redirect that a fetch conceals", async () => {
+    await library.ursula(server.url).subscription("hidden").create({ pattern: "hidden" })
+    await proxy.fail({ fault: "redirect", status: 303, method: "PATCH", path: "/subscriptions/" })
+
+    const subscription = library.ursula(proxy.url, { fetch: concealing }).subscription("hidden")
+    await assert.rejects(subscription.update({ clearMissed: true }), /no `Settings-Applied`/)
+  })
+
   test("reads follow every redirect", async () => {
     await library.ursula(server.url).stream("read").append(1)
     for (const answer of redirects) {

@@ -75,6 +75,7 @@ names! {
         RATELIMIT_POLICY = "ratelimit-policy";
         REFERRER_POLICY = "referrer-policy";
         RETRY_AFTER = "retry-after";
+        SETTINGS_APPLIED = "settings-applied";
         STREAM_APPENDED_AT = "stream-appended-at";
         STREAM_CREATED_AT = "stream-created-at";
         STREAM_CURSOR = "stream-cursor";

@@ -10,7 +10,7 @@ pub use crate::health::{Readiness, health, ready};
 pub use crate::read::page::{PageHead, no_new_data, page, page_head};
 pub use crate::read::scan::{Coverage, confirm_choice, has_more, scanned, scanned_body};
 pub use crate::read::whole::{Part, part, response_bytes};
-pub use crate::response::{deleted, keep_private, location, sandbox};
+pub use crate::response::{applied, deleted, keep_private, location, sandbox};
 pub use crate::snapshot::response::{page_part, published, snapshot, snapshot_part, snapshots};
 
 #[cfg(test)]

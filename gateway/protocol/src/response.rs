@@ -8,8 +8,8 @@ use ursula_common::{ClientOffset, ContentType};
 use crate::fold_name::plain_type;
 use crate::headers::{
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE,
-    CROSS_ORIGIN_RESOURCE_POLICY, HOST, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_NEXT_OFFSET, VARY,
-    X_CONTENT_TYPE_OPTIONS,
+    CROSS_ORIGIN_RESOURCE_POLICY, HOST, SETTINGS_APPLIED, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_NEXT_OFFSET,
+    VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use crate::status;
 
@@ -61,6 +61,13 @@ pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response<Bytes>
 /// The stream or bucket was deleted.
 pub fn deleted() -> Response<Bytes> {
     new(status::NO_CONTENT, Bytes::new())
+}
+
+/// Marks the response to a change of settings. It is otherwise that of a `GET`, which some clients send after a redirect.
+pub fn applied(mut response: Response<Bytes>) -> Response<Bytes> {
+    response.headers_mut().insert(SETTINGS_APPLIED, TRUE);
+    expose(response.headers_mut(), SETTINGS_APPLIED.as_str());
+    response
 }
 
 /// Lets web pages read further headers. Responses without these should not become longer.

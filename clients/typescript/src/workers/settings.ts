@@ -144,15 +144,6 @@ export function patchOf(changes: SubscriptionChanges): Record<string, unknown> {
   return patch
 }
 
-const SHOWN = ["leases", "leaseTtlMs", "deadLetter", "maxAttempts", "description"] as const
-
-/** A `fetch` that follows a redirect unasked gets the description without the change. @throws UrsulaError */
-export function checkApplied(description: unknown, changes: SubscriptionChanges): void {
-  const info = infoOf(description)
-  const missing = SHOWN.find((name) => changes[name] !== undefined && changes[name] !== (info[name] ?? null))
-  if (missing) throw malformed(`a subscription without the new \`${missing}\``)
-}
-
 export function infoOf(json: any): SubscriptionInfo {
   if (typeof json.id !== "string") throw malformed("no description of a subscription")
   const pendingOf = (link: any): PendingStream => ({

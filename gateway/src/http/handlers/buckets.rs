@@ -25,7 +25,9 @@ pub(super) async fn create(gateway: &App, parts: CreateBucketParts, head: &http:
         false => gateway.cluster.describe_bucket(&bucket).await?,
     };
     gateway.cluster.note_bucket_settings(&bucket, settings);
-    Ok(changed_if(new, respond::bucket_created(&bucket, settings, new, location(gateway, head))))
+
+    let response = respond::bucket_created(&bucket, settings, new, location(gateway, head));
+    Ok(changed_if(new, respond::applied(response)))
 }
 
 pub(super) async fn change(gateway: &App, bucket: BucketName, change: BucketChange) -> Answer {
@@ -49,7 +51,7 @@ pub(super) async fn change(gateway: &App, bucket: BucketName, change: BucketChan
             if change.is_public == Some(false) && !gateway.access.is_open() {
                 sleep(WITHDRAWAL_TIME).await;
             }
-            Ok(respond::bucket(&bucket, settings))
+            Ok(respond::applied(respond::bucket(&bucket, settings)))
         }
         _ => Err(HandlerError::unexpected_reply()),
     }

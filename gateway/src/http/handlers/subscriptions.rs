@@ -97,14 +97,15 @@ pub(super) async fn serve(gateway: &App, parts: ControlParts, caller: &Caller, h
             let config = Config::parse(body)?;
             config.own_streams().try_for_each(|stream| caller.permit_on(Permission::Append, &bucket, stream))?;
             let (is_new, view) = all.create(&key(id), config, may_read).await?;
-            Ok(changed_if(is_new, control::subscription(&view, is_new)))
+            Ok(changed_if(is_new, respond::applied(control::subscription(&view, is_new))))
         }
         ControlAction::Update(id) => {
             let patch = Patch::parse(body)?;
             if let Some(stream) = patch.dead_letter_stream() {
                 caller.permit_on(Permission::Append, &bucket, stream)?;
             }
-            Ok(control::subscription(&all.update(&key(id), patch, may_read).await?, false))
+            let view = all.update(&key(id), patch, may_read).await?;
+            Ok(respond::applied(control::subscription(&view, false)))
         }
         ControlAction::Replay(id) => {
             Ok(control::replayed(&all.replay(&key(id), ReplayBody::parse(body)?, may_read).await?))
