@@ -40,9 +40,11 @@ impl ClusterController {
         loop {
             self.transfer_leadership().await;
             if leads.changed().await.is_err() {
-                pending::<Infallible>().await;
+                break;
             }
         }
+
+        pending().await
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
