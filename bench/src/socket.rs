@@ -67,8 +67,7 @@ pub(crate) fn trust(file: Option<&Path>) -> Result<Arc<ClientConfig>, Error> {
             return Err(failed(&"it has no certificate in PEM format, saved as UTF-8"));
         }
     }
-    #[expect(deprecated, reason = "the servers use ring, too")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| Error::Authorities(error.to_string()))?;
     Ok(Arc::new(builder.with_root_certificates(trusted).with_no_client_auth()))

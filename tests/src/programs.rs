@@ -57,7 +57,7 @@ fn build(folder: &Path) -> Result<String, String> {
     if !folder.ends_with("debug") {
         cargo.arg("--profile").arg(folder.file_name().expect("the name of a profile"));
     }
-    // Cargo sets these for the test. The build script of ring watches them, and would run again.
+    // Cargo sets these for the test. Build scripts of C libraries watch them, and would run again.
     for (key, _) in env::vars_os() {
         let name = key.to_string_lossy();
         if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") || name == "OUT_DIR" {

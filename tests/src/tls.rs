@@ -48,8 +48,7 @@ fn builder(ca: &Path) -> ConfigBuilder<ClientConfig, WantsClientCert> {
     for certificate in certificates(ca) {
         trusted.add(certificate).expect("the certificate of an authority");
     }
-    #[expect(deprecated, reason = "the servers use ring, too")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     builder.expect("versions that the provider has").with_root_certificates(trusted)
 }

@@ -8,9 +8,9 @@ mod timers;
 
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::hmac;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use ursula_tests::{Response, Server, eventually};

@@ -5,9 +5,9 @@ mod files;
 mod health;
 mod previews;
 
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::hmac;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use ursula_tests::{Response, Server};

@@ -8,9 +8,9 @@ use std::process::Command;
 use std::sync::mpsc::{Receiver as Incoming, channel};
 use std::thread;
 
+use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::signature::{ED25519, UnparsedPublicKey};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use ursula_tests::{Http, PATIENCE, Response, Server, eventually};

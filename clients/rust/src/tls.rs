@@ -100,8 +100,8 @@ impl TlsFiles {
             return Err(Error::invalid("this machine has no certificates of authorities: install ca-certificates"));
         }
 
-        #[expect(deprecated, reason = "the servers use ring, too")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        // The program may have enabled other providers, too.
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(wrong)?

@@ -26,9 +26,8 @@ pub use stream::ServerStream;
 pub use trust::TrustStore;
 
 /// The cryptography of all connections.
-#[expect(deprecated, reason = "ring has no post-quantum key exchange, but tokens and signatures use it already")]
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Tokens for callbacks and acknowledgements. Each belongs to one generation of one subscription.
 
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use ring::hmac;
 use serde::{Deserialize, Serialize};
 use ursula_common::Millis;
 

@@ -4,8 +4,8 @@ mod jwk;
 
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind};
-use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use ursula_common::encoding;

@@ -4,7 +4,6 @@
 //! needs. Has no sockets, files or clocks.
 
 mod claims;
-mod crypto;
 mod grant;
 mod jws;
 mod keys;

@@ -1,16 +1,14 @@
 //! Private keys that create tokens. Backends may use any other library for that.
 
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
-use ring::digest::{SHA256, digest};
-use ring::rand::{SecureRandom, SystemRandom};
-use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde::Serialize;
 use serde_json::json;
 use ursula_common::encoding;
-
-use crate::crypto;
 
 /// What precedes the 32 secret bytes of an Ed25519 key in PKCS #8, version 1, which all tools read (RFC 8410).
 const PKCS8_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
@@ -35,7 +33,7 @@ impl PrivateKey {
     }
 
     fn from_pkcs8(pkcs8: Vec<u8>) -> Result<PrivateKey, String> {
-        let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&pkcs8)
+        let pair = Ed25519KeyPair::from_pkcs8(&pkcs8)
             .map_err(|_| "it is not an Ed25519 key: create one with `ursula token key`".to_owned())?;
         let public = pair.public_key().as_ref().to_vec();
         Ok(PrivateKey { pkcs8, public })
@@ -79,7 +77,6 @@ impl PrivateKey {
     /// # Errors
     /// If the claims cannot be written.
     pub fn sign(&self, claims: &impl Serialize) -> Result<String, String> {
-        crypto::install();
         let header = Header { kid: Some(self.id()), ..Header::new(Algorithm::EdDSA) };
         let key = EncodingKey::from_ed_der(&self.pkcs8);
         jsonwebtoken::encode(&header, claims, &key).map_err(|error| error.to_string())

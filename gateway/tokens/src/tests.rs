@@ -9,7 +9,7 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use serde_json::{Value, json};
 use ursula_common::{BucketName, Millis};
 
-use crate::{AUDIENCE, Keys, KeysError, LEEWAY, Origin, Permission, PrivateKey, TokenError, Verifier, crypto};
+use crate::{AUDIENCE, Keys, KeysError, LEEWAY, Origin, Permission, PrivateKey, TokenError, Verifier};
 
 const NOW: u64 = 1_800_000_000;
 const SECRET: &[u8] = b"a secret of at least thirty-two bytes";
@@ -124,7 +124,6 @@ fn a_token_permits_what_its_grants_say() {
 
 #[test]
 fn key_sets_of_identity_providers_and_pem_files_are_read() {
-    crypto::install();
     // From RFC 8037, appendix A.2, and RFC 7517, appendix A.1.
     let ed = json!({ "kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo" });
     let ec = json!({

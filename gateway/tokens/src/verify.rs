@@ -11,7 +11,7 @@ use ursula_common::{BucketName, Millis};
 
 use crate::jws::{self, Jws};
 use crate::keys::Key;
-use crate::{Claims, Fingerprint, Grant, Keys, Permission, TokenLimits, crypto};
+use crate::{Claims, Fingerprint, Grant, Keys, Permission, TokenLimits};
 
 /// How far the clocks of the server and of the creator of a token may differ.
 pub const LEEWAY: Duration = Duration::from_secs(90);
@@ -234,7 +234,6 @@ impl Current {
 impl Verifier {
     /// Accepts tokens for `audience`, unless the rules of their key name others.
     pub fn new(audience: String, keys: Keys) -> Verifier {
-        crypto::install();
         Verifier { audience, hasher: RandomState::new(), current: RwLock::new(Current::new(keys)) }
     }
 

@@ -16,7 +16,7 @@ mod tests;
 
 use std::fmt;
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 use ursula_common::packs::PackRef;
 use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId};
 
@@ -148,7 +148,7 @@ pub fn hash(body: &[u8]) -> Hash {
 /// # Errors
 /// The first one among the pieces.
 pub fn hash_pieces<E>(pieces: impl Iterator<Item = Result<String, E>>) -> Result<Hash, E> {
-    let mut context = ring::digest::Context::new(&SHA256);
+    let mut context = aws_lc_rs::digest::Context::new(&SHA256);
     for piece in pieces {
         context.update(piece?.as_bytes());
     }

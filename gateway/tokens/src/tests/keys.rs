@@ -1,6 +1,6 @@
 //! Key sets as identity providers and people write them.
 
-use ring::signature::Ed25519KeyPair;
+use aws_lc_rs::signature::Ed25519KeyPair;
 
 use super::*;
 
@@ -35,7 +35,7 @@ fn ed25519_is_another_name_of_eddsa() {
     let key = key();
     let der: String = key.to_pem().lines().filter(|line| !line.starts_with('-')).collect();
     let der = base64::engine::general_purpose::STANDARD.decode(der).expect("base64");
-    let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der).expect("a key");
+    let pair = Ed25519KeyPair::from_pkcs8(&der).expect("a key");
     for (in_key, in_token) in [("Ed25519", "EdDSA"), ("EdDSA", "Ed25519")] {
         let signed =
             [json!({ "alg": in_token }), claims(json!({}))].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));

@@ -143,8 +143,7 @@ async fn private_server() -> (String, String) {
     let key = KeyPair::generate().expect("a key");
     let certificate = params.self_signed(&key).expect("a certificate");
     let key = rustls::pki_types::PrivatePkcs8KeyDer::from(key.serialize_der());
-    #[expect(deprecated, reason = "the servers use ring, too")]
-    let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
     let config = config.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
     let config = config.with_single_cert(vec![certificate.der().clone()], key.into()).expect("a key");
     let acceptor = tokio_rustls::TlsAcceptor::from(std::sync::Arc::new(config));
