@@ -4,7 +4,7 @@ import { appendFileSync, cpSync, mkdtempSync } from "node:fs"
 import { delimiter, dirname, join } from "node:path"
 import { suite, test } from "node:test"
 
-import { program } from "../../clients/testing/kit.mjs"
+import { program } from "../../clients/testing/node/kit.mts"
 import { GUIDES, blocks, commandInFolder, shownOutput } from "./documents.mjs"
 import { INSTALLED, SOURCES, Terminal, messages, pathWithPython, startBrowser, startExample, startServer, until } from "./world.mjs"
 

@@ -6,7 +6,7 @@ import { createRequire } from "node:module"
 import { delimiter, join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 
-import { DEV, PATIENCE_MS, launchBrowser, program, start } from "../../clients/testing/kit.mjs"
+import { DEV, PATIENCE_MS, launchBrowser, program, start } from "../../clients/testing/node/kit.mts"
 import { ROOT, commandInFolder, commandInRoot } from "./documents.mjs"
 
 /** @typedef {import("node:test").TestContext} Test */
@@ -19,7 +19,7 @@ export const SOURCES = ["packages", "git", "checkout"]
 
 /**
  * @param {Test} t
- * @returns {Promise<import("../../clients/testing/kit.mjs").Started>}
+ * @returns {Promise<import("../../clients/testing/node/kit.mts").Started>}
  */
 export function startServer(t) {
   return start(t, program(), [...DEV, "--listen", "127.0.0.1:0"])

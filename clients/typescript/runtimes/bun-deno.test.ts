@@ -4,7 +4,7 @@ import { execFile } from "node:child_process"
 import { test } from "node:test"
 import { promisify } from "node:util"
 
-import { PATIENCE_MS } from "../../testing/kit.mjs"
+import { PATIENCE_MS } from "../../testing/node/kit.mts"
 import { startProxied, startUrsula } from "./harness.js"
 import { scenarios, withPackages } from "./programs/scenarios.js"
 

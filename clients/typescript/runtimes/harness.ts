@@ -4,8 +4,8 @@ import { createServer } from "node:http"
 import type { RequestListener } from "node:http"
 import type { AddressInfo } from "node:net"
 
-import { DEV, program, start } from "../../testing/kit.mjs"
-import type { Owner } from "../../testing/kit.mjs"
+import { DEV, program, start } from "../../testing/node/kit.mts"
+import type { Owner } from "../../testing/node/kit.mts"
 
 /** Returns the URL of a new server in memory. */
 export async function startUrsula(owner: Owner): Promise<string> {

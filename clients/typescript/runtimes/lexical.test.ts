@@ -7,7 +7,7 @@ import { buildSync } from "esbuild"
 import { chromium } from "playwright-core"
 import type { Page } from "playwright-core"
 
-import { PATIENCE_MS, launchBrowser } from "../../testing/kit.mjs"
+import { PATIENCE_MS, launchBrowser } from "../../testing/node/kit.mts"
 import { serve, startUrsula } from "./harness.js"
 
 const HTML = `<!doctype html><meta charset="utf-8"><main></main><script type="module" src="lexical.js"></script>`

@@ -5,11 +5,11 @@ import { createRequire } from "node:module"
 import type { AddressInfo } from "node:net"
 import { extname, join, normalize } from "node:path"
 
-import { PATIENCE_MS, launchBrowser } from "../../../testing/kit.mjs"
+import { PATIENCE_MS, launchBrowser } from "../../../testing/node/kit.mts"
 import { eventually, shared } from "./processes.js"
 import type { Owner } from "./processes.js"
 
-export { CHROMIUM } from "../../../testing/kit.mjs"
+export { CHROMIUM } from "../../../testing/node/kit.mts"
 
 /** One profile, whose pages share their storage and their connections. */
 export class Browser {

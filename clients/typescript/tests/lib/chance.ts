@@ -1,7 +1,7 @@
 // What the model tests draw from: seeds, random numbers and faults of the proxy.
 import type { Fault } from "./processes.js"
 
-export { generator, seedsOf } from "../../../testing/kit.mjs"
+export { generator, seedsOf } from "../../../testing/node/kit.mts"
 
 export const refusal = (code: string, retry: string) => ({ error: { code, message: code, retry } })
 export const FAULTS: Fault[] = [

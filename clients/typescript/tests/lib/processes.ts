@@ -16,10 +16,10 @@ import { inspect } from "node:util"
 import { ursula } from "ursula-client"
 import type { ClientOptions, Ursula } from "ursula-client"
 
-import { DEV, PATIENCE_MS, logsOfAll, program, start } from "../../../testing/kit.mjs"
-import type { Owner, Started } from "../../../testing/kit.mjs"
+import { DEV, PATIENCE_MS, logsOfAll, program, start } from "../../../testing/node/kit.mts"
+import type { Owner, Started } from "../../../testing/node/kit.mts"
 
-export { PATIENCE_MS, keepLog } from "../../../testing/kit.mjs"
+export { PATIENCE_MS, keepLog } from "../../../testing/node/kit.mts"
 export type { Owner }
 
 /** Files that all clients share. */

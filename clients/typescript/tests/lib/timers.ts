@@ -2,7 +2,7 @@
 import { ursula } from "ursula-client"
 import type { Ursula } from "ursula-client"
 
-import { DEV, program, start } from "../../../testing/kit.mjs"
+import { DEV, program, start } from "../../../testing/node/kit.mts"
 import type { Owner } from "./processes.js"
 
 export class Wire {

@@ -6,7 +6,7 @@ import { readdirSync } from "node:fs"
 import { test } from "node:test"
 import { promisify } from "node:util"
 
-import { program } from "../../../../clients/testing/kit.mjs"
+import { program } from "../../../../clients/testing/node/kit.mts"
 import { violations } from "../lib/browser.js"
 import { createKey, encode, eventually } from "../lib/server.js"
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { fileURLToPath } from "node:url"
 
-import { start } from "../../../../clients/testing/kit.mjs"
+import { start } from "../../../../clients/testing/node/kit.mts"
 import { overflow, violations } from "../lib/browser.js"
 import { eventually } from "../lib/server.js"
 

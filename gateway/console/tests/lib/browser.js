@@ -8,12 +8,12 @@ import { fileURLToPath } from "node:url"
 import axe from "axe-core"
 import { chromium } from "playwright-core"
 
-import { PATIENCE_MS, launchBrowser } from "../../../../clients/testing/kit.mjs"
+import { PATIENCE_MS, launchBrowser } from "../../../../clients/testing/node/kit.mts"
 
 const SOURCES = fileURLToPath(new URL("../../src", import.meta.url))
 const CONNECTIONS_MAX = 2
 
-export { CHROMIUM } from "../../../../clients/testing/kit.mjs"
+export { CHROMIUM } from "../../../../clients/testing/node/kit.mts"
 export const launch = (owner) => launchBrowser(owner, chromium)
 
 /** Runs in each page before its scripts. A request counts until its signal is aborted, which the console does at its end. */

@@ -1,6 +1,6 @@
 // Seeded random numbers and JSON texts. URSULA_SEEDS sets how many seeds run, and URSULA_SEED repeats one.
 
-import { generator, seedsOf } from "../../../../clients/testing/kit.mjs"
+import { generator, seedsOf } from "../../../../clients/testing/node/kit.mts"
 
 export { seedsOf }
 

@@ -9,7 +9,7 @@ import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
 
-import { DEV, PATIENCE_MS, logsOfAll, program, start } from "../../../../clients/testing/kit.mjs"
+import { DEV, PATIENCE_MS, logsOfAll, program, start } from "../../../../clients/testing/node/kit.mts"
 
 export { PATIENCE_MS }
 export const BUCKET = "default"
