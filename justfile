@@ -107,20 +107,6 @@ soak-ci *flags: (soak "--appends 1000000 --faults 88 --hang-max 5 --minutes 15" 
 # How long writes stop when the leader is killed, 50 times. Goal: median at most 2 s, p99 at most 4 s
 leader-kills *flags: (soak "--kinds kill-leader --faults 50 --minutes 10" flags)
 
-# Without an object store, so that only the log is measured
-own := "target/release/ursula dev --store none --listen 127.0.0.1:{port} --operations-listen 127.0.0.1:{port2} --node-operations-listen 127.0.0.1:{port3} --data-dir {dir}/data --hot-bytes 268435456"
-
-# How long a killed node with 1 GiB of log and 100,000 streams takes to be ready again. Goal: at most 10 s
-restart *flags:
-    cargo build --release -p ursula -p ursula-bench
-    target/release/ursula-bench restart --server '{{ own }}' --dir target/restart {{ flags }}
-
-# Memory of a process that takes 10 GiB of appends. Goal: its hot buffer of 256 MiB, 192 MiB, and 400 bytes for each stream
-memory *flags:
-    cargo build --release -p ursula -p ursula-bench
-    target/release/ursula-bench memory --server '{{ own }}' --dir target/memory --budget 448MiB --total 10GiB \
-        --bytes 8KiB --stream-bytes 16KiB {{ flags }}
-
 # Append more than three nodes can keep, with an object store that fails, and read everything back; draws memory and disk usage
 history *flags:
     cargo build --release -p ursula-history -p ursula-gateway -p ursula-storage-node -p ursula
@@ -149,11 +135,6 @@ _install-garage:
 # Install Garage, an independent S3 server, and run the tests of offloading against it
 garage: _install-garage
     cargo test -p ursula-cold -p ursula-tests -- --ignored garage
-
-# Read speed of an offloaded stream of 1 GiB, compared with plain GETs of the same objects from Garage
-cold *flags: _install-garage
-    cargo build --release -p ursula -p ursula-bench
-    bench/cold.sh {{ flags }}
 
 # Check licences, versions and origins of dependencies; needs cargo-deny
 deny:

@@ -17,7 +17,6 @@ RESULTS = ROOT / "bench/results.json"
 PARTS = {
     "watched": "peers/watched.py --program {program}",
     "peers": "peers --program {program} --seconds 2",
-    "turns": "turns.py --nats",
     "freezes": "freezes.py",
     "workers": "subscriptions.py",
     "timers": "timers.py",

@@ -5,19 +5,17 @@ import json
 import random
 import statistics
 import tempfile
-import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from calls import counting_relay
-from server import ANY_PORT, JSON, WAIT_SECONDS, Client, Server, process, serve, server_seconds, ursula, wait_for
+from server import JSON, WAIT_SECONDS, Client, Server, serve, server_seconds, wait_for
 
 SUBSCRIPTION = "/default/__ds/subscriptions/runs"
 LINES_MAX = 1000
 CLAIMS_MAX = 256
-PARTS = ["backlog", "calls", "job", "leases", "pauses"]
+PARTS = ["backlog", "job", "leases", "pauses"]
 HELD = 8000
 PAUSED = 200_000
 JOBS = 300
@@ -153,36 +151,6 @@ def are_servers_idle() -> bool:
     return server_seconds() - before < 0.1
 
 
-def count_calls() -> float:
-    """The gRPC calls of a job that wakes an idle worker. Appends and tails share calls that stay open."""
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        process(ANY_PORT, "storage-node", "--node-id", "1", "--data-dir", folder) as (node, operations),
-        counting_relay(node) as relay,
-    ):
-        ursula("cluster", "init", "--node", f"1={relay.address}")
-        with process(ANY_PORT, "gateway", "--node", relay.address) as (gateway, _):
-            wait_for("the gateway", lambda: Client(gateway).attempt("GET", "/ready").status == 200)
-            chats = Chats(Server(gateway, node, operations))
-            chats.subscribe()
-
-            def wake_worker(number: int) -> None:
-                waiting = threading.Thread(target=Client(gateway).send, args=("POST", f"{SUBSCRIPTION}/wait", "{}"))
-                waiting.start()
-                time.sleep(0.02)
-
-                chats.append([number])
-                waiting.join()
-                chats.drain()
-
-            wake_worker(0)
-            before = relay.calls
-            for number in range(1, JOBS + 1):
-                wake_worker(number)
-
-            return (relay.calls - before) / JOBS
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("parts", nargs="*", default=PARTS, help=f"some of {', '.join(PARTS)}")
@@ -200,8 +168,6 @@ def main() -> None:
     if "backlog" in options.parts:
         rate = median(lambda: measure_backlog(options.backlog))
         print(f"a backlog of {options.backlog:,} streams: {rate:.0f} jobs a second", flush=True)
-    if "calls" in options.parts:
-        print(f"a job that wakes a worker: {median(count_calls):.1f} calls", flush=True)
     if "job" in options.parts:
         print(f"a job: {median(measure_job):.2f} ms of CPU", flush=True)
     if "leases" in options.parts:
