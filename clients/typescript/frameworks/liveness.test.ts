@@ -18,7 +18,7 @@ import { PATIENCE_MS, Program, Server, eventually, freshName, suiteOwner } from 
 import type { Owner } from "./harness.js"
 
 const server = await Server.start(suiteOwner())
-const old = await serverWithoutTimers(suiteOwner())
+const old = await serverWithoutTimers(suiteOwner(), server)
 const u = ursula(server.url)
 const LONG_MS = 900_000
 

@@ -71,8 +71,8 @@ suite("timers", () => {
   })
 
   test("are an error without a retry if the server has none", async (t) => {
-    const old = await serverWithoutTimers(t)
-    const stream = ursula(old.url, { onRetry: () => assert.fail("a retry") }).stream("a")
+    const old = await serverWithoutTimers(t, server)
+    const stream = ursula(old.url, { onRetry: () => assert.fail("a retry") }).stream(freshName())
     await stream.create()
     const refusal = { code: "upgrade_pending" }
     await Promise.all([

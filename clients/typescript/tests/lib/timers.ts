@@ -2,7 +2,7 @@
 import { ursula } from "ursula-client"
 import type { Ursula } from "ursula-client"
 
-import { DEV, program, start } from "../../../testing/node/kit.mts"
+import { Proxy } from "./processes.js"
 import type { Owner } from "./processes.js"
 
 export class Wire {
@@ -23,7 +23,11 @@ export class Wire {
   }
 }
 
-/** A server at feature level 2. */
-export function serverWithoutTimers(owner: Owner): Promise<{ url: string }> {
-  return start(owner, program(), [...DEV, "--listen", "127.0.0.1:0"], { URSULA_DEV_NODE: "{feature_level_max=2}" })
+/** The server behind a proxy that refuses all requests for timers, as a cluster refuses what its feature level lacks. */
+export async function serverWithoutTimers(owner: Owner, { url }: { url: string }): Promise<Proxy> {
+  const body = { error: { code: "upgrade_pending", message: "a storage node runs an earlier version", retry: "later" } }
+
+  const proxy = await Proxy.start(owner, url)
+  await proxy.fail({ fault: "status", path: "/__ds/timers/", status: 503, body, times: Number.MAX_SAFE_INTEGER })
+  return proxy
 }
