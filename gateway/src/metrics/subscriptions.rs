@@ -69,10 +69,6 @@ impl SubscriptionMetrics {
                 | Event::SnapshotBegin(_)
                 | Event::SnapshotPart(_)
                 | Event::SnapshotEnd { .. }
-                | Event::StateV2(_)
-                | Event::StateV3(_)
-                | Event::StateV4(_)
-                | Event::StateV5(_)
                 | Event::Replaying { .. }
                 | Event::Replayed(..)
                 | Event::MissedLetters(_)

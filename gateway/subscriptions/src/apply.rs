@@ -24,11 +24,7 @@ impl State {
 
     pub(crate) fn apply(&mut self, event: Event) {
         match event {
-            Event::State(state)
-            | Event::StateV2(state)
-            | Event::StateV3(state)
-            | Event::StateV4(state)
-            | Event::StateV5(state) => {
+            Event::State(state) => {
                 *self = *state;
             }
             Event::Head { state, erased } => self.replace_head(*state, &erased),

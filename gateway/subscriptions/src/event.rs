@@ -6,7 +6,6 @@ use std::sync::Arc;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use crate::config::Start;
 use crate::cursors::{Cursor, CursorMap};
 use crate::missed::MissedWork;
 use crate::replay::Replay;
@@ -20,15 +19,8 @@ use crate::sweep::Window;
 #[serde(rename_all = "snake_case")]
 pub enum Event {
     /// Everything before this record adds up to this state. The log begins with such a record.
+    #[serde(rename = "state_v5", alias = "state", alias = "state_v2", alias = "state_v3", alias = "state_v4")]
     State(Box<State>),
-    /// The same for a state that earlier versions would misread: see [`Event::whole`].
-    StateV2(Box<State>),
-    /// The same with leases for single streams.
-    StateV3(Box<State>),
-    /// The same with a sweep, replays, a start at the beginning, or leases with earlier settings.
-    StateV4(Box<State>),
-    /// The same with a secret for the receiver of webhooks.
-    StateV5(Box<State>),
     /// Stands for a whole state that is too large for a record, and whose other streams have not changed.
     Head {
         /// The new [head](State::head).
@@ -189,26 +181,9 @@ pub enum Note {
 }
 
 impl Event {
-    /// The record with a whole state. Earlier versions would drop a horizon or a dead-letter stream and deliver finished streams
-    /// again, give a stream with a lease a second holder, or lose the secret of a webhook. So such a state gets a record that
-    /// they refuse.
+    /// The record with a whole state.
     pub fn whole(state: &State) -> Event {
-        let needs_v4 = state.sweep.is_some()
-            || state.replayed.is_some()
-            || state.config.from == Start::Start
-            || state.wakes().any(|(_, wake)| wake.ttl_ms.is_some());
-        let record = if state.config.authorization.is_some() {
-            Event::StateV5
-        } else if needs_v4 {
-            Event::StateV4
-        } else if state.has_stream_leases() {
-            Event::StateV3
-        } else if state.horizon > 0 || state.config.dead_letter.is_some() {
-            Event::StateV2
-        } else {
-            Event::State
-        };
-        record(Box::new(state.clone()))
+        Event::State(Box::new(state.clone()))
     }
 
     /// Asks the other gateways to wait for the next record, because this one keeps losing the race. It changes no state, so
@@ -225,11 +200,7 @@ impl Event {
     /// The whole state, if the record has one.
     pub fn state(&self) -> Option<&State> {
         match self {
-            Event::State(state)
-            | Event::StateV2(state)
-            | Event::StateV3(state)
-            | Event::StateV4(state)
-            | Event::StateV5(state) => Some(state),
+            Event::State(state) => Some(state),
             _ => None,
         }
     }

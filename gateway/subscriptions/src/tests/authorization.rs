@@ -31,14 +31,14 @@ fn descriptions_and_debug_output_lack_the_secret() {
 }
 
 #[test]
-fn only_a_subscription_with_a_secret_has_the_format_that_earlier_versions_refuse() {
+fn the_secret_is_stored_until_it_is_removed() {
     let mut world = world();
     let whole = |world: &World| String::from_utf8(encode(&[Event::whole(&world.state)])).expect("text");
     let expected = r#"{"state_v5":{"config":{"kind":{"webhook":"u"},"authorization":"Bearer madeup","pattern":"*","#;
     assert!(whole(&world).starts_with(expected), "{}", whole(&world));
 
     assert_eq!(world.update(r#"{"webhook":{"authorization":null}}"#), Ok(()));
-    assert!(whole(&world).starts_with(r#"{"state":{"config":{"kind":{"webhook":"u"},"pattern":"*","#));
+    assert!(whole(&world).starts_with(r#"{"state_v5":{"config":{"kind":{"webhook":"u"},"pattern":"*","#));
 }
 
 #[test]

@@ -25,7 +25,6 @@ fn a_log_of_the_first_version_opens_and_its_lease_goes_on() {
     let token = world.state.secret.sign(7, None);
     let body = ack_body("wake_7", 7, &[("a", 20), ("f", 14), ("g", 14), ("x/2", 4)], true);
     assert_eq!(world.decide(|transition| transition.ack(Some(&token), &body)), Ok(false));
-    assert!(encode(&[Event::whole(&world.state)]).starts_with(br#"{"state":"#), "earlier versions can still read it");
 }
 
 #[test]
@@ -44,7 +43,18 @@ fn new_records_keep_their_form() {
     let events = decode(stored.as_bytes()).expect("records");
     assert_eq!(String::from_utf8_lossy(&encode(&events)), stored);
     let state = State::fold(Some(World::new(pull(r#""pattern":"*""#), &[]).state), events).expect("a state");
-    assert!(encode(&[Event::whole(&state)]).starts_with(br#"{"state_v2":"#));
+    assert_eq!(state.horizon, 20);
+}
+
+#[test]
+fn a_whole_state_is_read_under_each_of_its_names() {
+    let whole = [Event::whole(&World::new(pull(r#""pattern":"*""#), &[]).state)];
+    let stored = String::from_utf8(encode(&whole)).expect("text");
+    let content = stored.strip_prefix(r#"{"state_v5":"#).expect("the newest name");
+
+    for name in ["state", "state_v2", "state_v3", "state_v4", "state_v5"] {
+        assert_eq!(decode(format!(r#"{{"{name}":{content}"#).as_bytes()).expect(name), whole);
+    }
 }
 
 #[test]
@@ -58,7 +68,6 @@ fn leases_of_single_streams_keep_their_form() {
     let events = decode(stored.as_bytes()).expect("records");
     assert_eq!(String::from_utf8_lossy(&encode(&events)), stored);
     let first = World::new(pull(r#""pattern":"*","leases":"stream""#), &[]).state;
-    assert!(encode(&[Event::whole(&first)]).starts_with(br#"{"state_v3":"#), "earlier versions refuse it");
     let state = State::fold(Some(first), events).expect("a state");
     let leases = r#""leases":{"1":{"wake":{"id":"wake_1","#;
     assert!(String::from_utf8_lossy(&encode(&[Event::whole(&state)])).contains(leases));
@@ -83,7 +92,6 @@ fn sweeps_and_replays_keep_their_form() {
     assert_eq!(String::from_utf8_lossy(&encode(&events)), stored);
     let state = State::fold(Some(World::new(pull(r#""pattern":"*""#), &[]).state), events).expect("a state");
     let whole = String::from_utf8_lossy(&encode(&[Event::whole(&state)])).into_owned();
-    assert!(whole.starts_with(r#"{"state_v4":"#), "earlier versions refuse it");
     assert!(whole.contains(r#""sweep":{"horizons":{"":20,"m":0},"mark":"m","moves":1}"#), "{whole}");
 }
 

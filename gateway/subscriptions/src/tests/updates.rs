@@ -17,7 +17,6 @@ fn a_patch_keeps_the_work_and_the_other_settings() {
         r#""pattern":"*","streams":["x/1"],"leases":"stream","dead_letter":{"stream":"dead","max_attempts":9}"#;
     assert_eq!(*world.state.config, pull(expected));
     assert_eq!(world.pending(), [("a".to_owned(), 4)]);
-    assert!(matches!(Event::whole(&world.state), Event::StateV3(_)), "it needs no new format");
 }
 
 #[test]
