@@ -1,8 +1,7 @@
-//! Sizes and durations as people write them, such as `256MiB` and `1h30m`.
+//! Sizes and durations as people write them, such as `256MiB` and `1h30m`. Refuses units whose meaning is in doubt.
 
-/// `MB` and `M` are missing, because programs disagree on whether they count in thousands.
-const SIZE_UNITS: [(&str, u64); 5] = [("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30), ("TiB", 1 << 40)];
-const DURATION_UNITS: [(&str, u64); 5] = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
+use bytesize::ByteSize;
+use humantime::DurationError;
 
 /// Why a text is not a size or a duration. Each message names what is accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -30,8 +29,17 @@ pub fn bytes(text: &str) -> Result<u64, UnitError> {
         return Ok(bytes);
     }
 
-    let bytes = sum_of_parts(text, &SIZE_UNITS).ok_or(UnitError::Size)?;
-    u64::try_from(bytes).map_err(|_| UnitError::TooLarge)
+    // Programs disagree on whether `MB` and `M` count in thousands. A dot can separate thousands, too.
+    let unit = text.trim().trim_start_matches(|character: char| character.is_ascii_digit()).trim_start();
+    if !["B", "KiB", "MiB", "GiB", "TiB"].contains(&unit) {
+        return Err(UnitError::Size);
+    }
+
+    match text.trim().parse() {
+        Ok(ByteSize(u64::MAX)) => Err(UnitError::TooLarge),
+        Ok(ByteSize(bytes)) => Ok(bytes),
+        Err(_) => Err(UnitError::Size),
+    }
 }
 
 /// The milliseconds of a duration. A plain number counts milliseconds.
@@ -39,12 +47,7 @@ pub fn bytes(text: &str) -> Result<u64, UnitError> {
 /// # Errors
 /// [`UnitError::Millis`], [`UnitError::TooLarge`].
 pub fn millis(text: &str) -> Result<u64, UnitError> {
-    if let Ok(millis) = text.parse() {
-        return Ok(millis);
-    }
-
-    let millis = millis_with_unit(text).ok_or(UnitError::Millis)?;
-    u64::try_from(millis).map_err(|_| UnitError::TooLarge)
+    text.parse().or_else(|_| millis_with_unit(text))
 }
 
 /// The seconds of a duration. A plain number counts seconds.
@@ -56,38 +59,28 @@ pub fn seconds(text: &str) -> Result<u64, UnitError> {
         return Ok(seconds);
     }
 
-    let millis = millis_with_unit(text).ok_or(UnitError::Seconds)?;
-    if millis % 1000 != 0 {
-        return Err(UnitError::Seconds);
+    match millis_with_unit(text) {
+        Ok(millis) if millis.is_multiple_of(1000) => Ok(millis / 1000),
+        Err(UnitError::TooLarge) => Err(UnitError::TooLarge),
+        Ok(_) | Err(_) => Err(UnitError::Seconds),
     }
-    u64::try_from(millis / 1000).map_err(|_| UnitError::TooLarge)
 }
 
 /// The milliseconds of a duration that has a unit.
-pub fn millis_with_unit(text: &str) -> Option<u128> {
-    sum_of_parts(text, &DURATION_UNITS)
-}
+///
+/// # Errors
+/// [`UnitError::Millis`], also for a part of a millisecond; [`UnitError::TooLarge`].
+pub fn millis_with_unit(text: &str) -> Result<u64, UnitError> {
+    let duration = match humantime::parse_duration(text.trim()) {
+        Err(DurationError::NumberOverflow) => return Err(UnitError::TooLarge),
+        duration => duration.map_err(|_| UnitError::Millis)?,
+    };
 
-/// Adds up one or more parts, each a whole number and a unit. `None` for any other text.
-fn sum_of_parts(text: &str, units: &[(&str, u64)]) -> Option<u128> {
-    let mut rest = text.trim();
-    let mut sum = 0_u128;
-
-    loop {
-        let number_end = rest.find(|character: char| !character.is_ascii_digit())?;
-        let (number, after_number) = rest.split_at(number_end);
-        let number: u128 = number.parse().ok()?;
-
-        let unit_end = after_number.find(|character: char| character.is_ascii_digit()).unwrap_or(after_number.len());
-        let (unit, after_unit) = after_number.split_at(unit_end);
-        let (_, factor) = units.iter().find(|(name, _)| *name == unit.trim())?;
-
-        sum = sum.saturating_add(number.saturating_mul(u128::from(*factor)));
-        rest = after_unit;
-        if rest.is_empty() {
-            return Some(sum);
-        }
+    // `M` can mean minutes or months, and a dot can separate thousands.
+    if text.contains(['M', '.']) || !duration.subsec_nanos().is_multiple_of(1_000_000) {
+        return Err(UnitError::Millis);
     }
+    u64::try_from(duration.as_millis()).map_err(|_| UnitError::TooLarge)
 }
 
 #[cfg(test)]

@@ -13,7 +13,9 @@ fn units_multiply() {
     for (text, expected) in [("7B", 7), ("256MiB", 268_435_456), ("2 GiB", 2 << 30), ("1\u{a0}TiB", 1 << 40)] {
         assert_eq!(bytes(text), Ok(expected), "{text}");
     }
-    for (text, expected) in [("500ms", 500), ("10s", 10_000), ("1h30m", 5_400_000), ("7d", 604_800_000)] {
+    for (text, expected) in
+        [("500ms", 500), ("10s", 10_000), ("1h30m", 5_400_000), ("7d", 604_800_000), ("10 min", 600_000)]
+    {
         assert_eq!(millis(text), Ok(expected), "{text}");
     }
 
@@ -25,7 +27,7 @@ fn unknown_and_ambiguous_units_are_refused() {
     for text in ["", "MiB", "256MB", "256M", "256m", "256mib", "1.5GiB", "-1KiB", "10s", "1GiB5", "1,024"] {
         assert_eq!(bytes(text), Err(UnitError::Size), "{text}");
     }
-    for text in ["", "s", "10M", "10 min", "1y", "0.5s", "-5s", "1h30", "10MiB", "\u{201c}10s\u{201d}", "٣s"] {
+    for text in ["", "s", "10M", "10us", "0.5s", "-5s", "1h30", "10MiB", "\u{201c}10s\u{201d}", "٣s"] {
         assert_eq!(millis(text), Err(UnitError::Millis), "{text}");
     }
 

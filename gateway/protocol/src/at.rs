@@ -1,10 +1,15 @@
 //! Points in time. Responses have them as RFC 3339, and the query parameter `at` also in milliseconds since 1970.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use ursula_common::Millis;
 
 use crate::{ProtocolError, headers};
+
+/// The last millisecond of the year 9999.
+const LAST_MS: u64 = 253_402_300_799_999;
 
 /// The longest date: one with nanoseconds and a zone takes 35 bytes.
 const BYTES_MAX: usize = 35;
@@ -67,13 +72,8 @@ pub fn in_seconds(at: Millis) -> String {
 
 /// A point in time as RFC 3339 with milliseconds. `None` if it is not known or after the year 9999.
 pub(crate) fn in_millis(time: Millis) -> Option<String> {
-    if time == Millis(0) {
-        return None;
-    }
-    let at = OffsetDateTime::from_unix_timestamp(i64::try_from(time.0 / 1000).ok()?).ok()?;
-    let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
-    let (hour, minute, second, milli) = (at.hour(), at.minute(), at.second(), time.0 % 1000);
-    Some(format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z"))
+    let is_known = (1..=LAST_MS).contains(&time.0);
+    is_known.then(|| humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(time.0)).to_string())
 }
 
 #[cfg(test)]

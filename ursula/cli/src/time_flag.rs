@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use ursula_common::clock::SystemClock;
+use ursula_common::units::UnitError;
 use ursula_common::{Clock, Millis, units};
 
 const DAY_MS: u64 = 86_400_000;
@@ -81,8 +82,10 @@ fn upcoming(text: &str, now: Millis) -> Option<Millis> {
 
 /// The milliseconds of `90s`, `10m`, `2h`, `7d`, or of a sum such as `1h30m`.
 fn distance(text: &str) -> Option<u64> {
-    let millis = units::millis_with_unit(text)?;
-    Some(u64::try_from(millis).unwrap_or(u64::MAX))
+    match units::millis_with_unit(text) {
+        Err(UnitError::TooLarge) => Some(u64::MAX),
+        millis => millis.ok(),
+    }
 }
 
 /// Refuses a time that lacks nothing but its zone.

@@ -47,14 +47,7 @@ impl Paint {
     }
 }
 
-/// A number of bytes with a unit and about three digits.
+/// A number of bytes with a binary unit.
 pub fn size(bytes: u64) -> String {
-    let (mut size, mut unit) = (bytes as f64, "B");
-    for larger in ["KiB", "MiB", "GiB", "TiB"] {
-        if size < 1024.0 {
-            break;
-        }
-        (size, unit) = (size / 1024.0, larger);
-    }
-    if unit == "B" || size >= 100.0 { format!("{size:.0} {unit}") } else { format!("{size:.1} {unit}") }
+    bytesize::ByteSize(bytes).to_string()
 }

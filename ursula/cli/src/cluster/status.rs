@@ -78,7 +78,7 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
     let zone_cell = |name: &str| width.map_or_else(String::new, |width| format!("{name:<width$}"));
     let address_width = cluster.member_records().map(|(_, node)| node.address.len() + 2).fold(28, usize::max);
     line(paint.title(format!(
-        "{:<6}{:<address_width$}{}{:<10}{:>8}{:>7}{:>10}{:>10}  version",
+        "{:<6}{:<address_width$}{}{:<10}{:>8}{:>7} {:>9} {:>9}  version",
         "node",
         "address",
         zone_cell("zone"),
@@ -101,7 +101,7 @@ pub(crate) fn text(view: &View, paint: Paint) -> String {
         let [log, free] = [disk.map(|disk| disk.log_bytes), disk.map(|disk| disk.free_bytes)].map(bytes);
         let zone = zone_cell(zones.get(&id).map_or("-", Zone::as_str));
         line(format!(
-            "{:<6}{:<address_width$}{zone}{state}{replicas:>8}{leads:>7}{log:>10}{free:>10}  {version}",
+            "{:<6}{:<address_width$}{zone}{state}{replicas:>8}{leads:>7} {log:>9} {free:>9}  {version}",
             id.to_string(),
             node.address
         ));

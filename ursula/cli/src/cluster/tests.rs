@@ -244,7 +244,7 @@ fn prints_the_status() {
 cluster 000000000000000000000000000000ab, version 7
 
 node  address                     state     replicas  leads       log      free  version
-1     node-1:4438                 active           3      2   192 MiB   3.0 GiB  0.1.0
+1     node-1:4438                 active           3      2 192.0 MiB   3.0 GiB  0.1.0
 2     node-2:4438                 active           3      1         -         -  0.1.0
 3     node-3:4438                 active           3      0         -         -  does not answer: no answer
 
@@ -312,7 +312,7 @@ fn exit_codes() {
 #[test]
 fn prints_sizes_with_units() {
     let sizes = [0, 1023, 1024, 1536, 200 << 20, 5 << 40].map(size);
-    assert_eq!(sizes, ["0 B", "1023 B", "1.0 KiB", "1.5 KiB", "200 MiB", "5.0 TiB"]);
+    assert_eq!(sizes, ["0 B", "1023 B", "1.0 KiB", "1.5 KiB", "200.0 MiB", "5.0 TiB"]);
 }
 
 #[test]
