@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bytesize::ByteSize;
 use clap::{Args, Subcommand, ValueEnum};
 
-/// Puts load on a Durable Streams server and measures it. `C` is [`Command`] or only [`Load`].
+/// Puts load on a Durable Streams server and measures it.
 #[derive(Debug, Args)]
-pub struct Bench<C: Subcommand = Command> {
+pub struct Bench {
     #[command(subcommand)]
-    pub(crate) command: C,
+    pub(crate) load: Load,
     /// Output format.
     #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
@@ -20,8 +21,7 @@ pub struct Bench<C: Subcommand = Command> {
 
 /// Load on a running server.
 #[derive(Debug, Subcommand)]
-#[expect(private_interfaces, reason = "what stands in them is between the command line and this crate")]
-pub enum Load {
+pub(crate) enum Load {
     /// Append to many streams over a fixed number of connections.
     Append(AppendArgs),
     /// Deliver events of streams to many live readers.
@@ -30,27 +30,6 @@ pub enum Load {
     Create(CreateArgs),
     /// Write one long stream, then read it from its start.
     Catchup(CatchupArgs),
-}
-
-/// All benchmarks, including those that start a server.
-#[derive(Debug, Subcommand)]
-#[expect(private_interfaces, reason = "what stands in them is between the command line and this crate")]
-pub enum Command {
-    /// On a running server.
-    #[command(flatten)]
-    Load(Load),
-    /// Fill a server, kill it, and measure how long it takes until it serves again.
-    Restart(RestartArgs),
-    /// Write more bytes to a server than it may keep in memory, and check its memory.
-    Memory(MemoryArgs),
-    /// Read a long stream from the object store, and compare the speed with a plain GET of its objects.
-    Cold(ColdArgs),
-}
-
-impl From<Load> for Command {
-    fn from(load: Load) -> Command {
-        Command::Load(load)
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -209,103 +188,6 @@ pub(crate) struct CatchupArgs {
     pub(crate) readers: usize,
 }
 
-/// A server that the benchmark starts in a temporary directory.
-#[derive(Debug, Args)]
-pub(crate) struct OwnServerArgs {
-    /// Command of the server, which must stay in the foreground. {dir} is replaced by the directory, {port}, {port2}
-    /// and {port3} by free ports.
-    #[arg(long, value_name = "COMMAND")]
-    pub(crate) server: String,
-    /// Directory on the disk to measure; it must not exist yet, and is removed at the end.
-    #[arg(long)]
-    pub(crate) dir: PathBuf,
-    /// Path that returns 200 once the server is ready.
-    #[arg(long, default_value = "/ready")]
-    pub(crate) ready: String,
-    /// Path of the streams.
-    #[arg(long, default_value = "/v1/stream")]
-    pub(crate) root: String,
-}
-
-/// The data to write.
-#[derive(Debug, Clone, Copy, Args)]
-pub(crate) struct FillArgs {
-    /// Streams to append to, in turn.
-    #[arg(long, default_value_t = 100_000, value_parser = positive)]
-    pub(crate) streams: usize,
-    /// Connections; each has one append in flight.
-    #[arg(long, default_value_t = 64, value_parser = positive)]
-    pub(crate) connections: usize,
-    /// Size of an append.
-    #[arg(long, default_value = "1KiB", value_parser = size)]
-    pub(crate) bytes: usize,
-    /// Bytes to append to all streams together.
-    #[arg(long, default_value = "1GiB", value_parser = size)]
-    pub(crate) total: usize,
-    /// Delete a stream that has reached this size, and replace it with a new one.
-    #[arg(long, value_parser = size)]
-    pub(crate) stream_bytes: Option<usize>,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct RestartArgs {
-    #[command(flatten)]
-    pub(crate) server: OwnServerArgs,
-    #[command(flatten)]
-    pub(crate) fill: FillArgs,
-    /// Restarts with the files in the page cache; one more follows without them.
-    #[arg(long, default_value_t = 3, value_parser = positive)]
-    pub(crate) rounds: usize,
-    /// Longest acceptable restart.
-    #[arg(long, default_value = "10s", value_parser = duration)]
-    pub(crate) limit: Duration,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct MemoryArgs {
-    #[command(flatten)]
-    pub(crate) server: OwnServerArgs,
-    #[command(flatten)]
-    pub(crate) fill: FillArgs,
-    /// Readers that read random streams from their start while data is written.
-    #[arg(long, default_value_t = 2)]
-    pub(crate) readers: usize,
-    /// Limit of resident memory: the memory that the server is configured to use for bytes, and its caches.
-    #[arg(long, value_parser = size)]
-    pub(crate) budget: usize,
-    /// Additional limit for each stream, in bytes.
-    #[arg(long, default_value_t = 400, value_parser = positive)]
-    pub(crate) stream_budget: usize,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct ColdArgs {
-    #[command(flatten)]
-    pub(crate) server: OwnServerArgs,
-    /// Size of the stream.
-    #[arg(long, default_value = "1GiB", value_parser = size)]
-    pub(crate) total: usize,
-    /// Size of each append that writes it.
-    #[arg(long, default_value = "64KiB", value_parser = size)]
-    pub(crate) bytes: usize,
-    /// Shell command that succeeds once the bytes are only in the object store; it may contain {port}, {port2} and
-    /// {port3}.
-    #[arg(long, value_name = "COMMAND")]
-    pub(crate) gone: String,
-    /// Shell command that gets the objects and prints their total size in bytes.
-    #[arg(long, value_name = "COMMAND")]
-    pub(crate) plain: String,
-    /// Measurements of both, in turn; each begins with a restarted server.
-    #[arg(long, default_value_t = 3, value_parser = positive)]
-    pub(crate) rounds: usize,
-    /// Lowest acceptable speed, as a fraction of that of the plain GET.
-    #[arg(long, default_value_t = 0.5)]
-    pub(crate) ratio: f64,
-    /// Most resident memory that the reads may add.
-    #[arg(long, default_value = "64MiB", value_parser = size)]
-    pub(crate) memory: usize,
-}
-
 fn positive(text: &str) -> Result<usize, String> {
     text.parse().ok().filter(|number| *number > 0).ok_or_else(|| "expected a whole number above 0".to_owned())
 }
@@ -316,34 +198,15 @@ fn rate(text: &str) -> Result<f64, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    let (number, unit) = split_unit(text);
-    let scale = match unit {
-        "ms" => 0.001,
-        "s" => 1.0,
-        "m" => 60.0,
-        _ => return Err("expected a duration such as 500ms, 10s or 2m".to_owned()),
-    };
-    let seconds = number.parse().ok().map(|number: f64| number * scale).filter(|seconds| *seconds <= 86_400.0);
-    seconds
-        .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
-        .ok_or_else(|| "expected a duration of at most a day".to_owned())
+    let duration = humantime::parse_duration(text).ok().filter(|duration| *duration <= Duration::from_hours(24));
+    duration.ok_or_else(|| "expected a duration of at most a day, such as 500ms, 10s or 2m".to_owned())
 }
 
 fn size(text: &str) -> Result<usize, String> {
-    let (number, unit) = split_unit(text);
-    let scale: usize = match unit {
-        "" | "B" => 1,
-        "KiB" => 1 << 10,
-        "MiB" => 1 << 20,
-        "GiB" => 1 << 30,
-        _ => return Err("expected a size such as 256, 64KiB or 1MiB".to_owned()),
-    };
-    let bytes = number.parse().ok().and_then(|number: usize| number.checked_mul(scale)).filter(|bytes| *bytes > 0);
-    bytes.ok_or_else(|| "expected a whole number of bytes above 0".to_owned())
-}
-
-fn split_unit(text: &str) -> (&str, &str) {
-    text.split_at(text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len()))
+    let bytes = text.parse::<ByteSize>().ok().and_then(|size| u32::try_from(size.as_u64()).ok());
+    let bytes =
+        bytes.filter(|bytes| *bytes > 0).ok_or("expected a size above 0 and below 4GiB, such as 256 or 64KiB")?;
+    Ok(bytes as usize)
 }
 
 #[cfg(test)]

@@ -1,6 +1,5 @@
-//! A load generator for servers of the Durable Streams protocol: appends, live readers, stream creation, catch-up
-//! reads from memory and from the object store, restarts, and memory. For comparisons, appends and live readers also
-//! work with Redis Streams and NATS JetStream.
+//! A load generator for servers of the Durable Streams protocol: appends, live readers, stream creation and catch-up
+//! reads. For comparisons, appends and live readers also work with Redis Streams and NATS JetStream.
 //!
 //! It only uses the protocol and no other crate of this project, so it measures every server in the same way. It
 //! shares the machine with the server, so it does as little work per request as possible.
@@ -9,20 +8,15 @@ mod append;
 mod args;
 mod catchup;
 mod client;
-mod cold;
 mod create;
 mod endpoint;
-mod fill;
 mod link;
-mod memory;
 mod nats;
-mod own;
 mod pace;
 mod procfs;
 mod redis;
 mod report;
 mod response;
-mod restart;
 mod socket;
 mod sse;
 mod target;
@@ -30,9 +24,8 @@ mod target;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use args::Output;
-pub use args::{Bench, Command, Load};
-use clap::Subcommand;
+pub use args::Bench;
+use args::{Load, Output};
 
 /// Why a run has no result.
 #[derive(Debug, thiserror::Error)]
@@ -72,14 +65,6 @@ pub enum Error {
     /// The preparations failed.
     #[error("the preparations failed: {0}")]
     Setup(String),
-    /// The server cannot be started, or its directory cannot be used.
-    #[error("{what}: {source}")]
-    Server {
-        /// The command or the directory.
-        what: String,
-        /// The cause.
-        source: io::Error,
-    },
     /// A process of the server cannot be inspected.
     #[error("a process of the server has ended or cannot be inspected: {path}: {source}")]
     Process {
@@ -99,18 +84,15 @@ pub use response::Malformed;
 ///
 /// # Errors
 /// If there is no result to print.
-pub fn run(bench: Bench<impl Subcommand + Into<Command>>) -> Result<ExitCode, Error> {
+pub fn run(bench: Bench) -> Result<ExitCode, Error> {
     raise_open_files();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(bench.threads).enable_all().build()?;
     let report = runtime.block_on(async {
-        match bench.command.into() {
-            Command::Load(Load::Append(args)) => append::run(args).await,
-            Command::Load(Load::Sse(args)) => sse::run(args).await,
-            Command::Load(Load::Create(args)) => create::run(args).await,
-            Command::Load(Load::Catchup(args)) => catchup::run(args).await,
-            Command::Restart(args) => restart::run(args).await,
-            Command::Memory(args) => memory::run(args).await,
-            Command::Cold(args) => cold::run(args).await,
+        match bench.load {
+            Load::Append(args) => append::run(args).await,
+            Load::Sse(args) => sse::run(args).await,
+            Load::Create(args) => create::run(args).await,
+            Load::Catchup(args) => catchup::run(args).await,
         }
     })?;
     runtime.shutdown_background();

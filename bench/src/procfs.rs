@@ -44,25 +44,6 @@ impl Sample {
     }
 }
 
-/// The peak resident memory of a process.
-pub(crate) fn peak_rss_bytes(pid: u32) -> Result<u64, Error> {
-    let status = read(&pid.to_string(), "status")?;
-    parse_kib(&status, "VmHWM:").ok_or_else(|| Error::ProcessFormat(pid.to_string()))
-}
-
-/// Resets the peak memory of a process.
-pub(crate) fn reset_peak_rss(pid: u32) -> Result<(), Error> {
-    let path = format!("/proc/{pid}/clear_refs");
-    fs::write(&path, "5").map_err(|source| Error::Process { path, source })
-}
-
-/// Bytes that a process has read from the disk.
-pub(crate) fn disk_read_bytes(pid: u32) -> Result<u64, Error> {
-    let io = read(&pid.to_string(), "io")?;
-    let line = io.lines().find_map(|line| line.strip_prefix("read_bytes:"));
-    line.and_then(|bytes| bytes.trim().parse().ok()).ok_or_else(|| Error::ProcessFormat(pid.to_string()))
-}
-
 fn usage(pids: &[u32]) -> Result<Usage, Error> {
     let mut sum = Usage::default();
     for pid in pids {

@@ -115,11 +115,6 @@ impl Target {
         .into()
     }
 
-    /// A request that deletes stream `index`.
-    pub(crate) fn delete(&self, index: usize) -> Vec<u8> {
-        self.request("DELETE", index, "", "")
-    }
-
     /// A request that reads stream `index`; `query` starts with a question mark.
     pub(crate) fn get(&self, index: usize, query: &str) -> Vec<u8> {
         self.request("GET", index, query, "")

@@ -57,7 +57,7 @@ enum Command {
     /// Create certificates for HTTPS, and for connections between gateways and storage nodes.
     Certificate(certificate::CertificateArguments),
     /// Measure a running server under load.
-    Bench(ursula_bench::Bench<ursula_bench::Load>),
+    Bench(ursula_bench::Bench),
     /// Print shell completions.
     Completions {
         /// The shell.
@@ -114,7 +114,7 @@ fn parse_arguments() -> Arguments {
     Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut program).exit())
 }
 
-fn run_bench(bench: ursula_bench::Bench<ursula_bench::Load>) -> ExitCode {
+fn run_bench(bench: ursula_bench::Bench) -> ExitCode {
     ursula_bench::run(bench).unwrap_or_else(|error| Output::new(false).failed(&Failure::refused(error.to_string())))
 }
 

@@ -35,8 +35,6 @@ fn measures_this_process() {
         used = usage_of("self").expect("this process exists").cpu - before.cpu;
     }
     assert!(before.rss_bytes > 100_000);
-    assert!(peak_rss_bytes(std::process::id()).expect("this process exists") >= before.rss_bytes);
-    disk_read_bytes(std::process::id()).expect("this process exists");
     let both = usage(&[std::process::id(), std::process::id()]).expect("this process exists");
     assert!(both.rss_bytes > before.rss_bytes);
 }
