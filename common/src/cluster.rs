@@ -238,22 +238,6 @@ pub enum ClusterChange {
     RaiseFeatureLevel(FeatureLevel),
 }
 
-impl ClusterChange {
-    /// The level that the cluster needs before this change is proposed.
-    pub fn feature_level(&self) -> FeatureLevel {
-        match self {
-            ClusterChange::SetNodeZone { .. } => FeatureLevel::FIRST,
-            ClusterChange::Form(_)
-            | ClusterChange::AddNode(_)
-            | ClusterChange::SetNodeState { .. }
-            | ClusterChange::SetNodeAddress { .. }
-            | ClusterChange::Place(_)
-            | ClusterChange::Begin(_)
-            | ClusterChange::RaiseFeatureLevel(_) => FeatureLevel::NONE,
-        }
-    }
-}
-
 /// A cluster to form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Form {

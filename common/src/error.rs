@@ -241,8 +241,8 @@ pub enum Error {
     StoreUnavailable,
     /// Not every storage node is known to support the request.
     #[error(
-        "this request needs all storage nodes, and one runs an earlier version, has a lower `feature_level_max` or \
-         cannot be reached: nothing was applied, try again when `ursula cluster status` shows no such node"
+        "this request needs a higher feature level, and a server is not upgraded, has a lower `feature_level_max` or \
+         cannot be reached: nothing was applied, try again when `ursula cluster status` shows no such server"
     )]
     UpgradePending,
     /// The part of a quota that the group may use is used, and the rest is not known yet.

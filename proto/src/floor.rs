@@ -37,14 +37,29 @@ pub fn below_floor(server: &str, release: &str) -> String {
     )
 }
 
+/// Why a running cluster with a level below the floor is refused, and what its operator can do. `holder` has that level.
+pub fn below_floor_level(holder: &str, level: FeatureLevel) -> String {
+    format!(
+        "{holder} has feature level {level}, and this program needs level {floor} or higher. Either remove \
+         `feature_level_max` from all nodes of {OLDEST_PEER}, restart them and wait for level {floor}, or stop all servers and \
+         start them with this program: see docs/operate/upgrades.md",
+        floor = FeatureLevel::FLOOR
+    )
+}
+
 impl NodeStatus {
-    /// Checks that the node does not run a release below the floor.
+    /// Checks that the node has neither a release nor a feature level below the floor.
     ///
     /// # Errors
     /// The refusal, with the steps to take.
     pub fn check_release(&self) -> Result<(), String> {
         if is_below_floor(&self.version) {
             return Err(below_floor(&format!("node {}", self.node), &format!("version {}", self.version)));
+        }
+
+        let level = FeatureLevel(self.feature_level);
+        if level < FeatureLevel::FLOOR {
+            return Err(below_floor_level(&format!("node {}", self.node), level));
         }
         Ok(())
     }

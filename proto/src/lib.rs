@@ -26,7 +26,7 @@ pub use channel::{
 pub use connection::Connection;
 pub use convert::{TargetRef, read_from, slot_table};
 pub use dialer::Dialer;
-pub use floor::{OLDEST_PEER, below_floor, is_of_old_gateway, with_gateway_level};
+pub use floor::{OLDEST_PEER, below_floor, below_floor_level, is_of_old_gateway, with_gateway_level};
 pub use forward::{Forwarding, NextHop, forwarded_by};
 pub use handshake::{Handshake, PeerClient, peer_client, peer_server};
 pub use starts::{ProcessRun, Start, Starts};

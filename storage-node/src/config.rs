@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+use ursula_common::FeatureLevel;
 use ursula_common::config::{Setting, Settings};
 use ursula_common::logs::LogFormat;
 use ursula_common::operations_token::OperationsToken;
@@ -60,7 +61,7 @@ cluster_settings! {
         operations_token_file: PathBuf, flag "FILE";
         /// Highest feature level to which the cluster may rise.
         ///
-        /// It allows a [rollback](../operate/upgrades.md#feature-level) after an upgrade.
+        /// At least 4. It allows a [rollback](../operate/upgrades.md#feature-level) after an upgrade.
         feature_level_max: u32, default "no limit", flag "LEVEL";
         /// Format of log lines.
         ///
@@ -124,9 +125,8 @@ cluster_settings! {
 
         /// Memory for the metadata of streams in use, and for the filters and indexes of the tables.
         ///
-        /// Without `data_dir`, and below feature level 2, the [tables](../operate/production.md#many-streams)
-        /// themselves are in memory, too, and come on top. Without `data_dir`, new streams are refused with
-        /// `memory_full` once the tables take an eighth of the memory.
+        /// Without `data_dir`, the [tables](../operate/production.md#many-streams) themselves are in memory, too, and
+        /// come on top. New streams are then refused with `memory_full` once the tables take an eighth of the memory.
         table_cache_bytes: usize = limits::table_cache_bytes(), default "an eighth of the memory, up to 256 MiB", flag "BYTES";
     }
 
@@ -326,6 +326,14 @@ impl Settings for NodeConfig {
     fn check(&self) -> Result<(), String> {
         let rules = [
             (self.node_id > 0, "node_id must be at least 1".to_owned()),
+            (
+                self.feature_level_max.is_none_or(|level| FeatureLevel(level) >= FeatureLevel::FLOOR),
+                format!(
+                    "feature_level_max must be at least {0}: set it to {0} to keep the way back to {1} open, or remove it",
+                    FeatureLevel::FLOOR,
+                    ursula_proto::OLDEST_PEER
+                ),
+            ),
             ((1..=workers::COUNT_MAX).contains(&self.cores()), format!("cores must be 1 to {}", workers::COUNT_MAX)),
             (
                 self.groups.is_none_or(|groups| (1..=GROUPS_MAX).contains(&groups)),

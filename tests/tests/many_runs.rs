@@ -70,12 +70,6 @@ fn files(cluster: &Cluster, node: u32, folder: &str) -> Vec<PathBuf> {
     files.map(|file| file.path()).collect()
 }
 
-/// The versions of the checkpoints of groups with streams.
-fn versions(cluster: &Cluster) -> Vec<u8> {
-    let checkpoint = |group| fs::read(cluster.data_folder(1).join(format!("checkpoints/{group:08x}")));
-    [1, 2].into_iter().flat_map(checkpoint).map(|bytes| bytes[7]).collect()
-}
-
 fn crash(cluster: &mut Cluster) {
     cluster.kill(Member::Node(1));
     cluster.start_member(Member::Node(1));
@@ -114,18 +108,6 @@ fn runs_that_are_not_in_memory_work_like_all_others() {
     crash(&mut cluster);
     let contents = ["/run/1", "/run/2", "/fork", "/deleted"].map(|path| ask(&mut http, "GET", path, &[], "").text());
     assert_eq!(contents, ["[1]", "[2,true]", "[4,null]", "[1]"]);
-}
-
-#[test]
-#[ignore = "slow"]
-fn below_feature_level_2_the_directory_has_only_the_earlier_formats() {
-    let mut cluster = start(1, &["--feature-level-max", "1"]);
-    let mut http = connect(&cluster, 0);
-    add_runs(&mut http);
-    eventually("checkpoints", || (versions(&cluster).len() == 2).then_some(()));
-    crash(&mut cluster);
-    assert_runs(&mut http);
-    assert_eq!((versions(&cluster), files(&cluster, 1, "tables")), (vec![1, 1], vec![]));
 }
 
 #[test]

@@ -140,27 +140,11 @@ fn a_quota_is_exact_while_leaders_are_killed() {
 
 #[test]
 #[ignore = "slow"]
-fn without_a_feature_level_settings_wait_for_no_node() {
-    let node_flags = ["--feature-level-max", "0"].map(str::to_owned).to_vec();
-    let mut cluster = Cluster::start(Options { gateways: 1, node_flags, ..Options::default() });
-    let gateway = cluster.gateways()[0].clone().expect("it runs");
-    let mut http = Http::connect(&format!("http://{gateway}"));
-    assert_eq!(http.request("PUT", "/plain", &[], "").status, 201);
-    cluster.kill(Member::Node(3));
-    eventually("the change", || {
-        (http.request("PATCH", "/plain", &[("Bucket-Max-Streams", "1")], "").status == 200).then_some(())
-    });
-    change(&mut http, "/plain", ("Bucket-Max-Streams", "2"));
-}
-
-#[test]
-#[ignore = "slow"]
-fn with_a_feature_level_settings_wait_for_no_node() {
+fn settings_wait_for_no_node() {
     let mut cluster = Cluster::start(Options { gateways: 1, ..Options::default() });
     let gateway = cluster.gateways()[0].clone().expect("it runs");
     let mut http = Http::connect(&format!("http://{gateway}"));
     assert_eq!(http.request("PUT", "/plain", &[], "").status, 201);
-    eventually("the feature level", || cluster.feature_level().ok().filter(|level| *level > 0));
     cluster.kill(Member::Node(3));
     eventually("the change", || {
         (http.request("PATCH", "/plain", &[("Bucket-Max-Streams", "1")], "").status == 200).then_some(())

@@ -14,6 +14,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use tokio::time::timeout;
+use ursula_cli::cluster::paint::size;
 use ursula_cli::failure::Failure;
 use ursula_cli::format::Format;
 use ursula_cli::output::{Output, on_runtime};
@@ -21,7 +22,7 @@ use ursula_common::clock::{Clock as _, SystemClock};
 use ursula_common::{ClusterId, GroupId, Millis, StreamId};
 use ursula_storage_node::restore::{
     self, Backup, Damage, LocationOptions, MissingBytes, PatientStore, Progress, ReadCounts, Scan, Tracker,
-    duration_text, mebibytes,
+    duration_text,
 };
 
 /// The time between two lines about objects that are being opened.
@@ -276,7 +277,7 @@ pub(crate) fn groups_text(backup: &Backup) -> String {
             |made| format!("from {} ({} ago)", text_of(made), duration_text(age_seconds(made))),
         );
         let streams = cut.streams;
-        format!("group {group}: packs up to {newest}, {made}; {streams} streams, {}\n", mebibytes(bytes))
+        format!("group {group}: packs up to {newest}, {made}; {streams} streams, {}\n", size(bytes))
     };
     backup.groups.iter().map(line).collect()
 }

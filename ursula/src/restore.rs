@@ -26,7 +26,7 @@ use ursula_common::resources::Resources;
 use ursula_common::{ClusterId, FeatureLevel, GroupId, Millis, StreamId};
 use ursula_proto::admin::v1::ConditionRequest;
 use ursula_storage_node::NodeConfig;
-use ursula_storage_node::restore::{Backup, Damage, Plan, Restore, SkippedStream, is_owner, mebibytes};
+use ursula_storage_node::restore::{Backup, Damage, Plan, Restore, SkippedStream, is_owner};
 
 use self::guide::OutputGuide;
 use crate::backup::{
@@ -131,21 +131,11 @@ async fn restore(found: &Found, flags: &RestoreFlags, output: &Output, begun: In
     }
     let (damages, damaged) = accepted_damage(found, flags, output).await?;
     let worker = flags.worker(output)?;
-    let (view, target) = new_cluster(&worker, flags, found.backup.cluster, Needs::of(&found.backup)).await?;
-    if flags.ahead {
-        ahead::check_level(&view)?;
-    }
+    let (view, target) = new_cluster(&worker, flags, found.backup.cluster, found.backup.feature_level()).await?;
     wait_for_clocks(&worker, &view, &found.backup).await?;
     let mut plan = Plan::new(&found.backup, &damaged, &view.cluster).map_err(failed)?;
     if !keeps_offsets {
         plan.renumber();
-    }
-    if let Some(bytes) = plan.expanded_bytes() {
-        output.warning(&format!(
-            "the new cluster has feature level {}, and stores records without compression: its store needs at least {}",
-            view.cluster.feature_level.0,
-            mebibytes(bytes)
-        ));
     }
     let mut text = plan_text(&found.backup, &plan, &damages);
     let (streams, groups) = (plan.streams(), plan.groups.len());
@@ -212,52 +202,17 @@ async fn accepted_damage(
     )))
 }
 
-/// What needs a feature level in the new cluster.
-struct Needs {
-    level_of_buckets: FeatureLevel,
-    /// The number of pending timers.
-    timers: usize,
-    has_checks: bool,
-}
-
-impl Needs {
-    fn of(backup: &Backup) -> Needs {
-        Needs {
-            level_of_buckets: backup.level_of_buckets(),
-            timers: backup.pending_timers,
-            has_checks: backup.has_checks,
-        }
-    }
-
-    fn check(&self, level: FeatureLevel) -> Result<(), Failure> {
-        let problem = if level < self.level_of_buckets {
-            format!("the settings of a bucket need feature level {}", self.level_of_buckets.0)
-        } else if self.timers > 0 && level < FeatureLevel::UPKEEP {
-            format!("pending timers ({}) need feature level {}", self.timers, FeatureLevel::UPKEEP.0)
-        } else if self.has_checks && level < FeatureLevel::FIFTH {
-            format!("the offsets of the streams need feature level {}", FeatureLevel::FIFTH.0)
-        } else {
-            return Ok(());
-        };
-        Err(Failure::refused(format!(
-            "{problem}, and nothing was restored: run all nodes with the version of this command and without \
-             `feature_level_max`"
-        )))
-    }
-}
-
 /// The new cluster and its store, if it can take the streams of the cluster `from`. Changes nothing.
 async fn new_cluster(
     worker: &Worker<'_>,
     flags: &RestoreFlags,
     from: ClusterId,
-    needs: Needs,
+    level: FeatureLevel,
 ) -> Result<(View, Store), Failure> {
-    let view = look_with_level(worker, &flags.address).await?;
+    let view = look_with_level(worker, &flags.address, level).await?;
     if view.cluster.id == from {
         return Err(Failure::refused("the store belongs to this cluster: restore into a new cluster".to_owned()));
     }
-    needs.check(view.cluster.feature_level)?;
     // That group would refuse, too, but the groups before it would have stopped serving by then.
     let mut replicas = view.nodes.values().flatten().flat_map(|node| &node.hosted);
     if let Some(used) = replicas.find(|replica| replica.had_own_streams) {
@@ -304,19 +259,22 @@ fn newest_pack_time(backup: &Backup) -> Option<Millis> {
     backup.groups.values().filter_map(|cut| cut.history.made()).max()
 }
 
-/// Looks at the new cluster once it has a feature level, which it gets soon after it is formed.
-async fn look_with_level(worker: &Worker<'_>, address: &str) -> Result<View, Failure> {
+/// Looks at the new cluster once it has a feature level. The level rises soon after the cluster is formed.
+async fn look_with_level(worker: &Worker<'_>, address: &str, level: FeatureLevel) -> Result<View, Failure> {
     let late = Instant::now() + CLAIM_TIMEOUT;
     let mut view = worker.look(address).await?;
-    while view.cluster.feature_level < FeatureLevel::FIRST {
-        if Instant::now() >= late {
+
+    while view.cluster.feature_level < level {
+        let is_held = view.nodes.values().flatten().any(|node| FeatureLevel(node.feature_level) < level);
+        if is_held || Instant::now() >= late {
             return Err(Failure::refused(format!(
-                "cluster {} has no feature level, and nothing was restored: all its nodes must run, with the version of this \
-                 command and without `feature_level_max`",
+                "the streams need feature level {level}, and nothing was restored: run all nodes of cluster {} with the \
+                 version of this command and without `feature_level_max`",
                 view.cluster.id
             )));
         }
-        worker.pause("the cluster has no feature level yet").await?;
+
+        worker.pause("the feature level of the cluster has not risen yet").await?;
         view = view.again().await?;
     }
     Ok(view)

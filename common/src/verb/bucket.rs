@@ -124,7 +124,6 @@ impl From<BucketSettings> for BucketChange {
             requests_per_second: Some(requests_per_second),
             bytes_per_second: Some(bytes_per_second),
             readers: Some(readers),
-            // Naming these needs a feature level.
             keep_deleted: keep_deleted.map(Some),
             default_ttl: default_ttl.map(Some),
         }

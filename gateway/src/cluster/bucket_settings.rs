@@ -16,7 +16,6 @@ use ursula_common::{BucketName, Error};
 
 use super::Cluster;
 use crate::cluster::lanes::SessionClass;
-use crate::cluster::upgrade::UpgradeWait;
 
 /// How long the creation of a bucket waits for the object store, and the pause between its attempts.
 const STORE_WAIT: Duration = Duration::from_secs(5);
@@ -253,30 +252,13 @@ impl Cluster {
             let answer = if change == BucketChange::default() {
                 self.submit(&Op::CreateBucket(bucket.clone(), ack)).await
             } else {
-                self.configure_bucket(ConfigureBucket { bucket: bucket.clone(), create: Some(ack), change }).await
+                self.submit(&Op::ConfigureBucket(ConfigureBucket { bucket: bucket.clone(), create: Some(ack), change }))
+                    .await
             };
             if answer != Err(Error::StoreUnavailable) || Instant::now() + STORE_PAUSE >= deadline {
                 return answer;
             }
             tokio::time::sleep(STORE_PAUSE).await;
-        }
-    }
-
-    /// Creates a bucket with settings, or changes those of a bucket.
-    ///
-    /// # Errors
-    /// The error of the meta group.
-    pub(crate) async fn configure_bucket(&self, configure: ConfigureBucket) -> OpResult {
-        let op = Op::ConfigureBucket(configure);
-        let mut wait = UpgradeWait::since(Instant::now());
-
-        loop {
-            // The first such op of a cluster is refused, and makes the meta group start the rule for it.
-            let answer = self.submit(&op).await;
-            if answer != Err(Error::UpgradePending) {
-                return answer;
-            }
-            wait.pause().await?;
         }
     }
 }

@@ -74,7 +74,7 @@ impl<'a> Listing<'a> {
     /// Asks each group once, and returns up to `limit` entries, perhaps none. `None` at the end.
     ///
     /// # Errors
-    /// Those of the groups; [`Error::UpgradePending`].
+    /// Those of the groups.
     pub(crate) async fn next(&mut self, limit: usize) -> Result<Option<Batch>, Error> {
         self.next_within(limit, limit).await
     }
@@ -86,7 +86,6 @@ impl<'a> Listing<'a> {
 
     async fn next_within(&mut self, group_limit: usize, limit: usize) -> Result<Option<Batch>, Error> {
         let Some(mut cursor) = self.cursor.clone() else { return Ok(None) };
-        self.cluster.await_level().await?;
         let groups = self.cluster.data_groups().await?;
         let parts = try_join_all((0..groups).map(|index| self.ask(index, &cursor, group_limit))).await?;
         let stamps: Vec<_> = parts.iter().map(|part| part.last_stamp).collect();

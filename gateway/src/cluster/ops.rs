@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 use ursula_common::limits::{FRAME_BYTES_MAX, QUOTA_WAIT};
 use ursula_common::verb::{Op, OpResult};
-use ursula_common::{BucketName, Error, FeatureLevel, GroupId};
+use ursula_common::{BucketName, Error, GroupId};
 
 use super::Cluster;
 use super::lanes::{SessionClass, SessionKey};
@@ -123,8 +123,8 @@ impl Cluster {
             let group = group_of(&view, op).ok_or(Error::Unavailable)?;
             match self.0.lanes.submit((group, class), view.core_of(group), op, deadline).await {
                 result if self.may_succeed_now(&result, deadline) => {}
-                // The leader learns of the level a moment after this gateway.
-                Err(Error::UpgradePending) if needed > FeatureLevel::NONE => Box::pin(level_wait.pause()).await?,
+                // The leader learns of a level or begins a rule a moment after this gateway.
+                Err(Error::UpgradePending) => Box::pin(level_wait.pause()).await?,
                 result => return result,
             }
         }

@@ -1,20 +1,16 @@
-//! Asks the storage nodes for streams as they are stored, including deleted ones, and for the progress of purges. Nodes
-//! without a feature level know none of this.
+//! Asks the storage nodes for streams as they are stored, including deleted ones, and for the progress of purges.
 
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use tokio::time::Instant;
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::selection::Part;
-use ursula_common::verb::{Incarnation, Op, OpResult, StreamInfo};
+use ursula_common::verb::{Incarnation, StreamInfo};
 use ursula_common::{
-    BucketName, Condition, Error, FeatureLevel, Fingerprints, GroupId, Millis, StreamId, StreamKey, StreamKind,
-    StreamName,
+    BucketName, Condition, Error, FeatureLevel, GroupId, Millis, StreamId, StreamKey, StreamKind, StreamName,
 };
 use ursula_proto::{from_status, v1};
 
-use super::upgrade::UpgradeWait;
 use super::{Cluster, ReadCandidate};
 
 /// A stream under its stored name.
@@ -84,7 +80,6 @@ impl Cluster {
 
     /// The same after any text.
     pub(crate) async fn list_stored_after(&self, query: StoredQuery<'_>, after: &str) -> Result<StoredPage, Error> {
-        self.await_level().await?;
         let StoredQuery { bucket, part, kind, limit, since, before, conditions } = query;
         let kept = kind == StreamKind::Kept;
         let groups: Vec<GroupId> = match part.is_name {
@@ -139,7 +134,6 @@ impl Cluster {
         &self,
         Incarnation { key, id }: &Incarnation,
     ) -> Result<Option<StoredStream>, Error> {
-        self.await_level().await?;
         let request = request(self.group_of(key).await?, &key.bucket, &Part::name(key.name.as_str()));
         Ok(self.ask_stored(v1::ListStoredRequest { id: Some(id.0), ..request }).await?.0.pop())
     }
@@ -162,16 +156,12 @@ impl Cluster {
 
     /// Whether a bucket has deleted streams that it keeps, or that their forks need.
     pub(crate) async fn has_kept_streams(&self, bucket: &BucketName) -> Result<bool, Error> {
-        if self.view(self.deadline()).await?.feature_level < FeatureLevel::FIRST {
-            return Ok(false);
-        }
         let all = Part::prefix("");
         let query = StoredQuery { limit: 1, ..StoredQuery::kept(bucket, &all) };
         Ok(!self.first_stored(query).await?.is_empty())
     }
 
     pub(crate) async fn purges(&self, request: Option<Millis>) -> Result<PurgeStatus, Error> {
-        self.await_level().await?;
         let ask = |candidate: ReadCandidate| async move {
             candidate
                 .link
@@ -184,34 +174,14 @@ impl Cluster {
             self.ask(GroupId::META, ask).await?.into_inner();
         let deadline = Duration::from_millis(deadline_ms);
 
-        // Only nodes of 0.5.0 leave versions behind, and the cluster never forgets their report.
+        // Nodes leave versions behind only below level 5, and the cluster never forgets their report.
         let keeps_versions = keeps_versions && !self.has_level(FeatureLevel::FIFTH);
         Ok(PurgeStatus { last: Millis(last), done: Millis(done), deadline, keeps_versions })
-    }
-
-    /// Asks for a purge of the removed streams with these names. Before feature level 4 it is for all names.
-    pub(crate) async fn request_purge(&self, erased: Fingerprints) -> OpResult {
-        let knows_names = self.view(self.deadline()).await?.feature_level >= FeatureLevel::GARBAGE;
-        let op = if knows_names { Op::RequestErasure(erased) } else { Op::RequestPurge };
-        self.submit(&op).await
-    }
-
-    pub(super) async fn await_level(&self) -> Result<(), Error> {
-        self.await_level_of(FeatureLevel::FIRST).await
     }
 
     /// Whether the cluster is known to have reached a feature level.
     pub(crate) fn has_level(&self, level: FeatureLevel) -> bool {
         self.0.views.get().feature_level >= level
-    }
-
-    /// Waits a moment for a feature level.
-    pub(crate) async fn await_level_of(&self, level: FeatureLevel) -> Result<(), Error> {
-        let mut wait = UpgradeWait::since(Instant::now());
-        while self.view(self.deadline()).await?.feature_level < level {
-            wait.pause().await?;
-        }
-        Ok(())
     }
 
     async fn ask_stored(&self, request: v1::ListStoredRequest) -> Result<StoredPage, Error> {

@@ -7,8 +7,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 use tracing::{debug, info, warn};
-use ursula_common::Error;
-use ursula_proto::{explain, needs_tls};
+use ursula_common::{Error, FeatureLevel};
+use ursula_proto::{below_floor_level, explain, needs_tls};
 
 use super::outage::Outage;
 use crate::cluster::link::NodeLink;
@@ -92,6 +92,7 @@ impl TopologyFollower {
 
         let since = Instant::now();
         let mut result = FollowResult::Failed("it does not know the cluster yet".to_owned());
+        let mut is_below_floor = false;
         loop {
             let message = tokio::select! {
                 message = timeout(SILENCE_MAX, news.message()) => message,
@@ -110,10 +111,22 @@ impl TopologyFollower {
                 }
                 _ => return result,
             };
-            // A keep-alive message.
-            if message.version == 0 {
+            let is_keep_alive = message.version == 0;
+            if is_keep_alive && is_below_floor {
+                return result;
+            }
+            if is_keep_alive {
                 continue;
             }
+
+            // A new cluster, and one that was stopped for its upgrade, reach the floor in a moment.
+            let level = FeatureLevel(message.feature_level);
+            is_below_floor = level < FeatureLevel::FLOOR;
+            if is_below_floor {
+                result = FollowResult::Failed(below_floor_level("its cluster", level));
+                continue;
+            }
+
             let known = self.views.get().version();
             match self.views.merge(&message, link) {
                 Ok(()) if message.version < known => {

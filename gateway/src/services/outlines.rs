@@ -9,7 +9,7 @@ use tracing::debug;
 use ursula_common::budget::Budget;
 use ursula_common::resources::Resources;
 use ursula_common::verb::{Lifetime, ReadFrom, StreamInfo};
-use ursula_common::{Error, FeatureLevel, Offset, StreamId, StreamKey, pieces};
+use ursula_common::{Error, Offset, StreamId, StreamKey, pieces};
 use ursula_protocol::otlp::{Labels, Outline};
 
 use crate::cluster::Cluster;
@@ -127,9 +127,8 @@ impl Outlines {
         }
     }
 
-    /// Below the level of timers, each op would wait for an upgrade.
     fn sets_timers(&self) -> bool {
-        self.abandon_after_ms > 0 && self.cluster.known().feature_level >= FeatureLevel::UPKEEP
+        self.abandon_after_ms > 0
     }
 
     /// Estimates the memory of a round, which extends one copy of the outline and patches with another. Events take more memory

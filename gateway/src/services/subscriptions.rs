@@ -45,7 +45,7 @@ use bytes::Bytes;
 use tokio::time::timeout;
 use ursula_common::backoff::Temporary;
 use ursula_common::limits::LIST_ITEMS_MAX;
-use ursula_common::{BucketName, Clock, Error, FeatureLevel, Millis};
+use ursula_common::{BucketName, Clock, Error, Millis};
 use ursula_protocol::in_seconds;
 use ursula_subscriptions::{
     AddBody, Config, Kind, Linked, Listed, Patch, ReplayBody, Replayed, Sizes, State, SubscriptionError,
@@ -293,11 +293,6 @@ impl Subscriptions {
         config: &Config,
         before: Option<&Config>,
     ) -> Result<(), RequestError> {
-        // Its state gets a format that 0.4.0 cannot read, which would close the way back.
-        if config.authorization.is_some() {
-            self.cluster.await_level_of(FeatureLevel::CLOCKS).await?;
-        }
-
         match &config.kind {
             kind if before.is_some_and(|before| before.kind == *kind) => {}
             Kind::Webhook(url) => self.webhooks.check(url).await.map_err(SubscriptionError::UrlRejected)?,

@@ -70,14 +70,6 @@ impl Default for Sizes {
     }
 }
 
-impl Sizes {
-    /// The sizes below feature level 4, where 0.4.0 must be able to read each state. So it must fit into one record.
-    #[must_use]
-    pub fn for_one_record(self) -> Sizes {
-        Sizes { ahead: self.ahead.min(8192), stalled: self.stalled.min(16_384), record_bytes: usize::MAX, ..self }
-    }
-}
-
 /// Counts streams and the bytes of their names.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Tally {

@@ -3,7 +3,19 @@
 use super::*;
 
 fn check(version: &str) -> Result<(), String> {
-    NodeStatus { node: 2, version: version.to_owned(), ..NodeStatus::default() }.check_release()
+    status(version, 4).check_release()
+}
+
+fn status(version: &str, feature_level: u32) -> NodeStatus {
+    NodeStatus { node: 2, version: version.to_owned(), feature_level, ..NodeStatus::default() }
+}
+
+#[test]
+fn refuses_a_node_that_is_held_below_the_floor() {
+    let refusal = status(OLDEST_PEER, 3).check_release().expect_err("level 3");
+
+    assert!(refusal.starts_with("node 2 has feature level 3, "), "{refusal}");
+    assert!(refusal.contains("remove `feature_level_max`"), "{refusal}");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use ursula_common::cluster::Placement;
 use ursula_common::placement::review::{Review, review};
-use ursula_common::{FeatureLevel, GroupId, NodeId, Zone, Zones};
+use ursula_common::{GroupId, NodeId, Zone, Zones};
 
 use super::Survey;
 use crate::admin::v1::NodeStatus;
@@ -16,8 +16,7 @@ pub fn reported<'a>(nodes: impl IntoIterator<Item = &'a NodeStatus>) -> Zones {
     nodes.into_iter().filter_map(zone).collect()
 }
 
-/// The zones of the members and of a node that is about to join. What a node reports is newer than the record of the cluster,
-/// which has no zones before its feature level has risen.
+/// The zones of the members and of a node that is about to join. What a node reports is newer than the record of the cluster.
 pub fn of(survey: &Survey, new: Option<&NodeStatus>) -> Zones {
     let mut zones = survey.cluster.zones();
     zones.retain(|node, _| !survey.answers(*node));
@@ -49,11 +48,7 @@ impl Findings {
 
     /// Those of the desired placement of a cluster.
     pub fn of(survey: &Survey) -> Findings {
-        let mut found =
-            Findings::new(&survey.cluster.members().collect(), &of(survey, None), &survey.cluster.placement());
-        // Without a record, a node that is down may have a zone.
-        let has_record = survey.cluster.feature_level >= FeatureLevel::FIRST;
-        found.review.without_zone.retain(|node| has_record || survey.answers(*node));
+        let found = Findings::new(&survey.cluster.members().collect(), &of(survey, None), &survey.cluster.placement());
         Findings { is_replacing: survey.cluster.replaced().next().is_some(), ..found }
     }
 

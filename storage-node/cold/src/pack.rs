@@ -8,6 +8,7 @@
 mod block;
 mod build;
 mod format;
+mod migrate;
 mod read;
 mod references;
 
@@ -23,6 +24,7 @@ use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId};
 use crate::store::{Name, Store, StoreError, list_all};
 
 pub use build::{Builder, Packed};
+pub use migrate::Version;
 pub use read::Pack;
 pub use references::{Continuation, Reference, References, collect_references};
 
@@ -170,17 +172,6 @@ pub struct Head {
     pub prev: Option<Link>,
     /// For a merged object: the last pack that it replaces. The next pack names that one.
     pub merged: Option<Link>,
-}
-
-/// The version of the format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Version {
-    /// Records have the time of their pack.
-    V1,
-    /// Records have their own commit times.
-    V2,
-    /// Blocks are compressed, and rows have [`References`]. Needs feature level 3.
-    V3,
 }
 
 /// The part of a stream that a pack contains.

@@ -37,7 +37,7 @@ fn try_append(
     is_first: bool,
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, Error> {
-    let (now, skew, evicts, counting) = (state.now, state.skew, state.eviction.is_enabled, state.counting);
+    let (now, skew, evicts, counting) = (state.now, state.skew, state.evicts_producers, state.counting);
     let Bucket { shares, usage, .. } = state.buckets.find_mut(&append.key.bucket).ok_or(Error::BucketNotFound)?;
     let stream = state.streams.live(&append.key);
     if is_first && stream.as_ref().map_or(true, |stream| stream.due(now, skew) || stream.has_expired_records(now)) {
@@ -45,15 +45,9 @@ fn try_append(
         return try_append(state, append, author, false, effects);
     }
     let stream = stream?;
-    let (tail, slot) = match check(stream, &append, now, evicts) {
-        Ok(Checked::Known(known)) => return Ok(Reply::Appended(known)),
-        Ok(Checked::New(tail, slot)) => (tail, slot),
-        Err(error) => {
-            if error == Error::TooManyProducers {
-                state.eviction.request();
-            }
-            return Err(error);
-        }
+    let (tail, slot) = match check(stream, &append, now, evicts)? {
+        Checked::Known(known) => return Ok(Reply::Appended(known)),
+        Checked::New(tail, slot) => (tail, slot),
     };
     let (at, bytes) = (stream.tail, append.body.len() as u64);
     if shares.bytes.is_some() && counting.counts(ClusterQuota::Bytes, &append.key.name) {
@@ -141,7 +135,7 @@ fn check(stream: &Stream, append: &Append, now: Millis, evicts: bool) -> Result<
 /// Whether an append would change its stream.
 pub(crate) fn is_new(state: &State, append: &Append) -> bool {
     let stream = state.stream(&append.key).filter(|stream| stream.is_live(state.now, state.skew));
-    let checked = stream.map(|stream| check(&stream, append, state.now, state.eviction.is_enabled));
+    let checked = stream.map(|stream| check(&stream, append, state.now, state.evicts_producers));
     matches!(checked, Some(Ok(Checked::New(..))))
 }
 

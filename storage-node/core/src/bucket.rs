@@ -78,12 +78,6 @@ pub(crate) fn configure(
     }
 }
 
-/// Lets buckets have settings (meta group). Every node supports it.
-pub(crate) fn enable_settings(state: &mut State) -> Result<Reply, Error> {
-    state.bucket_settings_enabled = true;
-    Ok(Reply::Done)
-}
-
 /// Removes a bucket (meta group).
 pub(crate) fn delete(state: &mut State, name: BucketName, caller: Caller, effects: &mut Vec<Effect>) -> Answer {
     match state.buckets.get(&name) {

@@ -2,20 +2,17 @@
 
 use std::cmp::Ordering;
 use std::io;
-use std::ops::Bound;
 use std::sync::Arc;
 
-use ursula_common::{BucketName, Millis, StreamKey, StreamName};
+use ursula_common::{Millis, StreamKey};
 
 use crate::entries::{self, Entry};
 use crate::indexes::StoredOrders;
 use crate::offload::Queued;
 use crate::quota::usage::Usage;
-use crate::streams::{Evicted, Reading, Slot, Streams, Walk};
+use crate::streams::{Evicted, Slot, Streams};
 use crate::{Change, Changes, SharedMap, State, Tables};
 
-/// A command that changes any number of streams collects this many at a time.
-const PIECE_STREAMS: usize = if cfg!(test) { 2 } else { 1024 };
 /// Changes of this many times their budget are flushed while apply waits: the flushes of the host do not keep up.
 const BUDGETS_MAX: usize = 4;
 
@@ -151,30 +148,6 @@ impl State {
             }
         }
         self.check_reads()
-    }
-
-    /// Changes any number of streams of a bucket in the order of their names, in bounded memory. `walk` begins at a name.
-    /// Only for groups that do not [work in pieces](State::works_in_pieces) yet.
-    pub(crate) fn change_each(
-        &mut self,
-        bucket: &BucketName,
-        walk: impl for<'a> Fn(&'a Streams, Bound<&str>) -> Walk<'a>,
-        mut change: impl FnMut(&mut State, &StreamKey),
-    ) {
-        let mut last: Option<StreamName> = None;
-        while self.check_reads().is_ok() {
-            let from = last.as_ref().map_or(Bound::Unbounded, |last| Bound::Excluded(last.as_str()));
-            let names: Vec<StreamName> = walk(&self.streams, from).take(PIECE_STREAMS).map(|(name, _)| name).collect();
-            last = names.last().cloned();
-            let is_last = names.len() < PIECE_STREAMS;
-            names.into_iter().for_each(|name| change(self, &StreamKey { bucket: bucket.clone(), name }));
-            if is_last {
-                return;
-            }
-            if self.streams.reader.reading.get() == Reading::Allowed && self.spill().is_err() {
-                return;
-            }
-        }
     }
 
     /// Forgets all streams and their usage, but no other counter.

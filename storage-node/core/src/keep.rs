@@ -7,12 +7,11 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ursula_common::selection::Part;
 use ursula_common::verb::{EraseUnchanged, Incarnation, Reply};
 use ursula_common::{BucketName, Error, Millis, StreamId, StreamKey};
 
+use crate::migrate;
 use crate::stream::{ForkId, Presence, Stream};
-use crate::streams::present;
 use crate::{Effect, SharedMap, State, StreamEvent, publish, timer};
 
 /// The deletion of a kept stream.
@@ -25,7 +24,7 @@ pub struct Deletion {
 }
 
 impl Deletion {
-    fn new(at: Millis, keep_seconds: Option<u32>) -> Deletion {
+    pub(crate) fn new(at: Millis, keep_seconds: Option<u32>) -> Deletion {
         Deletion { at, kept_until: at.after(Duration::from_secs(keep_seconds.unwrap_or(0).into())) }
     }
 }
@@ -130,7 +129,7 @@ pub(crate) fn erase_unchanged(
 /// Applies a new setting of a bucket to the streams that it keeps.
 pub(crate) fn reschedule(state: &mut State, bucket: &BucketName, old_seconds: Option<u32>, seconds: Option<u32>) {
     if !state.works_in_pieces() {
-        return reschedule_at_once(state, bucket, seconds);
+        return migrate::reschedule_all_streams(state, bucket, seconds);
     }
     if state.kept.count == 0 {
         return;
@@ -155,23 +154,8 @@ pub(crate) fn catch_up(state: &mut State, key: &StreamKey) {
     }
 }
 
-/// What releases before feature level 3 do.
-fn reschedule_at_once(state: &mut State, bucket: &BucketName, seconds: Option<u32>) {
-    let all = Part::prefix("");
-    state.change_each(
-        bucket,
-        |streams, from| present(streams.walk_kept(bucket, &all, from, Millis(0))),
-        |state, key| {
-            let stream = state.stream(key).filter(|stream| stream.is_live(state.now, state.skew));
-            if let Some(Deletion { at, .. }) = stream.and_then(|stream| stream.deletion()) {
-                rename(state, key, key, |stream| stream.set_deletion(Some(Deletion::new(at, seconds))));
-            }
-        },
-    );
-}
-
 /// Moves a live stream to a name that is free, and changes its deadline.
-fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change: impl FnOnce(&mut Stream)) {
+pub(crate) fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change: impl FnOnce(&mut Stream)) {
     state.pull(from);
     let Some(mut shared) = state.streams.take(from) else { return };
     let stream = Arc::make_mut(&mut shared);

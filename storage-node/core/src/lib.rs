@@ -26,6 +26,7 @@ mod import;
 mod indexes;
 mod keep;
 mod loading;
+mod migrate;
 mod offload;
 mod pack_metadata;
 mod producers;

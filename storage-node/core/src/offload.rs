@@ -14,6 +14,7 @@ use ursula_common::packs::{Catalogue, OffloadWatermark};
 use ursula_common::verb::{Ack, CommitPack, PackedStream, Reply};
 use ursula_common::{Error, InternalKind, Offset, PackSet, StreamId, StreamKey};
 
+use crate::migrate;
 use crate::stream::Stream;
 use crate::{Effect, GarbageIndex, SharedMap, State, publish};
 pub(crate) use compaction::{REPLACED_MAX, REPLACED_MORE_MAX, confirm_deleted, merge};
@@ -146,8 +147,8 @@ impl Packs {
     }
 
     /// Notes the removal of a stream. Packs record it even if no committed pack has the stream: an upload that was
-    /// never committed may have it, and a restore uses that object until another pack takes its number. Below feature
-    /// level 4, which brings the index of garbage, they do so only with `ack=offloaded`.
+    /// never committed may have it, and a restore uses that object until another pack takes its number. Before the index
+    /// of garbage has begun, they do so only with `ack=offloaded`.
     pub(crate) fn remove(&mut self, stream: &Stream, ack: Ack) {
         let Some(offload) = &stream.offload else { return };
         self.bytes -= stream.not_offloaded_bytes();
@@ -233,11 +234,6 @@ impl State {
         self.packs.as_ref().map(|packs| &packs.catalogue)
     }
 
-    /// Whether new packs contain commit times.
-    pub fn pack_times_enabled(&self) -> bool {
-        self.packs.as_ref().is_some_and(|packs| packs.have_times)
-    }
-
     /// Notes a change of a stream that is not an append.
     pub(crate) fn mark_changed(&mut self, key: &StreamKey) {
         self.pull(key);
@@ -263,17 +259,9 @@ pub(crate) fn enable(state: &mut State) -> Result<Reply, Error> {
     if state.works_in_pieces() {
         state.upkeep.offload_from = state.first_position();
     } else {
-        for bucket in state.buckets.clone().keys() {
-            state.change_each(bucket, |streams, from| streams.all(bucket, from), State::mark_changed);
-        }
+        migrate::queue_all_streams(state);
     }
     state.mark_group_changed();
-    Ok(Reply::Done)
-}
-
-/// Lets new packs contain commit times. Every replica can read them.
-pub(crate) fn enable_times(state: &mut State) -> Result<Reply, Error> {
-    state.packs.as_mut().ok_or(Error::Malformed)?.have_times = true;
     Ok(Reply::Done)
 }
 

@@ -168,11 +168,6 @@ impl StreamMetadata {
         timer_order::listed(&self.stream, Millis(0), Default::default())
     }
 
-    /// Drops its timers and their idempotency keys, for a cluster whose nodes may not know them.
-    pub fn forget_timers(&mut self) {
-        Arc::make_mut(&mut self.stream).set_timers(Default::default());
-    }
-
     /// What it retains.
     pub fn retention(&self) -> Retention {
         self.stream.retention()

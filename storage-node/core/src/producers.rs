@@ -1,53 +1,9 @@
 //! Eviction: which idempotent producers a stream forgets when it has many.
 
+use ursula_common::Millis;
 use ursula_common::limits::{PRODUCER_ACTIVE, PRODUCERS_ACTIVE_MAX, PRODUCERS_EVICTED, PRODUCERS_MAX};
-use ursula_common::verb::Reply;
-use ursula_common::{Error, Millis};
 
-use crate::State;
 use crate::stream::ProducerState;
-
-/// Shortest time between two requests to enable eviction, while the leader checks that every replica supports
-/// it.
-const REQUEST_INTERVAL_MS: u64 = 500;
-
-/// How the streams of a group make room for more producers.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Eviction {
-    /// Streams evict silent producers. Before eviction is enabled, they refuse new ones, as versions do that do
-    /// not know [`Op::EvictProducers`](ursula_common::verb::Op::EvictProducers).
-    pub(crate) is_enabled: bool,
-    /// A producer was refused since the last request. Like `last_request`, not part of the replicated state.
-    is_requested: bool,
-    last_request: Millis,
-}
-
-impl Eviction {
-    /// Notes that a producer was refused.
-    pub(crate) fn request(&mut self) {
-        self.is_requested = !self.is_enabled;
-    }
-}
-
-impl State {
-    /// Whether the leader should find out if every replica supports
-    /// [`Op::EvictProducers`](ursula_common::verb::Op::EvictProducers): a stream has refused a producer since
-    /// the last call.
-    pub fn take_eviction_request(&mut self) -> bool {
-        let (now, eviction) = (self.now, &mut self.eviction);
-        let is_due = eviction.is_requested && eviction.last_request.0.saturating_add(REQUEST_INTERVAL_MS) <= now.0;
-        if is_due {
-            (eviction.is_requested, eviction.last_request) = (false, now);
-        }
-        is_due
-    }
-}
-
-/// Enables eviction. Every replica supports it.
-pub(crate) fn enable_eviction(state: &mut State) -> Result<Reply, Error> {
-    state.eviction = Eviction { is_enabled: true, ..Eviction::default() };
-    Ok(Reply::Done)
-}
 
 /// Whether a producer that the stream does not know may have been evicted.
 pub(crate) fn may_have_forgotten(producers: &[ProducerState]) -> bool {

@@ -155,12 +155,6 @@ fn retained_from(state: &State, key: &StreamKey) -> Option<Offset> {
     is_due.then_some(oldest)
 }
 
-/// Notes that every node knows streams with several snapshots (meta group).
-pub(crate) fn enable_max_snapshots(state: &mut State) -> Result<Reply, Error> {
-    state.max_snapshots_enabled = true;
-    Ok(Reply::Done)
-}
-
 impl State {
     /// Whether a restore finds this snapshot, if the stream is restored as its newest metadata in packs describes it.
     pub(crate) fn is_restorable(&self, key: &StreamKey, published: &PublishedSnapshot) -> bool {

@@ -152,7 +152,7 @@ impl State {
 
 /// Starts the time between regular purges, once all nodes can take part (meta group).
 pub(crate) fn enable(state: &mut State, level: FeatureLevel) {
-    if level >= FeatureLevel::FIRST && state.purges.done == Millis(0) {
+    if level > FeatureLevel::NONE && state.purges.done == Millis(0) {
         state.purges.done = state.purges.next_number(state.now);
     }
 }

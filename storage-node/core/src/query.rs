@@ -229,17 +229,6 @@ impl State {
         (settings.ack, shares.streams.is_some() || shares.bytes.is_some())
     }
 
-    /// Whether the meta group accepts [`Op::ConfigureBucket`](ursula_common::verb::Op::ConfigureBucket).
-    pub fn bucket_settings_enabled(&self) -> bool {
-        self.bucket_settings_enabled
-    }
-
-    /// Whether every node knows [`Retention::max_snapshots`](ursula_common::verb::Retention::max_snapshots). Only the
-    /// meta group can tell.
-    pub fn max_snapshots_enabled(&self) -> bool {
-        self.max_snapshots_enabled
-    }
-
     /// The streams, if a bucket exists.
     pub(crate) fn streams_of(&self, bucket: &BucketName) -> Result<&Streams, Error> {
         self.buckets.get(bucket).map(|_| &self.streams).ok_or(Error::BucketNotFound)

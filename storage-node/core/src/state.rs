@@ -21,7 +21,6 @@ use crate::indexes::StoredOrders;
 use crate::keep::{self, KeptIndex};
 use crate::offload::{self, Packs};
 use crate::pack_metadata::PackNotes;
-use crate::producers::{self, Eviction};
 use crate::purge::{self, ErasedNames, GroupPurge, Purges};
 use crate::quota::pool::{self, Pools};
 use crate::quota::share::{self, Counting, Shares};
@@ -35,7 +34,7 @@ use crate::timer_order::TimerOrder;
 use crate::upkeep::{self, Upkeep};
 use crate::{
     Answer, Command, Effect, SharedMap, StreamEvent, append, attributes, bucket, cluster, create, expire, fork,
-    garbage, publish, timer, trim, writes,
+    garbage, migrate, publish, timer, trim, writes,
 };
 
 /// Largest number of data groups in a cluster.
@@ -76,8 +75,8 @@ pub struct State {
     pub(crate) packs: Option<Box<Packs>>,
     /// The import of another cluster's streams, running or ended.
     pub(crate) import: Option<Box<Import>>,
-    /// How streams with many producers make room for new ones.
-    pub(crate) eviction: Eviction,
+    /// See [`Op::EvictProducers`].
+    pub(crate) evicts_producers: bool,
     /// Which streams count in quotas.
     pub(crate) counting: Counting,
     /// Whether buckets can have settings other than the acknowledgement; only in the meta group. See
@@ -153,7 +152,7 @@ impl State {
             cluster: None,
             packs: None,
             import: None,
-            eviction: Eviction::default(),
+            evicts_producers: false,
             counting: Counting::default(),
             bucket_settings_enabled: false,
             max_snapshots_enabled: false,
@@ -211,8 +210,8 @@ impl State {
             }
             Op::ConfigureBucket(configure) if meta => return bucket::configure(self, configure, caller, effects),
             Op::AskAllotment(ask) if meta => return pool::ask(self, ask, effects),
-            Op::EnableBucketSettings if meta => bucket::enable_settings(self),
-            Op::EnableMaxSnapshots if meta => publish::enable_max_snapshots(self),
+            Op::EnableBucketSettings if meta => Ok(migrate::enable_bucket_settings(self)),
+            Op::EnableMaxSnapshots if meta => Ok(migrate::enable_max_snapshots(self)),
             Op::DeleteBucket(name) if meta => return bucket::delete(self, name, caller, effects),
             Op::Cluster(op) if meta => cluster::apply(self, *op),
             Op::RequestPurge if meta => Ok(purge::request(self, None)),
@@ -230,14 +229,14 @@ impl State {
             Op::SagaStep(step) => saga::step(self, step, effects),
             Op::Expire => expire::expire(self, effects),
             Op::EnableOffload => offload::enable(self),
-            Op::EnablePackTimes => offload::enable_times(self),
+            Op::EnablePackTimes => migrate::enable_pack_times(self),
             Op::CommitPack(commit) => offload::commit(self, *commit, effects),
             Op::MergePacks(merge) => offload::merge(self, *merge, offload::REPLACED_MAX),
             Op::MergePacksKeepingMore(merge) => offload::merge(self, *merge, offload::REPLACED_MORE_MAX),
             Op::ConfirmDeleted(gone) => offload::confirm_deleted(self, &gone),
             _ if meta => Err(Error::Malformed),
-            Op::EvictProducers => producers::enable_eviction(self),
-            Op::ExemptInternalStreams => share::exempt_internal(self),
+            Op::EvictProducers => Ok(migrate::enable_eviction(self)),
+            Op::ExemptInternalStreams => Ok(migrate::exempt_internal_streams(self)),
             Op::BeginImport(run) => import::begin(self, run),
             Op::Import(more) => import::import(self, *more),
             Op::EndImport(end) => import::end(self, end),

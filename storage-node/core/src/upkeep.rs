@@ -1,6 +1,6 @@
 //! Jobs that concern all streams of a bucket or of the group. Each walks over them by name, a piece for each
-//! [`Op::Upkeep`](ursula_common::verb::Op::Upkeep), while other commands go on. Before its first such op, a group does
-//! this work at once, as earlier releases did. See `docs/adr/0067-upkeep-comes-in-pieces.md`.
+//! [`Op::Upkeep`](ursula_common::verb::Op::Upkeep), while other commands go on. See
+//! `docs/adr/0067-upkeep-comes-in-pieces.md`.
 
 use std::ops::Bound::{Excluded, Included};
 
@@ -9,10 +9,9 @@ use ursula_common::verb::Reply;
 use ursula_common::{BucketName, Error, Millis, StreamKey};
 
 use crate::keep::{self, Reschedule};
-use crate::quota::share;
 use crate::stream::Stream;
 use crate::streams::present;
-use crate::{SharedMap, State, View};
+use crate::{SharedMap, State, View, migrate};
 
 /// Finding the beginning of a bucket counts as this many streams.
 const BUCKET_STREAMS: usize = 8;
@@ -103,7 +102,7 @@ impl Upkeep {
 /// Does the next piece. The first one starts the count of all streams, after which no quota needs another.
 pub(crate) fn step(state: &mut State, piece_streams: u16) -> Result<Reply, Error> {
     if !state.works_in_pieces() {
-        share::exempt_internal(state)?;
+        migrate::exempt_internal_streams(state);
         state.upkeep.count_from = state.first_position();
     }
     state.upkeep.piece_streams = piece_streams;

@@ -35,7 +35,7 @@ pub(super) async fn run(controller: ClusterController) {
 
 /// The level that a node and its gateways support. A gateway of 0.5.0 would refuse the offsets of level 5.
 fn usable(of_node: FeatureLevel, has_old_gateway: bool) -> FeatureLevel {
-    if has_old_gateway { of_node.min(FeatureLevel::CLOCKS) } else { of_node }
+    if has_old_gateway { of_node.min(FeatureLevel::FLOOR) } else { of_node }
 }
 
 async fn raise(controller: &ClusterController, cluster: &Cluster, own: FeatureLevel) {
@@ -45,6 +45,9 @@ async fn raise(controller: &ClusterController, cluster: &Cluster, own: FeatureLe
         status.map_or(FeatureLevel::NONE, |status| usable(FeatureLevel(status.feature_level), status.has_old_gateway))
     }));
     let level = answers.await.into_iter().fold(usable(own, controller.has_old_gateway()), FeatureLevel::min);
+    // A node that is down is refused at its next start unless it supports the floor.
+    let level = level.max(FeatureLevel::FLOOR);
+
     // With the version, the change is refused if a node was added meanwhile.
     let op = ClusterOp { version: Some(cluster.version), change: ClusterChange::RaiseFeatureLevel(level) };
     if level > cluster.feature_level && controller.hosting().propose(op).await.is_ok() {

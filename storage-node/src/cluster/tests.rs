@@ -432,14 +432,14 @@ async fn a_node_without_a_cluster_has_no_topology() {
 async fn the_feature_level_rises_when_every_node_answers_that_it_supports_it() {
     let (world, ids) = (World::default(), [1, 2, 3, 4]);
     ids.iter().for_each(|id| world.start(*id));
-    world.set_feature_level(4, FeatureLevel::NONE);
+    world.set_feature_level(4, FeatureLevel::FLOOR);
     let world = form(world, &ids).await;
-    assert_eq!(world.cluster().feature_level, FeatureLevel::NONE);
+    assert_eq!(world.cluster().feature_level, FeatureLevel::FLOOR);
 
     world.kill(3);
     world.set_feature_level(4, FeatureLevel::LATEST);
     world.pass(20).await;
-    assert_eq!(world.cluster().feature_level, FeatureLevel::NONE);
+    assert_eq!(world.cluster().feature_level, FeatureLevel::FLOOR);
 
     world.restart(3);
     world.pass(20).await;
@@ -447,18 +447,13 @@ async fn the_feature_level_rises_when_every_node_answers_that_it_supports_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_record_their_zones_once_the_feature_level_allows_it() {
+async fn nodes_record_their_zones() {
     let (world, ids) = (World::default(), [1, 2, 3, 4]);
     ids.iter().for_each(|id| world.start(*id));
-    world.set_feature_level(3, FeatureLevel::NONE);
     world.set_zone(1, "a");
     world.set_zone(4, "b");
     let world = form(world, &ids).await;
     let zones = || world.cluster().zones().iter().map(|(node, zone)| format!("{node}{zone}")).collect::<Vec<_>>();
-    assert_eq!(zones(), [""; 0]);
-
-    world.set_feature_level(3, FeatureLevel::LATEST);
-    world.pass(20).await;
     assert_eq!(zones(), ["1a", "4b"]);
 
     let placement = world.cluster().placement();

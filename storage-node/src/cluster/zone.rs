@@ -23,7 +23,7 @@ pub(super) async fn run(controller: ClusterController) {
         let change = ClusterChange::SetNodeZone { node: me.node, zone: me.zone.clone() };
         let outdated = known.filter(|cluster| {
             let record = cluster.nodes.get(&me.node).filter(|record| record.state != NodeState::Removed);
-            cluster.feature_level >= change.feature_level() && record.is_some_and(|record| record.zone != me.zone)
+            record.is_some_and(|record| record.zone != me.zone)
         });
         if let Some(cluster) = &outdated {
             // With the version, a proposal of an earlier process that arrives late cannot undo a newer one.

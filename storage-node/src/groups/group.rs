@@ -10,7 +10,6 @@ pub(crate) mod follow;
 mod held_replies;
 mod leader;
 mod lookups;
-mod new_rules;
 mod offloader;
 mod outbox;
 mod outdated;
@@ -18,6 +17,7 @@ mod pack_health;
 pub(crate) mod purge;
 mod queue;
 mod quota;
+mod rules;
 pub(crate) mod state;
 pub(crate) mod store_check;
 mod stored;
@@ -163,16 +163,13 @@ impl Group {
         if self.closed.get() {
             return Err((proposal.reply, Error::NOT_HERE));
         }
-        if let Some(error) = self.rule_refusal(&proposal.op) {
+        if let Some(error) = self.level_refusal(&proposal.op) {
             return Err((proposal.reply, error));
         }
         let (ack, is_limited) = match proposal.op.stream_key() {
             Some(key) => self.state.borrow().streams().bucket_rules(&key.bucket),
             None => Default::default(),
         };
-        if is_limited || matches!(proposal.op, Op::CollectAllotment(_) | Op::InstallLimitedBucket(_)) {
-            self.request_exemption();
-        }
         if let Some(error) = self.store_refusal(&proposal, ack) {
             self.metrics.refused_store.increment(1);
             return Err((proposal.reply, error));
@@ -327,10 +324,6 @@ impl Group {
             {
                 leader.expiring.set(false);
             }
-            if let Some(error) = self.deadline_refusal(&op, origin, times) {
-                reply.send(Err(error));
-                continue;
-            }
             replies.push((reply, self.subject(&op)));
             commands.push(Proposed { command: Command { at, origin, op }, encoded });
         }
@@ -338,11 +331,14 @@ impl Group {
             self.state.borrow().release(reserved);
             return;
         }
+
         // No op may see the time of this entry with the skew of an earlier one.
-        for op in [self.rule_op(), self.clock_op(times)].into_iter().flatten() {
-            replies.insert(0, (ReplyTo::Discard, None));
-            commands.insert(0, Proposed { command: Command { at, origin: None, op }, encoded: None });
+        let first_ops = self.clock_op(times).into_iter().chain(self.begin_rules());
+        for (index, op) in first_ops.enumerate() {
+            replies.insert(index, (ReplyTo::Discard, None));
+            commands.insert(index, Proposed { command: Command { at, origin: None, op }, encoded: None });
         }
+
         self.metrics.batch_ops.record(commands.len() as f64);
         self.add_activity(Activity { entries: 1, requests: commands.len() as u64, bytes: reserved as u64 });
         match self.replica.commit(commands).await {

@@ -17,7 +17,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tracing::debug;
-use ursula_cold::pack::{Builder, Head, Link, PackId, Packed, Version, collect_references};
+use ursula_cold::pack::{Builder, Head, Link, PackId, Packed, collect_references};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::packs::{Catalogue, PackRef};
 use ursula_common::{ClusterId, Millis, Offset, StreamId};
@@ -43,8 +43,6 @@ pub(crate) type Floors = BTreeMap<StreamId, Offset>;
 /// Consecutive objects and the one that replaces them.
 pub(crate) struct Merge<'a> {
     pub(crate) cluster: ClusterId,
-    /// The format of the new object. In version 1 all records get the time of the last object.
-    pub(crate) version: Version,
     pub(crate) id: PackId,
     pub(crate) run: &'a [PackRef],
     /// All objects of the group, for the references to earlier ones.
@@ -139,13 +137,11 @@ impl Merge<'_> {
         let needs_removal = |stream| self.id.first > 1 && !self.outdated_removals.contains(&stream);
         let metadata = merge_metadata(metadata, |stream| floors.contains_key(&stream), needs_removal)
             .map_err(|error| damaged(&last.object, format!("records of streams in packs of {}: {error}", self.id)))?;
-        let version = self.version_for(&inputs);
+
         let mut parts = Part::all(&inputs, &floors, self.id.first)?;
-        let mut builder = Builder::new(version, head);
+        let mut builder = Builder::new(head);
         if adds_references {
             builder = builder.rewritten_at(self.now);
-        }
-        if adds_references && version >= Version::V3 {
             self.add_references(store, &mut parts).await?;
         }
 
@@ -153,16 +149,6 @@ impl Merge<'_> {
             part.write(&mut builder).await?;
         }
         Ok(builder.finish(&metadata))
-    }
-
-    /// Never goes back from compressed blocks, although a new leader may not know the feature level yet.
-    fn version_for(&self, inputs: &[Input]) -> Version {
-        let compressed = inputs.iter().filter(|input| input.pack.version() >= Version::V3).count();
-        let version = if compressed > 0 { Version::V3 } else { self.version };
-        if version >= Version::V3 && compressed < inputs.len() {
-            debug!(situation = "converted_objects", object = %self.id, "a merge converts packs of an earlier version");
-        }
-        version
     }
 
     async fn add_references(&self, store: &dyn Store, parts: &mut [Part<'_>]) -> Result<(), StoreError> {
@@ -191,7 +177,7 @@ pub(crate) async fn without_garbage(
     kept: &Kept,
 ) -> Result<Packed, MergeError> {
     let (packs, outdated_removals, now) = (&Catalogue::default(), &BTreeSet::new(), Millis(0));
-    let merge = Merge { cluster, version: Version::V3, id, run: &[pack], packs, kept, outdated_removals, now };
+    let merge = Merge { cluster, id, run: &[pack], packs, kept, outdated_removals, now };
     merge.build(store, false).await
 }
 

@@ -33,7 +33,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use ursula_cold::history::{Heads, Object};
-use ursula_cold::pack::{Pack, PackId, Version};
+use ursula_cold::pack::{Pack, PackId};
 use ursula_cold::retry::{RetryOptions, RetryingStore};
 use ursula_cold::store::{DirectoryStore, StoreError};
 use ursula_common::cluster::Cluster;
@@ -52,7 +52,7 @@ pub use loss::LostObject;
 use new_packs::ImportTarget;
 pub use patient::PatientStore;
 pub use plan::{Plan, SkippedStream};
-pub use progress::{Progress, duration_text, mebibytes};
+pub use progress::{Progress, duration_text};
 pub use scan::{MissingBytes, Objects, Scan, Tracker};
 pub use split::Split;
 use streams::{Catalogue, Shrunk, Source};
@@ -177,10 +177,8 @@ pub struct Backup {
     offloaded: BTreeSet<BucketName>,
     /// All stream ids in packs are lower.
     pub next_stream: StreamId,
-    /// The number of pending timers in the newest records of its streams.
-    pub pending_timers: usize,
     /// Whether the offsets of a stream have a check.
-    pub has_checks: bool,
+    has_checks: bool,
     /// Missing packs and unreadable records. What only they contained is lost.
     pub damages: Vec<Damage>,
     /// Whether the store is the destination of a restore that has not written all its packs. Then it is no backup.
@@ -189,8 +187,6 @@ pub struct Backup {
     next_point: Option<Millis>,
     /// Its nodes, groups and feature level, according to the newest pack of the meta group.
     layout: Option<Arc<Cluster>>,
-    /// Whether a pack has version 3.
-    is_compressed: bool,
     /// Its streams: see `restore/streams.rs`.
     catalogue: Arc<Catalogue>,
     heads: Heads,
@@ -250,14 +246,12 @@ impl Backup {
             buckets_pack: 0,
             offloaded: BTreeSet::new(),
             next_stream: StreamId(1),
-            pending_timers: 0,
             has_checks: false,
             damages: Vec::new(),
             is_unfinished_copy: false,
             next_point: None,
             catalogue: Arc::default(),
             layout: None,
-            is_compressed: false,
             heads,
             read_objects: BTreeMap::new(),
         };
@@ -300,9 +294,8 @@ impl Backup {
         while let Some((id, images)) = all.next().await {
             counts.metadata.fetch_add(1, Ordering::Relaxed);
 
-            match images.and_then(|(version, records)| Ok((version, decode(id, records)?))) {
-                Ok((version, images)) => {
-                    self.is_compressed |= version >= Version::V3;
+            match images.and_then(|records| decode(id, records)) {
+                Ok(images) => {
                     next_stream = next_stream.max(images.next_stream);
                     if std::mem::take(&mut is_newest) {
                         self.take_newest(&images);
@@ -363,9 +356,7 @@ impl Backup {
         };
         config.groups = Some(layout.data_groups());
         // The level may have risen after the newest pack of the meta group.
-        let level_min =
-            self.feature_level().max(if self.is_compressed { FeatureLevel::UPKEEP } else { FeatureLevel::NONE });
-        config.feature_level_max = Some(layout.feature_level.max(level_min).0);
+        config.feature_level_max = Some(layout.feature_level.max(self.feature_level()).0);
         if let Some(node) = layout.nodes.keys().next().filter(|_| layout.nodes.len() == 1) {
             config.node_id = node.0;
         }
@@ -374,17 +365,7 @@ impl Backup {
 
     /// The feature level that the new cluster needs.
     pub fn feature_level(&self) -> FeatureLevel {
-        match self {
-            Backup { has_checks: true, .. } => FeatureLevel::FIFTH,
-            Backup { pending_timers: 1.., .. } => FeatureLevel::UPKEEP,
-            Backup { .. } => self.level_of_buckets(),
-        }
-    }
-
-    /// The feature level that the settings of the buckets need.
-    pub fn level_of_buckets(&self) -> FeatureLevel {
-        let has_default_ttl = self.buckets.values().any(|settings| settings.default_ttl.is_some());
-        if has_default_ttl { FeatureLevel::UPKEEP } else { FeatureLevel::FIRST }
+        if self.has_checks { FeatureLevel::FIFTH } else { FeatureLevel::FLOOR }
     }
 
     /// The stored size of all objects.
@@ -402,10 +383,10 @@ fn damage(id: PackId, what: String) -> Damage {
     Damage { group: id.group, packs: (id.first, id.last), what }
 }
 
-/// The format of an object, and the encoded metadata of its streams.
-async fn metadata(store: &dyn Store, object: &Object) -> Result<(Version, Bytes), StoreError> {
+/// The encoded metadata of the streams of an object.
+async fn metadata(store: &dyn Store, object: &Object) -> Result<Bytes, StoreError> {
     let pack = Pack::open_sized(store, object.head.id, object.bytes).await?;
-    Ok((pack.version(), pack.records(store).await?))
+    pack.records(store).await
 }
 
 fn decode(id: PackId, records: Bytes) -> Result<PackMetadata, StoreError> {

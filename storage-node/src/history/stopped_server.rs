@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use ursula_common::{ClusterId, GroupId};
+use ursula_common::{ClusterId, FeatureLevel, GroupId};
 use ursula_stream_core::State;
 
 use crate::config::NodeConfig;
@@ -20,10 +20,8 @@ pub struct StoppedServer {
     pub cluster: ClusterId,
     /// The number of erasures whose data may still be in its files and objects.
     pub pending_erasures: u64,
-    /// The number of pending timers, also of those that its object store lacks.
-    pub pending_timers: usize,
-    /// Whether new streams got a check in their offsets.
-    pub has_checks: bool,
+    /// The feature level that a cluster needs for its streams, also for those that its object store lacks.
+    pub feature_level: FeatureLevel,
     groups: BTreeMap<GroupId, GroupProgress>,
     path: PathBuf,
     dir: ReadOnlyDir,
@@ -63,17 +61,18 @@ impl StoppedServer {
         let cluster = stored_cluster(path).map_err(|error| error.to_string())?;
         let cluster = cluster.ok_or_else(|| format!("no server has run in {}", path.display()))?;
         let (mut groups, mut pending_erasures) = (BTreeMap::new(), 0);
-        let (mut pending_timers, mut has_checks) = (0, false);
+        let mut feature_level = FeatureLevel::FLOOR;
         for group in (0..=dir.identity.groups).map(GroupId) {
             let state = dir
                 .state(group)
                 .map_err(|error| format!("cannot read group {group} in {}: {error}", path.display()))?;
             pending_erasures += state.purges().pending().count;
-            pending_timers += state.stats().timers;
-            has_checks |= state.has_level_five();
+            if state.has_level_five() {
+                feature_level = FeatureLevel::FIFTH;
+            }
             groups.insert(group, GroupProgress::of(group, &state));
         }
-        Ok(StoppedServer { cluster, pending_erasures, pending_timers, has_checks, groups, path: path.to_owned(), dir })
+        Ok(StoppedServer { cluster, pending_erasures, feature_level, groups, path: path.to_owned(), dir })
     }
 
     /// Whether a process uses a data directory.

@@ -51,8 +51,8 @@ pub(crate) enum Load {
     Times,
     /// Appends as lines of one request; with features, also leases for single streams.
     Parallel,
-    /// With a store and no accident: small objects, and feature level 2 until just before the faults.
-    OldPacks,
+    /// With a store and no accident: small objects, and feature level 4 until just before the faults.
+    Upgrade,
     /// Reads of old messages of chats that span many objects.
     Chats,
     /// Timers that are set, replaced, cancelled, renewed and replayed.

@@ -89,7 +89,7 @@ impl LossPlan {
         let hosts = world.add_nodes(&after, "heir", Arc::default());
         world.restart_gateways();
         let orders = world.add_operator(after.seed, "heir-operator", hosts.clone());
-        world.form(&after, &orders, true);
+        world.form(&after, &orders);
         let restored = Arc::<AtomicBool>::default();
         let job = Job { loss, from: old.clone(), to: world.objects.clone(), hosts, restored: restored.clone() };
         world.sim.client("restore", job.run());

@@ -140,7 +140,7 @@ impl Job {
 
         let (node, status) = describe(host).await?;
         let cluster = status.known_cluster().map_err(|error| error.to_string())?.ok_or("the node knows no cluster")?;
-        if cluster.feature_level < FeatureLevel::GARBAGE || !restore::is_owner(cluster.id, &*to).await? {
+        if cluster.feature_level < FeatureLevel::LATEST || !restore::is_owner(cluster.id, &*to).await? {
             return Err("the new cluster is not ready".to_owned());
         }
 

@@ -61,8 +61,8 @@ pub struct Plan {
     pub recent_bytes: usize,
     /// Whether replicas have almost no memory for streams, so that they read, flush and merge tables all the time.
     pub has_tiny_tables: bool,
-    /// Whether the first node keeps the cluster at feature level 1 until it restarts. Then all replicas convert their checkpoints.
-    pub converts: bool,
+    /// Whether the first node keeps the cluster at feature level 4 until a fault restarts it.
+    pub holds_level: bool,
     /// Whether sectors become unreadable beside each other fault.
     pub has_bad_sectors: bool,
     /// Whether subscriptions begin to sweep with their second open stream.
@@ -195,7 +195,7 @@ pub struct Packs {
     pub away: Duration,
     /// Size of merged objects.
     pub object_bytes: u64,
-    /// Whether the first node keeps the cluster at feature level 2 until it restarts, just before the faults.
+    /// Whether the first node keeps the cluster at feature level 4 until it restarts, just before the faults.
     pub upgrades: bool,
 }
 
@@ -260,7 +260,7 @@ impl Plan {
             entries_kept: choose(&[1, 32, 1000]),
             recent_bytes: choose(&[0, 0, 4 << 10, 1 << 20]) as usize,
             has_tiny_tables: choose(&[0, 1]) > 0,
-            converts: choose(&[0, 0, 0, 0, 0, 0, 1]) > 0,
+            holds_level: choose(&[0, 0, 0, 0, 0, 0, 1]) > 0,
             has_bad_sectors: faults.is_empty() && choose(&[0, 0, 0, 0, 0, 0, 0, 0, 1]) > 0,
             sweeps_early: choose(&[0, 1, 1]) > 0,
             latency_min,
@@ -371,7 +371,7 @@ impl Plan {
             let calm = Duration::from_millis(choose(&[300, 700, 1500, 3000]));
             plan.erasures = Some(Erasures { deadline_ms: choose(&[1000, 2000, 4000]), calm });
             let offloaded = plan.loss.is_some_and(|loss| loss.under_load);
-            let drafts = !plan.converts && !loads.contains(&Load::OldPacks);
+            let drafts = !plan.holds_level && !loads.contains(&Load::Upgrade);
             plan.load.deletions = Some(DeletionOptions { offloaded, drafts });
             plan.load.mail = plan.loss.is_some();
             // The other load makes room, so that these seeds do not take much longer.
@@ -390,8 +390,8 @@ impl Plan {
         if loads.contains(&Load::Chats) {
             plan = plan.with_chats();
         }
-        if loads.contains(&Load::OldPacks) && accident.is_none() && !plan.converts {
-            plan = plan.with_old_packs();
+        if loads.contains(&Load::Upgrade) && accident.is_none() && !plan.holds_level {
+            plan = plan.with_upgrade();
         }
         if loads.contains(&Load::Timers) {
             plan = plan.with_timers();
@@ -412,7 +412,7 @@ impl Plan {
         }
         if accident == Some(AccidentKind::UnreadableTables) {
             // Tables are in files soon, and the whole replica needs no snapshot from a damaged one.
-            plan = Plan { has_tiny_tables: true, converts: false, checkpoint_log_bytes: 8 << 10, ..plan };
+            plan = Plan { has_tiny_tables: true, holds_level: false, checkpoint_log_bytes: 8 << 10, ..plan };
             plan = Plan { nodes: 3, groups: 1, entries_kept: 1000, ..plan };
             plan.load = LoadOptions { rate: Some(10.0), probes: 1, lifetimes: 0, ..plan.load };
         }
@@ -457,7 +457,7 @@ impl Plan {
             groups: loss.groups + u32::from(loss.is_move && loss.groups == self.groups),
             packs,
             // Only a cluster with the latest feature level can take the offsets of new streams.
-            converts: false,
+            holds_level: false,
             loss: None,
             accident: None,
             ..self.clone()

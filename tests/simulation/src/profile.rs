@@ -33,7 +33,7 @@ pub enum Profile {
     Parallel,
     /// Timers.
     Timers,
-    /// Old messages in many objects, of two versions.
+    /// Old messages in many objects.
     Chats,
     /// Erasures beside readers of many streams, states and subscriptions.
     ErasedFeatures,
@@ -100,20 +100,20 @@ impl Profile {
         use Load::*;
 
         match self {
-            Profile::Plain | Profile::Crashes | Profile::Partitions | Profile::Damage => (&[], &[OldPacks]),
-            Profile::Store => (&[Store], &[OldPacks, Parallel]),
-            Profile::Restore => (&[Restore], &[OldPacks, Finding]),
+            Profile::Plain | Profile::Crashes | Profile::Partitions | Profile::Damage => (&[], &[Upgrade]),
+            Profile::Store => (&[Store], &[Upgrade, Parallel]),
+            Profile::Restore => (&[Restore], &[Upgrade, Finding]),
             Profile::Features => (&[Features], &[Finding, Parallel, Timers]),
-            Profile::Erasures => (&[Erasures], &[OldPacks, Restore, Timers]),
-            Profile::Finding => (&[Finding], &[OldPacks, Features]),
-            Profile::Zones => (&[Zones], &[OldPacks, Finding, Parallel, Erasures, Timers]),
-            Profile::Parallel => (&[Parallel], &[OldPacks, Features]),
-            Profile::Timers => (&[Timers], &[OldPacks, Restore, Finding, Parallel]),
-            Profile::Chats => (&[Chats, OldPacks], &[]),
+            Profile::Erasures => (&[Erasures], &[Upgrade, Restore, Timers]),
+            Profile::Finding => (&[Finding], &[Upgrade, Features]),
+            Profile::Zones => (&[Zones], &[Upgrade, Finding, Parallel, Erasures, Timers]),
+            Profile::Parallel => (&[Parallel], &[Upgrade, Features]),
+            Profile::Timers => (&[Timers], &[Upgrade, Restore, Finding, Parallel]),
+            Profile::Chats => (&[Chats, Upgrade], &[]),
             Profile::ErasedFeatures => (&[Features, Erasures], &[]),
             Profile::Times => (&[Times], &[Features, Parallel]),
-            Profile::Forks => (&[Forks], &[OldPacks, Finding, Parallel, Erasures]),
-            Profile::Moves => (&[Move, Erasures], &[OldPacks, Finding, Parallel, Timers, Forks]),
+            Profile::Forks => (&[Forks], &[Upgrade, Finding, Parallel, Erasures]),
+            Profile::Moves => (&[Move, Erasures], &[Upgrade, Finding, Parallel, Timers, Forks]),
             Profile::Accidents => (&[], &[]),
         }
     }

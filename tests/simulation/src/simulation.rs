@@ -127,8 +127,7 @@ fn run(plan: &Plan) -> Outcome {
     world.add_gateways(plan);
     let orders = world.add_operator(plan.seed, "operator", hosts);
     world.sim.client(network::CLIENTS, run_load(plan.clone(), desk.clone()));
-    let needs_level = plan.erasures.is_some() || plan.upgrades() || plan.load.chats || plan.load.timers.is_some();
-    world.form(plan, &orders, needs_level);
+    world.form(plan, &orders);
     desk.begin();
     let mut nemesis = Nemesis::new(plan, orders.clone(), world.gateway_clocks.clone());
     let loss = plan.loss.filter(|loss| !loss.is_move).map(|loss| LossPlan::new(&mut world, plan, loss));
@@ -330,12 +329,11 @@ impl World {
         orders
     }
 
-    /// Forms the cluster. Faults delay its feature level, so this waits for the level if it is needed.
-    pub(crate) fn form(&mut self, plan: &Plan, orders: &operator::OperatorHandle, needs_level: bool) {
+    /// Forms the cluster. Faults would delay its feature level, so this waits for it.
+    pub(crate) fn form(&mut self, plan: &Plan, orders: &operator::OperatorHandle) {
         orders.order(Order::Form { nodes: plan.nodes, groups: plan.groups });
-        if needs_level {
-            orders.order(Order::AwaitLevel(FeatureLevel::FIRST));
-        }
+        orders.order(Order::AwaitLevel(plan.first_level().map_or(FeatureLevel::LATEST, FeatureLevel)));
+
         if !self.step_until(FORMED_MAX, |_, _| orders.is_idle()) {
             self.add_violation("the cluster is not formed in time");
         }

@@ -283,8 +283,8 @@ fn erasures_end_although_sectors_are_unreadable() {
 
 #[test]
 #[ignore = "slow"]
-fn reads_old_chats_while_their_objects_are_converted() {
-    reach("--load chats,old-packs", &["gets_for_readers", "converted_objects", "objects_given_references"]);
+fn reads_old_chats_while_their_objects_are_merged() {
+    reach("--load chats,upgrade", &["gets_for_readers", "objects_given_references"]);
 }
 
 #[test]
@@ -304,7 +304,7 @@ fn checks_each_change_of_timers_and_fires_them_from_tables() {
 #[test]
 #[ignore = "slow"]
 fn checks_timers_through_an_upgrade_and_a_restore() {
-    reach("--load timers,restore,old-packs", &["converted_objects", "fired_timers", "restored_timers"]);
+    reach("--load timers,restore,upgrade", &["fired_timers", "restored_timers"]);
 }
 
 #[test]

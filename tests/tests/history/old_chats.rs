@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use ursula_test_s3::{Fault, S3};
-use ursula_tests::{Cluster, Member, Response, eventually, noise, pack_version};
+use ursula_tests::{Cluster, Member, Response, eventually, noise};
 
 use super::{BINARY, connect, sum};
 use crate::restore::{OLD, command, options};
@@ -33,7 +33,7 @@ const GETS_PER_OBJECT: usize = 3;
 struct World {
     cluster: Cluster,
     s3: S3,
-    config: NamedTempFile,
+    _config: NamedTempFile,
 }
 
 /// The result of a read with an empty cache.
@@ -44,15 +44,14 @@ struct Cold {
 }
 
 impl World {
-    fn start(level: u32) -> World {
+    fn start() -> World {
         let s3 = S3::start();
         let config = NamedTempFile::new().expect("a file");
-        fs::write(&config, format!("{SETTINGS}feature_level_max = {level}")).expect("settings");
+        fs::write(&config, SETTINGS).expect("settings");
         let mut options = options(&s3, OLD, 1, "1", "1000");
         options.gateways = 1;
         options.node_flags.extend(["--config".to_owned(), config.path().display().to_string()]);
-        let world = World { cluster: Cluster::start(options), s3, config };
-        world.await_level(level);
+        let world = World { cluster: Cluster::start(options), s3, _config: config };
         eventually("a bucket", || {
             let response = connect(&world.cluster, 0).request("PUT", "/offloaded", &[("Bucket-Ack", "offloaded")], "");
             (response.status < 300).then_some(())
@@ -61,10 +60,6 @@ impl World {
             world.must("PUT", path, &[content_type], "");
         }
         world
-    }
-
-    fn await_level(&self, level: u32) {
-        eventually("the feature level", || (self.cluster.feature_level() == Ok(level.into())).then_some(()));
     }
 
     #[track_caller]
@@ -132,11 +127,10 @@ impl World {
         Cold { records, gets, round_trips }
     }
 
-    /// The packs of the group that have this version, the oldest first.
-    fn packs(&self, version: u32) -> Vec<PathBuf> {
+    /// The objects of the group, the oldest first.
+    fn packs(&self) -> Vec<PathBuf> {
         let folder = self.s3.folder(OLD).join("packs/00000001");
-        let has_version = |path: &PathBuf| fs::read(path).is_ok_and(|object| pack_version(&object) == Some(version));
-        self.s3.objects().into_iter().filter(|path| path.starts_with(&folder)).filter(has_version).collect()
+        self.s3.objects().into_iter().filter(|path| path.starts_with(&folder)).collect()
     }
 
     fn kill_and_verify(&mut self) {
@@ -159,7 +153,7 @@ impl World {
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
 fn a_chat_in_many_objects_opens_in_few_round_trips_and_also_while_the_store_throttles() {
     const MESSAGES: usize = 48;
-    let mut world = World::start(3);
+    let mut world = World::start();
     let chat = world.write_chat(MESSAGES, LARGE_BYTES);
     world.must("PUT", FORK, &[("Stream-Forked-From", CHAT)], "");
     world.pack(1);
@@ -197,14 +191,11 @@ fn a_chat_in_many_objects_opens_in_few_round_trips_and_also_while_the_store_thro
 #[test]
 #[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
-fn kills_during_a_conversion_lose_no_record_and_leave_no_object() {
-    let mut world = World::start(2);
+fn kills_during_a_merge_lose_no_record_and_leave_no_object() {
+    let mut world = World::start();
     let chat = world.write_chat(4, 1);
-    let old = world.packs(2);
+    let old = world.packs();
     let key = old[2].strip_prefix(world.s3.folder("")).expect("an object").display().to_string();
-    fs::write(&world.config, format!("{SETTINGS}feature_level_max = 3")).expect("settings");
-    world.restart();
-    world.await_level(3);
 
     // A large pack starts the merge of those before it. The node is killed while it reads them.
     world.s3.faults().pin(&key, Some(Fault::Silent));
@@ -216,15 +207,17 @@ fn kills_during_a_conversion_lose_no_record_and_leave_no_object() {
 
     // Now it is killed between the PUT of the new object and its commit.
     world.start_node();
-    let holds_first_pack = |path: &PathBuf| path.to_string_lossy().contains("/0000000000000001-");
-    let orphan = eventually("a converted object", || world.packs(3).into_iter().find(holds_first_pack));
+    let is_merged = |path: &PathBuf| path.to_string_lossy().contains("/0000000000000001-") && !old.contains(path);
+    let orphan = eventually("a merged object", || world.packs().into_iter().find(is_merged));
     world.kill_and_verify();
     assert!(old.iter().all(|object| object.exists()));
 
     world.s3.faults().plan(&[], 1);
     world.start_node();
     world.write_zeros(LOG_RECORDS);
-    eventually("a store without old packs", || (world.packs(2).is_empty() && !orphan.exists()).then_some(()));
+    eventually("a store without old packs", || {
+        old.iter().chain([&orphan]).all(|object| !object.exists()).then_some(())
+    });
     assert_eq!(world.read_cold(CHAT, "").records, chat);
     world.kill_and_verify();
 }
@@ -235,7 +228,7 @@ fn kills_during_a_conversion_lose_no_record_and_leave_no_object() {
 fn records_that_shrink_a_thousandfold_are_merged_and_read_in_bounded_memory() {
     const RECORDS: usize = 48;
     const BYTES: usize = RECORDS * ZEROS_BYTES;
-    let mut world = World::start(3);
+    let mut world = World::start();
     world.write_zeros(RECORDS);
     world.restart();
     let before = world.peak_bytes();
@@ -244,7 +237,7 @@ fn records_that_shrink_a_thousandfold_are_merged_and_read_in_bounded_memory() {
     world.pack(LARGE_BYTES);
     let size = |path: &PathBuf| fs::metadata(path).map_or(0, |about| about.len() as usize);
     let merged = eventually("one object with all zeros", || {
-        let sizes: Vec<usize> = world.packs(3).iter().map(size).collect();
+        let sizes: Vec<usize> = world.packs().iter().map(size).collect();
         (sizes.iter().position(|bytes| *bytes > LARGE_BYTES) == Some(1)).then(|| sizes[0])
     });
     assert!(1000 * merged < BYTES, "{merged} bytes");

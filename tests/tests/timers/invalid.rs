@@ -115,15 +115,3 @@ fn a_stream_has_at_most_16_timers_with_4096_bytes() {
     shop.set("run?id=0", &with_total(4096));
     assert_eq!(shop.pending("run").len(), 16);
 }
-
-#[test]
-#[ignore = "slow"]
-fn a_cluster_at_level_2_refuses_timers_and_keeps_serving() {
-    let server = Server::tiers_with(&[], &["--feature-level-max", "2"]);
-    let mut shop = Shop(server.connect());
-    shop.must("PUT", "", &[], "");
-    shop.must("PUT", "/run", &[JSON], "");
-    assert_refused(&shop.try_set("run?id=t", &json!({ "after_ms": HOUR_MS })), 503, "upgrade_pending");
-    assert!(shop.pending("run").is_empty());
-    shop.must("POST", "/run", &[JSON], "1");
-}

@@ -76,6 +76,18 @@ pub(super) fn restart_with(cluster: &mut Cluster, release: Release) {
     cluster.wait_until_ready();
 }
 
+/// Stops all members, and starts this build on all but one node.
+fn restart_without_node_3(cluster: &mut Cluster) {
+    for member in cluster.members().into_iter().rev() {
+        cluster.stop(member);
+        cluster.set_release(member, Release::Current);
+    }
+
+    cluster.start_members(&[Member::Node(1), Member::Node(2)]);
+    cluster.start_members(&[Member::Gateway(1)]);
+    eventually("an answer", || (connect(cluster).request("HEAD", "/tenant/open", &[], "").status == 200).then_some(()));
+}
+
 /// A single server has no address for `ursula cluster status`, so this reads the log.
 fn has_highest_level(cluster: &Cluster) -> bool {
     let level = format!("level={}", FeatureLevel::LATEST);
@@ -106,6 +118,42 @@ fn nightly_stopped_servers_of_all_releases_keep_their_data_and_reach_the_highest
             check(&cluster);
         }
     }
+}
+
+#[test]
+#[ignore = "builds all releases"]
+fn nightly_stopped_clusters_of_all_releases_serve_with_one_dead_node() {
+    for commit in RELEASES {
+        println!("{commit}");
+        let earlier = Some(old_release(Some(commit)));
+        let mut cluster = Cluster::start(Options { gateways: 1, earlier, ..Options::default() });
+        fill(&cluster);
+
+        restart_without_node_3(&mut cluster);
+        check(&cluster);
+        assert_eq!(connect(&cluster).request("PATCH", "/tenant", &[("Bucket-Default-TTL", "60")], "").status, 200);
+    }
+}
+
+#[test]
+#[ignore = "builds a release"]
+fn nightly_a_running_cluster_at_level_3_is_refused_with_the_steps_and_serves_after_a_stop() {
+    let node_flags = ["--feature-level-max", "3"].map(str::to_owned).into();
+    let earlier = Some(old_release(None));
+    let mut cluster = Cluster::start(Options { gateways: 1, earlier, node_flags, ..Options::default() });
+    fill(&cluster);
+    let steps = "has feature level 3, and this program needs level 4 or higher";
+
+    let flags = ["--listen", "127.0.0.1:0", "--operations-listen", "127.0.0.1:0", "--node", &cluster.node_address(1)];
+    Process::start("ursula-gateway", &flags, &[]).line_with(steps);
+
+    cluster.remove_node_flag("--feature-level-max");
+    cluster.set_release(Member::Node(3), Release::Current);
+    cluster.restart(Member::Node(3));
+    cluster.process(Member::Node(3)).expect("it runs").line_with(steps);
+
+    restart_without_node_3(&mut cluster);
+    check(&cluster);
 }
 
 #[test]

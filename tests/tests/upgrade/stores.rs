@@ -1,4 +1,4 @@
-//! Object stores of all releases are verified, merged with new packs and restored. Feature level 2 keeps their format.
+//! Object stores of all releases are verified, merged with new packs and restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,8 +21,7 @@ const OVERFLOW_BYTES: usize = 10 << 20;
 /// An object in a store.
 struct Object {
     path: PathBuf,
-    /// The packs for which it stands.
-    first: u64,
+    /// The last pack for which it stands.
     last: u64,
 }
 
@@ -31,8 +30,8 @@ fn objects(dir: &Path, group: u32) -> Vec<Object> {
     let parse = |file: fs::DirEntry| {
         let name = file.file_name().into_string().ok()?;
         let numbers: Option<Vec<u64>> = name.split('-').map(|part| u64::from_str_radix(part, 16).ok()).collect();
-        let [first, last, _] = numbers?.try_into().ok()?;
-        Some(Object { path: file.path(), first, last })
+        let [_, last, _] = numbers?.try_into().ok()?;
+        Some(Object { path: file.path(), last })
     };
     let files = fs::read_dir(dir.join(format!("store/packs/{group:08x}")));
     files.into_iter().flatten().flatten().filter_map(parse).collect()
@@ -53,33 +52,29 @@ fn store_url(dir: &Path) -> String {
     format!("file://{}", dir.join("store").display())
 }
 
-/// Runs a command on the store of a directory. Returns its progress and warnings.
-fn ursula(args: &[&str], from: &Path) -> String {
+/// Runs a command on the store of a directory.
+fn ursula(args: &[&str], from: &Path) {
     let env = S3::env();
     let env: Vec<(&str, &str)> = env.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let output = run("ursula", &[args, &["--from", &store_url(from)]].concat(), &env);
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.status.success(), "{args:?}: {said}");
-    said
 }
 
-/// Restores into a new cluster with the prefix `to/store`, and reads what all recorded stores have. Returns the output
-/// of the command.
-fn restore_cluster(from: &Path, s3: &S3, to: &str, node_flags: &[&str]) -> String {
+/// Restores into a new cluster with the prefix `to/store`, and reads what all recorded stores have.
+fn restore_cluster(from: &Path, s3: &S3, to: &str) {
     let prefix = format!("{to}/store");
-    let mut options = Options { gateways: 1, ..restore::options(s3, &prefix, 1, &GROUPS.to_string(), "1000") };
-    options.node_flags.extend(node_flags.iter().map(|flag| (*flag).to_owned()));
+    let options = Options { gateways: 1, ..restore::options(s3, &prefix, 1, &GROUPS.to_string(), "1000") };
     let cluster = Cluster::start(options);
     let address = cluster.node_address(1);
     let store_flags = s3.flags(&prefix);
     let mut args = vec!["restore", "--address", &address];
     args.extend(store_flags.iter().map(String::as_str));
-    let said = ursula(&args, from);
+    ursula(&args, from);
     let mut http = restore::connect(&cluster, 0);
     let expected: String = (0..LARGE_APPENDS).map(large).collect();
     assert!(restore::read(&mut http, "/v1/stream/large") == expected, "the large stream");
     assert_eq!(restore::read(&mut http, "/offloaded/one"), "in a pack");
-    said
 }
 
 /// Streams whose appends each make a pack, with their content.
@@ -134,18 +129,15 @@ fn converts(name: &str, version: u32, check_directory: Check) {
     // A restore refuses a store within a directory whose log has more.
     fs::create_dir(&copy).expect("a folder");
     tree::copy(&dir.join("store"), &copy.join("store"));
-    restore_cluster(&copy, &s3, "new", &[]);
+    restore_cluster(&copy, &s3, "new");
     assert_eq!(versions(&s3.folder("new")), [3].into());
 
     let server = serve(&dir, MERGING);
     visit(&server);
     let mut new_packs = NewPacks::default();
-    // Until the level has risen, new packs have an earlier format, too.
     for group in 1..=GROUPS {
-        eventually("a pack of version 3", || {
-            new_packs.add(&server, group, 100);
-            versions_in(&dir, group).contains(&3).then_some(())
-        });
+        new_packs.add(&server, group, 100);
+        assert!(versions_in(&dir, group).contains(&3), "new packs have the latest format");
     }
     let mixed: Vec<u32> = (1..=GROUPS).filter(|group| versions_in(&dir, *group).len() > 1).collect();
     new_packs.merge(&server, &dir, &mixed);
@@ -201,51 +193,4 @@ fn the_stores_of_347a938e_and_bccc6c04_are_restored() {
         ursula(&["restore", "--to-data-dir", text(&restored)], &dir);
         check(&serve(&restored, ""), 0);
     }
-}
-
-#[test]
-#[ignore = "slow"]
-fn level_2_gets_no_compressed_object_from_offloads_merges_repairs_and_restores() {
-    let folder = unpack("directory-4f88abdd");
-    let [dir, restored] = ["node", "restored"].map(|name| folder.path().join(name));
-    let server = serve(&dir, &format!("{MERGING}feature_level_max = 2\ngc_interval_ms = 300\n"));
-    visit(&server);
-    let mut new_packs = NewPacks::default();
-    new_packs.merge(&server, &dir, &[1]);
-    new_packs.add(&server, 2, 100);
-    assert_eq!(versions(&dir), [2].into());
-    let newest = objects(&dir, 2).into_iter().max_by_key(|object| object.first).expect("a pack");
-    fs::remove_file(newest.path).expect("removed");
-    eventually("a repair", || (server.node_metrics().value("ursula_node_store_repaired_total") > 0.0).then_some(()));
-    stop(&server);
-    assert_eq!(versions(&dir), [2].into());
-
-    ursula(&["restore", "--to-data-dir", text(&restored)], &dir);
-    let server = serve(&restored, "feature_level_max = 2\n");
-    check_services(&server, 1);
-    new_packs.check(&server);
-    stop(&server);
-    assert_eq!(versions(&restored), [2].into());
-    for dir in [dir, restored] {
-        assert!(!versions_in(&dir, GroupId::META.0).contains(&3));
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-#[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
-fn a_compressed_store_is_restored_into_a_cluster_at_level_2() {
-    let folder = unpack("directory-4f88abdd");
-    let s3 = S3::start();
-    let said = restore_cluster(&folder.path().join("node"), &s3, "compressed", &[]);
-    assert!(!said.contains("without compression"), "{said}");
-    assert_eq!(versions(&s3.folder("compressed")), [3].into());
-
-    let said = restore_cluster(&s3.folder("compressed"), &s3, "plain", &["--feature-level-max", "2"]);
-    assert!(said.contains("without compression") && said.contains("27.0 MiB"), "{said}");
-    assert_eq!(versions(&s3.folder("plain")), [2].into());
-
-    let restored = folder.path().join("restored");
-    ursula(&["restore", "--to-data-dir", text(&restored)], &s3.folder("plain"));
-    check_services(&serve(&restored, ""), 0);
 }

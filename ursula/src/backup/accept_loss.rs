@@ -58,8 +58,8 @@ pub(super) async fn run(flags: &AcceptLossFlags, output: &Output) -> Result<Exit
         while object.is_damaged(&*store).await.map_err(failed)? {
             if began.elapsed() >= patience {
                 return Err(Failure::late(format!(
-                    "not done in time: the loss is accepted, but {object} is not replaced yet. That needs a running leader \
-                     and feature level 4; its log names other obstacles"
+                    "not done in time: the loss is accepted, but {object} is not replaced yet. That needs a running \
+                     leader; its log names other obstacles"
                 )));
             }
             sleep(POLL_INTERVAL).await;

@@ -6,14 +6,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ursula_cli::cluster::view::{View, client};
 use ursula_cli::failure::Failure;
-use ursula_common::FeatureLevel;
 use ursula_common::clock::SystemClock;
 use ursula_storage_node::restore::{CopyAhead, Ends, Pass};
 
 use super::guide::OutputGuide;
-use super::{
-    Needs, RestoreFlags, copy_memory_bytes, new_cluster, plan_text, show_result, wait_for_clocks, with_advice,
-};
+use super::{RestoreFlags, copy_memory_bytes, new_cluster, plan_text, show_result, wait_for_clocks, with_advice};
 use crate::backup::{Found, Store};
 
 /// The time from the beginning of a pass to the next one, if it is short.
@@ -51,8 +48,7 @@ impl<'a> Ahead<'a> {
         guide: &'a OutputGuide<'a>,
     ) -> Result<Ahead<'a>, Failure> {
         let worker = flags.worker(guide.output)?;
-        let (view, to) = new_cluster(&worker, flags, backup.cluster, Needs::of(&backup)).await?;
-        check_level(&view)?;
+        let (view, to) = new_cluster(&worker, flags, backup.cluster, backup.feature_level()).await?;
 
         let node = client(&worker.dialer, &flags.address).map_err(Failure::refused)?;
         let (cluster, memory_bytes) = (view.cluster.clone(), copy_memory_bytes());
@@ -84,9 +80,7 @@ impl<'a> Ahead<'a> {
             was_ready = is_ready;
 
             if is_stopped && !was_stopped {
-                self.guide
-                    .output
-                    .progress("writes are stopped; waiting for the last packs, which only nodes from 0.5.0 on mark");
+                self.guide.output.progress("writes are stopped; waiting for the last packs");
             }
             was_stopped = is_stopped;
 
@@ -117,16 +111,4 @@ impl<'a> Ahead<'a> {
         let is_new = self.copy.finish(&plan).await.map_err(with_advice)?;
         Ok(show_result(output, &backup, &plan, &[], is_new, begun))
     }
-}
-
-pub(super) fn check_level(view: &View) -> Result<(), Failure> {
-    if view.cluster.feature_level >= FeatureLevel::GARBAGE {
-        return Ok(());
-    }
-
-    Err(Failure::refused(format!(
-        "--ahead needs feature level {} in the new cluster, and nothing was restored: run all its nodes with the version of \
-         this command and without `feature_level_max`",
-        FeatureLevel::GARBAGE
-    )))
 }

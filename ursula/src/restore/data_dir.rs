@@ -15,12 +15,12 @@ use ursula_cli::failure::Failure;
 use ursula_cli::output::Output;
 use ursula_common::clock::SystemClock;
 use ursula_common::logs::{self, LogFormat};
-use ursula_common::{Error, FeatureLevel, resources};
+use ursula_common::{Error, resources};
 use ursula_storage_node::restore::{Backup, owner};
 use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
 
 use super::ahead::Ahead;
-use super::{Needs, RestoreFlags, new_cluster, restore};
+use super::{RestoreFlags, new_cluster, restore};
 use crate::backup::{Found, Source, failed};
 use crate::dev::LOG_FILTER;
 
@@ -93,9 +93,7 @@ pub(super) async fn move_server(
     let mut server = StoppedServer::read(dir).map_err(|why| unusable(why, &from))?;
     let stored = read_store(&server, dir, &from, flags.patience(), ahead.as_mut()).await?;
     let worker = flags.worker(output)?;
-    let level_of_buckets = stored.as_ref().map_or(FeatureLevel::FIRST, |found| found.backup.level_of_buckets());
-    let needs = Needs { level_of_buckets, timers: server.pending_timers, has_checks: server.has_checks };
-    let (view, _) = new_cluster(&worker, flags, server.cluster, needs).await?;
+    let (view, _) = new_cluster(&worker, flags, server.cluster, server.feature_level).await?;
     // New packs would make it another restore than the one that an earlier run has begun.
     let found = match stored.filter(|found| server.is_final_in(&found.backup)) {
         Some(found) => found,
@@ -235,7 +233,7 @@ async fn stop_and_offload(node: &Node, worker: &Worker<'_>) -> Result<(), Failur
     };
     while let Err(error) = node.set_writes_stopped(true).await {
         match error {
-            Error::UpgradePending | Error::NotLeader { .. } => pause("the writes are not stopped").await?,
+            Error::NotLeader { .. } => pause("the writes are not stopped").await?,
             error => return Err(error.into()),
         }
     }

@@ -168,7 +168,7 @@ impl Import<'_> {
         let Found { store, backup } = self.found;
         let since = Instant::now();
         let cluster = loop {
-            match node.cluster().filter(|cluster| cluster.feature_level >= FeatureLevel::FIRST) {
+            match node.cluster().filter(|cluster| cluster.feature_level >= FeatureLevel::FLOOR) {
                 Some(cluster) => break cluster,
                 None => self.guide.pause("the new server has no feature level", since).await?,
             }

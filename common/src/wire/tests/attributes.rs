@@ -14,7 +14,6 @@ pub(super) fn ops() -> [Op; 3] {
 
 #[test]
 fn attributes_need_a_feature_level_and_an_op_of_their_own() {
-    assert!(ops().iter().all(|op| op.feature_level() == FeatureLevel::FIRST));
     let ([.., with], without) = (ops(), Op::Create(create()));
     for (op, other_tag) in [(with, 1 << 3 | 2), (without, 9 << 3 | 2)] {
         let mut bytes = encode_op(&op);

@@ -47,7 +47,7 @@ fn the_zone_of_a_node_is_golden() {
     for (zone, golden) in [("a".parse().ok(), "9204074a0508042a0161"), (None, "9204044a020804")] {
         let change = ClusterChange::SetNodeZone { node: NodeId(4), zone };
         let op = Op::Cluster(Box::new(ClusterOp { version: None, change }));
-        assert_eq!((hex(&encode_op(&op)).as_str(), op.feature_level()), (golden, FeatureLevel::FIRST));
+        assert_eq!(hex(&encode_op(&op)), golden);
         assert_eq!(decode_op(encode_op(&op).into()), Ok(op));
     }
     let named_by_a_space = vec![0x92, 0x04, 0x07, 0x4a, 0x05, 0x08, 0x04, 0x2a, 0x01, b' '];

@@ -45,7 +45,6 @@ fn ops_of_the_index_of_garbage_have_stable_bytes_and_need_level_4() {
 
     for (op, bytes) in ops {
         assert_eq!(encode_op(&op), bytes, "{op:?}");
-        assert_eq!(op.feature_level(), crate::FeatureLevel(4));
         assert_eq!(decode_op(bytes.to_vec().into()), Ok(op));
     }
 }
@@ -74,7 +73,6 @@ fn ops_of_level_3_have_these_bytes() {
         (Op::ConfigureBucket(configure), b"\x82\x01\x0a\x0a\x02bk\x1a\x04\x42\x02\x08\x3c"),
     ];
     for (op, bytes) in cases {
-        assert_eq!(op.feature_level(), crate::FeatureLevel::UPKEEP);
         assert_eq!(encode_op(&op), bytes);
         assert_eq!(decode_op(bytes.into()), Ok(op));
     }

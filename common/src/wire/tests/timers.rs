@@ -1,8 +1,8 @@
 //! Ops and outcomes of timers.
 
 use super::*;
+use crate::AttributePatch;
 use crate::verb::{ChangeTimer, FireTimer, Timer, TimerChange, TimerClock, TimerFired, TimerTime};
-use crate::{AttributePatch, FeatureLevel};
 
 fn timer(time: TimerTime) -> Timer {
     Timer { id: "t".into(), time, body: Bytes::new(), attributes: None, close: false, condition: None }
@@ -35,7 +35,6 @@ fn golden_bytes_of_ops() {
         Op::FireTimer(FireTimer { key: key("a"), body: "x".into(), clock }),
     ];
     for op in &ops {
-        assert_eq!(op.feature_level(), FeatureLevel::UPKEEP);
         assert_eq!(decode_op(encode_op(op).into()).as_ref(), Ok(op));
     }
     let golden = [
@@ -53,7 +52,6 @@ fn golden_bytes_of_ops() {
 #[test]
 fn golden_bytes_of_a_clock() {
     let op = Op::RecordClock(Millis(300));
-    assert_eq!(op.feature_level(), FeatureLevel::CLOCKS);
     assert_eq!(hex(&encode_op(&op)), "9806ac02");
     assert_eq!(decode_op(encode_op(&op).into()), Ok(op));
 }

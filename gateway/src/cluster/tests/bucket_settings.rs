@@ -93,7 +93,7 @@ async fn sends_settings_again_while_the_meta_group_starts_their_rule() {
     let mut lane = world.node.lane(10).await;
     let configure = ConfigureBucket { bucket: bucket(), create: Some(Ack::Quorum), change: BucketChange::default() };
     let (cluster, wanted) = (world.cluster.clone(), configure.clone());
-    let answer = tokio::spawn(async move { cluster.configure_bucket(wanted).await });
+    let answer = tokio::spawn(async move { cluster.submit(&Op::ConfigureBucket(wanted)).await });
 
     let refused = op(&mut lane).await;
     lane.answer_op(&refused, Err(Error::UpgradePending));

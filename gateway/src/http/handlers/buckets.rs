@@ -31,8 +31,9 @@ pub(super) async fn create(gateway: &App, parts: CreateBucketParts, head: &http:
 }
 
 pub(super) async fn change(gateway: &App, bucket: BucketName, change: BucketChange) -> Answer {
-    let configure = ConfigureBucket { bucket: bucket.clone(), create: None, change };
-    let mut reply = gateway.cluster.configure_bucket(configure).await?;
+    let configure = |change| Op::ConfigureBucket(ConfigureBucket { bucket: bucket.clone(), create: None, change });
+    let mut reply = gateway.cluster.submit(&configure(change)).await?;
+
     // If both change, the reply waits only for the quotas. The second op changes nothing, and its reply waits until every group
     // knows how long it keeps deleted streams, and the default lifetime.
     let has_times = change.keep_deleted.is_some() || change.default_ttl.is_some();
@@ -42,8 +43,7 @@ pub(super) async fn change(gateway: &App, bucket: BucketName, change: BucketChan
             default_ttl: change.default_ttl,
             ..BucketChange::default()
         };
-        let again = gateway.cluster.configure_bucket(ConfigureBucket { bucket: bucket.clone(), create: None, change });
-        reply = again.await.map_err(|_| Error::OutcomeUnknown)?;
+        reply = gateway.cluster.submit(&configure(change)).await.map_err(|_| Error::OutcomeUnknown)?;
     }
     match reply {
         Reply::BucketSettings(settings) => {

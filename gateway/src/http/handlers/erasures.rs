@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ursula_common::{Error, FeatureLevel, StreamKey};
+use ursula_common::{Error, StreamKey};
 use ursula_protocol::ProtocolError;
 use ursula_protocol::erasure::{self, EraseParts, Erased, ErasureId, Phase, Position};
 use ursula_tokens::Permission;
@@ -74,8 +74,6 @@ pub(super) async fn describe(gateway: &App, id: ErasureId) -> Answer {
 async fn admit(gateway: &App, parts: &EraseParts, caller: &Caller, phases: &[Phase]) -> Result<Position, HandlerError> {
     caller.permit_on_part(Permission::Erase, &parts.bucket, &parts.part)?;
     parts.check_time(gateway.clock.now())?;
-    let level = if parts.is_conditional() { FeatureLevel::UPKEEP } else { FeatureLevel::FIRST };
-    gateway.cluster.await_level_of(level).await?;
     match &parts.after {
         Some(text) => Ok(Position::parse(text, parts.id(gateway.cluster.id()), phases)?),
         None => Ok(Position::start(phases[0])),

@@ -75,8 +75,12 @@ impl<'a> Removal<'a> {
         };
         let mut garbage = Vec::new();
         let forgotten = self.forget_names(matches!(removed, Ok(None)), &mut garbage).await;
-        let requested =
-            self.selector.cluster.request_purge(self.erased_names(garbage)).await.map_err(ErasureError::from);
+        let requested = self
+            .selector
+            .cluster
+            .submit(&Op::RequestErasure(self.erased_names(garbage)))
+            .await
+            .map_err(ErasureError::from);
         match (removed, forgotten.and(requested)) {
             (Ok(next), Ok(Reply::PurgeRequested(number))) => {
                 Ok(Piece { erased: self.erased, purge: Some(number), next })

@@ -88,8 +88,7 @@ impl Store {
 
     /// The sizes at the present feature level.
     pub(super) fn sizes(&self) -> Sizes {
-        let sizes = Sizes { counts_missed: self.cluster.has_level(FeatureLevel::FIFTH), ..self.sizes };
-        if self.cluster.has_level(FeatureLevel::CLOCKS) { sizes } else { sizes.for_one_record() }
+        Sizes { counts_missed: self.cluster.has_level(FeatureLevel::FIFTH), ..self.sizes }
     }
 
     /// The present, but later than every earlier moment. So moments tell whether a read began after a request.

@@ -7,27 +7,19 @@ use ursula_common::compression::decompress;
 use ursula_common::times::{ascend, put_gaps, put_number, take_number, take_times};
 use ursula_common::{Millis, Record};
 
-use super::{BLOCK_BYTES, Block, GAP_CRC, Version};
+use super::{BLOCK_BYTES, Block, GAP_CRC};
 
 /// Appends an uncompressed block of a pack that is made at `made`. Returns its time for the table of blocks.
-pub(super) fn put(version: Version, records: &[Record], made: Millis, out: &mut Vec<u8>) -> Millis {
-    let put_lengths = |out: &mut Vec<u8>| records.iter().for_each(|record| put_number(record.data.len() as u64, out));
-    let time = match version {
-        Version::V1 => {
-            put_lengths(out);
-            made
-        }
-        Version::V2 | Version::V3 => {
-            put_number(records.len() as u64, out);
-            put_lengths(out);
-            let mut times: Vec<Millis> = records.iter().map(|record| record.time).collect();
-            ascend(&mut times, made);
-            put_gaps(&times, out);
-            times.last().copied().unwrap_or(made)
-        }
-    };
+pub(super) fn put(records: &[Record], made: Millis, out: &mut Vec<u8>) -> Millis {
+    put_number(records.len() as u64, out);
+    records.iter().for_each(|record| put_number(record.data.len() as u64, out));
+
+    let mut times: Vec<Millis> = records.iter().map(|record| record.time).collect();
+    ascend(&mut times, made);
+    put_gaps(&times, out);
+
     records.iter().for_each(|record| out.extend_from_slice(&record.data));
-    time
+    times.last().copied().unwrap_or(made)
 }
 
 impl Block {

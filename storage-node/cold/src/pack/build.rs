@@ -12,12 +12,11 @@ use super::{BLOCK_BYTES, Block, GAP_CRC, Hash, Head, Link, References, Row, Vers
 /// A pack under construction, in memory.
 #[derive(Debug)]
 pub struct Builder {
-    version: Version,
-    head: Head,
+    pub(super) head: Head,
     rewritten: Option<Millis>,
-    body: Vec<u8>,
-    rows: Vec<Row>,
-    blocks: Vec<Block>,
+    pub(super) body: Vec<u8>,
+    pub(super) rows: Vec<Row>,
+    pub(super) blocks: Vec<Block>,
     /// Records of the last row that are in no block yet, and their size.
     pending: Vec<Record>,
     pending_bytes: usize,
@@ -39,13 +38,12 @@ impl Builder {
     pub const BYTES_MAX: usize = 1 << 30;
 
     /// An empty pack.
-    pub fn new(version: Version, head: Head) -> Builder {
+    pub fn new(head: Head) -> Builder {
         let mut body = Vec::with_capacity(START_BYTES);
         body.extend_from_slice(&MAGIC);
-        body.extend_from_slice(&version.number().to_le_bytes());
+        body.extend_from_slice(&Version::LATEST.number().to_le_bytes());
         body.resize(START_BYTES, 0);
         Builder {
-            version,
             head,
             rewritten: None,
             body,
@@ -88,11 +86,10 @@ impl Builder {
     /// Begins a row whose records are added in pieces, so that only one block of them is in memory uncompressed.
     ///
     /// # Panics
-    /// If the streams are not in ascending order, or the version has no references.
+    /// If the streams are not in ascending order.
     pub fn begin_row(&mut self, stream: StreamId, start: Offset, prev: Option<u64>, references: References) {
         assert!(self.rows.last().is_none_or(|last| last.stream < stream), "invariant: streams are in ascending order");
         assert!(self.pending.is_empty(), "invariant: the last row has ended");
-        assert!(self.version >= Version::V3 || references.is_empty(), "invariant: references need version 3");
         let first_block = self.blocks.len() as u32;
         self.rows.push(Row { stream, start, end: start, prev, references, first_block, blocks: 0, last_block: None });
     }
@@ -106,7 +103,7 @@ impl Builder {
         }
     }
 
-    /// Adds a block of another pack of this version to the row, as it is stored. Its records end at `end`.
+    /// Adds a block of another pack of the latest version to the row, as it is stored. Its records end at `end`.
     ///
     /// # Panics
     /// If the block does not continue the row.
@@ -118,7 +115,7 @@ impl Builder {
         self.list_block(Block { at, ..*block }, end);
     }
 
-    /// Adds a [gap](Block::is_gap) up to `end` to the row. No lost record is later than `time`. Needs feature level 4.
+    /// Adds a [gap](Block::is_gap) up to `end` to the row. No lost record is later than `time`.
     pub fn add_gap(&mut self, end: Offset, time: Millis) {
         self.end_block();
 
@@ -146,11 +143,9 @@ impl Builder {
             return;
         }
         let at = self.body.len();
-        let time = block::put(self.version, &self.pending, self.head.made, &mut self.body);
+        let time = block::put(&self.pending, self.head.made, &mut self.body);
         let decoded_bytes = (self.body.len() - at) as u32;
-        if self.version >= Version::V3
-            && let Some(frame) = compress(&self.body[at..])
-        {
+        if let Some(frame) = compress(&self.body[at..]) {
             self.body.truncate(at);
             self.body.extend_from_slice(&frame);
         }
@@ -160,7 +155,7 @@ impl Builder {
             at: at as u32,
             bytes: (self.body.len() - at) as u32,
             decoded_bytes,
-            records: (self.version == Version::V1).then_some(self.pending.len() as u32),
+            records: None,
             crc: crc32c(&self.body[at..]),
         };
         self.list_block(block, end_of(block.start, &self.pending));
@@ -170,11 +165,10 @@ impl Builder {
 
     fn list_block(&mut self, block: Block, end: Offset) {
         self.blocks.push(block);
-        let last_block = (self.version >= Version::V3).then_some(block);
         let row = self.row();
         row.end = end;
         row.blocks += 1;
-        row.last_block = last_block;
+        row.last_block = Some(block);
     }
 
     /// Completes the pack with the encoded state of its streams, which is opaque here.
@@ -182,18 +176,18 @@ impl Builder {
     /// # Panics
     /// If a row has not ended.
     pub fn finish(self, records: &[u8]) -> Packed {
-        let Builder { version, head, rewritten, mut body, rows, blocks, pending, .. } = self;
+        let Builder { head, rewritten, mut body, rows, blocks, pending, .. } = self;
         assert!(pending.is_empty(), "invariant: the last row has ended");
         let records_at = body.len() as u32;
         body.extend_from_slice(records);
-        encode_blocks(version, &blocks, &mut body);
-        encode_rows(version, &rows, &mut body);
+        encode_blocks(&blocks, &mut body);
+        encode_rows(&rows, &mut body);
         let root_at = body.len();
-        encode_root(version, &rows, &mut body);
+        encode_root(&rows, &mut body);
         let continues_streams = rows.iter().any(|row| row.prev.is_some());
-        let lacks_references = version >= Version::V3 && continues_streams && rewritten.is_none();
+        let lacks_references = continues_streams && rewritten.is_none();
         let trailer = Trailer {
-            version,
+            version: Version::LATEST,
             head,
             rewritten,
             rows: rows.len() as u32,

@@ -5,7 +5,7 @@
 use crc32c::crc32c;
 use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId};
 
-use super::{Block, Hash, Head, Link, PackId, References, Row, Version};
+use super::{Block, Hash, Head, Link, PackId, References, Row, Version, migrate};
 
 pub(super) const MAGIC: [u8; 8] = *b"ursulapk";
 
@@ -15,45 +15,6 @@ pub(super) const TRAILER_BYTES: usize = 256;
 pub(super) const CRC_BYTES: usize = 4;
 /// The rows in a page of either table; the last page may have fewer.
 pub(super) const PAGE_ROWS: usize = 100;
-
-impl Version {
-    /// The number in the object.
-    pub(super) fn number(self) -> u32 {
-        match self {
-            Version::V1 => 1,
-            Version::V2 => 2,
-            Version::V3 => 3,
-        }
-    }
-
-    fn of(number: u32) -> Option<Version> {
-        [Version::V1, Version::V2, Version::V3].into_iter().find(|version| version.number() == number)
-    }
-
-    /// The size of a block entry.
-    pub(super) fn block_row_bytes(self) -> usize {
-        match self {
-            Version::V1 => 24,
-            Version::V2 => 26,
-            Version::V3 => 30,
-        }
-    }
-
-    /// The size of a row, without its references.
-    pub(super) fn row_bytes(self) -> usize {
-        match self {
-            Version::V1 | Version::V2 => 40,
-            Version::V3 => 72,
-        }
-    }
-
-    fn root_entry_bytes(self) -> usize {
-        match self {
-            Version::V1 | Version::V2 => 8,
-            Version::V3 => 12,
-        }
-    }
-}
 
 /// What the list of pages has of a page of rows.
 #[derive(Debug, Clone, Copy)]
@@ -191,7 +152,7 @@ fn table_bytes(rows: u32, row_bytes: usize) -> u64 {
 }
 
 /// Appends a table in pages, each followed by its checksum.
-fn encode_table<R>(rows: &[R], out: &mut Vec<u8>, encode_page: impl Fn(&[R], &mut Vec<u8>)) {
+pub(super) fn encode_table<R>(rows: &[R], out: &mut Vec<u8>, encode_page: impl Fn(&[R], &mut Vec<u8>)) {
     for page in rows.chunks(PAGE_ROWS) {
         let start = out.len();
         encode_page(page, out);
@@ -207,10 +168,10 @@ pub(super) fn checked(part: &[u8]) -> Option<&[u8]> {
 }
 
 /// Appends the table of rows. The references of a page follow its rows.
-pub(super) fn encode_rows(version: Version, rows: &[Row], out: &mut Vec<u8>) {
+pub(super) fn encode_rows(rows: &[Row], out: &mut Vec<u8>) {
     encode_table(rows, out, |page, out| {
         for row in page {
-            encode_row(version, row, out);
+            encode_row(row, out);
         }
         for row in page {
             out.extend_from_slice(row.references.encoded());
@@ -218,7 +179,7 @@ pub(super) fn encode_rows(version: Version, rows: &[Row], out: &mut Vec<u8>) {
     });
 }
 
-fn encode_row(version: Version, row: &Row, out: &mut Vec<u8>) {
+fn encode_row(row: &Row, out: &mut Vec<u8>) {
     out.extend_from_slice(&row.stream.0.to_le_bytes());
     out.extend_from_slice(&row.start.0.to_le_bytes());
     out.extend_from_slice(&row.end.0.to_le_bytes());
@@ -226,7 +187,7 @@ fn encode_row(version: Version, row: &Row, out: &mut Vec<u8>) {
     out.extend_from_slice(&row.first_block.to_le_bytes());
     out.extend_from_slice(&row.blocks.to_le_bytes());
     if let Some(block) = &row.last_block {
-        encode_block_row(version, block, out);
+        encode_block_row(block, out);
         out.extend_from_slice(&(row.references.encoded().len() as u16).to_le_bytes());
     }
 }
@@ -260,13 +221,11 @@ pub(super) fn decode_rows(trailer: &Trailer, count: usize, page: &[u8]) -> Optio
 }
 
 /// Appends the list of pages.
-pub(super) fn encode_root(version: Version, rows: &[Row], out: &mut Vec<u8>) {
+pub(super) fn encode_root(rows: &[Row], out: &mut Vec<u8>) {
     let mut references_before = 0u32;
     for page in rows.chunks(PAGE_ROWS) {
         out.extend_from_slice(&page[0].stream.0.to_le_bytes());
-        if version >= Version::V3 {
-            out.extend_from_slice(&references_before.to_le_bytes());
-        }
+        out.extend_from_slice(&references_before.to_le_bytes());
         references_before += page.iter().map(|row| row.references.encoded().len() as u32).sum::<u32>();
     }
 }
@@ -283,57 +242,49 @@ pub(super) fn decode_root(trailer: &Trailer, bytes: &[u8]) -> Option<Vec<RootEnt
 }
 
 /// Appends the table of blocks.
-pub(super) fn encode_blocks(version: Version, blocks: &[Block], out: &mut Vec<u8>) {
+pub(super) fn encode_blocks(blocks: &[Block], out: &mut Vec<u8>) {
     encode_table(blocks, out, |page, out| {
         for block in page {
-            encode_block_row(version, block, out);
+            encode_block_row(block, out);
         }
     });
 }
 
-fn encode_block_row(version: Version, block: &Block, out: &mut Vec<u8>) {
+fn encode_block_row(block: &Block, out: &mut Vec<u8>) {
     out.extend_from_slice(&block.start.0.to_le_bytes());
     out.extend_from_slice(&block.at.to_le_bytes());
     out.extend_from_slice(&block.bytes.to_le_bytes());
-    if version == Version::V1 {
-        out.extend_from_slice(&block.records.unwrap_or_default().to_le_bytes());
-    }
     out.extend_from_slice(&block.crc.to_le_bytes());
-    if version >= Version::V2 {
-        // Six bytes are enough for 8900 years.
-        out.extend_from_slice(&block.time.0.to_le_bytes()[..6]);
-    }
-    if version >= Version::V3 {
-        out.extend_from_slice(&block.decoded_bytes.to_le_bytes());
-    }
+    // Six bytes are enough for 8900 years.
+    out.extend_from_slice(&block.time.0.to_le_bytes()[..6]);
+    out.extend_from_slice(&block.decoded_bytes.to_le_bytes());
 }
 
 /// Decodes a block entry of a pack that was made at `made`.
 pub(super) fn decode_block_row(version: Version, made: Millis, bytes: &[u8]) -> Block {
-    let length = number32(bytes, 12);
-    let (time, records, crc) = match version {
-        Version::V1 => (made, Some(number32(bytes, 16)), number32(bytes, 20)),
-        Version::V2 | Version::V3 => {
-            let time = u64::from(number32(bytes, 20)) | u64::from(bytes[24]) << 32 | u64::from(bytes[25]) << 40;
-            (Millis(time), None, number32(bytes, 16))
-        }
-    };
-    let decoded_bytes = if version >= Version::V3 { number32(bytes, 26) } else { length };
+    if version < Version::LATEST {
+        return migrate::decode_block_row(version, made, bytes);
+    }
+
     Block {
         start: Offset(number64(bytes, 0)),
-        time,
         at: number32(bytes, 8),
-        bytes: length,
-        decoded_bytes,
-        records,
-        crc,
+        bytes: number32(bytes, 12),
+        crc: number32(bytes, 16),
+        time: Millis(number48(bytes, 20)),
+        decoded_bytes: number32(bytes, 26),
+        records: None,
     }
 }
 
-fn number32(bytes: &[u8], at: usize) -> u32 {
+pub(super) fn number32(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("invariant: four bytes"))
 }
 
-fn number64(bytes: &[u8], at: usize) -> u64 {
+pub(super) fn number48(bytes: &[u8], at: usize) -> u64 {
+    u64::from(number32(bytes, at)) | u64::from(bytes[at + 4]) << 32 | u64::from(bytes[at + 5]) << 40
+}
+
+pub(super) fn number64(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("invariant: eight bytes"))
 }

@@ -28,11 +28,11 @@ type Streams = Vec<(StreamId, Offset, Vec<Record>)>;
 const VERSIONS: [Version; 3] = [Version::V1, Version::V2, Version::V3];
 
 fn pack(version: Version, id: PackId, streams: &Streams, records: &[u8]) -> Packed {
-    let mut builder = Builder::new(version, head(id));
+    let mut builder = Builder::new(head(id));
     for (stream, start, records) in streams {
         builder.add(*stream, *start, Some(stream.0 + 1), records);
     }
-    builder.finish(records)
+    builder.finish_as(version, records)
 }
 
 async fn stored(body: &Bytes) -> MemoryStore {
@@ -125,7 +125,7 @@ async fn returns_its_records(version: Version) {
 
 #[tokio::test]
 async fn an_empty_pack_is_valid() {
-    let packed = Builder::new(Version::V2, head(id(7, 7))).finish(&[]);
+    let packed = Builder::new(head(id(7, 7))).finish(&[]);
     let store = stored(&packed.body).await;
     let opened = Pack::open(&store, id(7, 7)).await.expect("the pack");
     assert_eq!((opened.streams(), opened.pages()), (0, 0));

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ursula_common::packs::PackRef;
 use ursula_common::verb::{MergePacks, Op, Reply};
-use ursula_common::{Error, FeatureLevel, Millis, StreamId, StreamKey};
+use ursula_common::{Error, Millis, StreamId, StreamKey};
 
 use super::Queued;
 use crate::state::Bucket;
@@ -61,11 +61,11 @@ pub(crate) fn confirm_deleted(state: &mut State, gone: &[PackRef]) -> Result<Rep
 }
 
 impl State {
-    /// The op that can replace `count` more objects in a cluster of this level; `None` until some are deleted.
-    pub fn merge_op(&self, count: usize, level: FeatureLevel) -> Option<fn(Box<MergePacks>) -> Op> {
+    /// The op that can replace `count` more objects; `None` until some are deleted.
+    pub fn merge_op(&self, count: usize) -> Option<fn(Box<MergePacks>) -> Op> {
         match self.replaced_objects().len() + count {
             all if all <= REPLACED_MAX => Some(Op::MergePacks),
-            all if all <= REPLACED_MORE_MAX && level >= FeatureLevel::FIRST => Some(Op::MergePacksKeepingMore),
+            all if all <= REPLACED_MORE_MAX => Some(Op::MergePacksKeepingMore),
             _ => None,
         }
     }

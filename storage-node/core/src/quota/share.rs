@@ -89,7 +89,7 @@ impl Share {
         self.allotted.saturating_sub(self.used)
     }
 
-    fn release(&mut self, amount: u64) {
+    pub(crate) fn release(&mut self, amount: u64) {
         self.used = self.used.saturating_sub(amount);
         if !self.is_reusable {
             self.allotted = self.allotted.saturating_sub(amount).max(self.used);
@@ -209,11 +209,6 @@ impl State {
         Some(AskAllotment { bucket, quota, group: self.group, order, allotted, needed: used.saturating_add(amount) })
     }
 
-    /// Whether [`Op::ExemptInternalStreams`] was applied.
-    pub fn exempts_internal_streams(&self) -> bool {
-        self.counting.exempts_internal
-    }
-
     /// How much more of a quota this group may use; `None` without the quota.
     pub fn unused_allotment(&self, bucket: &BucketName, quota: ClusterQuota) -> Option<u64> {
         self.buckets.get(bucket)?.shares.get(quota).as_ref().map(Share::unused)
@@ -261,21 +256,6 @@ pub(crate) fn set(state: &mut State, set: SetAllotment) -> Result<Reply, Error> 
     if let Some(known) = (*share).filter(|known| known.order < order) {
         let new = |amount: u64| Share { order, allotted: amount.max(known.used), used: known.used, is_reusable: true };
         *share = amount.map(new);
-    }
-    Ok(Reply::Done)
-}
-
-/// Stops counting the server's own streams. Every replica supports that.
-pub(crate) fn exempt_internal(state: &mut State) -> Result<Reply, Error> {
-    if std::mem::replace(&mut state.counting.exempts_internal, true) {
-        return Ok(Reply::Done);
-    }
-    for (name, bucket) in state.buckets.clone().keys().zip(state.buckets.values_mut()) {
-        for quota in ClusterQuota::ALL {
-            if let Some(share) = bucket.shares.get_mut(quota) {
-                share.release(share.used.saturating_sub(state.counting.used(quota, &state.streams, name)));
-            }
-        }
     }
     Ok(Reply::Done)
 }

@@ -17,6 +17,7 @@ use super::quota;
 use super::record::{self, Kind};
 use crate::garbage::TrimBound;
 use crate::import::Import;
+use crate::migrate;
 use crate::offload::{Packs, Queued, StreamOffload};
 use crate::retained::{MARKS_MAX, Mark, Retained};
 use crate::saga::{BucketSaga, ForkSaga, Phase, Saga};
@@ -46,7 +47,7 @@ impl Decoder {
         state.last_stamp = Stamp(head.last_stamp);
         state.next_stream = head.next_stream;
         state.sagas.last = head.last_saga;
-        state.eviction.is_enabled = head.evicts_producers;
+        state.evicts_producers = head.evicts_producers;
         state.bucket_settings_enabled = head.bucket_settings_enabled;
         state.max_snapshots_enabled = head.max_snapshots_enabled;
         state.counting.exempts_internal = head.exempts_internal_streams;
@@ -296,10 +297,7 @@ fn add_retained(stream: &mut Stream, record: record::Retained) -> Result<(), Cod
     check(earliest.first() == stream.tail.first() && earliest <= stream.tail)?;
     check(ends.len() == times.len() && ends.len() <= MARKS_MAX && run_at <= stream.tail.0)?;
     check(ends.is_sorted_by(|a, b| a < b))?;
-    // Version 0.1.0 wrote times that go back after a restore. No mark expires before an earlier one.
-    for place in 1..times.len() {
-        times[place] = times[place].max(times[place - 1]);
-    }
+    migrate::order_mark_times(&mut times);
     check(ends.iter().all(|at| (earliest.0 + 1..=stream.tail.0).contains(at)))?;
     let needed = stream.rare.iter().flat_map(|rare| rare.forks.values()).filter_map(ForkStart::needs);
     let mut retained = Retained::new(earliest, retention, needed);

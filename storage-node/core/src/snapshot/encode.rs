@@ -126,7 +126,7 @@ fn head(state: &State, is_final_pack: bool) -> Kind {
         now: state.now.0,
         next_stream: state.next_stream,
         last_saga: state.sagas.last,
-        evicts_producers: state.eviction.is_enabled,
+        evicts_producers: state.evicts_producers,
         bucket_settings_enabled: state.bucket_settings_enabled,
         max_snapshots_enabled: state.max_snapshots_enabled,
         exempts_internal_streams: state.counting.exempts_internal,

@@ -234,7 +234,7 @@ fn golden_bytes_of_bucket_settings() {
                   027a00";
     assert_eq!(hex(&state.view().encode()), golden);
     let read = State::decode(state.view().encode().into()).expect("read");
-    assert_eq!((read.bucket(&bucket("default")), read.bucket_settings_enabled()), (Ok(settings), true));
+    assert_eq!((read.bucket(&bucket("default")), read.bucket_settings_enabled), (Ok(settings), true));
 }
 
 /// The quota of a bucket in the meta group and in a group with streams. These bytes must never change either.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use ursula_common::packs::PackRef;
 use ursula_common::verb::{MergePacks, Op, Reply};
-use ursula_common::{Error, FeatureLevel, GroupId, Offset, StreamId};
+use ursula_common::{Error, GroupId, Offset, StreamId};
 
 use super::world::*;
 use crate::{Answer, State, merge_metadata};
@@ -153,22 +153,20 @@ fn keeps_the_newest_metadata_of_each_stream() {
 }
 
 #[test]
-fn a_cluster_with_a_level_keeps_replaced_objects_for_days() {
+fn a_group_keeps_replaced_objects_for_days() {
     let mut state = packed(&["a-0", "a-1"]).0.state(GROUP).clone();
     let apply = |state: &mut State, op| {
         state.apply(crate::Command { at: state.now(), origin: None, op }, &mut Vec::new()).expect("applied")
     };
     let mut current = object(1, 1);
     let rewrite = |old: PackRef| MergePacks { replaced: vec![old], object: PackRef { nonce: old.nonce + 1, ..old } };
-    for (level, limit) in [(FeatureLevel::NONE, 16_384), (FeatureLevel::FIRST, 262_144)] {
-        while let Some(op) = state.merge_op(1, level) {
-            let op = op(Box::new(rewrite(current)));
-            assert!(op.feature_level() <= level);
-            assert_eq!(apply(&mut state, op), DONE);
-            current.nonce += 1;
+    while let Some(op) = state.merge_op(1) {
+        if state.replaced_objects().len() == 16_384 {
+            assert_eq!(apply(&mut state, Op::MergePacks(Box::new(rewrite(current)))), REFUSED, "as in old logs");
         }
-        assert_eq!(state.replaced_objects().len(), limit);
-        assert_eq!(apply(&mut state, Op::MergePacks(Box::new(rewrite(current)))), REFUSED, "as in old logs");
+
+        assert_eq!(apply(&mut state, op(Box::new(rewrite(current)))), DONE);
+        current.nonce += 1;
     }
     assert_eq!(apply(&mut state, Op::MergePacksKeepingMore(Box::new(rewrite(current)))), REFUSED);
     let decoded = State::decode(state.view().encode().into()).expect("a checkpoint");

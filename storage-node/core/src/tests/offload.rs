@@ -73,10 +73,13 @@ fn offloaded(world: &World, name: &str) -> Option<(u64, u64)> {
 fn packs_have_commit_times_once_that_is_enabled() {
     assert_eq!(World::new().apply(GROUP, Op::EnablePackTimes, None), REFUSED, "without offload");
     let mut world = with_offload();
-    assert!(!world.state(GROUP).pack_times_enabled());
+    assert!(!world.state(GROUP).packs.as_ref().is_some_and(|packs| packs.have_times));
     assert_eq!(world.apply(GROUP, Op::EnablePackTimes, None), DONE);
     let read = State::decode(world.state(GROUP).view().encode().into()).expect("a snapshot");
-    assert!(world.state(GROUP).pack_times_enabled() && read.pack_times_enabled());
+    assert!(
+        world.state(GROUP).packs.as_ref().is_some_and(|packs| packs.have_times)
+            && read.packs.as_ref().is_some_and(|packs| packs.have_times)
+    );
 }
 
 #[test]

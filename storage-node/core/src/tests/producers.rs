@@ -44,17 +44,12 @@ impl Group {
 fn refuses_producers_until_eviction_is_enabled() {
     let mut group = Group::new();
     (0..PRODUCERS_MAX).for_each(|producer| drop(group.send(producer, 0, 0).expect("accepted")));
-    assert!(!group.state.take_eviction_request());
     assert_eq!(group.send(PRODUCERS_MAX, 0, 0), Err(Error::TooManyProducers));
-    assert!(group.state.take_eviction_request());
-    assert_eq!(group.send(PRODUCERS_MAX, 0, 0), Err(Error::TooManyProducers));
-    assert!(!group.state.take_eviction_request(), "the leader looks at it");
 
     group.apply(Op::EvictProducers).expect("enabled");
     group.send(PRODUCERS_MAX, 0, 0).expect("accepted");
-    assert!(!group.state.take_eviction_request());
     let read = State::decode(group.state.view().encode().into()).expect("a snapshot");
-    assert!(read.eviction.is_enabled);
+    assert!(read.evicts_producers);
 }
 
 #[test]

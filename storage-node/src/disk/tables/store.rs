@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -21,7 +20,7 @@ pub(crate) struct TableStore {
     pub(crate) shared: Arc<SharedTables>,
     /// `None` without a data directory.
     folder: Option<Folder>,
-    uses_files: AtomicBool,
+    uses_files: bool,
     files: Mutex<Files>,
     /// Whether the replica was removed. Held while files are created or deleted, so cores must not take it.
     is_closed: Mutex<bool>,
@@ -57,12 +56,12 @@ pub(super) struct TableFile {
 impl TableStore {
     /// For a replica without a data directory.
     pub(crate) fn in_memory(shared: Arc<SharedTables>) -> TableStore {
-        TableStore { shared, folder: None, uses_files: false.into(), files: Mutex::default(), is_closed: false.into() }
+        TableStore { shared, folder: None, uses_files: false, files: Mutex::default(), is_closed: false.into() }
     }
 
     /// For tables that end with the process. Large ones are in temporary files without names.
     pub(crate) fn temporary() -> TableStore {
-        TableStore { uses_files: true.into(), ..TableStore::default() }
+        TableStore { uses_files: true, ..TableStore::default() }
     }
 
     /// Lists the files of a group in a folder, which need not exist. Blocks.
@@ -86,18 +85,15 @@ impl TableStore {
         let files = Files { last, known, ..Files::default() }.into();
         Ok(TableStore {
             folder: Some(Folder { io, path: path.to_owned(), group }),
+            // The meta group has no streams.
+            uses_files: group != GroupId::META,
             files,
             ..TableStore::in_memory(shared)
         })
     }
 
-    /// Lets tables and checkpoints use files from now on, if there is a folder. Earlier releases cannot read such checkpoints.
-    pub(crate) fn use_files(&self) {
-        self.uses_files.store(self.folder.is_some(), Ordering::Relaxed);
-    }
-
     pub(crate) fn uses_files(&self) -> bool {
-        self.uses_files.load(Ordering::Relaxed)
+        self.uses_files
     }
 
     /// Replaces the checkpoint by one that names these files. Blocks.

@@ -102,7 +102,6 @@ fn tables_match_the_model() {
                     tables = tables.merged(&merge.finish().expect("merged")).expect("its tables are there");
                 }
                 16 | 17 => {
-                    tables.store().use_files();
                     checkpoint = (tables.save().expect("saved"), model.clone());
                     tables.store().commit(&checkpoint.0, || Ok(())).expect("committed");
                 }

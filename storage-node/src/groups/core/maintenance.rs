@@ -156,9 +156,7 @@ impl Core {
             lagging.filter_map(|hosted| hosted.group.state.borrow().streams().offload_lag()).collect();
         gauges.unpacked_bytes.set(packing.iter().map(|packing| packing.bytes).sum::<u64>() as f64);
         let waiting_streams: usize = packing.iter().map(|packing| packing.streams).sum();
-        // The store may still have a removed stream then, so the lag must not be 0.
-        let has_orphans = leaders.iter().any(|leader| leader.may_have_orphan());
-        gauges.unpacked_streams.set(waiting_streams.max(has_orphans.into()) as f64);
+        gauges.unpacked_streams.set(waiting_streams as f64);
         let catalogues: Vec<_> =
             led.clone().filter_map(|hosted| hosted.group.state.borrow().streams().catalogue().cloned()).collect();
         gauges.store_objects.set(catalogues.iter().map(|packs| packs.count()).sum::<usize>() as f64);

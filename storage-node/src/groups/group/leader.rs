@@ -49,8 +49,6 @@ pub(crate) struct Leader {
     pub(super) messages_in_flight: RefCell<BTreeSet<(SagaId, u32)>>,
     /// Ops that wait for a larger allotment of a quota.
     pub(super) allotment_queue: RefCell<AllotmentQueue>,
-    /// The ops of rules that are being started.
-    pub(super) starting_rules: RefCell<Vec<Op>>,
 
     /// Replies that wait for an offload.
     pub(super) held: RefCell<Vec<HeldReply>>,
@@ -125,7 +123,6 @@ impl Leader {
             saga_waiters: RefCell::default(),
             messages_in_flight: RefCell::default(),
             allotment_queue: RefCell::default(),
-            starting_rules: RefCell::default(),
             held: RefCell::default(),
             offload_wanted: Notify::new(),
             creations_left: Cell::new(None),
@@ -175,7 +172,6 @@ impl Leader {
         self.wake_upkeep();
         self.watch_availability(has_gateway);
         self.wake_timers();
-        self.start_eviction_if_wanted();
         self.send_unanswered_messages();
         self.touch_tailed(left);
 

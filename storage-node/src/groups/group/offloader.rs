@@ -14,11 +14,11 @@ use std::time::Duration;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use tracing::error;
-use ursula_cold::pack::{Builder, Head, Link, PackId, Packed, Version};
+use ursula_cold::pack::{Builder, Head, Link, PackId, Packed};
 use ursula_common::packs::PackRef;
 use ursula_common::record::end_of;
-use ursula_common::verb::{GarbageStep, Op};
-use ursula_common::{ClusterId, FeatureLevel, Offset, PackSet, Record, StreamId};
+use ursula_common::verb::Op;
+use ursula_common::{ClusterId, Offset, Record, StreamId};
 use ursula_stream_core::{BucketList, OffloadLag, PackPlan, PlannedStream, StreamRange, View, merge_metadata};
 use ursula_wal::SegmentId;
 
@@ -77,7 +77,6 @@ impl Offloader {
         let last_pack = &self.leader.shared.last_pack;
         let mut goes_on = false;
         let mut was_stopped = false;
-        let mut is_new_term = true;
         loop {
             if !std::mem::take(&mut goes_on) {
                 tokio::select! {
@@ -89,11 +88,10 @@ impl Offloader {
             let has_applied_earlier_terms = self.group.replica.led_term() == Some(self.leader.term);
             // A node without a replica of the meta group may still lead and offload other groups.
             let Some(cluster) = self.object_store.cluster().filter(|_| has_applied_earlier_terms) else { continue };
-            if std::mem::take(&mut is_new_term) {
-                self.suspect_orphan();
+            if let Some(rule) = self.group.missing_rules().pop() {
+                goes_on = self.leader.propose(rule).await;
+                continue;
             }
-            self.enable_times().await;
-            self.begin_garbage_index().await;
 
             // Until a pack records the end of a stop, a restore takes the store for final.
             let is_stopped = self.group.state.borrow().streams().are_writes_stopped();
@@ -108,39 +106,8 @@ impl Offloader {
             last_pack.set(Instant::now());
             goes_on = stored && (self.leader.held_len() > 0 || self.has_many_streams());
             if !stored {
-                self.suspect_orphan();
                 sleep(FAILED_PAUSE).await;
             }
-        }
-    }
-
-    /// Makes a pack due, because the last upload of this leader or an earlier one may have left an orphan.
-    fn suspect_orphan(&self) {
-        let state = self.group.state.borrow();
-        if state.streams().offload_lag().is_some() && state.streams().garbage_index().is_none() {
-            self.leader.pack_health.may_have_orphan.set(true);
-        }
-    }
-
-    /// Lets packs contain commit times, before the first pack.
-    async fn enable_times(&self) {
-        let is_wanted = {
-            let state = self.group.state.borrow();
-            state.streams().offload_lag().is_some() && !state.streams().pack_times_enabled()
-        };
-        if is_wanted {
-            self.leader.propose(Op::EnablePackTimes).await;
-        }
-    }
-
-    /// Packs from before the index count as if they had any garbage, so it begins as early as it can.
-    async fn begin_garbage_index(&self) {
-        let is_wanted = {
-            let state = self.group.state.borrow();
-            state.streams().offload_lag().is_some() && state.streams().garbage_index().is_none()
-        };
-        if is_wanted && self.group.feature_level() >= FeatureLevel::GARBAGE {
-            self.leader.propose(Op::Garbage(GarbageStep::Suspect(PackSet::default()))).await;
         }
     }
 
@@ -150,7 +117,6 @@ impl Offloader {
         match self.group.state.borrow().streams().offload_lag() {
             None => true,
             Some(_) if self.leader.held_len() > 0 || self.leader.pack_health.wants_pack.get() => true,
-            Some(_) if self.leader.may_have_orphan() => true,
             Some(packing) => {
                 packing.bytes >= sizes.bytes
                     || self.has_many_streams()
@@ -196,7 +162,7 @@ impl Offloader {
         let streams = (streams as u64).max(STREAMS_MIN).min(streams_max);
         // Memory for the records and for the object that is built from them.
         let memory = self.object_store.memory(2 * (bytes + streams * RECORD_BYTES) as usize).await;
-        let is_wanted = self.leader.pack_health.wants_pack.take() || self.leader.may_have_orphan();
+        let is_wanted = self.leader.pack_health.wants_pack.take();
         let (listed, segment) = (self.buckets.take(), self.current_segment());
         let plan = if self.group.state.borrow().streams().can_plan_pack() {
             let plan = move |state: &View<'_>| {
@@ -215,7 +181,6 @@ impl Offloader {
             is_wanted.then(|| self.group.state.borrow().streams().plan_empty_pack()).flatten().map(|plan| (plan, None))
         };
         let Some((plan, buckets)) = plan else {
-            self.leader.pack_health.may_have_orphan.set(false);
             self.leader.release_all_held();
             return true;
         };
@@ -224,8 +189,7 @@ impl Offloader {
         let prev = plan.prev.map(|prev| Link { id: PackId::of(self.group.id, &prev), hash: prev.hash });
         let head = Head { cluster, id, made: self.group.now(), as_of: plan.as_of, prev, merged: None };
         let ends: Vec<Offset> = parts.iter().map(|part| part.end).collect();
-        let version = self.group.pack_version();
-        let (plan, packed) = match self.object_store.build(move || build(version, head, plan, parts)).await {
+        let (plan, packed) = match self.object_store.build(move || build(head, plan, parts)).await {
             Ok(done) => done,
             Err(error) => {
                 error!(group = %self.group.id, %error, "cannot build a pack; retrying");
@@ -239,7 +203,6 @@ impl Offloader {
         let pack = PackRef { first: id.first, last: id.last, nonce: id.nonce, bytes, hash: packed.hash };
         let committed = self.leader.propose(Op::CommitPack(Box::new(plan.commit(pack, &ends)))).await;
         if committed {
-            self.leader.pack_health.may_have_orphan.set(false);
             self.seen.set(Some(id.nonce));
             self.buckets.replace(buckets);
             self.segment.set(segment);
@@ -309,13 +272,6 @@ impl Offloader {
     }
 }
 
-impl Leader {
-    /// Whether a pack is due only to replace an upload that was never committed.
-    pub(crate) fn may_have_orphan(&self) -> bool {
-        self.pack_health.may_have_orphan.get()
-    }
-}
-
 impl Group {
     /// Whether so many streams wait that a pack is due.
     pub(super) fn has_many_waiting_streams(&self) -> bool {
@@ -354,11 +310,11 @@ fn streams_max(object_store: &ObjectStore) -> u64 {
 }
 
 /// Builds the pack of a plan; `parts` are in the order of its streams.
-fn build(version: Version, head: Head, plan: PackPlan, parts: Vec<Part>) -> (PackPlan, Packed) {
+fn build(head: Head, plan: PackPlan, parts: Vec<Part>) -> (PackPlan, Packed) {
     let ends: Vec<Offset> = parts.iter().map(|part| part.end).collect();
     let metadata = metadata_of_read_streams(&plan, &ends);
 
-    let mut builder = Builder::new(version, head);
+    let mut builder = Builder::new(head);
     let mut streams: Vec<_> = plan.streams.iter().zip(parts).filter(|(_, part)| !part.records.is_empty()).collect();
     streams.sort_unstable_by_key(|(planned, _)| planned.id);
     for (planned, Part { records, .. }) in streams {

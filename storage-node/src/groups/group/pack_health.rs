@@ -18,9 +18,6 @@ pub(crate) struct PackHealth {
     pub(super) damaged: RefCell<Vec<String>>,
     /// A repair waits for a pack, even for an empty one.
     pub(super) wants_pack: Cell<bool>,
-    /// An upload that was never committed may have a stream whose removal no pack will record. A restore would use that
-    /// object, so another pack must take its number. Only below feature level 4, which records every removal.
-    pub(super) may_have_orphan: Cell<bool>,
     /// Objects with deleted or trimmed data, by their nonces: its size, and when this leader found it.
     garbage: RefCell<BTreeMap<u64, (u64, Instant)>>,
     /// The sum of these, which is read much more often than it changes.

@@ -274,11 +274,6 @@ impl GroupState {
         self.hot.borrow().records(self.group, stream, from, until)
     }
 
-    /// Whether to propose [`Op::EvictProducers`]; see [`State::take_eviction_request`].
-    pub(crate) fn take_eviction_request(&mut self) -> bool {
-        self.streams.take_eviction_request()
-    }
-
     /// The record in the hot buffer that contains `at`; see [`HotBuffer::record_at`].
     pub(crate) fn hot_record(&self, stream: StreamId, at: Offset) -> Option<(Offset, Offset)> {
         self.hot.borrow().record_at(self.group, stream, at)

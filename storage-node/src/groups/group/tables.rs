@@ -12,7 +12,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::warn;
 use ursula_common::task::spawn_local;
-use ursula_common::{FeatureLevel, GroupId};
 
 use super::Group;
 use super::state::GroupState;
@@ -45,10 +44,6 @@ impl Group {
         let state = self.state.borrow();
         let (tables, record_index) = (state.tables(), state.record_index());
         let (store, chains) = (tables.store(), record_index.and_then(|index| index.chains(self.id)));
-        // The meta group has no streams.
-        if self.id != GroupId::META && self.feature_level() >= FeatureLevel::TABLES {
-            store.use_files();
-        }
         store.report_usage(&self.all_tables());
         let is_tight = self.disk_is_tight();
         self.start_merges(is_tight);

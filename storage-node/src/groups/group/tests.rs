@@ -31,7 +31,6 @@ struct World {
     clock: Arc<ManualClock>,
     /// The memory for the bodies of queued ops.
     bodies: Budget,
-    level: watch::Sender<FeatureLevel>,
     /// What the leader sends to other groups.
     messages: mpsc::UnboundedReceiver<Message>,
 }
@@ -64,11 +63,9 @@ async fn with_world(hot_bytes: usize, object_store: Option<ObjectStore>, test: i
         let clock = Arc::new(ManualClock::at(Millis(1000)));
         let fitness = Fitness::new(clock.clone(), &metrics.registry);
         let bodies = memory_for_bodies(usize::MAX);
-        let level = watch::Sender::new(FeatureLevel::NONE);
         state.borrow_mut().set_leadership_check(replica.prover());
 
         let group = Group::new(GROUP, state, replica, None, object_store, fitness, metrics);
-        let group = group.with_cluster(watch::channel(None).1, level.subscribe());
         let group = Rc::new(group.with_memory(bodies.clone(), Budget::new(usize::MAX)));
 
         let (sent, messages) = mpsc::unbounded_channel();
@@ -82,7 +79,7 @@ async fn with_world(hot_bytes: usize, object_store: Option<ObjectStore>, test: i
             yield_now().await;
         }
 
-        test(World { group, clock, bodies, level, messages }).await;
+        test(World { group, clock, bodies, messages }).await;
     };
     LocalSet::new().run_until(Box::pin(run)).await;
 }

@@ -10,8 +10,7 @@ use tokio::time::{Instant, sleep};
 use tracing::debug;
 use ursula_common::limits::SKEW_DECAY_PART;
 use ursula_common::verb::{Lifetime, Op, Timer, TimerChange, TimerTime};
-use ursula_common::{Error, FeatureLevel, GroupId, Millis};
-use ursula_stream_core::Origin;
+use ursula_common::{GroupId, Millis};
 
 use super::Group;
 use crate::replication::fitness::is_ahead;
@@ -67,7 +66,7 @@ impl Group {
 
     /// Whether the leader should write an entry only to record the skew.
     pub(super) fn is_skew_outdated(&self) -> bool {
-        let Some(times) = self.known_times().filter(|_| self.can_record_skew()) else { return false };
+        let Some(times) = self.known_times() else { return false };
         let recorded = self.recorded_skew();
         let current = times.group.since(times.clock);
         current.abs_diff(recorded) >= SKEW_STEP || current.is_zero() != recorded.is_zero()
@@ -75,30 +74,11 @@ impl Group {
 
     /// The op with which an entry of these times must begin.
     pub(super) fn clock_op(&self, times: Times) -> Option<Op> {
-        if times.group.since(times.clock) == self.recorded_skew() || !self.can_record_skew() {
+        if times.group.since(times.clock) == self.recorded_skew() {
             return None;
         }
         debug!(situation = "recorded_skews", group = %self.id, "the time of the group is ahead of the clocks");
         Some(Op::RecordClock(times.clock))
-    }
-
-    /// Refuses an absolute deadline that would pass early, because the group cannot record its skew.
-    pub(super) fn deadline_refusal(&self, op: &Op, origin: Option<Origin>, times: Times) -> Option<Error> {
-        let deadline = absolute_deadline(op)?;
-        let now = times.group.max(self.last_time());
-        let would_pass_early = is_ahead(now, times.clock) && times.clock < deadline && deadline <= now;
-        let is_retry = origin.is_some_and(|origin| self.state.borrow().streams().has_result(&origin));
-        if !would_pass_early || is_retry || self.can_record_skew() {
-            return None;
-        }
-
-        let reason = format!(
-            "the time of group {} is {} s ahead of the clocks, so this deadline would pass early: allow feature level {}",
-            self.id,
-            now.since(times.clock).as_secs(),
-            FeatureLevel::CLOCKS
-        );
-        Some(Error::ClusterRefused { reason: reason.into() })
     }
 
     /// Waits until a leader knows the time. The node that has elected it is about to report.
@@ -135,7 +115,7 @@ impl Group {
     fn known_times(&self) -> Option<Times> {
         let mut times = self.times_by_clocks()?;
         let has_skew = !self.recorded_skew().is_zero() || is_ahead(self.last_time(), times.group);
-        if has_skew && self.can_record_skew() {
+        if has_skew {
             times.group = times.group.max(self.anchor().now());
         }
         Some(times)
@@ -167,11 +147,6 @@ impl Group {
         };
         self.anchor.set(Some(anchor));
         anchor
-    }
-
-    /// A node may not know the feature level yet. A recorded skew proves it.
-    fn can_record_skew(&self) -> bool {
-        !self.recorded_skew().is_zero() || self.feature_level() >= FeatureLevel::CLOCKS
     }
 
     fn recorded_skew(&self) -> Duration {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ursula_common::task::spawn_local;
 use ursula_common::verb::{EraseUnchanged, Op};
-use ursula_common::{Error, FeatureLevel, GroupId, Millis, StreamKey};
+use ursula_common::{Error, Millis, StreamKey};
 use ursula_stream_core::View;
 
 use super::{Group, Leader};
@@ -100,9 +100,12 @@ impl Group {
     fn due_upkeep(&self) -> Vec<Op> {
         let state = self.state.borrow();
         let streams = state.streams();
-        let mut ops = Vec::new();
-        let can_begin = self.id != GroupId::META && self.feature_level() >= FeatureLevel::UPKEEP;
-        if can_begin && (!streams.works_in_pieces() || streams.stats().upkeep_jobs > 0) {
+
+        // The entry of one rule brings the others.
+        let mut ops = self.missing_rules();
+        ops.truncate(1);
+
+        if streams.stats().upkeep_jobs > 0 {
             ops.push(Op::Upkeep(state.tables().store().shared.sizes.piece_streams));
         }
         if streams.next_expiry().is_some_and(|at| at <= self.now()) || self.is_skew_outdated() {

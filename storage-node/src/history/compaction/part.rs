@@ -81,7 +81,7 @@ impl<'a> Part<'a> {
                     continue;
                 }
                 let joins_others = block.is_small() && self.rows.len() > 1;
-                if input.pack.version() >= Version::V3 && block.start >= start && !joins_others {
+                if input.pack.version() == Version::LATEST && block.start >= start && !joins_others {
                     builder.copy_block(block, &input.stored(block).await?, end);
                 } else {
                     let mut at = block.start;

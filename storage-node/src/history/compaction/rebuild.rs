@@ -9,7 +9,7 @@ mod assembly;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ursula_cold::pack::{Head, Link, Pack, PackId, Row, Version, hash};
+use ursula_cold::pack::{Head, Link, Pack, PackId, Row, hash};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::packs::{Catalogue, PackRef};
 use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId, StreamKey};
@@ -83,7 +83,6 @@ impl Tables {
 /// An object that replaces consecutive ones without reading their tables.
 pub(crate) struct Rebuild {
     pub(crate) cluster: ClusterId,
-    pub(crate) version: Version,
     /// The new object. It does not cover the newest pack.
     pub(crate) id: PackId,
     pub(crate) now: Millis,
@@ -116,7 +115,6 @@ pub(crate) enum RebuildError {
 
 /// The content of the new object, without the bytes of streams.
 pub(crate) struct Layout {
-    version: Version,
     head: Head,
     /// In the order of their streams.
     gaps: Vec<Gap>,
@@ -153,8 +151,6 @@ pub(crate) struct Survey {
     prev: Option<Link>,
     /// The head of the first later object.
     next: Option<Head>,
-    /// The newest format among the objects.
-    version: Option<Version>,
 }
 
 impl Rebuild {
@@ -188,13 +184,11 @@ impl Rebuild {
         let turns = (1u64..).filter(|turn| !survey.turns.contains(turn));
         inventory.removed = turns.zip(removed.difference(&survey.removed).copied()).collect();
         let metadata = state.rebuilt_metadata(&inventory).ok_or(RebuildError::NotYet)?;
-        // A new leader may not know the feature level yet that other objects prove.
-        let version = self.version.max(survey.version.unwrap_or(Version::V1));
-        // Metadata that later objects supersede is not rebuilt, so a restore of an earlier time must not use this
-        // object. In version 1 its time is also that of its records, which must not be after the following ones.
-        let made = if version == Version::V1 { next.made } else { self.now.max(next.made) };
+
+        // Metadata that later objects supersede is not rebuilt, so a restore of an earlier time must not use this object.
+        let made = self.now.max(next.made);
         let head = Head { cluster: self.cluster, id: self.id, made, as_of: 0, prev: survey.prev, merged: next.prev };
-        Ok(Layout { version, head, gaps, metadata, accepts_loss: self.lost.is_some() })
+        Ok(Layout { head, gaps, metadata, accepts_loss: self.lost.is_some() })
     }
 
     /// Reads the tables of all other objects of the group.
@@ -211,7 +205,6 @@ impl Rebuild {
             }
             let tables = defect_in(Tables::read(store, PackId::of(group, object), object.bytes).await)?;
             let Tables { pack, rows, inventory } = tables.map_err(|reason| RebuildError::Other(*object, reason))?;
-            survey.version = survey.version.max(Some(pack.version()));
             if object.last < first {
                 survey.ends.extend(rows.iter().map(|row| (row.stream, (row.end, object.last))));
                 survey.earlier.extend(inventory.streams);

@@ -44,7 +44,7 @@ impl World {
         let id = PackId { group: GROUP, first: number, last: number, nonce: 100 + number };
         let prev = self.packs.last().map(link);
         let head = Head { cluster: CLUSTER, id, made: Millis(1000 * number), as_of: number, prev, merged: None };
-        let mut builder = Builder::new(self.version, head);
+        let mut builder = Builder::new(head);
         for (stream, start, prev, records) in given {
             let record = |(at, text): (u64, &&str)| Record {
                 time: Millis(1000 * number - 500 + at),
@@ -53,7 +53,7 @@ impl World {
             let records: Vec<Record> = (0..).zip(*records).map(record).collect();
             builder.add(StreamId(*stream), Offset(*start), *prev, &records);
         }
-        let packed = builder.finish(&encode_stream_metadata(GROUP, 1, StreamId(100), &[], None));
+        let packed = builder.finish_as(self.version, &encode_stream_metadata(GROUP, 1, StreamId(100), &[], None));
         let bytes = packed.body.len() as u64;
         self.store.put(&id.name(), packed.body).await.expect("stored");
         self.packs.push(PackRef { first: number, last: number, nonce: id.nonce, bytes, hash: packed.hash });
@@ -70,7 +70,6 @@ impl World {
         assert!(self.packs.iter().all(|object| packs.push(*object)));
         let merge = Merge {
             cluster: CLUSTER,
-            version: self.version,
             id,
             run,
             packs: &packs,
@@ -157,7 +156,6 @@ async fn keeps_commit_times() {
     world.version = Version::V1;
     world.add(4, &[(1, 6, Some(3), &["old", "er"])]).await;
     assert_eq!(world.times(&world.packs[3], 1).await, [4000, 4000]);
-    world.version = Version::V2;
     let mixed = world.merge(&world.packs, &[]).await.expect("merged");
     assert_eq!(world.times(&mixed, 1).await, [500, 501, 1500, 2500, 4000, 4000]);
 }
@@ -245,7 +243,7 @@ async fn names_damaged_objects_and_keeps_them() {
 }
 
 #[tokio::test]
-async fn counts_garbage_by_its_stored_size_and_never_expands_compressed_packs() {
+async fn counts_garbage_by_its_stored_size() {
     let mut world = World::new(&[]).await;
     world.version = Version::V3;
     let text = "a".repeat(1 << 20);
@@ -257,7 +255,6 @@ async fn counts_garbage_by_its_stored_size_and_never_expands_compressed_packs() 
     let deleted = usage(&[(1, 0)]).await;
     assert!(deleted.bytes < world.packs[0].bytes && (1..deleted.bytes).contains(&deleted.garbage_bytes), "{deleted:?}");
     assert_eq!(usage(&[(1, 1), (2, 0)]).await.garbage_bytes, 1, "a single trimmed byte counts");
-    world.version = Version::V2;
     let merged = world.merge(&world.packs, &[]).await.expect("merged");
     assert!(merged.bytes < 2000, "{merged:?}");
 }

@@ -28,7 +28,7 @@ pub struct Ends<'a, G> {
     pub from: (Arc<dyn Store>, &'a str),
     /// The store of the new cluster.
     pub to: Arc<dyn Store>,
-    /// The new cluster, which needs feature level 4.
+    /// The new cluster.
     pub cluster: Cluster,
     /// Any node of it.
     pub node: AdminClient,

@@ -10,12 +10,13 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use bytesize::ByteSize;
 use futures_util::{StreamExt, stream};
 use ursula_cold::history::Object;
 use ursula_cold::pack::{Pack, PackId, Row, Version};
 use ursula_cold::store::Store;
 use ursula_common::limits::PACK_STREAMS_MAX;
-use ursula_common::{FeatureLevel, GroupId, Millis, Offset, PackSet, StreamId, StreamKey};
+use ursula_common::{GroupId, Millis, Offset, PackSet, StreamId, StreamKey};
 use ursula_stream_core::encode_stream_metadata;
 
 use super::copied::{Copied, CopiedStreams};
@@ -26,7 +27,7 @@ use super::plan::Route;
 use super::resume::{delete_useless, find_leftovers};
 use super::scratch::Place;
 use super::spool::Spool;
-use super::{BackupError, Plan, Progress, REQUESTS_MAX, mebibytes};
+use super::{BackupError, Plan, Progress, REQUESTS_MAX};
 use crate::history::blocks::StoredBlock;
 
 /// The size at which a pack is begun, unless memory is full before.
@@ -62,7 +63,6 @@ pub(super) struct CopyOptions {
 }
 
 struct NewGroup {
-    version: Version,
     /// The content of its next pack.
     waiting: BTreeMap<StreamId, NewRow>,
     waiting_bytes: u64,
@@ -129,9 +129,7 @@ impl Copier {
             useless.push(leftovers.useless);
 
             let (waiting, steps, trimmed) = Default::default();
-            copier
-                .groups
-                .insert(group, NewGroup { version: target.version, waiting, waiting_bytes: 0, steps, trimmed });
+            copier.groups.insert(group, NewGroup { waiting, waiting_bytes: 0, steps, trimmed });
         }
 
         delete_useless(&*store, useless).await?;
@@ -180,7 +178,7 @@ impl Copier {
 
         let is_first_pass = std::mem::take(&mut self.is_first_pass);
         if is_first_pass && self.stored_bytes() > 0 {
-            tell(&format!("continuing after the {} that an earlier run has stored", mebibytes(self.stored_bytes())));
+            tell(&format!("continuing after the {} that an earlier run has stored", ByteSize(self.stored_bytes())));
             objects = self.still_needed(&**from, objects).await?;
         }
 
@@ -283,8 +281,7 @@ impl Copier {
 
         let copied = self.copied.get(old)?;
         let lacking = lacking(&route, copied.as_ref());
-        let is_storable = !stored.block.is_gap() || self.plan.feature_level() >= FeatureLevel::GARBAGE;
-        if lacking.is_empty() || !(start..end).contains(&lacking.start) || !is_storable {
+        if lacking.is_empty() || !(start..end).contains(&lacking.start) {
             return Ok(!self.may_lack(&route, copied.as_ref(), end));
         }
 
@@ -299,7 +296,7 @@ impl Copier {
         self.copied.put(old, &copied)?;
 
         let is_done = wanted.end == end;
-        let treatment = self.treatment(group, &stored, wanted == (start..end));
+        let treatment = self.treatment(&stored, wanted == (start..end));
         let mut block = stored.block;
         block.start = start;
         // A slice would keep the whole object in memory.
@@ -310,13 +307,11 @@ impl Copier {
         Ok(is_done)
     }
 
-    fn treatment(&self, group: GroupId, stored: &StoredBlock, is_whole: bool) -> Treatment {
+    fn treatment(&self, stored: &StoredBlock, is_whole: bool) -> Treatment {
         let rewind = self.options.rewind.filter(|rewind| rewind.has_commit_times);
         let latest = rewind.map_or(Millis(u64::MAX), |rewind| rewind.to);
 
-        // The records of version 1 have the time of their pack.
-        let has_same_format = stored.version == self.groups[&group].version && stored.version > Version::V1;
-        if is_whole && has_same_format && stored.block.time <= latest {
+        if is_whole && stored.version == Version::LATEST && stored.block.time <= latest {
             return Treatment::Verbatim;
         }
         Treatment::Recode { latest }

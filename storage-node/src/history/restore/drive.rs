@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
-use ursula_cold::pack::Version;
 use ursula_common::verb::{BucketSettings, ConfigureBucket, EndImport, GarbageStep, Import, ImportRun, Op, Reply};
-use ursula_common::{BucketName, Clock, ClusterId, Error, FeatureLevel, GroupId, Millis};
+use ursula_common::{BucketName, Clock, ClusterId, Error, GroupId, Millis};
 use ursula_proto::AdminClient;
 use ursula_proto::admin::v1::ConditionRequest;
 
@@ -17,10 +16,6 @@ use super::future_times::{self, FutureTimes, Rewind};
 use super::{Backup, BackupError, ImportTarget, Plan, Store, owner};
 use crate::runtime;
 
-/// How often groups are asked whether they have started the rule for packs with commit times.
-const VERSION_TRIES: usize = 20;
-/// How often a step waits for a rule to start before it reports that.
-const QUIET_TRIES: usize = 20;
 /// The groups that import at the same time.
 const IMPORTS_MAX: usize = 8;
 /// The buckets that are created or configured at the same time.
@@ -75,11 +70,10 @@ impl<G: Guide> Restore<'_, G> {
     /// Errors of the guide. The new cluster then serves no streams yet.
     pub async fn work(&self, to: Arc<dyn Store>, clock: &dyn Clock) -> Result<bool, G::Failure> {
         let failed = |error: BackupError| self.guide.refused(error.to_string());
-        let (run, mut begun) = self.begin_run().await?;
+        let (run, begun) = self.begin_run().await?;
         if begun.is_empty() {
             return Ok(false);
         }
-        self.wait_for_versions(run, &mut begun).await?;
 
         let (now, rewind) = self.settle_times(clock, &begun).await?;
         let options = CopyOptions::new(now, rewind, self.memory_bytes);
@@ -160,11 +154,7 @@ impl<G: Guide> Restore<'_, G> {
         begun: &BTreeMap<GroupId, ImportTarget>,
     ) -> Result<(), G::Failure> {
         for &group in begun.keys() {
-            // The step also begins the index of garbage. Later, that would doubt all restored packs.
-            let packs = copier.garbage(group);
-            if !packs.is_empty() || self.plan.feature_level() >= FeatureLevel::GARBAGE {
-                self.step(group, Op::Garbage(GarbageStep::Suspect(packs))).await?;
-            }
+            self.step(group, Op::Garbage(GarbageStep::Suspect(copier.garbage(group)))).await?;
         }
 
         if copier.needs_scrub() {
@@ -224,39 +214,9 @@ impl<G: Guide> Restore<'_, G> {
     /// Begins to import a group. `None` if it was restored before.
     async fn begin(&self, group: GroupId, run: ImportRun) -> Result<Option<ImportTarget>, G::Failure> {
         Ok(match self.step(group, Op::BeginImport(run)).await? {
-            Reply::ImportBegun { newest, pack_times } => {
-                let version = match self.plan.pack_version() {
-                    Version::V2 if !pack_times => Version::V1,
-                    version => version,
-                };
-                Some(ImportTarget { newest, version })
-            }
+            Reply::ImportBegun { newest, .. } => Some(ImportTarget { newest }),
             _ => None,
         })
-    }
-
-    /// Waits until the groups accept packs with commit times. Otherwise the records get the time of the restore.
-    async fn wait_for_versions(
-        &self,
-        run: ImportRun,
-        begun: &mut BTreeMap<GroupId, ImportTarget>,
-    ) -> Result<(), G::Failure> {
-        let since = Instant::now();
-        for _ in 0..VERSION_TRIES {
-            let older = groups_of(Version::V1, begun);
-            if older.is_empty() {
-                return Ok(());
-            }
-            self.guide.pause("the groups do not accept commit times yet", since).await?;
-            for group in older {
-                begun.extend(self.begin(group, run).await?.map(|one| (group, one)));
-            }
-        }
-        let count = groups_of(Version::V1, begun).len();
-        self.guide.progress(&format!(
-            "{count} groups do not accept commit times: their records get the time of the restore as commit time"
-        ));
-        Ok(())
     }
 
     async fn create_buckets(&self) -> Result<(), G::Failure> {
@@ -306,16 +266,10 @@ impl<G: Guide> Restore<'_, G> {
 
     /// Takes a step, with retries while nodes do not answer or elect leaders.
     async fn step(&self, group: GroupId, op: Op) -> Result<Reply, G::Failure> {
-        let mut quiet = QUIET_TRIES;
         let since = Instant::now();
         loop {
             match ursula_proto::import(&mut self.node.clone(), group, &op).await {
                 Ok(reply) => return Ok(reply),
-                // The first op that needs a rule starts it, and is refused until then.
-                Err(Error::UpgradePending) if quiet > 0 => {
-                    quiet -= 1;
-                    self.guide.pause(&format!("group {group} does not know the versions of its nodes"), since).await?;
-                }
                 Err(
                     error @ (Error::NotLeader { .. }
                     | Error::Unavailable
@@ -348,8 +302,4 @@ pub async fn is_owner(cluster: ClusterId, store: &dyn Store) -> Result<bool, Str
             "the store belongs to cluster {owner}, not to {cluster}: name the `store` of the new nodes with --store"
         )),
     }
-}
-
-fn groups_of(version: Version, begun: &BTreeMap<GroupId, ImportTarget>) -> Vec<GroupId> {
-    begun.iter().filter(|(_, one)| one.version == version).map(|(group, _)| *group).collect()
 }

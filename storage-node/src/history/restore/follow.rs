@@ -3,7 +3,7 @@
 //! Usually it lists only the newest packs of each group, and takes them as their leaders have written them. If compaction has
 //! deleted one of them before, it lists everything. The merged objects may have lost records of removals by then, so it also
 //! reads each object that has replaced a known one, and looks for streams that are no longer there. It also looks when a pack turns out
-//! to be an orphan: below feature level 4, no pack records the removal of a stream that only an orphan had.
+//! to be an orphan: without the index of garbage, no pack records the removal of a stream that only an orphan had.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ursula_common::{FeatureLevel, GroupId, Millis};
+use ursula_common::{GroupId, Millis};
 
 use super::{Backup, BackupError, Plan};
 
@@ -43,7 +43,7 @@ impl FutureTimes {
         let are_all_ahead =
             data_groups.all(|(_, cut)| cut.history.made().is_none_or(|made| made.since(now) > AHEAD_MAX));
 
-        if are_all_ahead && plan.feature_level() >= FeatureLevel::CLOCKS {
+        if are_all_ahead {
             return Ok(Some(FutureTimes::Continue(newest_time(backup))));
         }
         Ok(Some(FutureTimes::Rewind(Rewind { to: now, has_commit_times: false })))

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use ursula_cold::pack::{self, Block, Builder, Head, Link, PackId, Packed, References, Version};
+use ursula_cold::pack::{self, Block, Builder, Head, Link, PackId, Packed, References};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::packs::PackRef;
 use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId};
@@ -29,8 +29,6 @@ const PART_BYTES: u64 = 256;
 pub(super) struct ImportTarget {
     /// Its newest pack.
     pub(super) newest: Option<PackRef>,
-    /// The format of packs that all its replicas can read.
-    pub(super) version: Version,
 }
 
 /// The packs of all new groups. Dropping it cancels the uploads.
@@ -48,7 +46,6 @@ pub(super) struct NewPacks {
 
 /// The packs of one group.
 struct Chain {
-    version: Version,
     next: u64,
     /// The last pack that was begun, once it is built.
     last: oneshot::Receiver<Option<Link>>,
@@ -104,7 +101,7 @@ impl NewPacks {
 
         let next = newest.map_or(1, |link| link.id.last + 1);
         let stored = earlier.kept.iter().map(|pack| (pack.last, *pack)).collect();
-        self.chains.insert(group, Chain { version: target.version, next, last, stored });
+        self.chains.insert(group, Chain { next, last, stored });
     }
 
     /// Begins the next pack of a group as soon as there is memory for it.
@@ -128,12 +125,12 @@ impl NewPacks {
         let head = Head { cluster: self.cluster, id, made: self.now, as_of: 0, prev: None, merged: None };
         let (built, last) = oneshot::channel();
         let before = std::mem::replace(&mut chain.last, last);
-        let (store, version) = (self.store.clone(), chain.version);
+        let store = self.store.clone();
         chain.next += 1;
 
         self.in_flight_bytes += memory_bytes;
         self.in_flight.spawn(async move {
-            let builder = fill(Builder::new(version, head), rows)?;
+            let builder = fill(Builder::new(head), rows)?;
             let Ok(prev) = before.await else { return Ok(Upload { group, memory_bytes, pack: None }) };
 
             let Packed { body, hash, .. } = builder.following(prev).finish(&metadata);

@@ -8,10 +8,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use ursula_cold::history::Object;
-use ursula_cold::pack::{Version, hash, hash_pieces};
+use ursula_cold::pack::{hash, hash_pieces};
 use ursula_common::cluster::Cluster;
 use ursula_common::placement::SlotTable;
-use ursula_common::{BucketName, ClusterId, FeatureLevel, GroupId, Offset, Slot, StreamId, StreamKey};
+use ursula_common::{BucketName, ClusterId, GroupId, Offset, Slot, StreamId, StreamKey};
 use ursula_stream_core::StreamMetadata;
 
 use super::future_times::Rewind;
@@ -54,8 +54,6 @@ pub struct Plan {
     pub step_bytes: usize,
     /// The buckets with restored streams.
     pub(super) buckets: BTreeSet<BucketName>,
-    /// The size of the records of the restored streams.
-    payload_bytes: u64,
     backup: Backup,
     damaged: BTreeSet<Place>,
     scratch: Arc<Scratch>,
@@ -63,8 +61,6 @@ pub struct Plan {
     new_places: Arc<PlaceMap<3>>,
     /// For each new place: the old group and id.
     old_places: Arc<PlaceMap<2>>,
-    /// The feature level of the new cluster.
-    level: FeatureLevel,
     /// The random number of [`Plan::renumber`].
     renumbering: Option<u64>,
     ids: Ids,
@@ -136,13 +132,11 @@ impl Plan {
             shortened: Vec::new(),
             step_bytes: 2 << 20,
             buckets: BTreeSet::new(),
-            payload_bytes: 0,
             backup: backup.clone(),
             damaged: BTreeSet::new(),
             scratch: Arc::default(),
             new_places: Arc::default(),
             old_places: Arc::default(),
-            level: target.feature_level,
             renumbering: None,
             ids,
             slots: target.slots.clone(),
@@ -160,11 +154,7 @@ impl Plan {
 
     /// Gives the offsets of all streams other incarnation numbers, so that those of lost records are refused. The same
     /// cluster gets the same numbers.
-    ///
-    /// # Panics
-    /// If the new cluster has no feature level: its nodes would refuse the offsets of restored records, too.
     pub fn renumber(&mut self) {
-        assert!(self.level >= FeatureLevel::FIRST, "invariant: all nodes know former offsets");
         self.renumbering = Some(short(hash(self.cluster.to_string().as_bytes())));
     }
 
@@ -206,22 +196,6 @@ impl Plan {
     /// The number of restored streams, including deleted ones with forks.
     pub fn streams(&self) -> usize {
         self.groups.values().sum()
-    }
-
-    /// The size of all records, if the backup is compressed and the new cluster cannot store them that way.
-    pub fn expanded_bytes(&self) -> Option<u64> {
-        (self.backup.is_compressed && self.pack_version() < Version::V3).then_some(self.payload_bytes)
-    }
-
-    /// The feature level of the new cluster.
-    pub(super) fn feature_level(&self) -> FeatureLevel {
-        self.level
-    }
-
-    /// The newest format that the level of the new cluster allows. A level never falls, and that of a new cluster rises
-    /// from none to its final one in a single step.
-    pub(super) fn pack_version(&self) -> Version {
-        if self.level >= FeatureLevel::UPKEEP { Version::V3 } else { Version::V2 }
     }
 
     /// The new group and id of a stream of the old cluster; `None` unless it is restored.
@@ -323,7 +297,6 @@ impl Plan {
             let id = self.ids.of(old).unwrap_or(StreamId(first + *count as u64));
             *count += 1;
             next = next.max(id.0 + 1);
-            self.payload_bytes += summary.offsets.end.0.saturating_sub(summary.offsets.start.0);
             self.new_places.put(old, [group.0.into(), id.0, key.name.is_companion().into()])?;
             self.old_places.put((group, id), [old_group.0.into(), old_id.0])?;
             self.buckets.insert(key.bucket);
@@ -364,13 +337,8 @@ impl Plan {
         image.set_snapshots(&Vec::from_iter(self.snapshots(&image)?.into_iter().map(|(upload, _)| upload)));
         if image.key().name.is_companion() {
             image.make_permanent();
-        } else if self.level >= FeatureLevel::FIRST {
+        } else {
             image.record_former();
-        }
-        // Only keys are left here. They need feature level 3, like the timers themselves.
-        if self.level < FeatureLevel::UPKEEP {
-            assert!(image.timers().is_empty(), "invariant: pending timers are restored only with their feature level");
-            image.forget_timers();
         }
         image.relocate(id, 0);
         Ok(self.renumbered(image))

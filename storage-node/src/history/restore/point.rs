@@ -47,7 +47,7 @@ impl Backup {
         let newest_first: Vec<Object> = history.later.iter().rev().copied().collect();
         let mut later = stream::iter(newest_first).map(read).buffered(READS_MAX);
         while let Some((head, records)) = later.next().await {
-            let removed = match records.and_then(|(_, records)| decode(head.id, records)) {
+            let removed = match records.and_then(|records| decode(head.id, records)) {
                 Ok(metadata) => metadata.removed,
                 Err(error) if error.defective().is_none() => return Err(error.into()),
                 // Damage after the wanted time is a reason to restore that time.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytesize::ByteSize;
 use tokio::time::Instant;
 
 /// The longest time between two lines, if there is progress. Shorter work gets no estimate.
@@ -37,7 +38,7 @@ impl Progress {
     }
 
     fn line(&self) -> String {
-        let line = format!("{} {} of {}", self.verb, mebibytes(self.done), mebibytes(self.all));
+        let line = format!("{} {} of {}", self.verb, ByteSize(self.done), ByteSize(self.all));
         let elapsed = self.began_at.elapsed();
         if elapsed < INTERVAL || !(1..self.all).contains(&self.done) {
             return line;
@@ -46,11 +47,6 @@ impl Progress {
         let seconds_left = elapsed.as_secs_f64() * (self.all - self.done) as f64 / self.done as f64;
         format!("{line}, about {} left", duration_text(seconds_left.ceil() as u64))
     }
-}
-
-/// Formats a size.
-pub fn mebibytes(bytes: u64) -> String {
-    format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }
 
 /// Formats a duration in its largest useful unit.

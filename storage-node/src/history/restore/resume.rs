@@ -57,7 +57,7 @@ pub(super) async fn find_leftovers(
     };
 
     let mut last: Option<Earlier> = None;
-    let examine = |(id, bytes)| async move { unless_damaged(examine(store, id, bytes, target.version, copy_id).await) };
+    let examine = |(id, bytes)| async move { unless_damaged(examine(store, id, bytes, copy_id).await) };
     let mut examined = stream::iter(listed.clone()).map(examine).buffered(REQUESTS_MAX);
     while let Some(found) = examined.try_next().await? {
         let Some(next) = found else { continue };
@@ -108,16 +108,10 @@ pub(super) async fn delete_useless(store: &dyn Store, mut of_groups: Vec<Vec<Pac
 }
 
 /// `None` for a pack of another copy, and for one with only the metadata of streams.
-async fn examine(
-    store: &dyn Store,
-    id: PackId,
-    bytes: u64,
-    version: Version,
-    copy_id: u64,
-) -> Result<Option<Earlier>, StoreError> {
+async fn examine(store: &dyn Store, id: PackId, bytes: u64, copy_id: u64) -> Result<Option<Earlier>, StoreError> {
     let pack = Pack::open_sized(store, id, bytes).await?;
     let Head { prev, merged: replaces, .. } = *pack.head();
-    if pack.version() != version || (pack.streams() == 0 && replaces.is_none()) {
+    if pack.version() != Version::LATEST || (pack.streams() == 0 && replaces.is_none()) {
         return Ok(None);
     }
 

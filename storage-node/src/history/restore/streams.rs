@@ -47,7 +47,6 @@ pub(super) struct Summary {
     pub(super) is_independent: bool,
     /// That of its name.
     pub(super) slot: Slot,
-    pending_timers: u16,
     has_forks: bool,
     pub(super) source: Source,
 }
@@ -68,9 +67,9 @@ impl Source {
 
 impl Summary {
     fn encode(&self) -> [u64; NUMBERS] {
-        let Summary { record, offsets, is_independent, slot, pending_timers, has_forks, source } = self;
+        let Summary { record, offsets, is_independent, slot, has_forks, source } = self;
         let flags = u64::from(*has_forks) << 1 | u64::from(*is_independent);
-        let small = u64::from(slot.0) << 32 | u64::from(*pending_timers) << 2 | flags;
+        let small = u64::from(slot.0) << 32 | flags;
         [source.pack, source.nonce, record.start, record.end, offsets.start.0, offsets.end.0, small]
     }
 
@@ -81,7 +80,6 @@ impl Summary {
             offsets: Offset(start)..Offset(tail),
             is_independent: small & 1 == 1,
             slot: Slot((small >> 32) as _),
-            pending_timers: (small >> 2) as u16,
             has_forks: small & 2 == 2,
             source: Source { pack, nonce },
         })
@@ -155,7 +153,6 @@ impl Backup {
             offsets: image.start()..image.tail(),
             is_independent: image.is_live() && !needs_others && !image.key().name.is_companion(),
             slot: slot_of(image.key()),
-            pending_timers: image.timers().len() as u16,
             has_forks: image.has_forks(),
             source,
         };
@@ -163,7 +160,6 @@ impl Backup {
         self.catalogue.names.put(NAME, &name_key(image.key()), &place_key(place))?;
 
         self.groups.entry(place.0).or_default().streams += 1;
-        self.pending_timers += usize::from(summary.pending_timers);
         self.has_checks |= image.has_check();
         Ok(())
     }
@@ -171,7 +167,6 @@ impl Backup {
     /// Leaves out a stream, unless a later record of it comes.
     pub(super) fn hide(&mut self, place: Place, summary: &Summary) -> io::Result<()> {
         self.groups.entry(place.0).or_default().streams -= 1;
-        self.pending_timers -= usize::from(summary.pending_timers);
         self.catalogue.summaries.put(place, hidden(summary.source))
     }
 

@@ -185,7 +185,7 @@ impl Old {
         let prev = plan.prev.map(|prev| Link { id: PackId::of(group, &prev), hash: prev.hash });
         let made = Millis(1000 * plan.pack);
         let version = if plan.pack % 2 == 0 { Version::V2 } else { Version::V3 };
-        let mut builder = Builder::new(version, Head { cluster: self.cluster, id, made, as_of: 0, prev, merged: None });
+        let mut builder = Builder::new(Head { cluster: self.cluster, id, made, as_of: 0, prev, merged: None });
         let mut planned: Vec<_> = plan.streams.iter().filter(|planned| planned.start < planned.end).collect();
         planned.sort_by_key(|planned| planned.id);
         for planned in planned {
@@ -194,7 +194,7 @@ impl Old {
                 all.iter().filter(|(at, _)| *at >= planned.start).map(|(_, record)| record.clone()).collect();
             builder.add(planned.id, planned.start, Some(planned.prev).filter(|prev| *prev > 0), &records);
         }
-        let packed = builder.finish(&plan.metadata);
+        let packed = builder.finish_as(version, &plan.metadata);
         let ends: Vec<Offset> = plan.streams.iter().map(|planned| planned.end).collect();
         let bytes = packed.body.len() as u64;
         self.store.put(&id.name(), packed.body).await.expect("stored");
@@ -271,7 +271,7 @@ async fn restored_by(old: &Old, plan: Plan) -> (Arc<dyn Store>, State, Plan) {
     let run = ImportRun { import: plan.import().expect("read"), attempt: 1 };
     assert_eq!(apply(Op::BeginImport(run)), Answer::Done(Ok(Reply::ImportBegun { newest: None, pack_times: false })));
     let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
-    let begun = ImportTarget { newest: None, version: plan.pack_version() };
+    let begun = ImportTarget { newest: None };
     let options = CopyOptions { now: old.now, rewind: None, stage_bytes: STAGE_BYTES };
     let mut copier = Copier::begin(store.clone(), &plan, &[(GroupId(1), begun)].into(), options).await.expect("read");
     copier.copy(&old.store, |_| ()).await.expect("copied");

@@ -49,9 +49,6 @@ impl Disk {
                 return Ok((Vec::new(), None));
             };
             recover_times(&log, group, &mut places)?;
-            if places.tables.is_some() {
-                empty.store().use_files();
-            }
             let (files, state) = (checkpoint::files(&tables, &places), M::decode(state, empty.open(&tables)?)?);
             Ok((files, Some((meta, state, GroupIndex::open(places, empty)?))))
         };

@@ -99,8 +99,6 @@ pub(crate) async fn install(
             match kind {
                 kind::STATE => state.push(body),
                 kind::HEAD => {
-                    // The sender knows the feature level.
-                    empty.store().use_files();
                     tables = Some(empty.clone());
                     state.push(body);
                 }

@@ -71,7 +71,7 @@ impl Node {
     /// Stops or resumes the writes of clients, also for later starts.
     ///
     /// # Errors
-    /// That of a group, such as [`Error::UpgradePending`] until the node has its feature level. The call can be repeated.
+    /// That of a group. The call can be repeated.
     pub async fn set_writes_stopped(&self, is_stopped: bool) -> Result<(), Error> {
         let op = if is_stopped { Op::StopWrites } else { Op::ResumeWrites };
         let propose = |group| self.0.directory.propose_here(group, op.clone());

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 use ursula_common::backoff::Backoff;
 use ursula_common::verb::{Op, PurgeStep, StoreReport};
-use ursula_common::{FeatureLevel, Fingerprints, GroupId, Millis, NodeId};
+use ursula_common::{Fingerprints, GroupId, Millis, NodeId};
 use ursula_proto::admin::v1::{PurgeReply, PurgeRequest, PurgeStage};
 use ursula_proto::admin_client;
 use ursula_stream_core::{Purge, Purges};
@@ -85,8 +85,7 @@ async fn lead(purger: &Purger, purge: Purge) -> Option<Duration> {
         report = report.with(finish(purger, purge, PurgeStage::Delete).await?);
     }
 
-    let can_record = purger.0.parts.controller.cluster()?.feature_level >= FeatureLevel::GARBAGE;
-    let end = if can_record { PurgeStep::EndWith(purge.number, report) } else { PurgeStep::End(purge.number) };
+    let end = PurgeStep::EndWith(purge.number, report);
     propose(purger, end).await.then(|| {
         info!(erasures = purge.requests.count, "a purge has removed deleted and erased data");
         work

@@ -1,4 +1,4 @@
-//! Raises the feature level under load, so that the following faults meet packs of two versions.
+//! Raises the feature level under load, so that the following faults meet streams of two levels.
 
 use std::time::Duration;
 

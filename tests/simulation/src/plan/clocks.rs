@@ -39,7 +39,7 @@ impl Plan {
     /// Prepares [`WrongClocks`]. The accident takes long, so the cluster and the other load are small.
     pub(super) fn with_wrong_clocks(mut self, clocks: WrongClocks) -> Plan {
         self.nodes = 3;
-        self.converts = false;
+        self.holds_level = false;
         self.load = LoadOptions { slots: 2, writers: 1, rate: Some(2.0), keepers: 0, ..self.load };
         // If most clocks are ahead, lifetimes end early.
         self.load = LoadOptions { followers: 0, auditors: 0, probes: 0, lifetimes: 0, ..self.load };

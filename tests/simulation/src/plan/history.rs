@@ -1,7 +1,8 @@
-//! The plans with many small objects, and with packs of two versions.
+//! The plans with many small objects, and with an upgrade.
 
 use std::time::Duration;
 
+use ursula_common::FeatureLevel;
 use ursula_soak::LoadOptions;
 
 use super::{Packs, Plan};
@@ -14,8 +15,8 @@ pub(super) const TIME_BEFORE_UPGRADE: Duration = Duration::from_millis(1500);
 const TIME_FOR_CHATS: Duration = Duration::from_secs(2);
 
 impl Plan {
-    /// Adds the load `old-packs`.
-    pub(super) fn with_old_packs(self) -> Plan {
+    /// Adds the load `upgrade`.
+    pub(super) fn with_upgrade(self) -> Plan {
         let packs = self.packs.map(|packs| Packs { object_bytes: SMALL_OBJECT_BYTES, upgrades: true, ..packs });
         Plan { packs, ..self }
     }
@@ -24,7 +25,7 @@ impl Plan {
     pub(super) fn with_chats(mut self) -> Plan {
         // The chats share their objects.
         self.groups = 1;
-        self.converts = false;
+        self.holds_level = false;
         self.loss = None;
         self.latency_min = Duration::from_millis(1);
         self.latency_max = Duration::from_millis(5);
@@ -48,14 +49,14 @@ impl Plan {
         self
     }
 
-    /// Whether the feature level rises just before the faults: see [`Packs::upgrades`]. Timers need that, too.
+    /// Whether the feature level rises just before the faults: see [`Packs::upgrades`].
     pub(crate) fn upgrades(&self) -> bool {
-        self.packs.is_some_and(|packs| packs.upgrades) || self.converts && self.load.timers.is_some()
+        self.packs.is_some_and(|packs| packs.upgrades)
     }
 
     /// The `feature_level_max` of the first node at its first start.
     pub(crate) fn first_level(&self) -> Option<u32> {
-        self.converts.then_some(1).or(self.upgrades().then_some(2))
+        (self.holds_level || self.upgrades()).then_some(FeatureLevel::FLOOR.0)
     }
 
     /// Further time without faults, after an upgrade if there is one.

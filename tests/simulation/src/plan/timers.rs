@@ -26,7 +26,7 @@ impl Plan {
     /// Prepares an outage. It takes long, so the cluster and the other load are small.
     pub(super) fn with_outage(mut self) -> Plan {
         self.nodes = 3;
-        self.converts = false;
+        self.holds_level = false;
         self.load.planned_outage = OUTAGE;
         self.load = LoadOptions { slots: 2, writers: 1, rate: Some(5.0), keepers: 0, ..self.load };
         self.load = LoadOptions { followers: 0, auditors: 0, probes: 0, lifetimes: 0, ..self.load };

@@ -1,7 +1,7 @@
 //! The search for erased persons.
 
 use bytes::Bytes;
-use ursula_cold::pack::{Builder, Head, Version};
+use ursula_cold::pack::{Builder, Head};
 use ursula_cold::store::MemoryStore;
 use ursula_common::{ClusterId, GroupId, Millis, Offset, Record, StreamId};
 
@@ -11,7 +11,7 @@ use super::*;
 async fn decompresses_the_records_of_a_pack() {
     let id = PackId { group: GroupId(1), first: 1, last: 1, nonce: 5 };
     let head = Head { cluster: ClusterId(1), id, made: Millis(9), as_of: 1, prev: None, merged: None };
-    let (mut builder, data) = (Builder::new(Version::V3, head), Bytes::from("Person000007/".repeat(1000)));
+    let (mut builder, data) = (Builder::new(head), Bytes::from("Person000007/".repeat(1000)));
     builder.add(StreamId(1), Offset::ZERO, None, &[Record { time: Millis(9), data: data.clone() }]);
     let (store, body) = (MemoryStore::default(), builder.finish(b"names").body);
     store.put(&id.name(), body.clone()).await.unwrap();

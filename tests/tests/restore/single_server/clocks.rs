@@ -90,27 +90,3 @@ fn a_server_that_was_ahead_keeps_deadlines_and_a_restore_sets_its_time_right() {
     assert_eq!((&list["timers"][0]["due_at"], &list["ahead_ms"]), (&json!(at), &Value::Null), "{list}");
     assert!(list["timers"][1]["due_at"].as_str() < Some(&in_an_hour().replace(".000Z", ".999Z")), "{list}");
 }
-
-#[test]
-#[ignore = "slow"]
-fn a_server_at_feature_level_3_refuses_deadlines_that_would_pass_early() {
-    let mut machine = Machine::new();
-    fs::write(machine.folder.path().join("level.toml"), "[node]\nfeature_level_max = 3").expect("settings");
-    write_a_year_ahead(&mut machine, "--config level.toml");
-    let dev = machine.dev("--config level.toml");
-    let mut http = dev.connect();
-    wait_until_reported(&mut http);
-
-    let at = in_an_hour();
-    let stream = http.request("PUT", "/default/ends", &[("Stream-Expires-At", &at)], "");
-    let timer = set_timer(&mut http, "at", &json!({ "at": at }));
-    for response in [stream, timer] {
-        assert!(response.status == 409 && response.text().contains("ahead of the clocks"), "{}", response.text());
-    }
-    assert_eq!(set_timer(&mut http, "soon", &json!({ "after_ms": 300 })).status, 201);
-    dev.stop();
-
-    let dev = machine.dev("");
-    let mut http = dev.connect();
-    eventually("the timer", || (get_json(&mut http, LOG) == json!([1, "soon"])).then_some(()));
-}

@@ -57,9 +57,9 @@ fn assert_kept(http: &mut Http, before: &Before) {
     }
 }
 
-fn cluster_without_timers(machine: &Machine) -> Cluster {
+fn cluster_at_level_4(machine: &Machine) -> Cluster {
     let mut options = options(&machine.s3, "lower", 1, "1", "1000");
-    options.node_flags.extend(["--feature-level-max", "2"].map(str::to_owned));
+    options.node_flags.extend(["--feature-level-max", "4"].map(str::to_owned));
     Cluster::start(Options { gateways: 1, ..options })
 }
 
@@ -105,14 +105,14 @@ fn a_restored_server_fires_each_timer_once_and_a_copy_gets_none() {
 #[test]
 #[ignore = "slow"]
 #[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
-fn pending_timers_move_only_to_a_cluster_that_has_timers() {
+fn a_killed_server_moves_with_its_timers_but_not_to_a_lower_feature_level() {
     let machine = Machine::new();
-    let lower = cluster_without_timers(&machine);
+    let lower = cluster_at_level_4(&machine);
     let dev = machine.dev("--store local");
     let before = set_timers(&mut dev.connect());
     // Only the log has the timers.
     dev.process.kill();
-    let refusal = ") need feature level 3, and nothing was restored";
+    let refusal = "need feature level 5, and nothing was restored";
     machine.assert_refused(&the_move().replace("/main", "/lower"), &lower, refusal);
 
     let cluster = machine.cluster(1);

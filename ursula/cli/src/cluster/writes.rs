@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::timeout;
+use ursula_common::Error;
 use ursula_common::error::Retry;
 use ursula_common::verb::Op;
-use ursula_common::{Error, FeatureLevel};
 use ursula_proto::admin::v1::Role;
 
 use super::change::Worker;
@@ -64,12 +64,7 @@ pub(super) async fn offload(
     address: &str,
     give_up: impl Future<Output = ()>,
 ) -> Result<(), Failure> {
-    let mut view = worker.look(address).await?;
-    checks::groups_can_commit(&view)?;
-    while view.cluster.feature_level < FeatureLevel::FIRST {
-        worker.pause("the cluster has no feature level").await?;
-        view = view.again().await?;
-    }
+    let view = look(worker, address).await?;
     let were_stopped =
         view.cluster.groups.keys().filter_map(|group| view.leader(*group)).any(|(_, leader)| leader.writes_stopped);
 
@@ -111,11 +106,6 @@ async fn await_packs(worker: &Worker<'_>, mut view: View) -> Result<(), Failure>
 /// The cluster, if all its groups can take the steps.
 async fn look(worker: &Worker<'_>, address: &str) -> Result<View, Failure> {
     let view = worker.look(address).await?;
-    if view.cluster.feature_level < FeatureLevel::FIRST {
-        return Err(Failure::refused(
-            "a cluster without a feature level cannot stop writes: finish the upgrade of all nodes".to_owned(),
-        ));
-    }
     checks::groups_can_commit(&view)?;
     Ok(view)
 }

@@ -2,18 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use ursula_common::{FeatureLevel, GroupId, NodeId, Zone};
+use ursula_common::{GroupId, NodeId, Zone};
 use ursula_proto::admin::v1::NodeStatus;
 pub(super) use ursula_proto::survey::zones::{Findings, of, reported};
 
 use super::view::View;
 
-/// `Ok` if the cluster has recorded the zone of each of `nodes` that answers, or cannot before its feature level rises.
+/// `Ok` if the cluster has recorded the zone of each of `nodes` that answers.
 pub(super) fn are_recorded(view: &View, nodes: &BTreeSet<NodeId>) -> Result<(), String> {
-    let has_level = |answer: &Result<NodeStatus, String>| {
-        answer.as_ref().is_ok_and(|status| FeatureLevel(status.feature_level) >= FeatureLevel::FIRST)
-    };
-    let can_record = view.cluster.feature_level >= FeatureLevel::FIRST || view.nodes.values().all(has_level);
     let knows = |status: &NodeStatus| {
         // A node with a damaged replica of the meta group learns no changes, and so proposes none.
         view.refusal(NodeId(status.node), GroupId::META).is_some() || {
@@ -22,7 +18,7 @@ pub(super) fn are_recorded(view: &View, nodes: &BTreeSet<NodeId>) -> Result<(), 
         }
     };
     let mut answers = nodes.iter().filter_map(|node| view.nodes.get(node)?.as_ref().ok());
-    match answers.find(|status| can_record && !knows(status)) {
+    match answers.find(|status| !knows(status)) {
         Some(status) => Err(format!("the cluster is recording the zone of node {}", status.node)),
         None => Ok(()),
     }

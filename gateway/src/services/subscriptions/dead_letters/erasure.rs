@@ -139,7 +139,7 @@ impl<'a> LetterEraser<'a> {
 
         // The index of garbage has no names for the trimmed bytes of ordinary streams.
         let garbage = [Fingerprint::NAMELESS, Fingerprint::of_part(self.bucket, &Part::name(&*self.name))];
-        self.cluster.request_purge(garbage.into_iter().collect()).await?;
+        self.cluster.submit(&Op::RequestErasure(garbage.into_iter().collect())).await?;
 
         self.set_copying(false).await.map(drop)
     }

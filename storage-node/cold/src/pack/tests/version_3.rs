@@ -45,7 +45,7 @@ async fn reads_the_golden_bytes() {
 
 #[tokio::test]
 async fn pages_with_references_have_different_sizes() {
-    let mut builder = Builder::new(Version::V3, head(id(7, 7)));
+    let mut builder = Builder::new(head(id(7, 7)));
     for stream in 0..3 * PAGE_ROWS as u64 + 1 {
         builder.begin_row(StreamId(stream), Offset(1000), Some(6), after(stream % 37));
         builder.push(record(1, 5));
@@ -66,7 +66,7 @@ async fn refuses_a_frame_that_contradicts_its_entry_although_the_checksum_is_rig
     let block = packed.rows[0].last_block.expect("version 3");
     let frame = &packed.body[block.at as usize..][..block.bytes as usize];
     let read = async |frame: &[u8], decoded_bytes| {
-        let mut builder = Builder::new(Version::V3, head(id(7, 7)));
+        let mut builder = Builder::new(head(id(7, 7)));
         builder.begin_row(StreamId(2), Offset(0), None, References::default());
         let forged = Block { bytes: frame.len() as u32, decoded_bytes, crc: crc32c::crc32c(frame), ..block };
         builder.copy_block(&forged, frame, Offset(100));

@@ -102,13 +102,13 @@ async fn names_damage_and_returns_the_records_before_it() {
 /// The sentence for packs of which one is replaced by one with this row.
 async fn sentence(pack: u64, from: u64, cluster: ClusterId, rows: &[(u64, u64, Option<u64>, usize)]) -> String {
     let mut world = three_packs().await;
-    let mut builder = Builder::new(Version::V2, world.head(cluster, pack, pack));
+    let mut builder = Builder::new(world.head(cluster, pack, pack));
     let first = world.ends(1).0;
     for (stream, start, prev, bytes) in rows {
         let record = Record { time: Millis(1), data: record(1, *bytes) };
         builder.add(StreamId(*stream), Offset(first.0 + start), *prev, &[record]);
     }
-    let object = world.put(builder, pack, pack).await;
+    let object = world.put(builder, Version::V2, pack, pack).await;
     world.replace(pack, object);
     let ReadError { error, .. } = read(&world, from).await.expect_err("a contradiction");
     assert!(matches!(error, StoreError::Damaged { .. }), "{error:?}");

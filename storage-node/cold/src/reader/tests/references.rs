@@ -107,12 +107,12 @@ async fn wrong_references_change_no_result() {
                 references = references.followed_by(Reference::new(random.random_range(0..50), end, time));
             }
             let pack = pack_of(message);
-            let mut builder = Builder::new(Version::V3, world.head(CLUSTER, pack, pack));
+            let mut builder = Builder::new(world.head(CLUSTER, pack, pack));
             builder.begin_row(StreamId(1), offset_of(&world, message), Some(pack - 2), references);
             let index = message as usize;
             builder.push(Record { time: world.times(1)[index], data: world.records(1)[index].clone() });
             builder.end_row();
-            let object = world.put(builder, pack, pack).await;
+            let object = world.put(builder, Version::V3, pack, pack).await;
             world.replace(pack, object);
         }
         let (start, end) = world.ends(1);

@@ -176,7 +176,7 @@ impl World {
         for (_, records) in streams {
             times.push(records.iter().map(|_| self.tick()).collect());
         }
-        let mut builder = Builder::new(self.version, self.head(CLUSTER, number, number));
+        let mut builder = Builder::new(self.head(CLUSTER, number, number));
         for ((id, records), times) in streams.iter().zip(times) {
             let first = Offset::first_of(*id % Offset::NUMBERS);
             let stream = self.streams.entry(*id).or_insert_with(|| Stream { end: first, ..Stream::default() });
@@ -190,7 +190,7 @@ impl World {
             let told = |time| if self.version == Version::V1 { self.now } else { time };
             stream.times.extend(times.into_iter().map(told));
         }
-        let object = self.put(builder, number, number).await;
+        let object = self.put(builder, self.version, number, number).await;
         self.objects.push(object);
     }
 
@@ -215,8 +215,8 @@ impl World {
     }
 
     /// Stores an object with the last head.
-    pub(super) async fn put(&self, builder: Builder, first: u64, last: u64) -> PackRef {
-        let Packed { body, hash, .. } = builder.finish(b"records");
+    pub(super) async fn put(&self, builder: Builder, version: Version, first: u64, last: u64) -> PackRef {
+        let Packed { body, hash, .. } = builder.finish_as(version, b"records");
         let object = PackRef { first, last, nonce: self.nonce, bytes: body.len() as u64, hash };
         let id = PackId { group: GROUP, first, last, nonce: self.nonce };
         assert_eq!(self.store.put(&id.name(), body).await.expect("stored"), Put::Stored);
@@ -258,7 +258,7 @@ impl World {
         });
         let references = collect_references(&*self.store, GROUP, &self.catalogue(), continued.collect()).await;
         let mut references = references.expect("references");
-        let mut builder = Builder::new(Version::V3, self.head(CLUSTER, first, last));
+        let mut builder = Builder::new(self.head(CLUSTER, first, last));
         for (stream, (start, prev, records)) in merged {
             let stream = StreamId(stream);
             builder.begin_row(stream, start, prev, references.remove(&stream).unwrap_or_default());
@@ -267,7 +267,7 @@ impl World {
             }
             builder.end_row();
         }
-        let object = self.put(builder, first, last).await;
+        let object = self.put(builder, Version::V3, first, last).await;
         for PackRef { first, last, nonce, .. } in old {
             self.remove(PackId { group: GROUP, first, last, nonce }).await;
         }

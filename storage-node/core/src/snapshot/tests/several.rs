@@ -48,7 +48,7 @@ fn the_meta_group_notes_that_all_nodes_know_them() {
     let mut state = State::new(GroupId::META, 2);
     state.apply(Command { at: NOW, origin: None, op: Op::EnableMaxSnapshots }, &mut Vec::new()).expect("applied");
     assert_eq!(hex(&state.view().encode()), "010f0a0d10021880d095ffbc31200148010b12090a0764656661756c74027a00");
-    assert!(State::decode(state.view().encode().into()).expect("read").max_snapshots_enabled());
+    assert!(State::decode(state.view().encode().into()).expect("read").max_snapshots_enabled);
 }
 
 /// Version, head, packs, bucket, the stream, its uploads, end.

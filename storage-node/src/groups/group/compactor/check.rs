@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 use ursula_cold::pack::{PackId, list_accepted, list_marked};
 use ursula_cold::store::Store;
+use ursula_common::ClusterId;
 use ursula_common::packs::PackRef;
-use ursula_common::{ClusterId, FeatureLevel};
 
 use super::{Compactor, Failed, OBJECTS_AT_ONCE};
 use crate::history::compaction::rebuild::{Defect, RebuildError, verify};
@@ -240,7 +240,7 @@ impl Compactor {
     /// Looks which losses an operator has accepted. That can end the obstacle of any repair.
     async fn read_acceptances(&mut self) -> Result<(), Failed> {
         let is_due = self.checks.acceptances_read.is_none_or(|read| read.elapsed() >= ACCEPTANCES_INTERVAL);
-        if !is_due || self.checks.damaged.is_empty() || self.group.feature_level() < FeatureLevel::GARBAGE {
+        if !is_due || self.checks.damaged.is_empty() {
             return Ok(());
         }
 

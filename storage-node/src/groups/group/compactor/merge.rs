@@ -65,7 +65,7 @@ impl Compactor {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(Rewritten::Postponed) };
 
         // At the limit of replaced objects the merge would be refused, and leave an orphan.
-        let op = self.group.state.borrow().streams().merge_op(run.len(), self.group.feature_level());
+        let op = self.group.state.borrow().streams().merge_op(run.len());
         let Some(op) = op else { return Ok(Rewritten::Postponed) };
         let run_bytes: u64 = run.iter().map(|object| object.bytes).sum();
         if !self.has_room(run_bytes.saturating_sub(rewrite.garbage_bytes)).await {
@@ -122,12 +122,11 @@ impl Compactor {
     ) -> Result<Result<Packed, MergeError>, Failed> {
         let now = self.group.now();
         let kept = self.kept().await?;
-        let version = self.group.pack_version();
         let packs = self.catalogue();
 
         let make = |store: Arc<RetryingStore>| async move {
             let Rewrite { run, outdated_removals, .. } = &rewrite;
-            Merge { cluster, version, id, run, packs: &packs, kept: &kept, outdated_removals, now }.make(&*store).await
+            Merge { cluster, id, run, packs: &packs, kept: &kept, outdated_removals, now }.make(&*store).await
         };
         Ok(self.object_store.ask(make).await)
     }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ursula_cold::pack::{Pack, PackId, Version};
+use ursula_cold::pack::{Pack, PackId};
 use ursula_common::packs::PackRef;
 
 use super::{Compactor, Failed};
@@ -82,14 +82,13 @@ impl Compactor {
     }
 
     fn choose<'a>(&self, window: &'a [PackRef]) -> Option<&'a [PackRef]> {
-        let writes_references = self.group.pack_version() >= Version::V3;
         let mut objects = Vec::with_capacity(window.len());
         let mut lacking_references = BTreeSet::new();
         for object in window {
             let assumed = Facts { weight: object.bytes, lacks_references: object.first == object.last };
             let facts = self.planning.facts.get(&object.nonce).unwrap_or(&assumed);
             objects.push(PackRef { bytes: facts.weight, ..*object });
-            if facts.lacks_references && writes_references {
+            if facts.lacks_references {
                 lacking_references.insert(object.nonce);
             }
         }

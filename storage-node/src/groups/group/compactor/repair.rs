@@ -40,12 +40,12 @@ impl Compactor {
 
         let state = self.group.state.borrow().streams().clone();
         // At the limit of replaced objects the new one would be an orphan.
-        let op = state.merge_op(run.len(), self.group.feature_level()).ok_or(RebuildError::NotCommitted)?;
+        let op = state.merge_op(run.len()).ok_or(RebuildError::NotCommitted)?;
         self.await_offload(state.last_turn(), last).await?;
 
-        let (group, version, now) = (self.group.id, self.group.pack_version(), self.group.now());
+        let (group, now) = (self.group.id, self.group.now());
         let id = PackId { group, first, last, nonce: runtime::random() };
-        let rebuild = Rebuild { cluster, version, id, now, packs: self.catalogue(), lost };
+        let rebuild = Rebuild { cluster, id, now, packs: self.catalogue(), lost };
         let (survey, rebuild) = self
             .object_store
             .ask(|store| async move { rebuild.survey(&*store).await.map(|survey| (survey, rebuild)) })

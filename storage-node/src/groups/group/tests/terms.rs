@@ -86,7 +86,6 @@ async fn during_the_upkeep() {
 #[tokio::test(start_paused = true)]
 async fn while_a_timer_fires() {
     with_group(usize::MAX, async |world| {
-        world.level.send_replace(FeatureLevel::UPKEEP);
         world.commit(create(Lifetime::Forever)).await;
         let time = TimerTime::After(1000);
         let timer =
@@ -150,11 +149,19 @@ async fn while_an_op_waits_for_an_allotment() {
 #[tokio::test(start_paused = true)]
 async fn while_a_rule_starts() {
     with_group(usize::MAX, async |world| {
-        world.commit(create(Lifetime::Forever)).await;
-        world.group.request_exemption();
-
-        world.work_until(|op| *op == Op::ExemptInternalStreams).await;
+        world.work_until(|op| matches!(op, Op::Upkeep(_))).await;
         world.depose().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_entry_begins_all_rules() {
+    with_group(usize::MAX, async |world| {
+        assert!(matches!(world.group.missing_rules()[..], [Op::Upkeep(_), Op::EvictProducers]));
+
+        world.commit(create(Lifetime::Forever)).await;
+        assert_eq!(world.group.missing_rules(), []);
     })
     .await;
 }
@@ -174,7 +181,6 @@ async fn before_a_pack_is_committed() {
     .await;
 }
 
-/// Below feature level 4, no pack records the removal. So the upload would stay the newest pack of a restore.
 #[tokio::test(start_paused = true)]
 async fn an_upload_without_a_commit_is_replaced_after_its_stream_is_deleted() {
     with_store(Arc::new(MemoryStore::default()), async |world| {
@@ -187,11 +193,8 @@ async fn an_upload_without_a_commit_is_replaced_after_its_stream_is_deleted() {
         world.commit(Op::Delete(key())).await;
 
         world.work_until(is_commit).await;
-        assert!(world.leader().may_have_orphan());
-
         world.commit_queue().await;
-        sleep(TICK).await;
-        assert!(!world.leader().may_have_orphan());
+        assert_eq!(world.group.state.borrow().streams().catalogue().expect("packs").count(), 2);
     })
     .await;
 }
@@ -199,7 +202,6 @@ async fn an_upload_without_a_commit_is_replaced_after_its_stream_is_deleted() {
 #[tokio::test(start_paused = true)]
 async fn while_the_store_is_purged() {
     with_store(Arc::new(MemoryStore::default()), async |world| {
-        world.level.send_replace(FeatureLevel::FIRST);
         world.commit(create(Lifetime::Forever)).await;
         world.work_until(|op| matches!(op, Op::CommitPack(_))).await;
         world.group.mark(Millis(1000), true, None);

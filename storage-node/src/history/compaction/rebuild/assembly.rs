@@ -42,8 +42,8 @@ pub(crate) enum Need {
 
 impl Assembly {
     pub(crate) fn new(layout: Layout, salvage: Salvage) -> Assembly {
-        let Layout { version, head, gaps, metadata, accepts_loss } = layout;
-        let builder = Builder::new(version, head);
+        let Layout { head, gaps, metadata, accepts_loss } = layout;
+        let builder = Builder::new(head);
         Assembly { builder, gaps: gaps.into(), filled_bytes: 0, metadata, salvage, accepts_loss }
     }
 

@@ -73,7 +73,7 @@ async fn merge_some(world: &mut World, streams: &[Stream], random: &mut StdRng) 
     for row in world.open(&merged).await.all_rows(&*world.store).await.expect("rows") {
         let floor = streams[row.stream.0 as usize - 1].floor;
         assert!(row.start.0 >= floor, "trimmed records are dropped");
-        let continues = world.version == Version::V3 && row.start.0 > floor;
+        let continues = row.start.0 > floor;
         assert_eq!(row.references.iter().last().map(|nearest| nearest.end), continues.then_some(row.start));
     }
 }
@@ -96,7 +96,7 @@ async fn merges_keep_exactly_the_needed_records() {
             if random.random_ratio(1, 20) {
                 stream.trim(random.random_range(0..stream.records.len()));
             }
-            if world.version > Version::V1 && random.random_ratio(1, 2) {
+            if world.version == Version::V3 && random.random_ratio(1, 2) {
                 merge_some(&mut world, &streams, &mut random).await;
                 for (id, stream) in (1..).zip(&streams) {
                     stream.check(&world, id).await;

@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::Bytes;
 use ursula_common::packs::PackRef;
-use ursula_common::{FeatureLevel, GroupId, PackSet, StreamId};
+use ursula_common::{GroupId, PackSet, StreamId};
 use ursula_stream_core::{GROUP_RANGES_MAX, StreamMetadata, encode_stream_metadata};
 
 use super::Copier;
@@ -82,16 +82,14 @@ impl Copier {
             copied.as_ref().filter(|copied| copied.offsets.end > image.start()).map_or(0, |copied| copied.pack);
         image.relocate(image.id(), newest);
 
-        if self.plan.feature_level() >= FeatureLevel::GARBAGE {
-            if let Some(copied) = copied.as_ref().filter(|copied| copied.offsets.start < image.start())
-                && let Some(new) = self.groups.get_mut(&copied.group)
-            {
-                new.trimmed = new.trimmed.union(&copied.footprint).limited(GROUP_RANGES_MAX);
-            }
-
-            let rows = copied.map(|copied| copied.footprint).unwrap_or_default();
-            image.set_footprint(rows.union(&PackSet::of(record_pack..=record_pack)));
+        if let Some(copied) = copied.as_ref().filter(|copied| copied.offsets.start < image.start())
+            && let Some(new) = self.groups.get_mut(&copied.group)
+        {
+            new.trimmed = new.trimmed.union(&copied.footprint).limited(GROUP_RANGES_MAX);
         }
+
+        let rows = copied.map(|copied| copied.footprint).unwrap_or_default();
+        image.set_footprint(rows.union(&PackSet::of(record_pack..=record_pack)));
 
         if let Some(Rewind { to, has_commit_times }) = self.options.rewind {
             image.rewind_durations(to);

@@ -1,7 +1,6 @@
 //! Reads and copies an object whose records are a thousand times its size.
 
 use ursula_cold::pack::Pack;
-use ursula_common::FeatureLevel;
 
 use super::*;
 use crate::history::restore::scan::PART_BYTES;
@@ -44,20 +43,16 @@ async fn an_object_is_decoded_in_small_parts_that_each_show_progress() {
 }
 
 #[tokio::test]
-async fn a_copy_has_bounded_memory_and_the_format_of_the_new_cluster() {
+async fn a_copy_has_bounded_memory() {
     let (old, backup) = shrunk().await;
     let written = old.records.values().flatten().map(|(_, record)| record.clone()).collect::<Vec<_>>();
-    for (feature_level, version) in [(FeatureLevel(2), Version::V2), (FeatureLevel::UPKEEP, Version::V3)] {
-        let plan = Plan::new(&backup, &BTreeSet::new(), &Cluster { feature_level, ..target() }).expect("a plan");
-        assert_eq!(plan.expanded_bytes(), (version == Version::V2).then_some(RECORDS * RECORD_BYTES));
-        let (store, ..) = restored_by(&old, plan).await;
-        let copy = Backup::read(&store, NEW, None).await.expect("it is whole");
-        assert!(contents(&store, &copy).await[&key("runs")] == written, "other records or times");
-        for object in &copy.groups[&GroupId(1)].history.objects {
-            let pack = Pack::open(&*store, object.head.id).await.expect("a pack");
-            assert_eq!(pack.version(), version);
-            assert!(pack.bytes() <= STAGE_BYTES + 2 * RECORD_BYTES, "{} bytes were in memory", pack.bytes());
-        }
+
+    let (store, ..) = restored(&old, &backup).await;
+    let copy = Backup::read(&store, NEW, None).await.expect("it is whole");
+    assert!(contents(&store, &copy).await[&key("runs")] == written, "other records or times");
+    for object in &copy.groups[&GroupId(1)].history.objects {
+        let pack = Pack::open(&*store, object.head.id).await.expect("a pack");
+        assert!(pack.bytes() <= STAGE_BYTES + 2 * RECORD_BYTES, "{} bytes were in memory", pack.bytes());
     }
 }
 
@@ -95,12 +90,4 @@ async fn blocks_after_the_recorded_tail_are_no_gap() {
     let (store, ..) = restored(&old, &backup).await;
     let copy = Backup::read(&store, NEW, None).await.expect("it is whole");
     assert_eq!(contents(&store, &copy).await[&key("runs")].len() as u64, RECORDS);
-}
-
-#[tokio::test]
-async fn a_single_server_keeps_compression_if_the_meta_group_has_not_offloaded_its_level() {
-    let old = old().await;
-    let mut backup = Backup::read(&old.store, OLD, None).await.expect("it is whole");
-    backup.layout = Some(Arc::new(Cluster { feature_level: FeatureLevel(2), ..target() }));
-    assert_eq!(backup.server_config("local", &Default::default()).feature_level_max, Some(3));
 }

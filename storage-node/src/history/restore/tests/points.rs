@@ -24,7 +24,6 @@ async fn compacted() -> (Old, Vec<PackRef>) {
     let (id, kept) = (PackId { group: GROUP, first: 1, last: 2, nonce: 99 }, Kept::of(state, Default::default()));
     let merge = Merge {
         cluster: OLD,
-        version: Version::V2,
         id,
         run: &run,
         packs: &Default::default(),

@@ -39,7 +39,7 @@ fn two_groups() -> Cluster {
 
 /// One attempt. Returns the packs that the groups would import.
 async fn copy(from: &Arc<dyn Store>, to: Arc<dyn Store>, plan: &Plan) -> Result<Vec<PackId>, BackupError> {
-    let begun = [1, 2].map(|group| (GroupId(group), ImportTarget { newest: None, version: Version::V3 })).into();
+    let begun = [1, 2].map(|group| (GroupId(group), ImportTarget { newest: None })).into();
     let options = CopyOptions { now: NOW, rewind: None, stage_bytes: SMALL_STAGE_BYTES };
 
     let mut copier = Copier::begin(to, plan, &begun, options).await?;
@@ -148,7 +148,7 @@ async fn a_copy_fails_if_one_of_its_packs_is_deleted() {
     let old = history().await;
     let (_, plan) = plan_of(&old, None).await;
     let to: Arc<dyn Store> = Arc::new(MemoryStore::default());
-    let begun = [1, 2].map(|group| (GroupId(group), ImportTarget { newest: None, version: Version::V3 })).into();
+    let begun = [1, 2].map(|group| (GroupId(group), ImportTarget { newest: None })).into();
     let options = CopyOptions { now: NOW, rewind: None, stage_bytes: SMALL_STAGE_BYTES };
 
     let mut copier = Copier::begin(to.clone(), &plan, &begun, options).await.expect("read");
@@ -263,7 +263,7 @@ async fn merge_all_but_the_newest(old: &Old, group: GroupId, objects: &[ursula_c
     }
 
     let id = PackId { group, first: 1, last: newest.head.id.first - 1, nonce: 1 };
-    let mut builder = Builder::new(Version::V3, Head { id, prev: None, merged: newest.head.prev, ..newest.head });
+    let mut builder = Builder::new(Head { id, prev: None, merged: newest.head.prev, ..newest.head });
     for (stream, end) in ends {
         let all = &old.records[&(group, stream)];
         let records: Vec<Record> = all.iter().filter(|(at, _)| *at < end).map(|(_, record)| record.clone()).collect();

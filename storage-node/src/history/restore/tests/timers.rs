@@ -1,6 +1,5 @@
 //! A restored stream has either a timer or its event, wherever the backup ends.
 
-use ursula_common::FeatureLevel;
 use ursula_common::verb::{ChangeTimer, FireTimer, Timer, TimerChange, TimerClock, TimerTime};
 
 use super::*;
@@ -35,36 +34,22 @@ async fn fired() -> Old {
 async fn outcome(old: &Old, backup: &Backup) -> (usize, Bytes) {
     let (store, group, _) = restored(old, backup).await;
     let again = Backup::read(&store, NEW, None).await.expect("it is read");
-    assert_eq!(again.pending_timers, group.stats().timers);
-    assert_eq!(again.pending_timers > 0, group.next_timer().is_some());
-    (again.pending_timers, texts(&store, &again).await[&key("a")].clone())
+    let timers = group.stats().timers;
+    assert_eq!(timers > 0, group.next_timer().is_some());
+
+    (timers, texts(&store, &again).await[&key("a")].clone())
 }
 
 #[tokio::test]
 async fn a_restore_has_either_the_timer_or_its_event() {
     let old = fired().await;
     let mut before = Backup::read(&old.store, OLD, Some(Millis(1000))).await.expect("it is read");
-    assert_eq!(before.feature_level(), FeatureLevel::UPKEEP);
     assert_eq!(outcome(&old, &before).await, (1, text("first;")));
 
     let after = Backup::read(&old.store, OLD, None).await.expect("it is read");
-    assert_eq!(after.feature_level(), FeatureLevel::FIRST);
     assert_eq!(outcome(&old, &after).await, (0, text("first;event;")));
 
     // A pack has the event without the record of its stream if it is full, or if its metadata is damaged.
     before.groups.clone_from(&after.groups);
     assert_eq!(outcome(&old, &before).await, (1, text("first;")));
-}
-
-#[tokio::test]
-async fn only_a_cluster_with_timers_gets_their_keys() {
-    let old = fired().await;
-    let backup = Backup::read(&old.store, OLD, None).await.expect("it is read");
-    for (feature_level, has_keys) in [(FeatureLevel::TABLES, false), (FeatureLevel::UPKEEP, true)] {
-        let plan = Plan::new(&backup, &BTreeSet::new(), &Cluster { feature_level, ..target() }).expect("a plan");
-        let (_, image) = plan.images(GROUP).next().expect("a stream").expect("it is read");
-        let mut without = image.clone();
-        without.forget_timers();
-        assert_eq!(image != without, has_keys);
-    }
 }

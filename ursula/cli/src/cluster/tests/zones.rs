@@ -1,7 +1,5 @@
 //! Zones and the weaknesses of a placement in `ursula cluster status`.
 
-use ursula_common::FeatureLevel;
-
 use super::super::zones::are_recorded;
 use super::*;
 
@@ -86,21 +84,17 @@ fn the_record_counts_only_for_a_node_that_is_down() {
 }
 
 #[test]
-fn commands_wait_for_the_record_only_if_the_feature_level_allows_it() {
+fn commands_wait_for_the_record_of_each_zone() {
     let (mut view, nodes) = (in_zones("-b-", 1), (1..=3).map(NodeId).collect());
-    assert_eq!(are_recorded(&view, &nodes), Ok(()));
-    view.nodes.values_mut().flatten().for_each(|status| status.feature_level = FeatureLevel::FIRST.0);
     assert_eq!(are_recorded(&view, &nodes), Err("the cluster is recording the zone of node 2".to_owned()));
     view.cluster.nodes.get_mut(&NodeId(2)).expect("a node").zone = "b".parse().ok();
     assert_eq!(are_recorded(&view, &nodes), Ok(()));
 }
 
 #[test]
-fn advises_a_zone_for_a_node_that_is_down_only_if_the_cluster_records_zones() {
+fn advises_a_zone_for_a_node_that_is_down_without_a_record() {
     let mut view = in_zones("abc", 1);
     down(&mut view, 3);
-    let advises = |view: &View| status::problems(view).iter().any(|problem| problem.contains("set `zone`"));
-    assert!(!advises(&view));
-    view.cluster.feature_level = FeatureLevel::FIRST;
-    assert!(advises(&view));
+
+    assert!(status::problems(&view).iter().any(|problem| problem.contains("set `zone`")));
 }

@@ -1,6 +1,6 @@
 //! Rebuilds a compressed object with a damaged block, whose records are several hundred times its size.
 
-use ursula_cold::pack::{Head, Version};
+use ursula_cold::pack::Head;
 use ursula_cold::store::MemoryStore;
 use ursula_common::{ClusterId, Millis, StreamKey};
 
@@ -23,7 +23,7 @@ fn records(range: Range<Offset>) -> Vec<Record> {
 }
 
 fn object(nonce: u64, start: Offset) -> Packed {
-    let mut builder = Builder::new(Version::V3, head(nonce));
+    let mut builder = Builder::new(head(nonce));
     builder.add(STREAM, start, None, &records(start..END));
     builder.finish(&[])
 }
@@ -41,7 +41,7 @@ async fn assembly(start: Offset, damaged_at: &[usize]) -> Assembly {
     }
     let key = StreamKey::parse("default", "stream").expect("a name");
     let gaps = vec![Gap { key, stream: STREAM, start, end: END, prev: None, time_max: Default::default() }];
-    let layout = Layout { version: Version::V3, head: head(0), gaps, metadata: Vec::new(), accepts_loss: false };
+    let layout = Layout { head: head(0), gaps, metadata: Vec::new(), accepts_loss: false };
     Assembly::new(layout, Salvage::read(&store, GROUP, &sources).await.expect("read"))
 }
 
