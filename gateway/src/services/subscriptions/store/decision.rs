@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, select_ok, try_join_all};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout};
+use tracing::debug;
 use ursula_common::Error;
 use ursula_subscriptions::{Context, Event, Kind, SHORT_LIST_MAX, State, SubscriptionError, Tails, Transition};
 
@@ -179,6 +180,9 @@ impl Store {
             let is_whole = matches!(needs, Needs::AllPositions);
             let is_usable = |earlier: &Arc<Known>| !is_whole || known.state.has_horizons_of(&earlier.state);
             let has_waited = searched_for.as_ref().is_some_and(is_usable);
+            if searched_for.is_some() && !has_waited {
+                debug!(situation = "outdated_searches", "the horizon has moved during the searches of a claim");
+            }
 
             let searches = self.searches(key, needs, &known.state, &mut turn);
             let can_proceed = searches.is_empty() || known.state.has_located_work(&turn.tracker.tails, self.now());
