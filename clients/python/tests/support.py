@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import atexit
 import contextlib
+import functools
 import http.client
 import itertools
 import json
 import os
 import queue
-import re
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -29,103 +28,54 @@ from ursula_client import Event, Stream, Ursula, UrsulaError, losses
 from ursula_client.hedging import policy
 from ursula_client.session import Token
 
-T = TypeVar("T")
+TESTING = Path(__file__).resolve().parents[2] / "testing"
+sys.path.append(str(TESTING))
+from launcher import Launcher, Single  # noqa: E402
 
-PROXY = Path(__file__).parents[2] / "testing" / "faulty_proxy.py"
+T = TypeVar("T")
+Server = Single
+
 # Longer than anything takes on a busy machine.
 PATIENCE_SECONDS = 60.0
-
-LOG_LINES = 40
 
 # Some tests lose messages on purpose.
 atexit.unregister(losses.fail_exit)
 
 numbers = itertools.count()
-running: list[Program] = []
+
+
+@functools.cache
+def shared_launcher() -> Launcher:
+    launcher = Launcher()
+    atexit.register(launcher.cleanup.close)
+    return launcher
 
 
 def gave_up(what: str) -> AssertionError:
     """The error of a wait that has failed, with the end of the log of each server and proxy."""
-    logs = (
-        f"\n--- {program.title} at {program.url}, exit code {program.process.poll()}\n{''.join(program.output[-LOG_LINES:])}"
-        for program in running
-    )
-    return AssertionError(f"{what}{''.join(logs)}")
+    return AssertionError(what + shared_launcher().logs())
 
 
-class Program:
-    """A process that prints its address."""
-
-    def __init__(self, command: list[str], env: dict[str, str] | None = None) -> None:
-        self.title, self.url = " ".join(Path(word).name for word in command[:2]), "no address"
-        if shutil.which("setpriv"):
-            # The program ends with the tests, also if they are killed.
-            command = ["setpriv", "--pdeathsig", "KILL", "--", *command]
-        pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
-        self.process = subprocess.Popen(command, text=True, env={**os.environ, **(env or {})}, **pipes)  # type: ignore[call-overload]
-        self.output: list[str] = []
-        found: queue.Queue[str | None] = queue.Queue()
-
-        def read() -> None:
-            for line in self.process.stdout:
-                self.output.append(line)
-                if address := re.search(r"https?://[\d.:]+", line):
-                    found.put(address[0])
-            found.put(None)
-
-        self.reader = threading.Thread(target=read, daemon=True)
-        self.reader.start()
-        running.append(self)
-        with contextlib.suppress(queue.Empty):
-            if url := found.get(timeout=PATIENCE_SECONDS):
-                self.url = url
-                return
-        error = gave_up(f"{self.title} has printed no address")
-        self.kill()
-        raise error
-
-    def kill(self) -> None:
-        if self in running:
-            running.remove(self)
-        self.process.kill()
-        self.process.wait()
-        self.reader.join()
-        self.process.stdout.close()
+def start_server(folder: str | Path, *flags: str, env: dict[str, str] | None = None) -> Server:
+    """A single server whose data is in the folder, and so survives a restart."""
+    if not os.environ.get("URSULA_PROGRAM"):
+        raise unittest.SkipTest("URSULA_PROGRAM is not set")
+    return shared_launcher().single(f"--data-dir={folder}/data", *flags, name=f"server-{next(numbers)}", env=env)
 
 
-class Server:
-    """`ursula dev` with a data directory, which survives a restart."""
-
-    def __init__(self, *flags: str, env: dict[str, str] | None = None) -> None:
-        program = os.environ.get("URSULA_PROGRAM")
-        if not program:
-            raise unittest.SkipTest("URSULA_PROGRAM is not set")
-        self.folder = tempfile.mkdtemp()
-        listen = [f"--{name}=127.0.0.1:0" for name in ("listen", "operations-listen", "node-operations-listen")]
-        self._command = [program, "dev", *listen, "--data-dir", f"{self.folder}/data", *flags]
-        self._env = env
-        self.program = Program(self._command, env)
-
-    @property
-    def url(self) -> str:
-        return self.program.url
-
-    def restart(self) -> None:
-        """Kills the process, and starts it again at another port."""
-        self.program.kill()
-        self.program = Program(self._command, self._env)
-
-    def stop(self) -> None:
-        self.program.kill()
-        shutil.rmtree(self.folder)
+@functools.cache
+def shared_server() -> Server:
+    """One server for all tests that do not restart it."""
+    return start_server(shared_launcher().folder)
 
 
 class Proxy:
     """The faulty proxy in front of a server."""
 
     def __init__(self, server: str, *flags: str) -> None:
-        self.program = Program([sys.executable, str(PROXY), "--server", server, *flags])
-        self.url = self.program.url
+        command = [sys.executable, str(TESTING / "faulty_proxy.py"), "--server", server, *flags]
+        self._process = shared_launcher().start(f"proxy-{next(numbers)}", command)
+        self.url = self._process.wait_for_output(r"(http://[\d.:]+)[/\n]")[1]
 
     def _ask(self, method: str, path: str, body: str | None = None) -> dict[str, Any]:
         connection = http.client.HTTPConnection(urlsplit(self.url).netloc, timeout=PATIENCE_SECONDS)
@@ -149,18 +99,7 @@ class Proxy:
         return self._ask("GET", "/_faults")
 
     def stop(self) -> None:
-        self.program.kill()
-
-
-_shared: list[Server] = []
-
-
-def shared_server() -> Server:
-    """One server for all tests that do not restart it."""
-    if not _shared:
-        _shared.append(Server())
-        atexit.register(_shared[0].stop)
-    return _shared[0]
+        self._process.kill()
 
 
 def ask(server: Server, method: str, path: str, body: str | None = None) -> int:
@@ -250,8 +189,8 @@ class ServerTest(unittest.TestCase):
         return line
 
     def own_server(self, *flags: str, env: dict[str, str] | None = None) -> Server:
-        server = Server(*flags, env=env)
-        self.addCleanup(server.stop)
+        server = start_server(self.folder(), *flags, env=env)
+        self.addCleanup(server.kill)
         return server
 
 

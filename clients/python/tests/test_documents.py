@@ -14,16 +14,15 @@ import ursula_client
 from ursula_client import Ursula
 from ursula_client.errors import KINDS
 
-from .support import Server
+from .support import ServerTest
 
 ROOT = Path(__file__).parents[3]
 BLOCK = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
-class Documents(unittest.TestCase):
+class Documents(ServerTest):
     def run_examples(self, document: str, times: int) -> None:
-        server = Server()
-        self.addCleanup(server.stop)
+        server = self.own_server()
         for _ in range(times):
             names: dict[str, object] = {}
             output = ""

@@ -26,4 +26,4 @@ class Waits(ServerTest):
                 self.assertRaisesRegex(AssertionError, reason) as raised,
             ):
                 wait()
-            self.assertIn(f"ursula dev at {self.server.url}", str(raised.exception))
+            self.assertIn(f"{self.server.name} at {self.server.url}", str(raised.exception))

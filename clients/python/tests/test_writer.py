@@ -289,7 +289,7 @@ for n in range(1000):
 
     def test_reports_an_address_where_nothing_listens(self) -> None:
         server = self.own_server()
-        server.program.kill()
+        server.kill()
         with self.assertRaisesRegex(UnavailableError, "cannot connect to http://127.0.0.1"):
             self.connect(server.url, retry_seconds=0.2).stream("a").append(1)
         self.assertRaises(ValueError, self.connect, "127.0.0.1:4437")
