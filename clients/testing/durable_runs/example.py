@@ -2,15 +2,16 @@
 
 from pathlib import Path
 
+from launcher import Launcher
 from ursula_client import AsyncStream, AsyncUrsula
-from workers.servers import single_server
 from workers.waiting import same, until
 
 from .project import LANGUAGES, Project
 
 
 async def test(folder: Path) -> None:
-    async with single_server(folder / "server.log") as url:
+    with Launcher(folder=folder) as launcher:
+        url = launcher.single().url
         await check_runs(folder / "runs", url)
         await check_chat(folder / "chat", url)
 

@@ -2,14 +2,13 @@
 
 import asyncio
 import contextlib
-import subprocess
 import time
 from asyncio.subprocess import Process
 from functools import partial
 from pathlib import Path
 
+from launcher import Launcher
 from ursula_client import AsyncUrsula, NotFoundError
-from workers.servers import ANY_PORT, URSULA, process, until_ready
 from workers.waiting import same, until
 
 from .checker import Run, check_all
@@ -19,36 +18,6 @@ from .project import LANGUAGES, Buttons, Project, Settings
 # That of `programs/writer`.
 ABANDON_SECONDS = 30
 PATIENCE_SECONDS = 180
-
-
-class Cluster(contextlib.AsyncExitStack):
-    """Three nodes and two gateways. `aclose` kills all of them, and `start` brings them back at their addresses."""
-
-    def __init__(self, folder: Path) -> None:
-        super().__init__()
-        self._folder = folder
-        self._addresses: dict[str, str] = {}
-
-    async def start(self) -> list[str]:
-        is_new = not self._addresses
-        init = [URSULA, "cluster", "init"]
-        gateway = ["gateway"]
-        for number in "123":
-            flags = ["--node-id", number, "--data-dir", str(self._folder / number), "--groups", "3", "--cores", "1"]
-            node = await self._start(f"node-{number}", "storage-node", *flags)
-            init += ["--node", f"{number}={node}"]
-            gateway += ["--node", node]
-        if is_new:
-            await asyncio.to_thread(subprocess.run, init, check=True)
-        urls = ["http://" + await self._start(f"gateway-{number}", *gateway) for number in "12"]
-        for url in urls:
-            await until_ready(url)
-        return urls
-
-    async def _start(self, name: str, *arguments: str) -> str:
-        server = process(self._folder / f"{name}.log", *arguments, listen=self._addresses.get(name, ANY_PORT))
-        self._addresses[name] = await self.enter_async_context(server)
-        return self._addresses[name]
 
 
 class Side:
@@ -128,18 +97,24 @@ class Side:
 
 
 async def test(folder: Path, seconds: float) -> None:
-    async with Cluster(folder) as cluster, contextlib.AsyncExitStack() as stack:
+    async with contextlib.AsyncExitStack() as stack:
+        launcher = stack.enter_context(Launcher(folder=folder))
+        cluster = launcher.cluster("--groups=3", "--cores=1", gateways=2)
+
         sides = []
-        for language, url in zip(LANGUAGES, await cluster.start()):
+        for language, gateway in zip(LANGUAGES, cluster.gateways):
+            url = gateway.url
             settings = Settings(url, language, approval_seconds=86_400, sleep_seconds=20, lease_seconds=30, attempts=10)
             project = await stack.enter_async_context(Project(folder / language, url))
             client = await stack.enter_async_context(connect(settings))
             sides.append(Side(language, project, client, settings))
         await asyncio.wait_for(asyncio.gather(*(side.prepare() for side in sides)), PATIENCE_SECONDS)
-        await cluster.aclose()
+
+        cluster.kill()
         for side in sides:
             side.kill_writer()
         print(f"all servers are down for {seconds:g} s", flush=True)
         await asyncio.sleep(seconds)
-        await cluster.start()
+
+        await asyncio.to_thread(cluster.start)
         await asyncio.wait_for(asyncio.gather(*(side.check() for side in sides)), PATIENCE_SECONDS)

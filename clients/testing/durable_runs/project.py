@@ -12,7 +12,7 @@ from asyncio.subprocess import PIPE, Process
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from workers.servers import ROOT
+from launcher import ROOT
 from workers.waiting import same, until
 
 GUIDES = {"durable-run": ROOT / "docs/guides/durable-runs.md", "chat": ROOT / "docs/guides/chat.md"}

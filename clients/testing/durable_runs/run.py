@@ -3,7 +3,6 @@
 import argparse
 import asyncio
 import compileall
-import contextlib
 import secrets
 import shutil
 import sys
@@ -13,18 +12,19 @@ from pathlib import Path
 
 CLIENTS = Path(__file__).resolve().parents[2]
 sys.path[:1] = [str(CLIENTS / "testing"), str(CLIENTS / "python")]
-from workers.servers import cluster, sign  # noqa: E402
+from launcher import Launcher  # noqa: E402
+from workers.servers import cluster_with_tokens, sign  # noqa: E402
 
 from durable_runs import chat, example, faults, outage  # noqa: E402
 from durable_runs.project import Settings  # noqa: E402
 
 
 async def test_faults(folder: Path, options: argparse.Namespace) -> None:
-    async with contextlib.AsyncExitStack() as stack:
+    with Launcher(folder=folder) as launcher:
         url = options.url
         token_file = options.token_file
         if not url:
-            url, _ = await stack.enter_async_context(cluster(folder))
+            url, _ = cluster_with_tokens(launcher)
             token_file = folder / "token"
             token_file.write_text(sign(options.seconds + 3600, "create", "manage"))
         settings = Settings(
@@ -40,7 +40,8 @@ async def test_faults(folder: Path, options: argparse.Namespace) -> None:
 
 
 async def test_chat(folder: Path, options: argparse.Namespace) -> None:
-    async with cluster(folder) as (url, _):
+    with Launcher(folder=folder) as launcher:
+        url, _ = cluster_with_tokens(launcher)
         token_file = folder / "token"
         token_file.write_text(sign(86_400, "create", "manage"))
         settings = Settings(url, bucket="chats", token_file=str(token_file))

@@ -7,14 +7,15 @@ import argparse
 import asyncio
 import random
 import sys
-import tempfile
 import time
 from collections import Counter
 from pathlib import Path
 
 sys.path[0] = str(Path(__file__).resolve().parents[1])
+from launcher import Launcher  # noqa: E402
+
 from workers.program import COMMANDS, Call, Worker  # noqa: E402
-from workers.servers import cluster  # noqa: E402
+from workers.servers import cluster_with_tokens  # noqa: E402
 from workers.waiting import same, until  # noqa: E402
 from workers.world import World  # noqa: E402
 
@@ -112,14 +113,14 @@ class Endurance:
         print(f"        {self.failures} failed attempts, {len(workers)} workers, {tokens} tokens", flush=True)
 
 
-async def run(folder: Path, options: argparse.Namespace) -> None:
-    async with cluster(folder) as gateways, World(gateways[0], "endurance", "", "stream", folder / "token") as world:
+async def run(launcher: Launcher, options: argparse.Namespace) -> None:
+    gateways = cluster_with_tokens(launcher)
+
+    async with World(gateways[0], "endurance", "", "stream", launcher.folder / "token") as world:
         try:
             await Endurance(world, gateways, options).run()
         except Exception:
             print(*world.trace, sep="\n")
-            for log in sorted(folder.glob("*.log")):
-                print(f"--- {log.stem}", *log.read_text().splitlines()[-15:], sep="\n")
             raise
 
 
@@ -133,8 +134,8 @@ def main() -> None:
     if min(options.seconds, options.redeploy, options.outage) < 1:
         parser.error("each time is at least one second")
     began = time.monotonic()
-    with tempfile.TemporaryDirectory() as folder:
-        asyncio.run(run(Path(folder), options))
+    with Launcher() as launcher:
+        asyncio.run(run(launcher, options))
     print(f"Ran 1 test in {time.monotonic() - began:.0f}s\nOK")
 
 

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from subprocess import PIPE
 from typing import Any
 
-from .servers import PROGRAMS, ROOT
+from launcher import ROOT, TARGET
+
 from .waiting import same, until
 
 # Starts take most of the CPU time. So Python skips its packages, and Node does not optimise its HTTP parser.
@@ -22,7 +23,7 @@ COMMANDS = {
     "threads": PYTHON,
     "asyncio": PYTHON,
     "typescript": ["node", "--liftoff-only", str(ROOT / "clients/typescript/tests/scenario-worker.mjs")],
-    "rust": [os.environ.get("URSULA_SCENARIO_WORKER", str(PROGRAMS / "examples/scenario_worker"))],
+    "rust": [os.environ.get("URSULA_SCENARIO_WORKER", str(TARGET / "debug/examples/scenario_worker"))],
 }
 
 

@@ -6,15 +6,16 @@ import compileall
 import importlib
 import pkgutil
 import sys
-import tempfile
 import time
 import traceback
 from pathlib import Path
 
 sys.path[0] = str(Path(__file__).resolve().parents[1])
+from launcher import ROOT, Launcher  # noqa: E402
+
 from workers import scenarios  # noqa: E402
 from workers.program import COMMANDS  # noqa: E402
-from workers.servers import ROOT, single_server, token_flags  # noqa: E402
+from workers.servers import write_keys  # noqa: E402
 from workers.world import SCENARIOS, Scenario, World  # noqa: E402
 
 SCENARIO_SECONDS_MAX = 300
@@ -34,21 +35,21 @@ async def passes(scenario: Scenario, world: World, permits: asyncio.Semaphore) -
     return True
 
 
-async def run(folder: Path, chosen: list[tuple[Scenario, str]], jobs: int) -> list[bool]:
+async def run(launcher: Launcher, chosen: list[tuple[Scenario, str]], jobs: int) -> list[bool]:
     # Otherwise each start of a Python program may compile the library again.
     compileall.compile_dir(ROOT / "clients/python/ursula_client", maxlevels=0, quiet=1)
+    without_tokens = launcher.single(name="open")
+    with_tokens = launcher.single("--token-keys", write_keys(launcher.folder), name="tokens")
+
     permits = asyncio.Semaphore(jobs)
-    async with (
-        single_server(folder / "open.log") as without_tokens,
-        single_server(folder / "tokens.log", *token_flags(folder)) as with_tokens,
-    ):
-        runs = []
-        for number, (scenario, library) in enumerate(chosen):
-            server = with_tokens if scenario.has_tokens else without_tokens
-            token_file = folder / f"{number}.token" if scenario.has_tokens else None
-            world = World(server, f"case-{number}", library, scenario.variant, token_file)
-            runs.append(passes(scenario, world, permits))
-        return await asyncio.gather(*runs)
+    runs = []
+    for number, (scenario, library) in enumerate(chosen):
+        server = with_tokens if scenario.has_tokens else without_tokens
+        token_file = launcher.folder / f"{number}.token" if scenario.has_tokens else None
+        world = World(server.url, f"case-{number}", library, scenario.variant, token_file)
+        runs.append(passes(scenario, world, permits))
+
+    return await asyncio.gather(*runs)
 
 
 def main() -> int:
@@ -66,8 +67,8 @@ def main() -> int:
     if not chosen:
         parser.error("no scenario matches")
     began = time.monotonic()
-    with tempfile.TemporaryDirectory() as folder:
-        results = asyncio.run(run(Path(folder), chosen, arguments.jobs))
+    with Launcher() as launcher:
+        results = asyncio.run(run(launcher, chosen, arguments.jobs))
     print(f"Ran {len(results)} tests in {time.monotonic() - began:.0f}s")
     print("OK" if all(results) else f"FAILED (failures={results.count(False)})")
     return int(not all(results))
