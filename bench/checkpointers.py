@@ -30,7 +30,7 @@ from langgraph.checkpoint.base import BaseCheckpointSaver
 from langgraph.checkpoint.postgres import PostgresSaver
 from langgraph.checkpoint.sqlite import SqliteSaver
 from langgraph.graph import START, MessagesState, StateGraph
-from server import ROOT, URSULA, serve_alone, wait_for
+from server import ROOT, SEGMENT_BYTES, URSULA, Launcher, wait_for
 
 sys.path.insert(0, str(ROOT / "clients/python"))
 from ursula_client import Ursula
@@ -66,7 +66,10 @@ class Figures:
 @contextlib.contextmanager
 def ursula_store(folder: Path, options: Options) -> Iterator[Store]:
     """Its bytes are those that a quota counts: records and snapshots, before compression."""
-    with serve_alone(options.program, "--data-dir", str(folder / "data")) as server, Ursula(f"http://{server.gateway}") as client:
+    with contextlib.ExitStack() as stack:
+        launcher = stack.enter_context(Launcher(options.program, folder))
+        server = launcher.single(f"--data-dir={folder}/data", env={"URSULA_DEV_NODE": f"{{segment_bytes={SEGMENT_BYTES}}}"})
+        client = stack.enter_context(Ursula(server.url))
 
         def stored_bytes() -> int:
             streams = list(client.streams(order="name"))

@@ -10,8 +10,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from server import ISOLATE, ROOT, TARGET, URSULA
-from stored import chats, links, runs, store
+from server import ISOLATE, ROOT, STORE_VARIABLES, TARGET, URSULA, Launcher
+from stored import chats, links, runs
 from stored.trial import Trial
 
 sys.path.insert(0, str(ROOT / "bench/peers"))
@@ -46,7 +46,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     options.directory.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix="history-", dir=options.directory.absolute()) as folder:
-        variables = {"PATH": os.environ["PATH"], "HOME": folder, **store.VARIABLES}
+        variables = {"PATH": os.environ["PATH"], "HOME": folder, **STORE_VARIABLES}
         command = [*ISOLATE, sys.executable, "-B", *sys.argv, "--isolated", "--directory", folder]
         command += ["--programs", *map(str, programs[:-1]), "--minio", str(programs[-1])]
         sys.exit(subprocess.run(command, env=variables).returncode)
@@ -72,8 +72,9 @@ def measure(options: argparse.Namespace) -> None:
     if os.getpid() != 1 or subprocess.check_output(["ip", "link", "show", "up"]):
         raise SystemExit("--isolated needs new namespaces: leave it out")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    with store.minio(options.minio, options.directory) as port:
-        trial = Trial(options.programs, options.directory, port, options.runs, options.messages, options.rounds)
+    with Launcher(folder=options.directory) as launcher:
+        store = launcher.minio(options.minio)
+        trial = Trial(options.programs, options.directory, store, options.runs, options.messages, options.rounds)
         try:
             for part in [name for name in PARTS if name in options.parts]:
                 began = time.monotonic()

@@ -2,6 +2,7 @@
 
 import argparse
 import contextlib
+import dataclasses
 import json
 import os
 import shutil
@@ -15,7 +16,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from history import MINIO, MINIO_VERSION, from_conda_forge
-from server import ISOLATE, JSON, LOG_BYTES, SEGMENT_BYTES, TARGET, URSULA, Client, Server, running, serve, ursula, wait_for
+from server import BUCKET, ISOLATE, JSON, LOG_BYTES, SEGMENT_BYTES, STORE_VARIABLES, TARGET, URSULA, Client, Launcher, metric, wait_for
 from stored import store
 
 BINARY = {"Content-Type": "application/octet-stream"}
@@ -29,14 +30,24 @@ VISITS = 10
 DELETED_EVERY = 100
 
 
+@dataclasses.dataclass(frozen=True)
+class Server:
+    """The addresses of a cluster of one node."""
+
+    launcher: Launcher
+    gateway: str
+    node: str
+    node_operations: str
+
+
 class Store:
     """A prefix in MinIO, and a cluster of one node that uses it."""
 
     def __init__(self, relay: store.Relay, folder: Path, name: str) -> None:
-        self.url = f"s3://{store.BUCKET}/{name}"
+        self.url = f"s3://{BUCKET}/{name}"
         self.access = ["--store-endpoint", relay.url, "--store-path-style", "true"]
         self.data = folder / name
-        self.objects = folder / "minio" / store.BUCKET / name
+        self.objects = folder / "minio" / BUCKET / name
 
     @contextlib.contextmanager
     def serving(self, groups: int) -> Iterator[Server]:
@@ -52,8 +63,13 @@ class Store:
         }
         flags = [f"--{name}={value}" for name, value in settings.items()]
 
-        with serve(self.data, "--store", self.url, *self.access, *flags) as server:
-            yield server
+        self.data.mkdir()
+        with Launcher(URSULA, self.data) as launcher:
+            cluster = launcher.cluster("--store", self.url, *self.access, *flags, nodes=1)
+            [node] = cluster.nodes
+            yield Server(launcher, cluster.gateways[0].address, node.address, node.operations)
+            cluster.stop()
+
         shutil.rmtree(self.objects)
 
 
@@ -63,7 +79,7 @@ def fill(server: Server, objects: int) -> None:
     wait_for("a bucket", lambda: client.attempt("PUT", "/filler", headers={"Bucket-Ack": "offloaded"}).status < 300)
 
     def group_of(name: str) -> int:
-        found = ursula("cluster", "find", name, "--bucket=filler", "--address", server.node, "--output=json")
+        found = server.launcher.ursula("cluster", "find", name, "--bucket=filler", "--address", server.node, "--output=json")
         return json.loads(found)["group"]
 
     fillers = list({group_of(f"s{number}"): f"/filler/s{number}" for number in range(16)}.values())
@@ -116,46 +132,44 @@ def move(server: Server, relay: store.Relay, old: Store, new: Store) -> dict[str
         relay.begin()
         began = time.monotonic()
 
-        with running(command, new.data.with_suffix(".log")) as copy:
-            while "caught up" not in copy.log.read_text():
-                if copy.process.poll() is not None:
-                    raise SystemExit(copy.log.read_text())
-                time.sleep(0.2)
-            figures = {"copy ahead: s": time.monotonic() - began, "copy ahead: requests": len(relay.requests)}
+        copy = target.launcher.start("copy", command)
+        copy.wait_for_output("caught up")
+        figures = {"copy ahead: s": time.monotonic() - began, "copy ahead: requests": len(relay.requests)}
 
-            # Each group has something for the last pass.
-            for number in range(1, DELETED_EVERY):
-                Client(server.gateway).send("POST", f"/default/chats/{CHATS - number}", '"the last visit"', JSON)
+        # Each group has something for the last pass.
+        for number in range(1, DELETED_EVERY):
+            Client(server.gateway).send("POST", f"/default/chats/{CHATS - number}", '"the last visit"', JSON)
 
-            relay.begin()
-            stopped = time.monotonic()
-            ursula("cluster", "stop-writes", "--address", server.node)
-            if copy.process.wait():
-                raise SystemExit(copy.log.read_text())
+        relay.begin()
+        stopped = time.monotonic()
+        server.launcher.ursula("cluster", "stop-writes", "--address", server.node)
+        if copy.child.wait():
+            raise SystemExit("the copy has failed")
 
         append = lambda: Client(target.gateway).attempt("POST", f"/default/chats/{CHATS - 1}", '"moved"', JSON)
         wait_for("the new cluster", lambda: append().status == 204)
         figures["pause: s"] = time.monotonic() - stopped
         figures["pause: requests"] = len(relay.requests) + len(relay.other_requests)
 
-    ursula("cluster", "resume-writes", "--address", server.node)
+    server.launcher.ursula("cluster", "resume-writes", "--address", server.node)
     return figures
 
 
 def measure(options: argparse.Namespace) -> None:
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    os.environ.update(store.VARIABLES)
+    os.environ.update(STORE_VARIABLES)
     folder = options.isolated
     columns: list[dict[str, float]] = []
 
-    with store.minio(options.minio or MINIO, folder) as port:
+    with Launcher(URSULA, folder) as launcher:
+        minio = launcher.minio(options.minio or MINIO)
         for objects in options.objects:
-            relay = store.Relay(port)
+            relay = store.Relay(minio)
             old = Store(relay, folder, f"old-{objects}")
 
             with old.serving(OLD_GROUPS) as server:
                 fill(server, objects)
-                stored = {"objects": server.node_metric("ursula_node_store_objects")}
+                stored = {"objects": metric(server.node_operations, "ursula_node_store_objects")}
                 erasures = [erase(server, relay, f"chats/{1 + number}") for number in range(options.rounds)]
                 moves = [move(server, relay, old, Store(relay, folder, f"new-{objects}-{number}")) for number in range(options.rounds)]
 

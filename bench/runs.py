@@ -7,17 +7,15 @@ import contextlib
 import json
 import os
 import re
-import signal
 import statistics
 import subprocess
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from server import ANY_PORT, JSON, TARGET, URSULA, Client, free_port, metric, ursula, wait_for
+from server import JSON, TARGET, URSULA, Client, Launcher, Process, cpu_seconds, launch, metric, wait_for
 
 USERS = 50_000
 LINES = 500
@@ -37,7 +35,6 @@ LINE = (
 )
 
 Options = argparse.Namespace
-Process = subprocess.Popen[bytes]
 
 
 def name(run: int) -> str:
@@ -112,11 +109,6 @@ def memory_samples(process: Process) -> Iterator[list[int]]:
             done.set()
 
 
-def cpu_seconds(process: Process) -> float:
-    fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
 def answers(address: str, method: str, path: str, headers: dict[str, str] | None = None) -> bool:
     try:
         return Client(address).attempt(method, path, headers=headers).status < 300
@@ -129,25 +121,16 @@ def has_level(address: str) -> bool:
     return answers(address, "PUT", "/default/first", {"Stream-Attributes": "{}"})
 
 
-def start(stack: contextlib.ExitStack, options: Options, *arguments: str) -> Process:
-    process = stack.enter_context(subprocess.Popen([options.program, *arguments], stdout=subprocess.DEVNULL, stderr=options.log))
-    stack.callback(process.kill)
-    return process
-
-
-def address() -> str:
-    return f"127.0.0.1:{free_port()}"
-
-
 def grow(options: Options, gateway: str, node: Process, operations: str) -> None:
     """Adds runs up to each count, and prints a line for each."""
     for have, count in zip([0, *options.runs], options.runs):
-        began, cpu = time.monotonic(), cpu_seconds(node)
+        began, cpu = time.monotonic(), cpu_seconds(node.pid)
         with steadily(gateway, "POST") as appends, steadily(gateway, "HEAD") as reads, memory_samples(node) as memory:
             add_runs(gateway, have, count)
         took = time.monotonic() - began
+        used = cpu_seconds(node.pid) - cpu
         print(
-            f"{count:>11,} runs: {(count - have) / took:,.0f} a second, {(cpu_seconds(node) - cpu) / (count - have) * 1e6:.0f} µs each;",
+            f"{count:>11,} runs: {(count - have) / took:,.0f} a second, {used / (count - have) * 1e6:.0f} µs each;",
             f"median {statistics.median(memory):.0f} MiB, at most {mebibytes(node, 'VmHWM')};",
             f"{metric(operations, 'ursula_node_table_bytes') / count:.0f} bytes of tables each;",
             f"other appends: {latencies(appends)}; reads: {latencies(reads)}",
@@ -187,30 +170,31 @@ def check_runs(gateway: str, count: int) -> float:
     return statistics.median(times)
 
 
-def one_process(options: Options, stack: contextlib.ExitStack, folder: Path) -> None:
-    gateway, operations = address(), address()
-    os.environ["URSULA_DEV_NODE"] = f"{{groups={options.groups}}}"
-    flags = ["--listen", gateway, "--operations-listen", ANY_PORT, "--node-operations-listen", operations, "--store", options.store]
-    server = start(stack, options, "dev", "--data-dir", str(folder / "data"), *flags)
-    wait_for("the server", lambda: has_level(gateway))
-    grow(options, gateway, server, operations)
-    print(f"the runs of one user: {check_runs(gateway, options.runs[-1]):.0f} ms", flush=True)
-    server.send_signal(signal.SIGKILL)
-    server.wait()
-    os.environ["URSULA_DEV_NODE"] = f"{{groups={options.groups},erase_deadline_ms={ERASE_DEADLINE_MS}}}"
-    began, server = time.monotonic(), start(stack, options, "dev", "--data-dir", str(folder / "data"), *flags)
+def one_process(options: Options, launcher: Launcher) -> None:
+    data = launcher.folder / "data"
+    server = launcher.single(f"--data-dir={data}", f"--store={options.store}", env={"URSULA_DEV_NODE": f"{{groups={options.groups}}}"})
+    wait_for("the feature level", lambda: has_level(server.address))
+
+    grow(options, server.address, server, server.node_operations)
+    print(f"the runs of one user: {check_runs(server.address, options.runs[-1]):.0f} ms", flush=True)
+
+    server.kill()
+    began = time.monotonic()
+    server.restart({"URSULA_DEV_NODE": f"{{groups={options.groups},erase_deadline_ms={ERASE_DEADLINE_MS}}}"})
+    gateway = server.address
     wait_for("the restart", lambda: all(answers(gateway, "GET", f"/default/{name(run)}") for run in range(64)))
     print(f"restart after kill -9: {time.monotonic() - began:.1f} s, {mebibytes(server)} MiB", flush=True)
+
     Client(gateway).send("PUT", "/default/__ds/folds/n?prefix=run/", "count")
     time.sleep(FOLD_SECONDS)
-    before = cpu_seconds(server)
+    before = cpu_seconds(server.pid)
     time.sleep(IDLE_SECONDS)
-    print(f"idle with a fold: {(cpu_seconds(server) - before) / IDLE_SECONDS:.3f} cores", flush=True)
+    print(f"idle with a fold: {(cpu_seconds(server.pid) - before) / IDLE_SECONDS:.3f} cores", flush=True)
+
     purge(gateway, server)
     if options.store == "local":
-        server.terminate()
-        server.wait()
-        verify(options, stack, folder / "data/store")
+        server.stop()
+        verify(launcher, data / "store")
 
 
 def purge(gateway: str, server: Process) -> None:
@@ -223,8 +207,9 @@ def purge(gateway: str, server: Process) -> None:
     print(f"a purge: {time.monotonic() - began:.0f} s, at most {mebibytes(server, 'VmHWM')} MiB", flush=True)
 
 
-def verify(options: Options, stack: contextlib.ExitStack, store: Path) -> None:
-    began, command = time.monotonic(), start(stack, options, "backup", "verify", "--from", store.resolve().as_uri())
+def verify(launcher: Launcher, store: Path) -> None:
+    began = time.monotonic()
+    command = launcher.start("verify", [launcher.program, "backup", "verify", "--from", store.resolve().as_uri()]).child
     _, status, usage = os.wait4(command.pid, 0)
     command.returncode = os.waitstatus_to_exitcode(status)
     if command.returncode:
@@ -237,32 +222,27 @@ def by_group(operations: str, series: str) -> dict[int, int]:
     return {int(group): int(float(value)) for group, value in re.findall(rf'^{series}{{group="(\d+)"}} (\S+)$', text, re.M)}
 
 
-def three_nodes(options: Options, stack: contextlib.ExitStack, folder: Path) -> None:
-    listen, operations = ({node: address() for node in range(1, 5)} for _ in range(2))
-    gateway = address()
+def three_nodes(options: Options, launcher: Launcher) -> None:
+    groups = f"--groups={options.groups}"
+    cluster = launcher.cluster(groups)
+    first, _, lost = cluster.nodes
+    gateway = cluster.gateways[0].address
+    wait_for("the feature level", lambda: has_level(gateway))
 
-    def start_node(node: int) -> Process:
-        flags = ["--node-id", str(node), "--listen", listen[node], "--operations-listen", operations[node], "--groups", str(options.groups)]
-        process = start(stack, options, "storage-node", "--data-dir", str(folder / str(node)), *flags)
-        wait_for("a node", lambda: answers(operations[node], "GET", "/health"))
-        return process
+    grow(options, gateway, first, first.operations)
+    led = {group for group, role in by_group(lost.operations, "ursula_node_raft_role").items() if role == LEADER}
+    terms = by_group(first.operations, "ursula_node_raft_term")
 
-    nodes = {node: start_node(node) for node in (1, 2, 3)}
-    ursula("cluster", "init", *(f"--node={node}={listen[node]}" for node in nodes), program=options.program)
-    start(stack, options, "gateway", "--listen", gateway, "--operations-listen", ANY_PORT, *(f"--node={listen[node]}" for node in nodes))
-    wait_for("the cluster", lambda: has_level(gateway))
-    grow(options, gateway, nodes[1], operations[1])
-    led = {group for group, role in by_group(operations[3], "ursula_node_raft_role").items() if role == LEADER}
-    terms = by_group(operations[1], "ursula_node_raft_term")
     with steadily(gateway, "POST") as results:
-        nodes[3].kill()
-        began, new = time.monotonic(), start_node(4)
-        replace = ["replace-node", "3", f"--node=4={listen[4]}", "--address", listen[1], "--timeout", "3600"]
-        ursula("cluster", *replace, program=options.program)
+        lost.kill()
+        began = time.monotonic()
+        new = launcher.node(4, groups)
+        launcher.ursula("cluster", "replace-node", "3", f"--node=4={new.address}", "--address", first.address, "--timeout", "3600")
         took = time.monotonic() - began
+
     # The new node gets its share of the leaders by a transfer, which takes one term.
-    given = {group for group, role in by_group(operations[4], "ursula_node_raft_role").items() if role == LEADER}
-    later = by_group(operations[1], "ursula_node_raft_term")
+    given = {group for group, role in by_group(new.operations, "ursula_node_raft_role").items() if role == LEADER}
+    later = by_group(first.operations, "ursula_node_raft_term")
     elected = [group for group, term in terms.items() if group not in led and later[group] > term + (group in given)]
     print(
         f"a node is replaced in {took:.0f} s, with at most {mebibytes(new, 'VmHWM')} MiB;",
@@ -280,13 +260,12 @@ def main() -> None:
     parser.add_argument("--groups", type=int, default=8)
     parser.add_argument("--store", choices=["local", "none"], default="local", help="of one process; three take URSULA_NODE_STORE")
     parser.add_argument("--profile", type=Path, help="folder for a profile at each count; needs perf")
-    parser.add_argument("--log", type=argparse.FileType("a"), default=subprocess.DEVNULL, help="file for the log of the servers")
     parser.add_argument("--program", type=Path, default=URSULA)
     options = parser.parse_args()
-    TARGET.mkdir(exist_ok=True)
-    with contextlib.ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=TARGET)))
-        (one_process if options.nodes == 1 else three_nodes)(options, stack, folder)
+
+    measure = one_process if options.nodes == 1 else three_nodes
+    with launch(options.program, TARGET) as launcher:
+        measure(options, launcher)
 
 
 if __name__ == "__main__":

@@ -4,13 +4,11 @@ import argparse
 import json
 import random
 import statistics
-import tempfile
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
-from server import JSON, WAIT_SECONDS, Client, Server, serve, server_seconds, wait_for
+from server import JSON, URSULA, WAIT_SECONDS, Client, Cluster, Launcher, cpu_seconds, wait_for
 
 SUBSCRIPTION = "/default/__ds/subscriptions/runs"
 LINES_MAX = 1000
@@ -25,8 +23,8 @@ HOUR_MS = 3_600_000
 class Chats:
     """Appends to open streams, and works with plain requests, which cost the client little."""
 
-    def __init__(self, server: Server) -> None:
-        self.client = Client(server.gateway)
+    def __init__(self, cluster: Cluster) -> None:
+        self.client = Client(cluster.gateways[0].address)
         # The message of each stream with work, and the offset after it.
         self.pending: dict[str, tuple[int, str]] = {}
 
@@ -112,8 +110,9 @@ class Chats:
 
 def measure_backlog(streams: int) -> float:
     """The jobs a second of one connection that works off a backlog."""
-    with tempfile.TemporaryDirectory() as folder, serve(Path(folder, "node")) as server:
-        chats = Chats(server)
+    with Launcher(URSULA) as launcher:
+        cluster = launcher.cluster(nodes=1)
+        chats = Chats(cluster)
         chats.subscribe()
         chats.append(range(streams))
         began = time.monotonic()
@@ -125,8 +124,9 @@ def measure_backlog(streams: int) -> float:
 
 def measure_job(held: int = 0, paused: int = 0) -> float:
     """The CPU time of a single job in milliseconds, while other streams have leases or pauses."""
-    with tempfile.TemporaryDirectory() as folder, serve(Path(folder, "node")) as server:
-        chats = Chats(server)
+    with Launcher(URSULA) as launcher:
+        cluster = launcher.cluster(nodes=1)
+        chats = Chats(cluster)
         chats.subscribe()
         chats.append(range(paused))
         chats.fail_all()
@@ -136,19 +136,23 @@ def measure_job(held: int = 0, paused: int = 0) -> float:
             for claim in chats.claim() or []:
                 chats.handle(claim, reads=False)
 
-        wait_for("idle servers", are_servers_idle)
-        before = server_seconds()
+        wait_for("idle servers", lambda: are_servers_idle(cluster))
+        before = server_seconds(cluster)
         for number in range(paused + held, paused + held + JOBS):
             chats.append([number])
             chats.drain()
 
-        return (server_seconds() - before) * 1000 / JOBS
+        return (server_seconds(cluster) - before) * 1000 / JOBS
 
 
-def are_servers_idle() -> bool:
-    before = server_seconds()
+def server_seconds(cluster: Cluster) -> float:
+    return sum(cpu_seconds(member.pid) for member in (*cluster.nodes, *cluster.gateways))
+
+
+def are_servers_idle(cluster: Cluster) -> bool:
+    before = server_seconds(cluster)
     time.sleep(1)
-    return server_seconds() - before < 0.1
+    return server_seconds(cluster) - before < 0.1
 
 
 def main() -> None:

@@ -13,15 +13,13 @@ import json
 import random
 import socket
 import statistics
-import subprocess
-import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
 
-from runs import LINES, SENDERS, Options, Process, address, answers, cpu_seconds, memory_samples, name, start
-from server import ANY_PORT, JSON, TARGET, URSULA, WAIT_SECONDS, Client, conclude, metric, wait_for
+from runs import LINES, SENDERS, Options, answers, memory_samples, name
+from server import JSON, TARGET, URSULA, WAIT_SECONDS, Client, Launcher, conclude, cpu_seconds, launch, metric, wait_for
 from upkeep import JOB_SECONDS_MAX, WRITERS, require, steady_writer, wait_for_job
 
 # A gateway answers the requests of a connection in turn, so only many connections fill the batches of the log.
@@ -124,34 +122,32 @@ def watch_timers(gateway: str, stream: str, count: int) -> list[float]:
 
 
 class Benchmark:
-    def __init__(self, options: Options, stack: contextlib.ExitStack) -> None:
+    def __init__(self, options: Options, launcher: Launcher) -> None:
         self.options = options
-        self.stack = stack
-        self.folder = stack.enter_context(tempfile.TemporaryDirectory(dir=options.directory))
         self.began = time.monotonic()
         self.are_goals_met = True
         self.timers_per_second = 0.0
-        self.server = self.start_server()
+        self.server = launcher.single(f"--data-dir={launcher.folder}/data")
+        self.create_steady_streams()
+
+    @property
+    def gateway(self) -> str:
+        return self.server.address
 
     def say(self, text: str) -> None:
         print(f"{time.monotonic() - self.began:4.0f} s  {text}", flush=True)
 
-    def start_server(self) -> Process:
-        self.gateway = address()
-        self.operations = address()
-        flags = ["--listen", self.gateway, "--operations-listen", ANY_PORT, "--node-operations-listen", self.operations]
-        server = start(self.stack, self.options, "dev", "--data-dir", f"{self.folder}/data", *flags)
+    def create_steady_streams(self) -> None:
         steady = [f"/default/steady/{writer}" for writer in range(WRITERS)]
         wait_for("the server", lambda: all(answers(self.gateway, "PUT", path, JSON) for path in steady))
-        return server
 
     def is_burst_over(self) -> bool:
-        return metric(self.operations, "ursula_node_pending_timers") <= self.options.timers - self.options.due
+        return metric(self.server.node_operations, "ursula_node_pending_timers") <= self.options.timers - self.options.due
 
     def cores(self, seconds: float) -> float:
-        before = cpu_seconds(self.server)
+        before = cpu_seconds(self.server.pid)
         time.sleep(seconds)
-        return (cpu_seconds(self.server) - before) / seconds
+        return (cpu_seconds(self.server.pid) - before) / seconds
 
     def idle_cost(self) -> Cost:
         """First waits for offloads and merges."""
@@ -165,9 +161,9 @@ class Benchmark:
 
     def idle_costs(self) -> dict[str, Cost]:
         loaded = self.idle_cost()
-        self.server.terminate()
-        self.server.wait(WAIT_SECONDS)
-        self.server = self.start_server()
+        self.server.stop()
+        self.server.start()
+        self.create_steady_streams()
         return {"after the requests": loaded, "after a restart": self.idle_cost()}
 
     def set_timers(self, count: int, moment: float) -> None:
@@ -191,7 +187,7 @@ class Benchmark:
                 f"against no timers {mebibytes:+.0f} MiB (goal 50) and {cores:+.3f} cores (goal 0.01)"
             )
             self.are_goals_met &= mebibytes <= 50 and cores <= 0.01
-        require(metric(self.operations, "ursula_node_pending_timers") == len(runs), "the number of timers is wrong")
+        require(metric(self.server.node_operations, "ursula_node_pending_timers") == len(runs), "the number of timers is wrong")
 
     def lateness(self, number: int) -> None:
         def watch(reader: int) -> list[float]:
@@ -261,16 +257,15 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=1, help="of the lateness and the burst")
     parser.add_argument("--seconds", type=int, default=10, help="for each idle cost, and for the usual p99")
     parser.add_argument("--directory", type=Path, default=TARGET, help="where the data is, until the end")
-    parser.add_argument("--log", type=argparse.FileType("a"), default=subprocess.DEVNULL, help="file for logs")
     parser.add_argument("--program", type=Path, default=URSULA)
     options = parser.parse_args()
     if min(options.due, options.watched, options.seconds) < 1 or options.due > options.timers:
         parser.error("sizes must be positive, and --due at most --timers")
     if options.watched > WATCHED_MAX:
         parser.error(f"--watched must be at most {WATCHED_MAX}: use more --rounds")
-    options.directory.mkdir(exist_ok=True)
-    with contextlib.ExitStack() as stack:
-        Benchmark(options, stack).run()
+
+    with launch(options.program, options.directory) as launcher:
+        Benchmark(options, launcher).run()
 
 
 if __name__ == "__main__":

@@ -10,7 +10,6 @@ import itertools
 import json
 import signal
 import subprocess
-import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -19,8 +18,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from runs import EVENTS, Options, Process, address, answers, cpu_seconds, start
-from server import ANY_PORT, JSON, TARGET, URSULA, Client, conclude, metric, wait_for
+from runs import EVENTS, Options, answers
+from server import JSON, TARGET, URSULA, Client, Launcher, conclude, cpu_seconds, launch, metric, wait_for
 
 SMALL = 10_000
 # Each batch of `SMALL` runs has users of its own, so that a user has 20 runs at every size.
@@ -135,11 +134,11 @@ def steady_writer(gateway: str) -> Iterator[Appends]:
 
 
 class Benchmark:
-    def __init__(self, options: Options, server: Process, gateway: str, operations: str) -> None:
+    def __init__(self, options: Options, launcher: Launcher) -> None:
         self.options = options
-        self.server = server
-        self.gateway = gateway
-        self.operations = operations
+        self.launcher = launcher
+        self.server = launcher.single(f"--data-dir={launcher.folder}/data")
+        self.gateway = self.server.address
         self.began = time.monotonic()
         # The runs that never expire have the numbers below this one.
         self.created = 0
@@ -153,7 +152,7 @@ class Benchmark:
         self.are_goals_met = False
 
     def gauge(self, name: str) -> int:
-        return int(metric(self.operations, f"ursula_node_{name}"))
+        return int(metric(self.server.node_operations, f"ursula_node_{name}"))
 
     def get(self, path: str) -> Any:
         return json.loads(Client(self.gateway).send("GET", path).body)
@@ -221,19 +220,19 @@ class Benchmark:
 
     def list_costs(self, state: str) -> dict[str, float]:
         """Milliseconds of the server's CPU for each list, without what the server uses anyway."""
-        before = cpu_seconds(self.server)
+        before = cpu_seconds(self.server.pid)
         time.sleep(LIST_SECONDS)
-        other_cores = (cpu_seconds(self.server) - before) / LIST_SECONDS
+        other_cores = (cpu_seconds(self.server.pid) - before) / LIST_SECONDS
         client = Client(self.gateway)
         costs = {}
         for title, query in LISTS.items():
-            before = cpu_seconds(self.server)
+            before = cpu_seconds(self.server.pid)
             began = time.monotonic()
             count = 0
             while time.monotonic() < began + LIST_SECONDS:
                 self.list_once(client, query, count % USERS_PER_BATCH)
                 count += 1
-            own_seconds = cpu_seconds(self.server) - before - other_cores * (time.monotonic() - began)
+            own_seconds = cpu_seconds(self.server.pid) - before - other_cores * (time.monotonic() - began)
             costs[f"{title}, {state}"] = own_seconds / count * 1000
         figures = ", ".join(f"{ms:.2f}" for ms in costs.values())
         self.say(f"lists among {self.created:,} runs, {state}, beside {other_cores:.2f} cores: {figures} ms of CPU")
@@ -273,9 +272,9 @@ class Benchmark:
     def wait_for_quiet(self) -> None:
         """Offloads and merges follow a fill. Waits for them, but at most half a minute."""
         for _ in range(30):
-            before = cpu_seconds(self.server)
+            before = cpu_seconds(self.server.pid)
             time.sleep(1)
-            if cpu_seconds(self.server) - before < 0.1:
+            if cpu_seconds(self.server.pid) - before < 0.1:
                 return
 
     def expiry(self, seconds_to_fill: float) -> None:
@@ -325,13 +324,13 @@ class Benchmark:
     def erasure(self) -> None:
         erased = range(0, self.created, 3)
         command = [self.options.program, "stream", "erase", "--where", "/app=app0"]
-        command += ["--url", f"http://{self.gateway}", "--bucket", "big"]
+        command += ["--url", self.server.url, "--bucket", "big"]
         with self.job(f"the erasure of {len(erased):,} runs") as streams:
-            with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=self.options.log) as first:
-                threshold = streams - len(erased) // 10
-                wait_for_job("the erasure", lambda: first.poll() is not None or self.gauge("streams") <= threshold)
-                first.send_signal(signal.SIGINT)
-            require(first.returncode in (0, 130), f"the erasure has failed with {first.returncode}: see --log")
+            first = self.launcher.start("erasure", command).child
+            threshold = streams - len(erased) // 10
+            wait_for_job("the erasure", lambda: first.poll() is not None or self.gauge("streams") <= threshold)
+            first.send_signal(signal.SIGINT)
+            require(first.wait() in (0, 130), f"the erasure has failed with {first.returncode}")
             self.say("the erasure is interrupted" if first.returncode else "the erasure ended before its interruption")
             second = subprocess.run(command, capture_output=True, text=True, timeout=JOB_SECONDS_MAX)
             require(second.returncode == 0, second.stderr)
@@ -340,6 +339,10 @@ class Benchmark:
         self.check_sample(range(2, self.created, 3), 200)
 
     def run(self) -> None:
+        wait_for("the bucket", lambda: answers(self.gateway, "PUT", "/big", {"Bucket-Keep-Deleted": "86400"}))
+        for writer in range(WRITERS):
+            Client(self.gateway).send("PUT", f"/default/steady/{writer}", headers=JSON)
+
         self.grow_to(SMALL)
         small = self.lists()
         self.grow_to(self.options.runs // 3)
@@ -360,22 +363,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=3_000_000)
     parser.add_argument("--directory", type=Path, default=TARGET, help="where the data is, until the end")
-    parser.add_argument("--log", type=argparse.FileType("a"), default=subprocess.DEVNULL, help="file for logs")
     parser.add_argument("--program", type=Path, default=URSULA)
     options = parser.parse_args()
     if options.runs < SMALL:
         parser.error(f"--runs must be at least {SMALL}")
-    options.directory.mkdir(exist_ok=True)
-    with contextlib.ExitStack() as stack:
-        folder = stack.enter_context(tempfile.TemporaryDirectory(dir=options.directory))
-        gateway = address()
-        operations = address()
-        listen = ["--listen", gateway, "--operations-listen", ANY_PORT, "--node-operations-listen", operations]
-        server = start(stack, options, "dev", "--data-dir", f"{folder}/data", *listen)
-        wait_for("the server", lambda: answers(gateway, "PUT", "/big", {"Bucket-Keep-Deleted": "86400"}))
-        for writer in range(WRITERS):
-            Client(gateway).send("PUT", f"/default/steady/{writer}", headers=JSON)
-        Benchmark(options, server, gateway, operations).run()
+
+    with launch(options.program, options.directory) as launcher:
+        Benchmark(options, launcher).run()
 
 
 if __name__ == "__main__":

@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from server import JSON, ROOT, SEGMENT_BYTES, Client, ursula, wait_for
+from server import JSON, ROOT, SEGMENT_BYTES, Client, wait_for
 
 from .hosts import ADDRESSES, ANY_GATEWAY, BALANCER, GATEWAYS, NODES, Hosts
 from .plan import Setup
@@ -20,11 +20,9 @@ NODE_ADDRESSES = {host: f"{ADDRESSES[host]}:4438" for host in NODES}
 
 
 class Cluster:
-    def __init__(self, hosts: Hosts, program: Path, setup: Setup) -> None:
+    def __init__(self, hosts: Hosts, setup: Setup) -> None:
         self._hosts = hosts
-        self._program = program
-        self._start_nodes()
-        self._start_gateways()
+        self._start_members()
         wait_for("leaders on all nodes", self._is_balanced)
         if setup == Setup.DIRECT:
             self.address = f"{ANY_GATEWAY}:4437"
@@ -46,24 +44,17 @@ class Cluster:
         """The sum over all groups. Each election adds to it."""
         return sum(group["term"] for group in self._ask("status")["groups"])
 
-    def _start_nodes(self) -> None:
-        for host in NODES:
-            command = [str(self._program), "storage-node", f"--zone={host}", f"--groups={RUNS}"]
-            command += [f"--listen={NODE_ADDRESSES[host]}", f"--operations-listen={ADDRESSES[host]}:4439"]
-            command += [f"--data-dir={self._hosts.data / host}", f"--segment-bytes={SEGMENT_BYTES}"]
-            command += [f"--peer={address}" for address in NODE_ADDRESSES.values()]
-            self._hosts.start(host, command)
-        for host in NODES:
-            self._hosts.wait_until_ready(host, 4439)
+    def _start_members(self) -> None:
+        """The launcher gives them the names of their hosts."""
+        flags = [f"--groups={RUNS}", f"--segment-bytes={SEGMENT_BYTES}"]
+        nodes = []
+        for number, host in enumerate(NODES, 1):
+            operations = f"{ADDRESSES[host]}:4439"
+            nodes.append(self._hosts.node(number, f"--zone={host}", *flags, listen=NODE_ADDRESSES[host], operations=operations))
+        self._hosts.init(nodes)
 
-    def _start_gateways(self) -> None:
-        for host in GATEWAYS:
-            command = [str(self._program), "gateway"]
-            command += [f"--listen={ADDRESSES[host]}:4437", f"--operations-listen={ADDRESSES[host]}:4436"]
-            command += [f"--node={address}" for address in NODE_ADDRESSES.values()]
-            self._hosts.start(host, command)
-        for host in GATEWAYS:
-            self._hosts.wait_until_ready(host, 4436)
+        for number, host in enumerate(GATEWAYS, 1):
+            self._hosts.gateway(number, nodes, listen=f"{ADDRESSES[host]}:4437", operations=f"{ADDRESSES[host]}:4436")
 
     def _start_balancer(self, source: Path) -> None:
         # Names come from /etc/hosts, and the balancer shares its ports with the gateways.
@@ -71,7 +62,7 @@ class Cluster:
         text = text.replace("bind :", f"bind {ADDRESSES[BALANCER]}:")
         config = self._hosts.folder / "haproxy.cfg"
         config.write_text(text)
-        self._hosts.start(BALANCER, ["haproxy", "-n", "500", "-f", str(config)], URSULA_IS_OPEN="1")
+        self._hosts.start(BALANCER, ["haproxy", "-n", "500", "-f", str(config)], {"URSULA_IS_OPEN": "1"})
         self._hosts.wait_until_ready(BALANCER, 4437)
 
     def _create_streams(self) -> dict[int, str]:
@@ -102,4 +93,4 @@ class Cluster:
 
     def _ask(self, *command: str) -> Any:
         flags = ["--output=json", f"--address={NODE_ADDRESSES[NODES[0]]}"]
-        return json.loads(ursula("cluster", *command, *flags, program=self._program))
+        return json.loads(self._hosts.ursula("cluster", *command, *flags))

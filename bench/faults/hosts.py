@@ -1,6 +1,5 @@
 """The hosts of a trial and their faults. A host is a process with its own name and loopback address."""
 
-import http.client
 import itertools
 import os
 import signal
@@ -8,8 +7,9 @@ import subprocess
 import time
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Any
 
-from server import Client, wait_for
+from server import Launcher
 
 NODES = ("storage-node-1", "storage-node-2", "storage-node-3")
 GATEWAYS = ("gateway-1", "gateway-2")
@@ -31,15 +31,14 @@ table ip hosts {
 """
 
 
-class Hosts:
+class Hosts(Launcher):
     """Changes the mounts and the firewall of its namespaces. The kernel ends all hosts when the trial ends."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, program: Path, folder: Path) -> None:
         if os.getpid() != 1:
             raise SystemExit("a trial needs its own namespaces: run bench/freezes.py")
-        self.folder = folder
+        super().__init__(program, folder)
         self.data = folder / "data"
-        self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self.data.mkdir(exist_ok=True)
         run("mount", "-t", "tmpfs", "data", self.data)
         run("cc", "-shared", "-fPIC", "-o", self.data / "disk.so", Path(__file__).with_name("disk.c"))
@@ -53,32 +52,28 @@ class Hosts:
         rules = [f"add rule hosts sources skgid {GROUP_IDS[host]} snat to {ADDRESSES[host]}" for host in SERVERS]
         run("nft", "\n".join([FIREWALL, *rules]))
 
-    def start(self, host: str, command: list[str], **variables: str) -> None:
-        variables["PATH"] = os.environ["PATH"]
-        variables["LD_PRELOAD"] = str(self.data / "disk.so")
-        variables["SYNC_DELAY_LINK"] = str(self.data / f"{host}.delay")
-        with (self.folder / f"{host}.log").open("w") as log:
-            process = subprocess.Popen(command, env=variables, group=GROUP_IDS[host], stdout=log, stderr=log)
-        self._processes[host] = process
+    def data_folder(self, name: str) -> Path:
+        return self.data / name
+
+    def options(self, name: str) -> dict[str, Any]:
+        env = {
+            "PATH": os.environ["PATH"],
+            "LD_PRELOAD": str(self.data / "disk.so"),
+            "SYNC_DELAY_LINK": str(self.data / f"{name}.delay"),
+        }
+        return {"env": env, "group": GROUP_IDS[name]}
 
     def wait_until_ready(self, host: str, port: int, path: str = "/ready") -> None:
-        def is_ready() -> bool:
-            if self._processes[host].poll() is not None:
-                raise SystemExit(f"{host} has ended")
-            try:
-                return Client(f"{ADDRESSES[host]}:{port}").attempt("GET", path).status == 200
-            except (OSError, http.client.HTTPException):
-                return False
-
-        wait_for(host, is_ready)
+        self.processes[host].wait_until_ready(f"{ADDRESSES[host]}:{port}", path)
 
     def kill(self, host: str) -> None:
-        self._processes[host].kill()
+        self.processes[host].kill()
 
     def pause(self, host: str, seconds: float) -> None:
-        self._processes[host].send_signal(signal.SIGSTOP)
+        child = self.processes[host].child
+        child.send_signal(signal.SIGSTOP)
         time.sleep(seconds)
-        self._processes[host].send_signal(signal.SIGCONT)
+        child.send_signal(signal.SIGCONT)
 
     def cut(self, hosts: Iterable[str], others: Iterable[str]) -> None:
         """Drops all packets between the two sides, in both directions."""

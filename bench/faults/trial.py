@@ -28,7 +28,7 @@ POLL_SECONDS = 0.05
 
 
 def measure_ursula(trial: Trial, hosts: Hosts, threads: ThreadPoolExecutor) -> Result:
-    cluster = Cluster(hosts, trial.program, trial.setup)
+    cluster = Cluster(hosts, trial.setup)
     start = time.monotonic()
     library = Arrivals(start, trial.rate)
     plain = Arrivals(start, trial.rate)
@@ -156,7 +156,7 @@ def main() -> None:
     try:
         trial: Trial = pickle.load(sys.stdin.buffer)
         measure = measure_peer if trial.setup in (Setup.NATS, Setup.ETCD) else measure_ursula
-        result = measure(trial, Hosts(trial.folder), ThreadPoolExecutor(RUNS + 1))
+        result = measure(trial, Hosts(trial.program, trial.folder), ThreadPoolExecutor(RUNS + 1))
         pickle.dump(result, sys.stdout.buffer)
         sys.stdout.flush()
     except BaseException:

@@ -18,7 +18,7 @@ import report
 import summary
 from contests import CONTESTS, LOADS, Aim, Contest
 from install import backend, install
-from servers import LIBRARIES, OURS, ROOT, SERVERS, TARGET, Running, scratch
+from servers import LIBRARIES, OURS, ROOT, SERVERS, TARGET, scratch, start
 
 
 def run(*command, **options):
@@ -65,7 +65,7 @@ def against(contest, commit, program):
 def measure(server, loads, seconds, generator, folder):
     """Runs the loads on a newly started server, one after the other. A load that fails has no figures."""
     figures = {}
-    with Running(SERVERS[server], folder) as running:
+    with start(SERVERS[server], folder) as running:
         for load in loads:
             arguments = LOADS[load].format(seconds=seconds).split()
             pids = ",".join(map(str, running.pids()))

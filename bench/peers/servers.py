@@ -2,18 +2,18 @@
 
 import contextlib
 import dataclasses
-import http.client
+import functools
 import os
-import signal
 import socket
-import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
+sys.path.append(str(Path(__file__).resolve().parents[2] / "clients/testing"))
+from launcher import ROOT, TARGET, Launcher, Process, free_ports, status_of  # noqa: E402, F401
+
 OURS = TARGET / "deploy" / "ursula"
 PEERS = TARGET / "peers"
 
@@ -27,13 +27,15 @@ ETCD = PEERS / f"etcd-{ETCD_VERSION}" / "usr" / "bin" / "etcd"
 # Client libraries of Redis and NATS, from npm and PyPI.
 LIBRARIES = {"node": ("redis@6.4.0", "nats@2.29.3"), "python": ("redis[hiredis]==8.2.1", "nats-py==2.17.0")}
 
-START_SECONDS = 30
 DISCARD_SECONDS = 4
 
 
 @dataclasses.dataclass(frozen=True)
 class Server:
-    """In commands, files and the URL, {program}, {dir} and {port0} to {port9} are filled in for each run. {port0} serves clients."""
+    """In commands, files and the URL, {program}, {dir} and {port0} to {port9} are filled in for each run.
+
+    A peer serves clients at {port0}. Our server gets its addresses from the launcher.
+    """
 
     program: Path
     promise: str
@@ -62,7 +64,7 @@ def ours(title, promise, command, **environment):
 def our_cluster(groups):
     """A deployed cluster has 8 groups by default, and `cluster local` would choose fewer. The peers have no object store."""
     promise = "synced to disk on two of three nodes"
-    command = "{program} cluster local --gateways 1 --dir {dir}/data --listen 127.0.0.1:{port0}"
+    command = "{program} cluster local --gateways 1"
     title = f"3 nodes, {groups} group{'s' * (groups > 1)}"
     server = ours(title, promise, command, URSULA_NODE_GROUPS=str(groups), URSULA_NODE_STORE="none")
     return dataclasses.replace(server, setup=f"{title}, synced")
@@ -101,7 +103,7 @@ def durable_streams(promise, flags=""):
     return Server(PEERS / "bin" / "durable-streams-server", promise, (command,), package="durable-streams", title="`durable-streams`")
 
 
-DEV = "{program} dev --listen 127.0.0.1:{port0} --operations-listen 127.0.0.1:{port1} --node-operations-listen 127.0.0.1:{port2}"
+DEV = "{program} dev"
 SERVERS = {
     "ours-memory": ours("in memory", "in memory", DEV),
     # Batches fill the default of 2 GiB within seconds. Redis has no limit.
@@ -118,22 +120,6 @@ SERVERS = {
 }
 
 
-def free_ports(count):
-    """The first of `count` consecutive free ports."""
-    for first in range(20000 + os.getpid() % 500 * 20, 32000, 50):
-        sockets = [socket.socket() for _ in range(count)]
-        try:
-            for port, listener in enumerate(sockets, first):
-                listener.bind(("127.0.0.1", port))
-            return first
-        except OSError:
-            continue
-        finally:
-            for listener in sockets:
-                listener.close()
-    raise SystemExit("no free ports")
-
-
 @contextlib.contextmanager
 def scratch() -> Iterator[str]:
     """A folder for the servers of all rounds of a row. Their files are not removed between measurements: on a file system with
@@ -145,69 +131,55 @@ def scratch() -> Iterator[str]:
     time.sleep(DISCARD_SECONDS)
 
 
+@dataclasses.dataclass(frozen=True)
 class Running:
-    """A newly started server with an empty directory on the disk; it ends with the `with` block."""
+    url: str
+    processes: list[Process]
 
-    def __init__(self, server, folder):
-        self.server, self.folder = server, folder
+    def pids(self) -> list[int]:
+        return [pid for process in self.processes for pid in process.pids()]
 
-    def __enter__(self):
-        self.dir = tempfile.mkdtemp(dir=self.folder)
-        first = free_ports(40)
-        names = {f"port{n}": first + n for n in range(10)} | {"dir": self.dir, "program": self.server.program}
-        self.url = self.server.url.format_map(names)
-        for name, text in self.server.files.items():
-            Path(self.dir, name).write_text(text.format_map(names))
-        self.log = open(Path(self.dir, "log"), "wb+")
-        self.processes = []
-        try:
-            for command in self.server.commands:
-                command = command.format_map(names).split()
-                environment = os.environ | self.server.environment | {"TMPDIR": self.dir}
-                process = subprocess.Popen(
-                    command, env=environment, process_group=0, stdout=self.log, stderr=self.log, stdin=subprocess.DEVNULL
-                )
-                self.processes.append(process)
-            self.wait_until_it_serves()
-        except BaseException:
-            self.__exit__()
-            raise
-        return self
 
-    def wait_until_it_serves(self):
-        late = time.monotonic() + START_SECONDS
-        while time.monotonic() < late and all(process.poll() is None for process in self.processes):
-            with contextlib.suppress(OSError, http.client.HTTPException):
-                if self.serves():
-                    return
-            time.sleep(0.05)
-        self.log.seek(0)
-        raise SystemExit(f"{' '.join(self.server.commands)} does not serve:\n{self.log.read().decode(errors='replace')[-2000:]}")
+@contextlib.contextmanager
+def start(server: Server, parent: str) -> Iterator[Running]:
+    """A new server with an empty directory on the disk."""
+    folder = Path(tempfile.mkdtemp(dir=parent))
+    first = free_ports(10)
+    names = {f"port{n}": first + n for n in range(10)} | {"dir": folder, "program": server.program}
+    for name, text in server.files.items():
+        (folder / name).write_text(text.format_map(names))
 
-    def serves(self):
-        """Redis and NATS only have to listen: the load generator waits until JetStream has its leaders."""
-        scheme, addresses = self.url.split("://")
-        if scheme == "http":
-            with contextlib.closing(http.client.HTTPConnection(addresses, timeout=5)) as connection:
-                connection.request("GET", "/v1/stream/none")
-                return connection.getresponse().status < 500
-        for address in addresses.split(","):
-            host, port = address.split(":")
-            socket.create_connection((host, int(port)), timeout=5).close()
-        return True
+    commands = [command.format_map(names).split() for command in server.commands]
+    env = server.environment | {"TMPDIR": str(folder)}
 
-    def pids(self):
-        """The processes of the server, with their children."""
-        found = [process.pid for process in self.processes]
-        for pid in found:
-            for children in Path(f"/proc/{pid}/task").glob("*/children"):
-                found += map(int, children.read_text().split())
-        return found
+    with Launcher(server.program, folder) as launcher:
+        match commands:
+            case [[_, "dev", *flags]]:
+                url = launcher.single(*flags, env=env).url
+            case [[_, "cluster", "local", *flags]]:
+                url = launcher.local_cluster(*flags, env=env).url
+            case _:
+                url = server.url.format_map(names)
+                start_peer(launcher, commands, env, url)
 
-    def __exit__(self, *_):
-        for process in self.processes:
-            # Each process leads a process group, so this also ends its children.
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
-        self.log.close()
+        yield Running(url, list(launcher.processes.values()))
+
+
+def start_peer(launcher: Launcher, commands: list[list[str]], env: dict[str, str], url: str) -> None:
+    """The URL has an address for each command."""
+    processes = [launcher.start(f"peer-{number}", command, env) for number, command in enumerate(commands)]
+
+    scheme, addresses = url.split("://")
+    for process, address in zip(processes, addresses.split(","), strict=True):
+        process.wait_for("a response", functools.partial(serves, scheme, address))
+
+
+def serves(scheme: str, address: str) -> bool:
+    """Redis and NATS only have to listen: the load generator waits until JetStream has its leaders."""
+    if scheme == "http":
+        status = status_of(address, "/v1/stream/none")
+        return status is not None and status < 500
+
+    host, port = address.split(":")
+    with socket.socket() as connection:
+        return connection.connect_ex((host, int(port))) == 0

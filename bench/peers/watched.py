@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 from install import install
-from servers import SERVERS, TARGET, VERSIONS, Running, scratch
+from servers import SERVERS, TARGET, VERSIONS, scratch, start
 from summary import rounded
 
 GENERATOR = Path(__file__).with_name("watched-load.mjs")
@@ -75,7 +75,7 @@ def measure(row: Row, program: Path, seconds: int, folder: str) -> Figures:
     server = SERVERS[row.server]
     if not server.package:
         server = dataclasses.replace(server, program=program)
-    with Running(server, folder) as running:
+    with start(server, folder) as running:
         wait_for_idle_disk(running.pids())
         load = {"url": running.url, "pids": running.pids(), "runs": row.runs, "readers": row.readers}
         command = ["node", str(GENERATOR), json.dumps({**load, "seconds": seconds})]

@@ -45,7 +45,7 @@ def write(subject: Subject, messages: Messages) -> list[str]:
         # The group is twice as old as the chat.
         for _ in messages:
             offload(server)
-        client = Client(server.gateway)
+        client = Client(server.address)
         client.send("PUT", CHAT, headers=JSON)
         for message in messages:
             client.send("POST", CHAT, encode(message), JSON)
@@ -59,7 +59,7 @@ def write(subject: Subject, messages: Messages) -> list[str]:
 def read(subject: Subject, name: str, query: str, expected: Messages) -> None:
     with subject.serve_cold("chat", **SETTINGS) as server:
         began = time.monotonic()
-        body, failures = get(server.gateway, CHAT + query)
+        body, failures = get(server.address, CHAT + query)
         seconds = time.monotonic() - began
         if json.loads(body) != expected:
             raise SystemExit(f"{name}: {subject.program} has returned other messages")

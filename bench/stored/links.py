@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from server import JSON, Client, free_port, running, ursula, wait_for
+from server import JSON, Client, Launcher, wait_for
 
 from . import load
 from .load import Run
@@ -152,36 +152,23 @@ def follow(response: http.client.HTTPResponse, run: Run) -> None:
 
 @contextlib.contextmanager
 def start(subject: Subject) -> Iterator[Cluster]:
-    addresses: set[str] = set()
-    while len(addresses) < 8:
-        addresses.add(f"127.0.0.1:{free_port()}")
-    nodes = [addresses.pop() for _ in range(3)]
-    gateway = addresses.pop()
-    commands = {}
-    for zone, node in zip("abc", nodes):
-        data = subject.folder / f"node-{zone}"
-        file = data.with_suffix(".toml")
-        file.write_text(subject.config("links", data_dir=str(data), groups=GROUPS, zone=zone, peers=nodes))
-        commands[data.name] = ["storage-node", f"--listen={node}", f"--config={file}"]
-    commands["gateway"] = ["gateway", f"--listen={gateway}", *(f"--node={node}" for node in nodes)]
-    operations = dict(zip(commands, addresses))
-
+    file = subject.folder / "node.toml"
+    file.write_text(subject.config("links", groups=GROUPS))
     subject.relay.begin()
-    with contextlib.ExitStack() as stack:
-        children = {}
-        for name, arguments in commands.items():
-            command = [str(subject.program), *arguments, f"--operations-listen={operations[name]}"]
-            children[name] = stack.enter_context(running(command, subject.folder / f"{name}.log"))
-        for name, child in children.items():
-            child.wait_until_ready(operations[name])
-        wait_for("leaders on all nodes", lambda: is_balanced(subject, nodes[0]))
-        probe = lambda: Client(gateway).attempt("PUT", "/default/first", headers={"Stream-Attributes": "{}"})
+
+    with Launcher(subject.program, subject.folder) as launcher:
+        nodes = [launcher.node(number, f"--config={file}", f"--zone={zone}") for number, zone in enumerate("abc", 1)]
+        launcher.init(nodes)
+        gateway = launcher.gateway(1, nodes)
+
+        wait_for("leaders on all nodes", lambda: is_balanced(launcher, nodes[0].address))
+        probe = lambda: Client(gateway.address).attempt("PUT", "/default/first", headers={"Stream-Attributes": "{}"})
         wait_for("the feature level", lambda: probe().status < 300)
-        yield Cluster(gateway, children["gateway"].process.pid, nodes)
+        yield Cluster(gateway.address, gateway.pid, [node.address for node in nodes])
 
 
-def is_balanced(subject: Subject, node: str) -> bool:
+def is_balanced(launcher: Launcher, node: str) -> bool:
     time.sleep(0.5)
-    status = json.loads(ursula("cluster", "status", "--output=json", f"--address={node}", program=subject.program))
+    status = json.loads(launcher.ursula("cluster", "status", "--output=json", f"--address={node}"))
     leaders = collections.Counter(group.get("leader") for group in status["groups"] if group["id"] != 0)
     return all(leaders) and sorted(leaders.values()) == [2, 3, 3]

@@ -10,7 +10,7 @@ import urllib.parse
 from collections.abc import Iterable
 from pathlib import Path
 
-from server import JSON, Client, Server, cpu_seconds
+from server import JSON, Client, Single, cpu_seconds, metric
 
 from . import load
 from .load import Run
@@ -34,7 +34,7 @@ def write(trial: Trial, runs: list[Run], data: str) -> None:
     """All programs get each request in turn on one processor, so a machine whose speed varies slows them alike."""
     with contextlib.ExitStack() as stack:
         servers = {subject: stack.enter_context(subject.serve(data)) for subject in trial.subjects}
-        clients = {subject: Client(server.gateway) for subject, server in servers.items()}
+        clients = {subject: Client(server.address) for subject, server in servers.items()}
         settle(servers)
         for subject, server in servers.items():
             pin(server)
@@ -60,23 +60,23 @@ def write(trial: Trial, runs: list[Run], data: str) -> None:
             subject.note("a run: bytes in the store", stored_bytes(server) / len(runs))
 
 
-def pin(server: Server) -> None:
+def pin(server: Single) -> None:
     processor = max(os.sched_getaffinity(0))
     for thread in Path(f"/proc/{server.pid}/task").iterdir():
         with contextlib.suppress(ProcessLookupError):
             os.sched_setaffinity(int(thread.name), {processor})
 
 
-def stored_bytes(server: Server) -> float:
+def stored_bytes(server: Single) -> float:
     """Without replaced objects that wait for their deletion."""
-    return server.node_metric("ursula_node_store_bytes")
+    return metric(server.node_operations, "ursula_node_store_bytes")
 
 
 def measure_traces(trial: Trial) -> None:
     traces = [load.trace(number) for number in range(max(1, trial.runs // 5))]
     for subject in trial.subjects:
         with subject.serve("traces") as server:
-            client = Client(server.gateway)
+            client = Client(server.address)
             appended_bytes = 0
             for spans in traces:
                 request = {"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]}
@@ -109,9 +109,9 @@ def measure_scans(trial: Trial) -> None:
                 subject.note_gets(name)
 
 
-def search(subject: Subject, server: Server, runs: list[Run]) -> tuple[int, float]:
+def search(subject: Subject, server: Single, runs: list[Run]) -> tuple[int, float]:
     """Returns the number of runs, and the seconds."""
-    client = Client(server.gateway)
+    client = Client(server.address)
     query = {"prefix": "runs/", "contains": load.NEEDLE.upper(), "ignore-case": "true"}
     found = []
     began = time.monotonic()
@@ -127,9 +127,9 @@ def search(subject: Subject, server: Server, runs: list[Run]) -> tuple[int, floa
     return len(runs), seconds
 
 
-def export(subject: Subject, server: Server, runs: list[Run]) -> tuple[int, float]:
+def export(subject: Subject, server: Single, runs: list[Run]) -> tuple[int, float]:
     """Returns the number of complete runs, and the seconds. A slow export is stopped."""
-    command = [str(subject.program), "stream", "export", "--prefix=runs/", f"--url=http://{server.gateway}"]
+    command = [str(subject.program), "stream", "export", "--prefix=runs/", f"--url={server.url}"]
     with tempfile.TemporaryFile(dir=subject.folder) as file:
         began = time.monotonic()
         try:

@@ -1,4 +1,4 @@
-"""MinIO, and a relay in front of it that delays and records requests."""
+"""A relay in front of the object store that delays and records requests."""
 
 import contextlib
 import dataclasses
@@ -6,25 +6,9 @@ import io
 import socket
 import threading
 import time
-from collections.abc import Iterator
-from pathlib import Path
 
-from server import free_port, running
-
-BUCKET = "history"
 DELAY_SECONDS = 0.025
 CHUNK_BYTES = 256 << 10
-VARIABLES = {
-    "AWS_ACCESS_KEY_ID": "benchmark",
-    "AWS_SECRET_ACCESS_KEY": "benchmark",
-    "AWS_REGION": "us-east-1",
-    "AWS_EC2_METADATA_DISABLED": "true",
-    "MINIO_ROOT_USER": "benchmark",
-    "MINIO_ROOT_PASSWORD": "benchmark",
-    "MINIO_BROWSER": "off",
-    "MINIO_CALLHOME_ENABLE": "off",
-    "MINIO_UPDATE": "off",
-}
 
 
 @dataclasses.dataclass
@@ -41,13 +25,14 @@ class Request:
 class Relay:
     """Has two threads for each connection. Responses are not parsed, since a connection has one request in flight."""
 
-    def __init__(self, store_port: int) -> None:
+    def __init__(self, store: str) -> None:
         self.delay_seconds = 0.0
         # Only those for packs.
         self.requests: list[Request] = []
         # Mostly listings.
         self.other_requests: list[Request] = []
-        self._store_port = store_port
+        host, port = store.split(":")
+        self._store = (host, int(port))
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
         threading.Thread(target=self._accept, daemon=True).start()
@@ -71,7 +56,7 @@ class Relay:
 
     def _serve(self, node: socket.socket) -> None:
         requests: list[Request] = []
-        with node, node.makefile("rb") as source, socket.create_connection(("127.0.0.1", self._store_port)) as store:
+        with node, node.makefile("rb") as source, socket.create_connection(self._store) as store:
             for side in (node, store):
                 side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             responses = threading.Thread(target=pass_responses, args=(store, node, requests), daemon=True)
@@ -137,14 +122,3 @@ def round_trips(requests: list[Request]) -> int:
         if not chain or chain[-1].ended <= request.began:
             chain.append(request)
     return len(chain)
-
-
-@contextlib.contextmanager
-def minio(program: Path, folder: Path) -> Iterator[int]:
-    """Yields its port."""
-    (folder / "minio" / BUCKET).mkdir(parents=True)
-    port = free_port()
-    command = [str(program), "server", f"--address=127.0.0.1:{port}", str(folder / "minio")]
-    with running(command, folder / "minio.log") as child:
-        child.wait_until_ready(f"127.0.0.1:{port}", "/minio/health/cluster")
-        yield port

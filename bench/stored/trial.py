@@ -9,9 +9,9 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from server import JSON, LOG_BYTES, SEGMENT_BYTES, Client, Server, cpu_seconds, serve_alone, wait_for
+from server import BUCKET, JSON, LOG_BYTES, SEGMENT_BYTES, Client, Launcher, Single, cpu_seconds, wait_for
 
-from .store import BUCKET, Relay, round_trips
+from .store import Relay, round_trips
 
 BINARY = {"Content-Type": "application/octet-stream"}
 FILLER_BYTES = 4 << 20
@@ -24,10 +24,10 @@ NEWEST = "/default/newest"
 class Subject:
     """A program with its own relay. Each of its data sets has a name, a directory and a prefix in the store."""
 
-    def __init__(self, program: Path, folder: Path, store_port: int) -> None:
+    def __init__(self, program: Path, folder: Path, store: str) -> None:
         self.program = program
         self.folder = folder
-        self.relay = Relay(store_port)
+        self.relay = Relay(store)
         self.figures: dict[str, list[float]] = {}
         folder.mkdir()
 
@@ -59,21 +59,23 @@ class Subject:
         return "\n".join(f"{name} = {json.dumps(value)}" for name, value in (defaults | settings).items())
 
     @contextlib.contextmanager
-    def serve(self, data: str, **settings: object) -> Iterator[Server]:
+    def serve(self, data: str, **settings: object) -> Iterator[Single]:
         """A single process with one group. It does not offload by time, so a slow machine makes the same packs."""
         is_new = not (self.folder / data).exists()
         file = self.folder / "dev.toml"
         file.write_text("[node]\n" + self.config(data, groups=1, offload_interval_ms=3_600_000, **settings))
         self.relay.delay_seconds = 0
-        with serve_alone(self.program, "--config", str(file)) as server:
+        with Launcher(self.program, self.folder) as launcher:
+            server = launcher.single("--config", str(file))
             if is_new:
-                client = Client(server.gateway)
+                client = Client(server.address)
                 client.send("PUT", "/offloads", headers={"Bucket-Ack": "offloaded"})
                 client.send("PUT", "/offloads/filler", headers=BINARY)
             yield server
+            server.stop()
 
     @contextlib.contextmanager
-    def serve_cold(self, data: str, **settings: object) -> Iterator[Server]:
+    def serve_cold(self, data: str, **settings: object) -> Iterator[Single]:
         """A server with an empty cache, whose own requests have ended. The relay delays and counts from here."""
         with self.serve(data, **settings) as server:
             settle({self: server})
@@ -83,21 +85,21 @@ class Subject:
     def evict(self, data: str, **settings: object) -> None:
         """Pushes all streams out of the log. That is trimmed in order, so the newest record proves it for all."""
         with self.serve(data, **settings) as server:
-            Client(server.gateway).send("PUT", NEWEST, "1", JSON)
+            Client(server.address).send("PUT", NEWEST, "1", JSON)
             offload(server)
             # Bytes that do not shrink leave the same objects with every program.
             for _ in range((LOG_BYTES + 2 * SEGMENT_BYTES) // FILLER_BYTES):
                 offload(server, os.urandom(FILLER_BYTES))
             settle({self: server})
         with self.serve_cold(data, **settings) as server:
-            Client(server.gateway).send("GET", NEWEST)
+            Client(server.address).send("GET", NEWEST)
             if not self.relay.gets():
                 raise SystemExit(f"{self.program} still reads `{data}` from its log")
 
 
 class Trial:
-    def __init__(self, programs: list[Path], folder: Path, port: int, runs: int, messages: int, rounds: int) -> None:
-        self.subjects = [Subject(program, folder / f"program-{at}", port) for at, program in enumerate(programs)]
+    def __init__(self, programs: list[Path], folder: Path, store: str, runs: int, messages: int, rounds: int) -> None:
+        self.subjects = [Subject(program, folder / f"program-{at}", store) for at, program in enumerate(programs)]
         self.runs = runs
         self.messages = messages
         self.rounds = rounds
@@ -137,12 +139,12 @@ def append(client: Client, lines: list[bytes]) -> None:
         raise SystemExit(f"appends have failed: {refusals[:1]}")
 
 
-def offload(server: Server, filler: bytes = b"1") -> None:
+def offload(server: Single, filler: bytes = b"1") -> None:
     """Returns when the store has all earlier appends."""
-    Client(server.gateway).send("POST", "/offloads/filler", filler, BINARY)
+    Client(server.address).send("POST", "/offloads/filler", filler, BINARY)
 
 
-def settle(servers: dict[Subject, Server]) -> None:
+def settle(servers: dict[Subject, Single]) -> None:
     """Waits for the end of all merges: no server computes, or asks the store for packs."""
 
     def is_idle() -> bool:
