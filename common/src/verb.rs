@@ -160,7 +160,7 @@ pub struct CommitPack {
     pub pack: PackRef,
     /// The change number that the pack was planned at; see [`PackedStream`].
     pub as_of: u64,
-    /// The streams in the pack, in ascending order of `turn`.
+    /// The streams in the pack, in ascending order of `ticket`.
     pub streams: Vec<PackedStream>,
 }
 
@@ -169,7 +169,7 @@ pub struct CommitPack {
 pub struct PackedStream {
     /// The place of the stream in the queue for the next pack. A stream gets a new one each time it enters the queue,
     /// so an equal number proves that no other pack came between.
-    pub turn: u64,
+    pub ticket: u64,
     /// The stream. If it was removed while the pack was made, a later pack must record that.
     pub stream: StreamId,
     /// Bytes after the offloaded ones that were trimmed before the pack was planned, and are not in the pack.
@@ -184,8 +184,8 @@ pub struct PackedStream {
 
 impl PackedStream {
     /// The content of a pack for a removed stream.
-    pub fn removed(turn: u64, stream: StreamId) -> PackedStream {
-        PackedStream { turn, stream, skipped: 0, bytes: 0, floor: Offset::ZERO, named: false }
+    pub fn removed(ticket: u64, stream: StreamId) -> PackedStream {
+        PackedStream { ticket, stream, skipped: 0, bytes: 0, floor: Offset::ZERO, named: false }
     }
 }
 

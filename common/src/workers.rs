@@ -29,14 +29,14 @@ pub struct Workers(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     runtimes: Vec<Handle>,
-    turns: AtomicUsize,
+    assigned: AtomicUsize,
 }
 
 impl Workers {
     /// Uses these runtimes, or that of the caller if there are none.
     pub fn new(runtimes: Vec<Handle>) -> Workers {
         let runtimes = if runtimes.is_empty() { vec![Handle::current()] } else { runtimes };
-        Workers(Arc::new(Inner { runtimes, turns: AtomicUsize::new(0) }))
+        Workers(Arc::new(Inner { runtimes, assigned: AtomicUsize::new(0) }))
     }
 
     /// Starts `count` threads with a runtime each, for the life of the process.
@@ -74,8 +74,8 @@ impl Workers {
 
     /// The runtime for the next connection.
     pub fn next(&self) -> &Handle {
-        let turn = self.0.turns.fetch_add(1, Ordering::Relaxed);
-        &self.0.runtimes[turn % self.0.runtimes.len()]
+        let number = self.0.assigned.fetch_add(1, Ordering::Relaxed);
+        &self.0.runtimes[number % self.0.runtimes.len()]
     }
 }
 

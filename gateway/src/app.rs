@@ -29,7 +29,7 @@ use crate::http::server::lingering::LingerPool;
 use crate::live::changes::ChangeHub;
 use crate::live::hub::Hub;
 use crate::metrics::Metrics;
-use crate::platform::{Executor, Platform, Turns};
+use crate::platform::{Executor, FilterScheduler, Platform};
 use crate::services::folds::Folds;
 use crate::services::health::Health;
 use crate::services::outlines::Outlines;
@@ -119,8 +119,8 @@ impl Gateway {
         let tls = acceptor(&config, &metrics).map_err(io::Error::other)?;
         let (time, bytes) = (config.op_timeout(), config.upload_bytes_max);
         let cluster = Cluster::start(seeds, connect, lane_threads, rand::random(), time, bytes, metrics.clone());
-        let turns = Turns::new(executor.clone(), config.fold_threads);
-        let hub = Hub::new(cluster.clone(), config.tail_bytes_max, turns.clone(), clock.clone(), metrics.clone());
+        let scheduler = FilterScheduler::new(executor.clone(), config.fold_threads);
+        let hub = Hub::new(cluster.clone(), config.tail_bytes_max, scheduler.clone(), clock.clone(), metrics.clone());
         let uploads = Budget::new(config.upload_bytes_max);
         let linger_pool = LingerPool::new(metrics.lingering.clone());
         let pages = PageReader::new(
@@ -133,11 +133,11 @@ impl Gateway {
             cluster.clone(),
             pages.clone(),
             hub.budget().clone(),
-            turns.clone(),
+            scheduler.clone(),
             clock.clone(),
             metrics.clone(),
         );
-        let scanner = Scanner::new(&config, pages.clone(), turns, metrics.clone());
+        let scanner = Scanner::new(&config, pages.clone(), scheduler, metrics.clone());
         let folds = Folds::start(&config, cluster.clone(), pages.clone(), clock.clone(), metrics.clone(), executor);
         let webhooks: Arc<dyn Webhooks> =
             match SignedWebhooks::new(&config, &cluster, clock.clone(), network).map_err(io::Error::other)? {

@@ -1,6 +1,6 @@
 //! What a gateway uses of its machine: connections, the clock and threads. The simulation replaces all of them.
 
-mod turns;
+mod scheduler;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use ursula_webhooks::Network;
 
 use crate::cluster::lanes::LaneThreads;
 use crate::cluster::view::Connect;
-pub(crate) use turns::Turns;
+pub(crate) use scheduler::FilterScheduler;
 
 /// The connections, the clock and the threads of a gateway.
 pub struct Platform {

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::GatewayConfig;
 use crate::metrics::Metrics;
-use crate::platform::{Executor, Turns};
+use crate::platform::{Executor, FilterScheduler};
 pub(crate) use changes::FakeChanges;
 pub(crate) use fake::{FakeNode, Mode, OFFLOADED, Role};
 pub(crate) use groups::{FakeGroups, Incarnation, RECORD_BYTES};
@@ -39,8 +39,8 @@ pub(crate) async fn quiet() {
 }
 
 /// One thread for filters, on which a turn takes a millisecond.
-pub(crate) fn turns() -> Turns {
-    Turns::new(Executor::Inline(|| Duration::from_millis(1)), 1)
+pub(crate) fn scheduler() -> FilterScheduler {
+    FilterScheduler::new(Executor::Inline(|| Duration::from_millis(1)), 1)
 }
 
 /// The code in the body of an error response; empty for any other response.

@@ -20,26 +20,26 @@ pub type Messages<M> = BoxStream<'static, Result<M, Status>>;
 struct Accepted;
 
 /// A value in an extension, which must be `Clone`. The first reader takes the value.
-struct Slot<T>(Arc<Mutex<Option<T>>>);
+struct TakeOnce<T>(Arc<Mutex<Option<T>>>);
 
-impl<T> Clone for Slot<T> {
+impl<T> Clone for TakeOnce<T> {
     fn clone(&self) -> Self {
-        Slot(self.0.clone())
+        TakeOnce(self.0.clone())
     }
 }
 
-impl<T: Send + 'static> Slot<T> {
-    fn new(value: T) -> Slot<T> {
-        Slot(Arc::new(Mutex::new(Some(value))))
+impl<T: Send + 'static> TakeOnce<T> {
+    fn new(value: T) -> TakeOnce<T> {
+        TakeOnce(Arc::new(Mutex::new(Some(value))))
     }
 
     fn take_from(extensions: &mut Extensions) -> Option<T> {
-        extensions.remove::<Slot<T>>()?.0.lock().take()
+        extensions.remove::<TakeOnce<T>>()?.0.lock().take()
     }
 }
 
 /// The body of a request to a remote node, which encodes the messages. A local node has taken them: the body is empty.
-impl<M> Stream for Slot<BoxStream<'static, M>> {
+impl<M> Stream for TakeOnce<BoxStream<'static, M>> {
     type Item = M;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<M>> {
@@ -62,7 +62,7 @@ pub fn is_accepted<T>(request: &Request<T>) -> bool {
 
 /// A request with a stream of messages, whose caller accepts a response without encoding.
 pub fn request<M: Send + 'static>(messages: BoxStream<'static, M>) -> Request<impl Stream<Item = M> + Send + 'static> {
-    let messages = Slot::new(messages);
+    let messages = TakeOnce::new(messages);
     let mut request = Request::new(messages.clone());
     request.extensions_mut().insert(messages);
     accept(&mut request);
@@ -71,7 +71,7 @@ pub fn request<M: Send + 'static>(messages: BoxStream<'static, M>) -> Request<im
 
 /// The messages of a [`request`].
 pub fn request_messages<M: Send + 'static>(mut request: Request<Streaming<M>>) -> Messages<M> {
-    match Slot::<BoxStream<'static, M>>::take_from(request.extensions_mut()) {
+    match TakeOnce::<BoxStream<'static, M>>::take_from(request.extensions_mut()) {
         Some(messages) => messages.map(Ok).boxed(),
         None => request.into_inner().boxed(),
     }
@@ -83,11 +83,11 @@ pub fn response<M: Send + 'static>(is_accepted: bool, messages: Messages<M>) -> 
         return Response::new(messages);
     }
     let mut response = Response::new(stream::empty().boxed());
-    response.extensions_mut().insert(Slot::new(messages));
+    response.extensions_mut().insert(TakeOnce::new(messages));
     response
 }
 
 /// The messages of a [`response`].
 pub fn response_messages<M: Send + 'static>(mut response: Response<Streaming<M>>) -> Messages<M> {
-    Slot::take_from(response.extensions_mut()).unwrap_or_else(|| response.into_inner().boxed())
+    TakeOnce::take_from(response.extensions_mut()).unwrap_or_else(|| response.into_inner().boxed())
 }

@@ -131,12 +131,12 @@ impl Follow {
 
 /// The events of many streams: a [`futures::Stream`](futures_util::Stream) that ends after the first error.
 pub struct ManyEvents {
-    batches: Batches<(Client, Follow), (Event, Place)>,
+    batches: Batches<(Client, Follow), (Event, ResumePoint)>,
     resume: Resume,
 }
 
 /// Where an event is among those of all streams. Events that are sent together have one id, at the last of them.
-struct Place {
+struct ResumePoint {
     /// The last id, or the beginning.
     after: Option<String>,
     /// Whether `marks` replace those of the previous event, instead of adding to them.
@@ -216,7 +216,7 @@ impl Reader {
         Reader { client, streams, connection: None, attempts: 0, received, watchdog: Watchdog::default() }
     }
 
-    async fn next(&mut self) -> Result<Vec<(Event, Place)>, Error> {
+    async fn next(&mut self) -> Result<Vec<(Event, ResumePoint)>, Error> {
         loop {
             let Some(live) = &mut self.connection else {
                 self.connection = Some(self.connect().await?);
@@ -235,7 +235,7 @@ impl Reader {
         }
     }
 
-    fn accept(&mut self, received: Vec<(LiveEvent, String)>) -> Result<Vec<(Event, Place)>, Error> {
+    fn accept(&mut self, received: Vec<(LiveEvent, String)>) -> Result<Vec<(Event, ResumePoint)>, Error> {
         let mut events = Vec::new();
         for (event, id) in received {
             let event = match event {

@@ -43,7 +43,7 @@ impl TryFrom<ConfirmDeleted> for Vec<PackRef> {
 }
 
 /// The message for [`verb::CommitPack`]. A pack can have very many streams, so each field of [`PackedStream`] is a list
-/// with one value for each stream. Turns and stream ids are differences to the previous ones.
+/// with one value for each stream. Tickets and stream ids are differences to the previous ones.
 #[derive(Clone, PartialEq, Message)]
 pub struct CommitPack {
     /// The object.
@@ -54,7 +54,7 @@ pub struct CommitPack {
     pub as_of: u64,
     /// Differences, never 0.
     #[prost(uint64, repeated, tag = 3)]
-    pub turns: Vec<u64>,
+    pub tickets: Vec<u64>,
     /// Differences.
     #[prost(sint64, repeated, tag = 4)]
     pub streams: Vec<i64>,
@@ -74,14 +74,14 @@ pub struct CommitPack {
 
 impl From<verb::CommitPack> for CommitPack {
     fn from(commit: verb::CommitPack) -> CommitPack {
-        let (mut turn, mut stream) = (0, 0);
+        let (mut ticket, mut stream) = (0, 0);
         let list = &commit.streams;
         CommitPack {
             pack: commit.pack.into_wire(),
             as_of: commit.as_of,
-            turns: list
+            tickets: list
                 .iter()
-                .map(|packed| packed.turn.wrapping_sub(std::mem::replace(&mut turn, packed.turn)))
+                .map(|packed| packed.ticket.wrapping_sub(std::mem::replace(&mut ticket, packed.ticket)))
                 .collect(),
             streams: list
                 .iter()
@@ -106,8 +106,8 @@ impl TryFrom<CommitPack> for verb::CommitPack {
     type Error = Error;
 
     fn try_from(commit: CommitPack) -> Result<verb::CommitPack, Error> {
-        let CommitPack { pack, as_of, turns, streams, bytes, mut skipped, mut floors, mut named } = commit;
-        let count = turns.len();
+        let CommitPack { pack, as_of, tickets, streams, bytes, mut skipped, mut floors, mut named } = commit;
+        let count = tickets.len();
         for list in [&mut skipped, &mut floors] {
             if list.is_empty() {
                 *list = vec![0; count.min(PACK_STREAMS_MAX)];
@@ -120,12 +120,12 @@ impl TryFrom<CommitPack> for verb::CommitPack {
         if count > PACK_STREAMS_MAX || counts != [count; 5] || floors.iter().any(|floor| *floor > Offset::MAX.0) {
             return Err(Error::Malformed);
         }
-        let (mut turn, mut stream) = (0u64, 0u64);
+        let (mut ticket, mut stream) = (0u64, 0u64);
         let packed = |place: usize| {
-            let (waited, skipped, bytes, named) = (turns[place], skipped[place], bytes[place], named[place]);
-            turn = turn.checked_add(waited).filter(|_| waited > 0).ok_or(Error::Malformed)?;
+            let (waited, skipped, bytes, named) = (tickets[place], skipped[place], bytes[place], named[place]);
+            ticket = ticket.checked_add(waited).filter(|_| waited > 0).ok_or(Error::Malformed)?;
             stream = stream.wrapping_add_signed(streams[place]);
-            Ok(PackedStream { turn, stream: StreamId(stream), skipped, bytes, floor: Offset(floors[place]), named })
+            Ok(PackedStream { ticket, stream: StreamId(stream), skipped, bytes, floor: Offset(floors[place]), named })
         };
         let streams = (0..count).map(packed).collect::<Result<_, Error>>()?;
         Ok(verb::CommitPack { pack: Field::from_wire(pack)?, as_of, streams })

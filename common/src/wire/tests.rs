@@ -179,7 +179,7 @@ fn imports() -> [Op; 3] {
 
 fn commit() -> CommitPack {
     let pack = pack();
-    let packed = |turn, stream, bytes| PackedStream { bytes, ..PackedStream::removed(turn, StreamId(stream)) };
+    let packed = |ticket, stream, bytes| PackedStream { bytes, ..PackedStream::removed(ticket, StreamId(stream)) };
     let streams = vec![packed(300, 9, 1000), packed(301, 7, 0), packed(305, 200, 5)];
     CommitPack { pack, as_of: 310, streams }
 }

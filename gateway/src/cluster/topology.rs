@@ -51,8 +51,8 @@ impl TopologyFollower {
             let known: Vec<&NodeLink> = view.links().map(|(_, link)| link).collect();
             let seeds: Vec<&NodeLink> = self.seeds.iter().collect();
             // Seeds are for the first contact, and for when all known nodes have moved.
-            let turn = failures % (known.len() + seeds.len()).max(1);
-            let Some(link) = next_after(if turn < known.len() { known } else { seeds }, last.as_ref()) else { return };
+            let index = failures % (known.len() + seeds.len()).max(1);
+            let Some(link) = next_after(if index < known.len() { known } else { seeds }, last.as_ref()) else { return };
             let nodes = self.addresses();
             (failures, stale) = match self.follow(&link, &mut outage).await {
                 FollowResult::Fresh => (0, 0),

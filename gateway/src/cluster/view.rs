@@ -306,12 +306,12 @@ impl LinkSource<'_> {
 }
 
 impl Placement {
-    /// The replicas, leader first; `turn` rotates the order of the others.
-    pub(crate) fn candidates(&self, turn: usize) -> Vec<NodeId> {
+    /// The replicas, leader first; `shift` rotates the order of the others.
+    pub(crate) fn candidates(&self, shift: usize) -> Vec<NodeId> {
         let others = self.replicas.iter().copied().filter(|node| Some(*node) != self.leader);
         let mut order: Vec<NodeId> = others.collect();
-        let turns = order.len().max(1);
-        order.rotate_left(turn % turns);
+        let count = order.len().max(1);
+        order.rotate_left(shift % count);
         order.splice(..0, self.leader);
         order
     }

@@ -50,14 +50,14 @@ use crate::http::failures::{REQUEST_ID, RequestInfo};
 use crate::http::origin::Peer;
 use crate::http::quotas::RequestQuotas;
 use crate::http::requests::Operation;
-use crate::http::server::places::{Held, Place};
+use crate::http::server::places::{ConnectionPlace, Held};
 use crate::http::server::response_body::hold_until_sent;
 use answer::{Answer, HandlerError, closing, effect_of, respond_with};
 use dispatch::{handle, skip_body};
 use limited::NoPlace;
 
 /// Serves one request of the protocol. `place` is that of its connection.
-pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&Place>, request: HttpRequest) -> Response<Body> {
+pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&ConnectionPlace>, request: HttpRequest) -> Response<Body> {
     let _in_flight = OpenGauge::new(gateway.metrics.requests_under_way.clone());
     let (mut head, body) = request.into_parts();
     let peer = place.and_then(|place| place.peer);

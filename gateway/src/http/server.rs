@@ -47,7 +47,7 @@ use crate::live::outlet::SharedSocket;
 use lingering::LingeringSocket;
 use operations::Operations;
 use oversized::ExplainedRefusals;
-use places::{Place, Places};
+use places::{ConnectionPlace, ConnectionPlaces};
 use public::Public;
 use response_body::ResponseBody;
 use tls::Opened;
@@ -77,7 +77,7 @@ enum Access {
 }
 
 impl Access {
-    async fn answer(&self, place: Option<&Arc<Place>>, request: Request<Body>) -> Response<Body> {
+    async fn answer(&self, place: Option<&Arc<ConnectionPlace>>, request: Request<Body>) -> Response<Body> {
         match self {
             Access::Clients(public) => public.answer(place, request).await,
             Access::Operators(operations) => Box::pin(operations.clone().answer(request)).await,
@@ -150,8 +150,8 @@ fn accept_all(
 async fn accept_loop(gateway: Arc<App>, listener: TcpListener, workers: Workers, access: Access, open: Option<Open>) {
     let is_for_clients = open.is_some();
     let places = match is_for_clients {
-        true => Places::new(gateway.config.client_connections()),
-        false => Places::new(Resources::of_process().side_sockets()),
+        true => ConnectionPlaces::new(gateway.config.client_connections()),
+        false => ConnectionPlaces::new(Resources::of_process().side_sockets()),
     };
     let server = Arc::new(server());
 
@@ -246,7 +246,7 @@ struct Connection {
     gateway: Arc<App>,
     server: Arc<auto::Builder<TokioExecutor>>,
     /// `None` for a connection that no listener has accepted.
-    place: Option<Arc<Place>>,
+    place: Option<Arc<ConnectionPlace>>,
     access: Access,
     drain: Option<watch::Receiver<bool>>,
 }
@@ -338,7 +338,7 @@ impl Connection {
             tokio::select! {
                 biased;
                 Some(()) = async { drain.as_mut()?.wait_for(|drains| *drains).await.ok().map(drop) } => Some(()),
-                Some(()) = OptionFuture::from(place.as_deref().map(Place::refused)) => Some(()),
+                Some(()) = OptionFuture::from(place.as_deref().map(ConnectionPlace::refused)) => Some(()),
                 else => None,
             }
         };
@@ -354,8 +354,8 @@ impl Connection {
     }
 }
 
-fn is_wanted(place: Option<&Place>) -> bool {
-    place.is_some_and(Place::is_wanted)
+fn is_wanted(place: Option<&ConnectionPlace>) -> bool {
+    place.is_some_and(ConnectionPlace::is_wanted)
 }
 
 /// Keeps only the length of the body, for a `HEAD`. hyper does that for HTTP/1, but not for HTTP/2.

@@ -33,7 +33,7 @@ use ursula_protocol::follow::events::EventChoice;
 use crate::cluster::Cluster;
 use crate::cluster::pages::PageReader;
 use crate::metrics::Metrics;
-use crate::platform::Turns;
+use crate::platform::FilterScheduler;
 use read_index::ReadIndexes;
 pub(crate) use reader::{Reader, Start};
 use table::SelectionTable;
@@ -54,7 +54,7 @@ struct Inner {
     pages: PageReader,
     /// The memory for events that readers have not taken.
     budget: Budget,
-    turns: Turns,
+    scheduler: FilterScheduler,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
 }
@@ -65,12 +65,12 @@ impl ChangeHub {
         cluster: Cluster,
         pages: PageReader,
         budget: Budget,
-        turns: Turns,
+        scheduler: FilterScheduler,
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
     ) -> ChangeHub {
         let (table, news, read_indexes) = (Mutex::default(), watch::channel(0).0, ReadIndexes::default());
-        ChangeHub(Arc::new(Inner { table, news, read_indexes, cluster, pages, budget, turns, clock, metrics }))
+        ChangeHub(Arc::new(Inner { table, news, read_indexes, cluster, pages, budget, scheduler, clock, metrics }))
     }
 
     /// Updates the metric of selections.

@@ -19,7 +19,7 @@ use ursula_protocol::{Filter, Format};
 
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
-use crate::platform::Turns;
+use crate::platform::FilterScheduler;
 use feed::Feed;
 pub(crate) use feed::{Reader, Step};
 pub(crate) use frame::{Content, Form, Frame};
@@ -34,7 +34,7 @@ struct Inner {
     feeds: Mutex<HashMap<FeedKey, Arc<Feed>>>,
     cluster: Cluster,
     budget: Budget,
-    turns: Turns,
+    scheduler: FilterScheduler,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
 }
@@ -52,12 +52,12 @@ impl Hub {
     pub(crate) fn new(
         cluster: Cluster,
         kept_bytes_max: usize,
-        turns: Turns,
+        scheduler: FilterScheduler,
         clock: Arc<dyn Clock>,
         metrics: Arc<Metrics>,
     ) -> Hub {
         let budget = Budget::new(kept_bytes_max);
-        Hub(Arc::new(Inner { feeds: Mutex::default(), cluster, budget, turns, clock, metrics }))
+        Hub(Arc::new(Inner { feeds: Mutex::default(), cluster, budget, scheduler, clock, metrics }))
     }
 
     /// Updates the metric of buffered frames.
@@ -114,9 +114,9 @@ impl Hub {
 }
 
 async fn run(hub: Hub, key: FeedKey, feed: Arc<Feed>) {
-    let Inner { cluster, turns, clock, .. } = &*hub.0;
+    let Inner { cluster, scheduler, clock, .. } = &*hub.0;
     loop {
-        let ended = feed.pump(cluster, &key, turns, clock.as_ref()).await;
+        let ended = feed.pump(cluster, &key, scheduler, clock.as_ref()).await;
         if ended {
             return hub.remove(&key);
         }

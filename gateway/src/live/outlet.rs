@@ -29,9 +29,9 @@ pub(crate) struct SharedSocket<S> {
 
 /// Writes to the connection of a chunked response while its body is pending. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Outlet(Arc<Slot>);
+pub(crate) struct Outlet(Arc<OutletState>);
 
-struct Slot {
+struct OutletState {
     /// Whether the next flush moves the socket to `shared`.
     is_wanted: AtomicBool,
     shared: Mutex<Shared>,
@@ -145,7 +145,7 @@ impl<S: Socket> SharedSocket<S> {
     pub(crate) fn new(socket: S) -> (SharedSocket<S>, Outlet) {
         let shared =
             Shared { is_flushed: false, rest: Bytes::new(), failure: None, socket: Box::new(tokio::io::empty()) };
-        let outlet = Outlet(Arc::new(Slot { is_wanted: AtomicBool::new(false), shared: Mutex::new(shared) }));
+        let outlet = Outlet(Arc::new(OutletState { is_wanted: AtomicBool::new(false), shared: Mutex::new(shared) }));
         (SharedSocket { own: Some(socket), outlet: outlet.clone() }, outlet)
     }
 

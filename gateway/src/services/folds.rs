@@ -19,12 +19,12 @@ mod preview;
 mod programs;
 mod publisher;
 mod push;
+mod quanta;
 mod read;
 mod report;
 mod snapshots;
 mod states;
 mod tables;
-mod turns;
 
 use std::sync::Arc;
 use std::time::Duration;

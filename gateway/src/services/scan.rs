@@ -20,7 +20,7 @@ use ursula_protocol::{Filter, JOINED_BYTES_MAX, Joined};
 use crate::cluster::pages::{LISTED_BYTES_MAX, Page, PageReader, Span};
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
-use crate::platform::Turns;
+use crate::platform::FilterScheduler;
 pub(crate) use select::{Direction, Room};
 use select::{Selected, Selector};
 
@@ -45,7 +45,7 @@ const EARLIER_BYTES_MIN: u64 = 8 << 10;
 /// Scans streams for all requests of a gateway.
 pub(crate) struct Scanner {
     pages: PageReader,
-    turns: Turns,
+    scheduler: FilterScheduler,
     places: Budget,
     ahead_bytes_max: usize,
     bytes_max: usize,
@@ -138,10 +138,15 @@ impl ScanBudget {
 }
 
 impl Scanner {
-    pub(crate) fn new(config: &GatewayConfig, pages: PageReader, turns: Turns, metrics: Arc<Metrics>) -> Scanner {
+    pub(crate) fn new(
+        config: &GatewayConfig,
+        pages: PageReader,
+        scheduler: FilterScheduler,
+        metrics: Arc<Metrics>,
+    ) -> Scanner {
         let (bytes_max, timeout) = (config.scan_bytes_max, config.scan_timeout());
         let ahead_bytes_max = AHEAD_BYTES_MAX.min(config.page_bytes_max / 2);
-        Scanner { pages, turns, places: Budget::with_limits(PLACES), ahead_bytes_max, bytes_max, timeout, metrics }
+        Scanner { pages, scheduler, places: Budget::with_limits(PLACES), ahead_bytes_max, bytes_max, timeout, metrics }
     }
 
     /// The limit for the sum of the [`place_bytes`] of the streams that a search reads ahead.
@@ -267,8 +272,8 @@ impl Scanner {
             selector.select(items, joined).await
         };
         let Selected { items, position, work } = match filter.is_empty() {
-            true => Turns::here(select).await,
-            false => self.turns.filter(&span.key.bucket, bytes, select).await?,
+            true => FilterScheduler::here(select).await,
+            false => self.scheduler.filter(&span.key.bucket, bytes, select).await?,
         };
         Ok(Step { items, position, cost: bytes.max(work / WORK_PER_BYTE) + earlier_cost })
     }
@@ -304,7 +309,7 @@ impl Scanner {
                 joined.extend(earlier.take_items(), &mut Meter::default()).await;
                 joined
             };
-            let joined = self.turns.filter(&span.key.bucket, size as usize, join).await?;
+            let joined = self.scheduler.filter(&span.key.bucket, size as usize, join).await?;
             if from == floor || joined.is_enough() {
                 return Ok((Some(joined), cost));
             }

@@ -23,7 +23,7 @@ use crate::state::State;
 use crate::sweep::Window;
 use crate::tail::{Position, Tail};
 use entry::{CLASSES, Entry};
-use queue::{Queue, Turn};
+use queue::{Queue, Ticket};
 use risks::Risks;
 
 /// An estimate of the memory of a stream in all indexes, without its name.
@@ -68,7 +68,7 @@ pub struct Tails {
     /// Those of them whose position needs a search.
     unlocated: Queue,
     /// Those of them that are not ahead of the window, in the order in which they began to wait.
-    by_age: BTreeSet<Turn>,
+    by_age: BTreeSet<Ticket>,
     /// See [`Pattern::before_folders`](crate::Pattern::before_folders).
     folders_after: Option<String>,
     /// Counts the calls of [`Tails::complete`].
@@ -200,8 +200,8 @@ impl Tails {
 
     /// The streams whose positions need a search from a time on, in the order of the queue.
     pub fn unlocated<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Arc<str>, &'a Tail, Millis)> {
-        self.unlocated.iter().filter_map(|turn| {
-            let (name, tail) = self.stream(&turn.name)?;
+        self.unlocated.iter().filter_map(|ticket| {
+            let (name, tail) = self.stream(&ticket.name)?;
             match state.position(name, tail) {
                 Position::Since(time) => Some((name, tail, time)),
                 Position::At(_) => None,
@@ -221,15 +221,15 @@ impl Tails {
     /// The streams with work that are not stalled, in the order of the queue. Leased ones may be missing. `state` may be
     /// that of a decision in the making: the streams that it has moved come last.
     pub(crate) fn waiting<'a>(&'a self, state: &'a State) -> impl Iterator<Item = Stream<'a>> {
-        let keeps_turn = |(name, tail): &Stream<'_>| {
+        let keeps_ticket = |(name, tail): &Stream<'_>| {
             let waiting = self.all[*name].waiting.as_ref();
             waiting.is_some_and(|waiting| waiting.at == state.position(name, tail).known())
         };
-        let queued = self.queue_of(state).filter_map(|turn| self.stream(&turn.name)).filter(keeps_turn);
+        let queued = self.queue_of(state).filter_map(|ticket| self.stream(&ticket.name)).filter(keeps_ticket);
 
         let differing = |settled: &State| [state.differences(settled), state.leases.differing_streams(&settled.leases)];
         let changed = self.settled.iter().flat_map(move |settled| BTreeSet::from_iter(differing(settled).concat()));
-        let moved = changed.filter_map(|name| self.stream(&name)).filter(move |stream| !keeps_turn(stream));
+        let moved = changed.filter_map(|name| self.stream(&name)).filter(move |stream| !keeps_ticket(stream));
         queued.chain(moved).filter(|(name, tail)| !state.stalls.streams.contains(name) && state.has_work(name, tail))
     }
 
@@ -238,10 +238,10 @@ impl Tails {
     }
 
     /// The streams whose leases a decision in the making has ended, and then the queue.
-    fn queue_of<'a>(&'a self, state: &State) -> impl Iterator<Item = &'a Turn> {
+    fn queue_of<'a>(&'a self, state: &State) -> impl Iterator<Item = &'a Ticket> {
         let differing = self.settled.iter().flat_map(|settled| state.leases.differing_streams(&settled.leases));
         let entries = differing.filter_map(|name| self.all.get(&name)).filter(|entry| entry.is_leased);
-        let released: BTreeSet<&Turn> = entries.filter_map(|entry| Some(&entry.waiting.as_ref()?.turn)).collect();
+        let released: BTreeSet<&Ticket> = entries.filter_map(|entry| Some(&entry.waiting.as_ref()?.ticket)).collect();
 
         released.into_iter().chain(self.queue.iter())
     }

@@ -87,8 +87,8 @@ impl State {
             return fresh.take(HANDED_OUT_MAX).chain(retried.take(HANDED_OUT_MAX)).map(end).collect();
         };
         // After a failure the other streams go first.
-        let has_turn = self.stalls.wakes == 0 && retries.first().is_some_and(|(_, stalled)| is_due(stalled));
-        let streams: Vec<Stream<'_>> = if has_turn || fresh.peek().is_none() {
+        let is_retry_next = self.stalls.wakes == 0 && retries.first().is_some_and(|(_, stalled)| is_due(stalled));
+        let streams: Vec<Stream<'_>> = if is_retry_next || fresh.peek().is_none() {
             // Alone, so that a failure is certainly that of this stream, unless its worker says which one has failed.
             let reported = retries.iter().take_while(|(_, stalled)| stalled.is_reported).count();
             retried.take(reported.min(streams_max).max(1)).collect()

@@ -132,7 +132,7 @@ pub struct Usage {
     pub ahead_bytes: u64,
     /// GETs in flight.
     pub gets: usize,
-    /// GETs that wait for their turn.
+    /// GETs that wait for a permit.
     pub gets_waiting: usize,
 }
 
@@ -176,7 +176,7 @@ impl Reader {
             found.records.extend(page.records);
             failure = result.err();
         }
-        // Unfinished reads hold turns at the store.
+        // Unfinished reads hold permits at the store.
         drop(takes);
         // After some records, the next read reports the error.
         if let Some(error) = failure.filter(|_| found.records.is_empty()) {

@@ -174,24 +174,24 @@ impl State {
                 "the newest pack of a stream is committed"
             );
             assert!(
-                offload.turn.max(offload.changed) <= packs.changes,
-                "the numbers of changes and turns were assigned"
+                offload.ticket.max(offload.changed) <= packs.changes,
+                "the numbers of changes and tickets were assigned"
             );
-            assert_eq!(offload.turn == 0, offload.changed == 0, "a changed stream is in the queue");
+            assert_eq!(offload.ticket == 0, offload.changed == 0, "a changed stream is in the queue");
             assert!(
-                offload.turn > 0 || (stream.is_recorded() && offload.end == stream.tail),
+                offload.ticket > 0 || (stream.is_recorded() && offload.end == stream.tail),
                 "a stream outside the queue is offloaded"
             );
-            if offload.turn > 0 {
-                waiting.insert(offload.turn, Queued::Stream(key));
+            if offload.ticket > 0 {
+                waiting.insert(offload.ticket, Queued::Stream(key));
             }
             bytes += stream.not_offloaded_bytes();
             ids.insert(stream.id);
         }
-        for (turn, gone) in packs.queue.iter() {
+        for (ticket, gone) in packs.queue.iter() {
             let Queued::Removed(id) = gone else { continue };
-            assert!(*turn <= packs.changes && !ids.contains(id), "a removed stream does not exist");
-            waiting.insert(*turn, gone.clone());
+            assert!(*ticket <= packs.changes && !ids.contains(id), "a removed stream does not exist");
+            waiting.insert(*ticket, gone.clone());
         }
         assert_eq!(waiting, self.queue().collect(), "the queue matches the streams");
         assert_eq!(waiting.len(), self.queue_len(), "the length of the queue is right");

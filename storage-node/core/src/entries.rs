@@ -14,7 +14,7 @@ use crate::stream::{ForkId, Presence, Stream};
 pub(crate) const DEADLINE: u8 = b'd';
 pub(crate) const ID: u8 = b'i';
 const NAME: u8 = b'n';
-pub(crate) const TURN: u8 = b'q';
+pub(crate) const TICKET: u8 = b'q';
 const SOURCE: u8 = b's';
 const TERM: u8 = b't';
 pub(crate) const TIMER: u8 = b'w';
@@ -80,7 +80,7 @@ pub(crate) fn add(entries: &mut Vec<Entry>, key: &StreamKey, stream: &Stream) {
     if let Some(deadline) = stream.timer_entry() {
         entries.push((deadline_key(TIMER, deadline), name()));
     }
-    entries.extend(stream.turn().map(|turn| (number_key(TURN, turn), name())));
+    entries.extend(stream.ticket().map(|ticket| (number_key(TICKET, ticket), name())));
     if key.name.is_kept() {
         entries.extend(stream.forks().map(|fork| (source_key(fork), name())));
     }

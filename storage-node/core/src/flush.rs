@@ -10,7 +10,7 @@ use crate::entries::{self, Entry};
 use crate::indexes::StoredOrders;
 use crate::offload::Queued;
 use crate::quota::usage::Usage;
-use crate::streams::{Evicted, Slot, Streams};
+use crate::streams::{Evicted, KnownStream, Streams};
 use crate::{Change, Changes, SharedMap, State, Tables};
 
 /// Changes of this many times their budget are flushed while apply waits: the flushes of the host do not keep up.
@@ -90,14 +90,14 @@ impl State {
         let (waiting, changed) = (self.queue_len(), std::mem::take(&mut self.streams.changed));
         let deadlines =
             [self.stored.first_deadline, std::mem::take(&mut self.deadlines).first().map(|(first, _)| *first)];
-        let (first_deadline, first_turn) =
-            (deadlines.into_iter().flatten().min(), self.first_turn().unwrap_or_default());
+        let (first_deadline, first_ticket) =
+            (deadlines.into_iter().flatten().min(), self.first_ticket().unwrap_or_default());
         self.timers.settle();
         self.kept.sources = SharedMap::default();
         let postings = std::mem::take(&mut self.streams.postings);
         if let Some(packs) = &mut self.packs {
             let removed = packs.queue.iter().filter(|(_, waiting)| matches!(waiting, Queued::Removed(_)));
-            packs.queue = removed.map(|(turn, waiting)| (*turn, waiting.clone())).collect();
+            packs.queue = removed.map(|(ticket, waiting)| (*ticket, waiting.clone())).collect();
         }
         let mut flushed = copy.streams.changed.iter().peekable();
         for (bucket, name, slot) in changed.iter() {
@@ -114,8 +114,8 @@ impl State {
             }
         }
         assert!(flushed.next().is_none(), "invariant: a name stays among the changed ones until it is flushed");
-        let turns = waiting - self.packs.as_ref().map_or(0, |packs| packs.queue.len());
-        self.stored = StoredOrders { first_deadline, turns, first_turn };
+        let tickets = waiting - self.packs.as_ref().map_or(0, |packs| packs.queue.len());
+        self.stored = StoredOrders { first_deadline, tickets, first_ticket };
         let removed = self.streams.removed.iter().filter(|(id, ())| copy.streams.removed.get(id).is_none());
         self.streams.removed = removed.map(|(id, ())| (*id, ())).collect();
         self.streams.reader.renew(tables);
@@ -167,7 +167,7 @@ impl State {
     }
 }
 
-fn is_same(one: &Slot, other: &Slot) -> bool {
+fn is_same(one: &KnownStream, other: &KnownStream) -> bool {
     one.as_ref().map(Arc::as_ptr) == other.as_ref().map(Arc::as_ptr)
 }
 

@@ -126,7 +126,7 @@ impl GarbageIndex {
 
     /// The same with the next pack, if that is being made and may have the stream.
     fn footprint_so_far(&self, stream: &Stream, next: u64) -> PackSet {
-        let is_queued = stream.offload.as_ref().is_some_and(|offload| offload.turn > 0);
+        let is_queued = stream.offload.as_ref().is_some_and(|offload| offload.ticket > 0);
         self.footprint(stream).ranges().chain(is_queued.then_some(next..=next)).collect()
     }
 

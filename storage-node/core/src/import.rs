@@ -149,7 +149,7 @@ pub(crate) fn import(state: &mut State, more: More) -> Result<Reply, Error> {
 fn fits(state: &State, image: &StreamMetadata, last: u64) -> bool {
     let StreamMetadata { key, stream } = image;
     let is_whole = stream.offload.as_ref().is_some_and(|offload| {
-        let is_offloaded = offload.end == stream.tail && offload.turn == 0 && stream.is_recorded();
+        let is_offloaded = offload.end == stream.tail && offload.ticket == 0 && stream.is_recorded();
         let has_bytes = if offload.pack > 0 { stream.own_start() < offload.end } else { offload.end <= stream.floor() };
         is_offloaded && offload.pack <= last && has_bytes
     });

@@ -1,4 +1,4 @@
-//! The orders in which commands find streams: by deadline, by turn in the offload queue, and kept sources by their forks.
+//! The orders in which commands find streams: by deadline, by ticket in the offload queue, and kept sources by their forks.
 //!
 //! Memory has the entries of changed streams, and commands maintain them. Tables have the entries of the others; one of a stream that
 //! has changed since is outdated.
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ursula_common::{Millis, StreamId, StreamKey};
 
 use crate::State;
-use crate::entries::{self, DEADLINE, TURN};
+use crate::entries::{self, DEADLINE, TICKET};
 use crate::offload::Queued;
 use crate::stream::{ForkId, Presence, Stream};
 use crate::streams::{Reader, merged};
@@ -19,9 +19,9 @@ pub(crate) struct StoredOrders {
     /// No deadline is earlier; `None` if there is none.
     pub(crate) first_deadline: Option<Deadline>,
     /// The number of streams that wait for a pack.
-    pub(crate) turns: usize,
-    /// None of them has an earlier turn.
-    pub(crate) first_turn: u64,
+    pub(crate) tickets: usize,
+    /// None of them has an earlier ticket.
+    pub(crate) first_ticket: u64,
 }
 
 /// A place in the order of deadlines.
@@ -38,7 +38,7 @@ impl State {
             return false;
         }
         let Some(stream) = self.streams.stored(key) else { return false };
-        self.stored.turns -= usize::from(stream.turn().is_some());
+        self.stored.tickets -= usize::from(stream.ticket().is_some());
         self.add_changed(key, stream);
         true
     }
@@ -46,8 +46,8 @@ impl State {
     /// Adds a stream to the changed ones, and to their orders.
     pub(crate) fn add_changed(&mut self, key: &StreamKey, stream: Arc<Stream>) {
         self.deadlines.extend(stream.deadline_entry().map(|entry| (entry, key.clone())));
-        if let (Some(packs), Some(turn)) = (&mut self.packs, stream.turn()) {
-            packs.queue.insert(turn, Queued::Stream(key.clone()));
+        if let (Some(packs), Some(ticket)) = (&mut self.packs, stream.ticket()) {
+            packs.queue.insert(ticket, Queued::Stream(key.clone()));
         }
         self.timers.add_entry(key, &stream);
         self.kept.add_sources(key, &stream);
@@ -69,46 +69,52 @@ impl State {
         self.stored.first_deadline = stored.peek().map(|(first, _)| *first);
     }
 
-    /// What waits for packs, by turn.
+    /// What waits for packs, by ticket.
     pub(crate) fn queue(&self) -> impl Iterator<Item = (u64, Queued)> {
         let changed =
-            self.packs.iter().flat_map(|packs| packs.queue.iter()).map(|(turn, waiting)| (*turn, waiting.clone()));
-        merged(changed, self.stored_turns().map(|(turn, key)| (turn, Queued::Stream(key))))
+            self.packs.iter().flat_map(|packs| packs.queue.iter()).map(|(ticket, waiting)| (*ticket, waiting.clone()));
+        merged(changed, self.stored_tickets().map(|(ticket, key)| (ticket, Queued::Stream(key))))
     }
 
     /// The number of entries in [`State::queue`].
     pub(crate) fn queue_len(&self) -> usize {
-        self.packs.as_ref().map_or(0, |packs| packs.queue.len()) + self.stored.turns
+        self.packs.as_ref().map_or(0, |packs| packs.queue.len()) + self.stored.tickets
     }
 
-    /// No turn in [`State::queue`] is earlier; `None` if it is empty. Exact after the commit of a pack.
-    pub(crate) fn first_turn(&self) -> Option<u64> {
-        let changed = self.packs.as_ref().and_then(|packs| packs.queue.first()).map(|(turn, _)| *turn);
-        changed.into_iter().chain((self.stored.turns > 0).then_some(self.stored.first_turn)).min()
+    /// No ticket in [`State::queue`] is earlier; `None` if it is empty. Exact after the commit of a pack.
+    pub(crate) fn first_ticket(&self) -> Option<u64> {
+        let changed = self.packs.as_ref().and_then(|packs| packs.queue.first()).map(|(ticket, _)| *ticket);
+        changed.into_iter().chain((self.stored.tickets > 0).then_some(self.stored.first_ticket)).min()
     }
 
-    /// Pulls the streams that wait under these turns, which ascend.
-    pub(crate) fn pull_turns(&mut self, turns: impl Iterator<Item = u64>) {
+    /// Pulls the streams that wait under these tickets, which ascend.
+    pub(crate) fn pull_tickets(&mut self, tickets: impl Iterator<Item = u64>) {
         let keys: Vec<StreamKey> = {
-            let mut stored = self.stored_turns().peekable();
-            let key = |turn| {
-                while stored.next_if(|(known, _)| *known < turn).is_some() {}
-                stored.next_if(|(known, _)| *known == turn).map(|(_, key)| key)
+            let mut stored = self.stored_tickets().peekable();
+            let key = |ticket| {
+                while stored.next_if(|(known, _)| *known < ticket).is_some() {}
+                stored.next_if(|(known, _)| *known == ticket).map(|(_, key)| key)
             };
-            turns.filter_map(key).collect()
+            tickets.filter_map(key).collect()
         };
         keys.iter().for_each(|key| _ = self.pull(key));
-        let first = self.stored_turns().next();
-        self.stored.first_turn = first.map_or(0, |(turn, _)| turn);
+        let first = self.stored_tickets().next();
+        self.stored.first_ticket = first.map_or(0, |(ticket, _)| ticket);
     }
 
-    fn stored_turns(&self) -> impl Iterator<Item = (u64, StreamKey)> {
-        let decode = |turn: &[u8], key: Option<&[u8]>| Some((entries::split_number(turn)?.0, decode_value(key)?));
-        let scan =
-            || self.streams.reader.scan(&[TURN], &entries::number_key(TURN, self.stored.first_turn), Millis(0), decode);
-        let stored = (self.stored.turns > 0).then(scan).into_iter().flatten();
-        let stored = stored.filter_map(|(turn, key)| Some((turn, key?)));
-        stored.filter(|(_, key)| self.streams.changed.get(key).is_none()).take(self.stored.turns)
+    fn stored_tickets(&self) -> impl Iterator<Item = (u64, StreamKey)> {
+        let decode = |ticket: &[u8], key: Option<&[u8]>| Some((entries::split_number(ticket)?.0, decode_value(key)?));
+        let scan = || {
+            self.streams.reader.scan(
+                &[TICKET],
+                &entries::number_key(TICKET, self.stored.first_ticket),
+                Millis(0),
+                decode,
+            )
+        };
+        let stored = (self.stored.tickets > 0).then(scan).into_iter().flatten();
+        let stored = stored.filter_map(|(ticket, key)| Some((ticket, key?)));
+        stored.filter(|(_, key)| self.streams.changed.get(key).is_none()).take(self.stored.tickets)
     }
 
     /// The kept stream on which a fork holds a reference.
@@ -145,8 +151,8 @@ impl Stream {
         (self.presence == Presence::Live && self.due_at().is_some()).then_some((self.indexed, self.id))
     }
 
-    /// Its turn, if it waits for a pack.
-    pub(crate) fn turn(&self) -> Option<u64> {
-        self.offload.as_ref().map(|offload| offload.turn).filter(|turn| *turn > 0)
+    /// Its ticket, if it waits for a pack.
+    pub(crate) fn ticket(&self) -> Option<u64> {
+        self.offload.as_ref().map(|offload| offload.ticket).filter(|ticket| *ticket > 0)
     }
 }

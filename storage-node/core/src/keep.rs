@@ -169,7 +169,7 @@ pub(crate) fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change
     change(stream);
     stream.indexed = stream.due_at().unwrap_or_default();
     if let Some(packs) = &mut state.packs {
-        // The turn stays, because a pack that is being made may have it.
+        // The ticket stays, because a pack that is being made may have it.
         packs.mark_changed(to, stream, 0);
     }
     state.add_changed(to, shared);

@@ -52,7 +52,7 @@ mod streams;
 mod tables;
 mod timer;
 mod timer_order;
-mod timer_turns;
+mod timer_rotation;
 mod trim;
 mod upkeep;
 mod view;
@@ -82,7 +82,7 @@ pub use stored_list::{StoredQuery, StoredStream};
 pub use streams::Evicted;
 pub use tables::{Change, Changes, Cursor, Tables};
 pub use timer_order::TimerProgress;
-pub use timer_turns::{TimerPiece, TimerTurns};
+pub use timer_rotation::{TimerPiece, TimerRotation};
 pub use ursula_common::SharedMap;
 pub use view::View;
 

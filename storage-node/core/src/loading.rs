@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ursula_common::verb::{Lifetime, Op};
 use ursula_common::{Millis, StreamKey};
 
-use crate::streams::{Evicted, Reader, Reading, Slot};
+use crate::streams::{Evicted, KnownStream, Reader, Reading};
 use crate::{Command, State, View, entries};
 
 /// What commands need before they are applied on a thread that must not block.
@@ -29,7 +29,7 @@ pub struct Loader(Reader);
 #[derive(Debug)]
 pub struct Loaded {
     version: Arc<()>,
-    slots: Vec<(StreamKey, Slot)>,
+    slots: Vec<(StreamKey, KnownStream)>,
 }
 
 impl Loader {

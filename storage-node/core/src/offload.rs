@@ -28,9 +28,9 @@ pub use rebuild::{OffloadedStream, PackInventory, StreamNames};
 pub(crate) struct Packs {
     /// Shared with readers of packs.
     pub(crate) catalogue: Arc<Catalogue>,
-    /// The last number that was assigned, to a change or to a turn in the queue.
+    /// The last number that was assigned, to a change or to a ticket in the queue.
     pub(crate) changes: u64,
-    /// What the next packs must take, by turn. Of the streams only changed ones: see [`State::queue`].
+    /// What the next packs must take, by ticket. Of the streams only changed ones: see [`State::queue`].
     pub(crate) queue: SharedMap<u64, Queued>,
     /// Size of the needed bytes that are not in packs.
     pub(crate) bytes: u64,
@@ -61,8 +61,8 @@ pub(crate) struct StreamOffload {
     pub(crate) end: Offset,
     /// The newest pack with its bytes; 0 for none.
     pub(crate) pack: u64,
-    /// Its turn in the queue; 0 if packs have its current state.
-    pub(crate) turn: u64,
+    /// Its ticket in the queue; 0 if packs have its current state.
+    pub(crate) ticket: u64,
     /// The number of its last change; 0 if packs have its current state.
     pub(crate) changed: u64,
     /// The packs that have or had its bytes, its metadata or its earlier snapshots. `None` before the first; empty if the group had
@@ -107,22 +107,22 @@ pub struct OffloadLag {
 }
 
 impl Packs {
-    /// A number that no change and no turn had before.
+    /// A number that no change and no ticket had before.
     fn number(&mut self) -> u64 {
         self.changes += 1;
         self.changes
     }
 
     fn enqueue(&mut self, waiting: Queued) -> u64 {
-        let turn = self.number();
-        self.queue.insert(turn, waiting);
-        turn
+        let ticket = self.number();
+        self.queue.insert(ticket, waiting);
+        ticket
     }
 
     /// Puts a new stream into the queue.
     pub(crate) fn add(&mut self, key: &StreamKey, stream: &mut Stream) {
         let end = stream.own_start();
-        stream.offload = Some(Box::new(StreamOffload { end, pack: 0, turn: 0, changed: 0, footprint: None }));
+        stream.offload = Some(Box::new(StreamOffload { end, pack: 0, ticket: 0, changed: 0, footprint: None }));
         self.mark_changed(key, stream, stream.not_offloaded_bytes());
     }
 
@@ -132,9 +132,9 @@ impl Packs {
         let Some(offload) = &mut stream.offload else { return self.add(key, stream) };
         self.bytes += bytes;
         offload.changed = self.number();
-        if offload.turn == 0 {
-            offload.turn = offload.changed;
-            self.queue.insert(offload.turn, Queued::Stream(key.clone()));
+        if offload.ticket == 0 {
+            offload.ticket = offload.changed;
+            self.queue.insert(offload.ticket, Queued::Stream(key.clone()));
         }
     }
 
@@ -152,7 +152,7 @@ impl Packs {
     pub(crate) fn remove(&mut self, stream: &Stream, ack: Ack) {
         let Some(offload) = &stream.offload else { return };
         self.bytes -= stream.not_offloaded_bytes();
-        self.queue.remove(&offload.turn);
+        self.queue.remove(&offload.ticket);
         if self.garbage.is_some() || stream.is_recorded() || ack == Ack::Offloaded {
             self.enqueue(Queued::Removed(stream.id));
         }
@@ -179,9 +179,9 @@ impl Packs {
             _ => offload.pack = pack,
         }
         if offload.end == stream.tail && offload.changed <= as_of {
-            (offload.turn, offload.changed) = (0, 0);
+            (offload.ticket, offload.changed) = (0, 0);
         } else {
-            offload.turn = self.enqueue(Queued::Stream(key));
+            offload.ticket = self.enqueue(Queued::Stream(key));
         }
         self.bytes -= left - stream.not_offloaded_bytes();
     }
@@ -266,18 +266,18 @@ pub(crate) fn enable(state: &mut State) -> Result<Reply, Error> {
 }
 
 /// Commits a pack, whichever leader planned it and however long ago. If its number is still the next one, no
-/// pack was committed since, and only committed packs move a stream's offload state or give it another turn. So
+/// pack was committed since, and only committed packs move a stream's offload state or give it another ticket. So
 /// a turn that still waits is the same stream at the same offset, and its bytes never change. A turn that does
 /// not wait any more belongs to a removed stream. A pack of a deposed leader is therefore as good as any other,
 /// or its number is taken.
 pub(crate) fn commit(state: &mut State, commit: CommitPack, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let CommitPack { pack, as_of, streams } = commit;
-    state.pull_turns(streams.iter().map(|packed| packed.turn));
+    state.pull_tickets(streams.iter().map(|packed| packed.ticket));
     let Some(mut packs) = state.packs.take() else { return Err(Error::Malformed) };
     let is_next = pack.first == packs.catalogue.next() && pack.last == pack.first && as_of <= packs.changes;
     let fits = is_next
-        && streams.is_sorted_by(|a, b| a.turn < b.turn)
-        && streams.iter().all(|packed| packed.turn <= as_of && fits(state, &packs, packed));
+        && streams.is_sorted_by(|a, b| a.ticket < b.ticket)
+        && streams.iter().all(|packed| packed.ticket <= as_of && fits(state, &packs, packed));
     if !fits {
         state.packs = Some(packs);
         return Err(Error::Malformed);
@@ -290,7 +290,7 @@ pub(crate) fn commit(state: &mut State, commit: CommitPack, effects: &mut Vec<Ef
     let mut has_removals = false;
     let mut published = Vec::new();
     for packed in streams {
-        match packs.queue.remove(&packed.turn) {
+        match packs.queue.remove(&packed.ticket) {
             Some(Queued::Stream(key)) => {
                 if let Some(stream) = state.streams.changed_mut(&key) {
                     if stream.snapshots().is_some() || key.name.is_companion() {
@@ -318,7 +318,7 @@ pub(crate) fn commit(state: &mut State, commit: CommitPack, effects: &mut Vec<Ef
 }
 
 fn fits(state: &State, packs: &Packs, packed: &PackedStream) -> bool {
-    match packs.queue.get(&packed.turn) {
+    match packs.queue.get(&packed.ticket) {
         Some(Queued::Stream(key)) => state.stream(key).is_some_and(|stream| {
             let end = stream.offload.as_ref().map_or(stream.tail, |offload| offload.end);
             let start = Offset(end.0.saturating_add(packed.skipped));

@@ -268,7 +268,7 @@ impl StreamMetadata {
         stream.id = id;
 
         let footprint = Some(Arc::default());
-        stream.offload = Some(Box::new(StreamOffload { end: stream.tail, pack, turn: 0, changed: 0, footprint }));
+        stream.offload = Some(Box::new(StreamOffload { end: stream.tail, pack, ticket: 0, changed: 0, footprint }));
 
         let floor = stream.floor();
         if let Some(retained) = stream.rare.as_mut().and_then(|rare| rare.retained.as_mut()) {

@@ -15,7 +15,7 @@ use ursula_common::{BucketName, Condition, Millis, Selection, Stamp, StreamName}
 
 use crate::entries::{self, Term};
 use crate::stream::Stream;
-use crate::streams::{Place, Postings, Steps, Streams, later, merged};
+use crate::streams::{Postings, RecencyKey, Steps, Streams, later, merged};
 
 /// Reading a record takes about as long as passing this many entries of a term.
 const POSTINGS_PER_RECORD: usize = if cfg!(test) { 2 } else { 8 };
@@ -23,10 +23,10 @@ const POSTINGS_PER_RECORD: usize = if cfg!(test) { 2 } else { 8 };
 const POSTINGS_PER_SEEK: usize = if cfg!(test) { 2 } else { 256 };
 
 /// Places in order, each with whether it is a candidate. Others only show how far the search has come.
-pub(crate) type Places<'a> = Box<dyn Iterator<Item = (Place, bool)> + 'a>;
+pub(crate) type RecencyKeys<'a> = Box<dyn Iterator<Item = (RecencyKey, bool)> + 'a>;
 
 /// The same with `None` for each step that a source takes before it knows its first place.
-type Source<'a> = Box<dyn Iterator<Item = Option<(Place, bool)>> + 'a>;
+type Source<'a> = Box<dyn Iterator<Item = Option<(RecencyKey, bool)>> + 'a>;
 
 /// A question for the latest streams.
 #[derive(Clone, Copy)]
@@ -41,16 +41,16 @@ pub(crate) struct Latest<'a> {
 
 impl<'a> Latest<'a> {
     /// The selected streams of clients. Leaves out some whose attributes do not meet these conditions.
-    pub(crate) fn places(self, conditions: &[Condition]) -> Places<'a> {
+    pub(crate) fn places(self, conditions: &[Condition]) -> RecencyKeys<'a> {
         self.with_terms(conditions.iter().filter_map(Condition::term).map(Term::Attribute))
     }
 
     /// The same, but it leaves out some that are no forks.
-    pub(crate) fn forks(self) -> Places<'a> {
+    pub(crate) fn forks(self) -> RecencyKeys<'a> {
         self.with_terms(once(Term::Fork))
     }
 
-    fn with_terms(self, terms: impl Iterator<Item = Term<'a>>) -> Places<'a> {
+    fn with_terms(self, terms: impl Iterator<Item = Term<'a>>) -> RecencyKeys<'a> {
         let mut changed = vec![self.changed_by_stamp(), self.changed_by_name()];
         let mut stored = vec![ordered(self.stored_with(self.folder())), self.stored_by_name()];
         for term in terms {
@@ -95,16 +95,16 @@ impl<'a> Latest<'a> {
     }
 
     /// The same as tables have them.
-    fn stored_with(self, term: Term<'a>) -> Places<'a> {
+    fn stored_with(self, term: Term<'a>) -> RecencyKeys<'a> {
         let own = self.scan(term);
         let Some(substitute) = substitute(term) else { return own };
         // Where one term has a tombstone, the other may have the stream. The place then comes twice.
-        let candidates_first = |(place, is_candidate): (Place, bool)| ((place, !is_candidate), ());
+        let candidates_first = |(place, is_candidate): (RecencyKey, bool)| ((place, !is_candidate), ());
         let both = merged(own.map(candidates_first), self.scan(substitute).map(candidates_first));
         Box::new(both.map(|((place, is_passed), ())| (place, !is_passed)))
     }
 
-    fn scan(self, term: Term<'_>) -> Places<'a> {
+    fn scan(self, term: Term<'_>) -> RecencyKeys<'a> {
         let prefix = entries::term_prefix(self.selection.bucket(), term);
         let from = self.after.map(|(stamp, name)| [entries::posting(&prefix, stamp, name), vec![0]].concat());
         let decode = move |rest: &[u8], value: Option<&[u8]>| {
@@ -125,13 +125,13 @@ impl<'a> Latest<'a> {
     }
 
     /// The place of a stream, if it is a candidate.
-    fn place(self, name: StreamName, stream: Option<&Stream>) -> Option<Place> {
+    fn place(self, name: StreamName, stream: Option<&Stream>) -> Option<RecencyKey> {
         let is_selected = name.kind().is_visible() && self.selection.contains(name.as_str());
         let place = (Reverse(stream?.appended), name);
         (is_selected && self.is_after(&place)).then_some(place)
     }
 
-    fn is_after(self, (stamp, name): &Place) -> bool {
+    fn is_after(self, (stamp, name): &RecencyKey) -> bool {
         self.after.is_none_or(|(last_stamp, last_name)| (*stamp, name.as_str()) > (Reverse(last_stamp), last_name))
     }
 }
@@ -218,12 +218,12 @@ fn substitute(term: Term<'_>) -> Option<Term<'_>> {
 }
 
 /// A source that is in the order of places.
-fn ordered<'a>(places: impl Iterator<Item = (Place, bool)> + 'a) -> Source<'a> {
+fn ordered<'a>(places: impl Iterator<Item = (RecencyKey, bool)> + 'a) -> Source<'a> {
     Box::new(places.map(Some))
 }
 
 /// A source in another order, which must be read to its end first. The budget of a page bounds its memory.
-fn sorted<'a>(candidates: impl Iterator<Item = Option<Place>> + 'a) -> Source<'a> {
+fn sorted<'a>(candidates: impl Iterator<Item = Option<RecencyKey>> + 'a) -> Source<'a> {
     let mut candidates = candidates.fuse();
     let mut places = BTreeSet::new();
     Box::new(from_fn(move || match candidates.next() {
@@ -237,8 +237,8 @@ fn sorted<'a>(candidates: impl Iterator<Item = Option<Place>> + 'a) -> Source<'a
 
 /// The furthest place after each round. Its source has no entry since the round before, so no result lies in between.
 /// For the same reason the race ends with any source. One of them must be [`ordered`].
-fn race(mut sources: Vec<Source<'_>>) -> Places<'_> {
-    let mut reached: Option<Place> = None;
+fn race(mut sources: Vec<Source<'_>>) -> RecencyKeys<'_> {
+    let mut reached: Option<RecencyKey> = None;
     let rounds = from_fn(move || {
         loop {
             let mut furthest = None;

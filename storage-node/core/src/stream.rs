@@ -341,7 +341,7 @@ impl Stream {
 
     /// Whether packs have the current state of the stream.
     pub(crate) fn is_offloaded(&self) -> bool {
-        self.offload.as_ref().is_some_and(|offload| offload.turn == 0)
+        self.offload.as_ref().is_some_and(|offload| offload.ticket == 0)
     }
 
     /// Adds the reference of a fork.

@@ -14,7 +14,7 @@ use crate::SharedMap;
 use crate::entries::ATTRIBUTE_TERMS_MAX;
 use crate::stream::{Presence, Stream};
 use crate::stream_timers::StreamTimers;
-pub(crate) use postings::{Place, Postings};
+pub(crate) use postings::{Postings, RecencyKey};
 pub(crate) use reader::{Reader, Reading, damaged};
 pub(crate) use walk::{Steps, Walk, later, merged, present};
 
@@ -23,7 +23,7 @@ pub(crate) const PRODUCER_BYTES: usize = 80;
 pub(crate) const FORK_BYTES: usize = 160;
 
 /// What a name stands for. `None` is known to be no stream.
-pub(crate) type Slot = Option<Arc<Stream>>;
+pub(crate) type KnownStream = Option<Arc<Stream>>;
 
 /// The streams of a group. A clone is cheap, and independent of the original.
 #[derive(Debug, Clone, Default)]
@@ -44,7 +44,7 @@ pub(crate) struct Streams {
 /// Some names with their streams.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Layer {
-    buckets: SharedMap<BucketName, SharedMap<StreamName, Slot>>,
+    buckets: SharedMap<BucketName, SharedMap<StreamName, KnownStream>>,
     /// An estimate of their memory. Commands that let a stream grow add to it, and nothing is subtracted.
     pub(crate) bytes: usize,
 }
@@ -64,18 +64,18 @@ impl Evicted {
 }
 
 impl Layer {
-    pub(crate) fn get(&self, key: &StreamKey) -> Option<&Slot> {
+    pub(crate) fn get(&self, key: &StreamKey) -> Option<&KnownStream> {
         self.buckets.find(&key.bucket)?.find(&key.name)
     }
 
-    pub(crate) fn set(&mut self, key: &StreamKey, slot: Slot) -> Option<Slot> {
+    pub(crate) fn set(&mut self, key: &StreamKey, slot: KnownStream) -> Option<KnownStream> {
         let bytes = weight(&key.name, slot.as_deref());
         let before = self.buckets.get_or_insert_with(&key.bucket, SharedMap::default).insert(key.name.clone(), slot);
         self.bytes += if matches!(before, Some(Some(_))) { 0 } else { bytes };
         before
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&BucketName, &StreamName, &Slot)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&BucketName, &StreamName, &KnownStream)> {
         self.buckets.iter().flat_map(|(bucket, names)| names.iter().map(move |(name, slot)| (bucket, name, slot)))
     }
 }
@@ -90,16 +90,16 @@ impl Streams {
     }
 
     /// What memory knows about a name.
-    pub(crate) fn in_memory(&self, key: &StreamKey) -> Option<&Slot> {
+    pub(crate) fn in_memory(&self, key: &StreamKey) -> Option<&KnownStream> {
         self.changed.get(key).or_else(|| self.in_cache(key))
     }
 
     /// What tables have for a name, whatever has changed since.
-    pub(crate) fn stored(&self, key: &StreamKey) -> Slot {
+    pub(crate) fn stored(&self, key: &StreamKey) -> KnownStream {
         self.in_cache(key).cloned().unwrap_or_else(|| self.reader.stream(key).map(Arc::new))
     }
 
-    fn in_cache(&self, key: &StreamKey) -> Option<&Slot> {
+    fn in_cache(&self, key: &StreamKey) -> Option<&KnownStream> {
         self.cached.iter().find_map(|layer| layer.get(key))
     }
 
@@ -118,13 +118,13 @@ impl Streams {
     }
 
     /// Takes a changed stream away from its name.
-    pub(crate) fn take(&mut self, key: &StreamKey) -> Slot {
+    pub(crate) fn take(&mut self, key: &StreamKey) -> KnownStream {
         let names = self.changed.buckets.get_mut(&key.bucket)?;
         if self.reader.is_attached() { names.get_mut(&key.name)?.take() } else { names.remove(&key.name)? }
     }
 
     /// Caches what tables have for some names, all at once.
-    pub(crate) fn cache(&mut self, slots: Vec<(StreamKey, Slot)>) -> Evicted {
+    pub(crate) fn cache(&mut self, slots: Vec<(StreamKey, KnownStream)>) -> Evicted {
         let is_full = self.cached[0].bytes >= self.budget_bytes;
         let evicted = if is_full { self.add_generation(Layer::default()) } else { Evicted::default() };
         let layer = Arc::make_mut(&mut self.cached[0]);

@@ -60,8 +60,8 @@ impl ClusterController {
 
         let Goal { mut placement, .. } = Goal::of(cluster, group)?;
         placement.retain(|node| *node != self.me());
-        let turn = group.0 as usize % placement.len().max(1);
-        placement.rotate_left(turn);
+        let shift = group.0 as usize % placement.len().max(1);
+        placement.rotate_left(shift);
         Some(placement)
     }
 

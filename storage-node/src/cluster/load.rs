@@ -37,7 +37,7 @@ pub(super) enum Load {
 
 /// Where a group is led.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Place {
+pub(super) struct LeaderPlace {
     /// The number of siblings, with the group itself.
     pub(super) siblings: usize,
     /// Whether the leader is the one that the placement prefers.
@@ -72,7 +72,7 @@ impl LoadMeter {
     }
 
     /// Takes the total work of the replica until now.
-    pub(super) fn sample(&mut self, now: Instant, total: Activity, place: Place) {
+    pub(super) fn sample(&mut self, now: Instant, total: Activity, place: LeaderPlace) {
         let Some((before, earlier)) = self.last_sample.replace((now, total)) else { return };
         let window = self.classify(total.since(earlier), now - before, place);
         let is_steady = std::mem::replace(&mut self.last_window, window) == window;
@@ -87,7 +87,7 @@ impl LoadMeter {
         }
     }
 
-    fn classify(&self, work: Activity, time: Duration, place: Place) -> Load {
+    fn classify(&self, work: Activity, time: Duration, place: LeaderPlace) -> Load {
         let cycles = work.entries.max((time.as_millis() / CYCLE_MAX.as_millis()) as u64).max(1);
         let ops = work.ops() * place.siblings as u64 / cycles;
 
@@ -101,11 +101,11 @@ impl LoadMeter {
     }
 
     /// Whether a light load would move the group away from the leader that its placement prefers.
-    fn would_leave_home(&self, place: Place) -> bool {
+    fn would_leave_home(&self, place: LeaderPlace) -> bool {
         place.is_home && self.load != Load::Light
     }
 
-    fn gather(&mut self, now: Instant, place: Place) {
+    fn gather(&mut self, now: Instant, place: LeaderPlace) {
         if self.would_leave_home(place) {
             if is_recent(self.gathered_at, now) {
                 return;

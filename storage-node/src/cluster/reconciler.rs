@@ -8,7 +8,7 @@ use tracing::{info, warn};
 use ursula_common::cluster::{Cluster, ClusterChange, ClusterOp};
 use ursula_common::{Error, GroupId, NodeId};
 
-use super::load::{Load, LoadMeter, Place, SAMPLE_INTERVAL};
+use super::load::{LeaderPlace, Load, LoadMeter, SAMPLE_INTERVAL};
 use super::step::{Goal, Step, next};
 use super::successor::{Members, SILENT_MAX};
 use super::{ClusterController, Task};
@@ -57,7 +57,7 @@ struct Reconciler {
     /// The targets and times of recent transfers of leadership that failed.
     failed_transfers: Vec<(NodeId, Instant)>,
     /// Set while the group is led here, and has siblings.
-    place: Option<Place>,
+    place: Option<LeaderPlace>,
     /// The term that the meter has measured.
     term: u64,
     term_began: Instant,
@@ -167,7 +167,7 @@ impl Reconciler {
     fn follow_siblings(&mut self, goal: &mut Goal, cluster: &Cluster, members: &Members) {
         let Some(siblings) = self.controller.siblings(cluster, self.group) else { return };
         let is_home = goal.placement.first() == Some(&members.me);
-        self.place = Some(Place { siblings: siblings.groups.len(), is_home });
+        self.place = Some(LeaderPlace { siblings: siblings.groups.len(), is_home });
 
         let first = siblings.leaders[0];
         let health = members.health(first);

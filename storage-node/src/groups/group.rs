@@ -74,7 +74,7 @@ pub(crate) struct Group {
     comparison: StoreComparison,
     tables: TableWork,
     anchor: Cell<Option<Anchor>>,
-    turns: TableReadPermits,
+    permits: TableReadPermits,
     queue: RefCell<Queue>,
     queued: Notify,
     /// Memory for what reads fetch from the log and from packs, which all groups of the node share.
@@ -118,7 +118,7 @@ impl Group {
             comparison: StoreComparison::default(),
             tables: TableWork::default(),
             anchor: Cell::new(None),
-            turns: TableReadPermits::default(),
+            permits: TableReadPermits::default(),
             queue: RefCell::new(Queue::new(id, memory_for_bodies(usize::MAX))),
             read_memory: Budget::new(usize::MAX),
             queued: Notify::new(),

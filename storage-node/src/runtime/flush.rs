@@ -1,4 +1,4 @@
-//! Ends the turn of a core with one flush: its log, links and lanes wait until none of its tasks is ready, and then
+//! Ends the sync cycle of a core with one flush: its log, links and lanes wait until none of its tasks is ready, and then
 //! each writes once. Needs no hook of a thread, so it is the same in a simulation.
 
 use std::cell::RefCell;

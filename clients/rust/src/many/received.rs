@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::time::SystemTime;
 
-use super::Place;
+use super::ResumePoint;
 use super::gaps::{Gaps, OpenGaps};
 use super::marks::{Change, Kind, Marks};
 use crate::{Event, EventData, Offset};
@@ -19,7 +19,7 @@ pub(super) struct Received {
     gaps: Gaps,
     /// The marks of the events after the last id.
     marks: Marks,
-    /// Those that have changed since the last [`Place`].
+    /// Those that have changed since the last [`ResumePoint`].
     changed: Marks,
     /// Whether an id has arrived since then.
     has_new_id: bool,
@@ -34,8 +34,8 @@ impl Received {
     }
 
     /// The place of the newest event. `after` is the last id.
-    pub(super) fn place(&mut self, after: Option<String>) -> Place {
-        Place {
+    pub(super) fn place(&mut self, after: Option<String>) -> ResumePoint {
+        ResumePoint {
             after,
             has_new_id: take(&mut self.has_new_id),
             marks: take(&mut self.changed),

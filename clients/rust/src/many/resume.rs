@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Place;
+use super::ResumePoint;
 use super::gaps::OpenGaps;
 use super::marks::Marks;
 
@@ -25,7 +25,7 @@ impl Resume {
     }
 
     /// Continues after an event.
-    pub(super) fn pass(&mut self, Place { after, has_new_id, marks, gaps }: Place) {
+    pub(super) fn pass(&mut self, ResumePoint { after, has_new_id, marks, gaps }: ResumePoint) {
         if has_new_id {
             self.streams = Marks::default();
         }

@@ -24,7 +24,7 @@ pub(crate) struct Appends {
     id: u128,
     epochs: AtomicU64,
     /// The streams that calls append to or wait for. A lock is granted in the order of the calls.
-    turns: Mutex<BTreeMap<String, CallQueue>>,
+    queues: Mutex<BTreeMap<String, CallQueue>>,
 }
 
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ struct CallQueue {
 }
 
 /// The place of a call in the queue of a stream.
-struct Turn<'a> {
+struct QueuedCall<'a> {
     appends: &'a Appends,
     path: &'a str,
     lock: Arc<tokio::sync::Mutex<()>>,
@@ -42,27 +42,27 @@ struct Turn<'a> {
 
 impl Appends {
     pub(crate) fn new() -> Appends {
-        Appends { id: rand::random(), epochs: AtomicU64::new(0), turns: Mutex::default() }
+        Appends { id: rand::random(), epochs: AtomicU64::new(0), queues: Mutex::default() }
     }
 
-    fn queue<'a>(&'a self, path: &'a str) -> Turn<'a> {
-        let mut turns = self.turns();
-        let turns = turns.entry(path.to_owned()).or_default();
-        turns.calls += 1;
-        Turn { appends: self, path, lock: turns.lock.clone() }
+    fn queue<'a>(&'a self, path: &'a str) -> QueuedCall<'a> {
+        let mut queues = self.queues();
+        let queue = queues.entry(path.to_owned()).or_default();
+        queue.calls += 1;
+        QueuedCall { appends: self, path, lock: queue.lock.clone() }
     }
 
-    fn turns(&self) -> MutexGuard<'_, BTreeMap<String, CallQueue>> {
-        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queues(&self) -> MutexGuard<'_, BTreeMap<String, CallQueue>> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for QueuedCall<'_> {
     fn drop(&mut self) {
-        let mut turns = self.appends.turns();
-        match turns.get_mut(self.path) {
+        let mut queues = self.appends.queues();
+        match queues.get_mut(self.path) {
             Some(others) if others.calls > 1 => others.calls -= 1,
-            _ => drop(turns.remove(self.path)),
+            _ => drop(queues.remove(self.path)),
         }
     }
 }
@@ -138,8 +138,8 @@ impl Stream {
     /// otherwise fail, or create the stream again.
     pub(super) async fn after_appends<T>(&self, request: impl Future<Output = T>) -> T {
         let path = self.path();
-        let turn = self.client.appends().queue(&path);
-        let _sending = turn.lock.lock().await;
+        let call = self.client.appends().queue(&path);
+        let _sending = call.lock.lock().await;
         writers_settled(self).await;
 
         request.await
@@ -151,8 +151,8 @@ impl Stream {
 
     async fn store(&self, messages: Encoded, condition: Option<Offset>) -> Result<Offset, Error> {
         let (appends, path) = (self.client.appends(), self.own_path()?);
-        let turn = appends.queue(&path);
-        let _sending = turn.lock.lock().await;
+        let call = appends.queue(&path);
+        let _sending = call.lock.lock().await;
         // One stream can have two paths, and so two queues, whose appends must not fence each other.
         let producer =
             format!("ursula-{:032x}-{}", appends.id, encoded(self.client.named_bucket().unwrap_or_default()));

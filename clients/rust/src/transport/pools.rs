@@ -40,13 +40,13 @@ pub(super) enum Protocol {
 #[derive(Debug)]
 pub(super) struct Pools {
     pub(super) connector: Connector,
-    http1: Slot,
-    http2: Slot,
+    http1: PoolHolder,
+    http2: PoolHolder,
 }
 
 /// Holds the shared pool of a protocol, and builds new ones.
 #[derive(Debug)]
-struct Slot {
+struct PoolHolder {
     https: HttpsConnector<Connector>,
     is_http2_only: bool,
     trust: Duration,
@@ -72,13 +72,13 @@ impl Pools {
     pub(super) fn new(tls: &ClientConfig, uses_tls: bool) -> Pools {
         let connector = Connector::default();
         let builder = || HttpsConnectorBuilder::new().with_tls_config(tls.clone()).https_or_http();
-        let http1 = Slot {
+        let http1 = PoolHolder {
             https: builder().enable_http1().wrap_connector(connector.clone()),
             is_http2_only: false,
             trust: HTTP1_TRUST,
             current: Mutex::default(),
         };
-        let http2 = Slot {
+        let http2 = PoolHolder {
             https: builder().enable_all_versions().wrap_connector(connector.clone()),
             // With TLS, the version is negotiated.
             is_http2_only: !uses_tls,
@@ -149,7 +149,7 @@ impl Pools {
         self.retire();
     }
 
-    fn slot(&self, protocol: Protocol) -> &Slot {
+    fn slot(&self, protocol: Protocol) -> &PoolHolder {
         match protocol {
             Protocol::Http1 => &self.http1,
             Protocol::Http2 => &self.http2,
@@ -157,7 +157,7 @@ impl Pools {
     }
 }
 
-impl Slot {
+impl PoolHolder {
     fn build(&self) -> Pool {
         let mut builder = Client::builder(TokioExecutor::new());
         builder.timer(TokioTimer::new()).pool_timer(TokioTimer::new());

@@ -12,10 +12,10 @@ fn refuses_invalid_packs() {
     };
     assert!(change(&|_| {}).is_ok());
     let wrong: [&dyn Fn(&mut packs::CommitPack); 13] = [
-        &|commit| commit.turns[0] = 0,
-        &|commit| commit.turns[1] = 0,
-        &|commit| commit.turns[2] = u64::MAX,
-        &|commit| commit.turns.truncate(2),
+        &|commit| commit.tickets[0] = 0,
+        &|commit| commit.tickets[1] = 0,
+        &|commit| commit.tickets[2] = u64::MAX,
+        &|commit| commit.tickets.truncate(2),
         &|commit| commit.streams.truncate(2),
         &|commit| commit.bytes.push(0),
         &|commit| commit.skipped.push(0),
@@ -32,7 +32,7 @@ fn refuses_invalid_packs() {
     for (more, fits) in [(0, true), (1, false)] {
         let count = crate::limits::PACK_STREAMS_MAX + more;
         let many = |commit: &mut packs::CommitPack| {
-            (commit.turns, commit.streams, commit.bytes) = (vec![1; count], vec![-1; count], vec![0; count]);
+            (commit.tickets, commit.streams, commit.bytes) = (vec![1; count], vec![-1; count], vec![0; count]);
         };
         assert_eq!(change(&many).is_ok(), fits, "{count} streams");
     }

@@ -25,7 +25,7 @@ pub(super) struct Backlog {
     /// Limited by the budget of the lanes. No queue is empty.
     queues: BTreeMap<Option<BucketName>, VecDeque<Pending>>,
     /// The keys of `queues`, the next one first.
-    turns: VecDeque<Option<BucketName>>,
+    rotation: VecDeque<Option<BucketName>>,
     /// The window takes ops while it has fewer bytes than this.
     window_bytes_max: usize,
     /// When that limit was set; `None` if it never changes.
@@ -42,7 +42,7 @@ impl Backlog {
     pub(super) fn unlimited() -> Backlog {
         Backlog {
             queues: BTreeMap::new(),
-            turns: VecDeque::new(),
+            rotation: VecDeque::new(),
             window_bytes_max: usize::MAX,
             limited_at: None,
             is_congested: false,
@@ -51,13 +51,13 @@ impl Backlog {
 
     /// Adds an op to the window if it has room, and otherwise to the queue of its bucket.
     pub(super) fn push(&mut self, bucket: &Option<BucketName>, pending: Pending, window: &mut Window) {
-        if self.turns.is_empty() && window.bytes() < self.window_bytes_max {
+        if self.rotation.is_empty() && window.bytes() < self.window_bytes_max {
             self.admit(pending, window);
             return;
         }
 
         if !self.queues.contains_key(bucket) {
-            self.turns.push_back(bucket.clone());
+            self.rotation.push_back(bucket.clone());
         }
         self.queues.entry(bucket.clone()).or_default().push_back(pending);
     }
@@ -65,9 +65,9 @@ impl Backlog {
     /// Moves ops to the window until it is full, one of each bucket in turn.
     pub(super) fn fill(&mut self, window: &mut Window) {
         while window.bytes() < self.window_bytes_max
-            && let Some(bucket) = self.turns.pop_front()
+            && let Some(bucket) = self.rotation.pop_front()
         {
-            let queue = self.queues.get_mut(&bucket).expect("invariant: each turn has a queue");
+            let queue = self.queues.get_mut(&bucket).expect("invariant: each bucket in the rotation has a queue");
             let pending = queue.pop_front().expect("invariant: no queue is empty");
 
             if queue.is_empty() {
@@ -75,7 +75,7 @@ impl Backlog {
                 self.queues.remove(&bucket);
                 window.push(pending);
             } else {
-                self.turns.push_back(bucket);
+                self.rotation.push_back(bucket);
                 self.admit(pending, window);
             }
         }
@@ -129,6 +129,6 @@ impl Backlog {
         }
 
         self.queues.retain(|_, queue| !queue.is_empty());
-        self.turns.retain(|bucket| self.queues.contains_key(bucket));
+        self.rotation.retain(|bucket| self.queues.contains_key(bucket));
     }
 }

@@ -20,7 +20,7 @@ const OPENED_MAX: usize = 256;
 /// See the documentation of the module.
 #[derive(Default)]
 pub(super) struct Table {
-    slots: HashMap<u64, Slot>,
+    slots: HashMap<u64, TailState>,
     next_number: u64,
     /// Tails of `slots` that the node does not know yet.
     unsent: BTreeMap<u64, v1::TailRequest>,
@@ -33,7 +33,7 @@ pub(super) struct Table {
 }
 
 /// One tail.
-struct Slot {
+struct TailState {
     is_accepted: bool,
     /// The changes that the feed has not taken, joined.
     unread: Option<Unread>,
@@ -72,7 +72,7 @@ impl Table {
         let number = self.next_number;
         self.next_number += 1;
 
-        self.slots.insert(number, Slot { is_accepted: false, unread: None, memory, end: None, feed: None });
+        self.slots.insert(number, TailState { is_accepted: false, unread: None, memory, end: None, feed: None });
         self.unsent.insert(number, request);
         wake(&mut self.sender);
         number
@@ -169,7 +169,7 @@ impl Table {
     }
 }
 
-impl Slot {
+impl TailState {
     fn add(&mut self, change: v1::TailChange, data: &[u8]) {
         let v1::TailChange { start, closed, up_to_date, records, .. } = change;
         if self.end.is_some() {

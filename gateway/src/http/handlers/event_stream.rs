@@ -70,7 +70,7 @@ pub(super) fn respond<F>(
 where
     F: Future<Output = Result<(), End>> + Send + 'static,
 {
-    let slot = Slot::default();
+    let slot = Handoff::default();
     let timers = Timers::new(gateway, admission, heartbeat);
     let mut opening = sse::retry(reconnect_delay());
     if heartbeat.is_some() {
@@ -94,7 +94,7 @@ impl From<Error> for End {
 
 /// The connection, as a source sees it. A source returns each [`End`] that it gets.
 pub(super) struct EventSink {
-    slot: Slot,
+    slot: Handoff,
     timers: Timers,
 }
 
@@ -155,9 +155,9 @@ impl EventSink {
 
 /// Events on their way from the source to the body. Both run in the same task.
 #[derive(Clone, Default)]
-struct Slot(Arc<Mutex<Option<Bytes>>>);
+struct Handoff(Arc<Mutex<Option<Bytes>>>);
 
-impl Slot {
+impl Handoff {
     fn lock(&self) -> MutexGuard<'_, Option<Bytes>> {
         self.0.lock()
     }
@@ -166,7 +166,7 @@ impl Slot {
 struct EventBody<F> {
     /// `None` once it has ended.
     source: Option<Pin<Box<F>>>,
-    slot: Slot,
+    slot: Handoff,
     /// The first lines, until they are sent.
     opening: Option<String>,
 }

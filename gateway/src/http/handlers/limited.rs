@@ -18,7 +18,7 @@ use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::origin::Peer;
 use crate::http::quotas::{Limits, Owner, RequestQuotas, Traffic};
-use crate::http::server::places::{Held, Place, User};
+use crate::http::server::places::{ConnectionPlace, Held, User};
 
 /// A refusal is sent after this time: a client that ignores `Retry-After` sends its next request at once.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
@@ -89,7 +89,7 @@ fn liveness(request: &Request) -> Live {
 pub(super) struct NoPlace;
 
 /// Counts a request and its connection in the shares of its bucket. A request over HTTP/2 gets a place of its own.
-pub(super) fn take_place(place: &Place, request: &Request, version: Version) -> Result<Held, NoPlace> {
+pub(super) fn take_place(place: &ConnectionPlace, request: &Request, version: Version) -> Result<Held, NoPlace> {
     let Some(bucket) = counted_bucket(request) else { return Ok(Held::default()) };
     let user = User { bucket: bucket.clone(), is_live: liveness(request) != Live::No };
     if version < Version::HTTP_2 {

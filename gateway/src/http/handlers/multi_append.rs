@@ -23,7 +23,7 @@ use crate::http::access::Caller;
 use crate::http::requests::Operation;
 
 /// The number of a line, and its outcome once it has one.
-type Slot = (usize, Option<Outcome>);
+type LineOutcome = (usize, Option<Outcome>);
 
 pub(super) async fn serve(
     gateway: &Arc<App>,
@@ -42,7 +42,7 @@ pub(super) async fn serve(
         return Err(Error::Overloaded.into());
     }
 
-    let mut slots: Vec<Slot> = Vec::with_capacity(lines.len());
+    let mut slots: Vec<LineOutcome> = Vec::with_capacity(lines.len());
     // Both have the index of each line.
     let mut appends: Vec<(usize, AppendOp)> = Vec::with_capacity(lines.len());
     let mut audited: Vec<(usize, Line)> = Vec::new();
@@ -94,7 +94,7 @@ fn memory_of(line: &Line) -> usize {
 }
 
 /// Counts each result as an append, so that rates and alerts are the same with plain appends. Logs the first failure.
-fn respond(appender: &Appender<'_>, slots: &[Slot], since: Instant) -> Response<Bytes> {
+fn respond(appender: &Appender<'_>, slots: &[LineOutcome], since: Instant) -> Response<Bytes> {
     let gateway = appender.gateway;
     let took = since.elapsed();
     let mut body = Results::with_capacity(slots.len());

@@ -89,20 +89,20 @@ impl Shares {
 }
 
 /// The places of one listener.
-pub(super) struct Places {
+pub(super) struct ConnectionPlaces {
     free: Arc<Semaphore>,
     connections: Shares,
     http2_requests: Shares,
     is_crowded: AtomicBool,
 }
 
-impl Places {
-    pub(super) fn new(connections_max: usize) -> Arc<Places> {
+impl ConnectionPlaces {
+    pub(super) fn new(connections_max: usize) -> Arc<ConnectionPlaces> {
         let resources = Resources::of_process();
         // Connections need a place before their request can name a bucket.
         let for_new_connections = connections_max / 16;
 
-        Arc::new(Places {
+        Arc::new(ConnectionPlaces {
             free: Arc::new(Semaphore::new(connections_max.min(Semaphore::MAX_PERMITS))),
             connections: Shares::new(connections_max - for_new_connections),
             http2_requests: Shares::new(resources.tier_memory_bytes() / 4 / REQUEST_BYTES),
@@ -111,7 +111,10 @@ impl Places {
     }
 
     /// Accepts the next connection, and waits for its place.
-    pub(super) async fn accept(self: &Arc<Places>, listener: &TcpListener) -> (TcpStream, SocketAddr, Place) {
+    pub(super) async fn accept(
+        self: &Arc<ConnectionPlaces>,
+        listener: &TcpListener,
+    ) -> (TcpStream, SocketAddr, ConnectionPlace) {
         let (socket, from) = match accept(listener).now_or_never() {
             Some(from_backlog) => from_backlog,
             None => {
@@ -122,28 +125,34 @@ impl Places {
         (socket, from, self.take().await)
     }
 
-    async fn take(self: &Arc<Places>) -> Place {
+    async fn take(self: &Arc<ConnectionPlaces>) -> ConnectionPlace {
         let permit = loop {
             match timeout(CROWDED_AFTER, self.free.clone().acquire_owned()).await {
                 Ok(permit) => break permit.expect("invariant: the semaphore is never closed"),
                 Err(_) => self.is_crowded.store(true, Ordering::Relaxed),
             }
         };
-        Place { peer: None, places: self.clone(), _permit: permit, share: Mutex::default(), refused: Notify::new() }
+        ConnectionPlace {
+            peer: None,
+            places: self.clone(),
+            _permit: permit,
+            share: Mutex::default(),
+            refused: Notify::new(),
+        }
     }
 }
 
 /// The place of one connection.
-pub(crate) struct Place {
+pub(crate) struct ConnectionPlace {
     /// Where the connection comes from, once that is known.
     pub(crate) peer: Option<Peer>,
-    places: Arc<Places>,
+    places: Arc<ConnectionPlaces>,
     _permit: OwnedSemaphorePermit,
     share: Mutex<Option<(User, Held)>>,
     refused: Notify,
 }
 
-impl Place {
+impl ConnectionPlace {
     /// Counts the connection for a bucket. Returns `false` if the bucket has its share already; the connection then ends.
     pub(crate) fn count_for(&self, user: &User) -> bool {
         let mut share = self.share.lock();
@@ -166,7 +175,7 @@ impl Place {
         self.places.http2_requests.try_reserve(user)
     }
 
-    /// Returns when a request was refused by [`Place::count_for`].
+    /// Returns when a request was refused by [`ConnectionPlace::count_for`].
     pub(super) async fn refused(&self) {
         self.refused.notified().await;
     }

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use http::{Method, Request, Response};
 use tower::{ServiceExt, service_fn};
 
-use super::places::Place;
+use super::places::ConnectionPlace;
 use crate::app::App;
 use crate::http::handlers::{self, FixedHandler, console, probes};
 
@@ -28,7 +28,11 @@ impl Public {
         Public { routes: routes(gateway), gateway: gateway.clone() }
     }
 
-    pub(super) async fn answer(&self, place: Option<&Arc<Place>>, mut request: Request<Body>) -> Response<Body> {
+    pub(super) async fn answer(
+        &self,
+        place: Option<&Arc<ConnectionPlace>>,
+        mut request: Request<Body>,
+    ) -> Response<Body> {
         if let Some(hosts) = &self.gateway.hosts
             && let Err(rejection) = hosts.check(request.uri(), request.headers())
         {
@@ -71,7 +75,7 @@ fn call(
     handler: Option<FixedHandler>,
     mut request: Request<Body>,
 ) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
-    let place: Option<Arc<Place>> = request.extensions_mut().remove();
+    let place: Option<Arc<ConnectionPlace>> = request.extensions_mut().remove();
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     match handler {
         Some(handler) if is_read => {

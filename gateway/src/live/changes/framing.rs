@@ -1,4 +1,4 @@
-//! Turns changes into events. A filter or a large append can make that any amount of work and memory, so it is done in turns and in
+//! Turns changes into events. A filter or a large append can make that any amount of work and memory, so it is done in quanta of time and in
 //! parts, and never by the feed of a group. The first reader that needs such a frame computes its beginning for all readers of its
 //! selection. Each reader computes the rest as its client takes it.
 
@@ -17,7 +17,7 @@ use ursula_protocol::sse::DataKind;
 use super::ChangeHub;
 use super::selected::SelectedChanges;
 use crate::cluster::link::record_ends;
-use crate::platform::Turns;
+use crate::platform::FilterScheduler;
 
 /// The shared beginning of a frame ends with the part that reaches this size, or that exceeds the budget.
 const SHARED_BYTES_MAX: usize = 1 << 20;
@@ -27,7 +27,7 @@ const EVENT_BYTES: usize = 192;
 /// Makes the events of one selection. Must not own the hub or the selection, which own frames.
 #[derive(Clone)]
 pub(super) struct Framer {
-    turns: Turns,
+    scheduler: FilterScheduler,
     bucket: BucketName,
     choice: EventChoice,
 }
@@ -65,13 +65,13 @@ pub(super) struct Framed {
 impl Framer {
     pub(super) fn new(hub: &ChangeHub, selected: &SelectedChanges) -> Framer {
         let bucket = selected.selection.bucket().clone();
-        Framer { turns: hub.0.turns.clone(), bucket, choice: selected.choice.clone() }
+        Framer { scheduler: hub.0.scheduler.clone(), bucket, choice: selected.choice.clone() }
     }
 
     /// Adds the next part of the events without keeping a thread for long, and returns the changes that are left.
     ///
     /// # Errors
-    /// Those of [`Turns::filter`].
+    /// Those of [`FilterScheduler::filter`].
     pub(super) async fn add_part(&self, mut events: Events, mut rest: Unframed) -> Result<(Events, Unframed), Error> {
         let (bytes, choice) = (rest.stored_bytes(), self.choice.clone());
         let framing = async move {
@@ -80,8 +80,8 @@ impl Framer {
         };
 
         match self.choice.filter.is_empty() {
-            true => Ok(Turns::here(framing).await),
-            false => self.turns.filter(&self.bucket, bytes, framing).await,
+            true => Ok(FilterScheduler::here(framing).await),
+            false => self.scheduler.filter(&self.bucket, bytes, framing).await,
         }
     }
 }
@@ -116,7 +116,7 @@ impl FrameEvents {
     /// Cancel-safe.
     ///
     /// # Errors
-    /// Those of [`Turns::filter`].
+    /// Those of [`FilterScheduler::filter`].
     pub(super) async fn get(&self) -> Result<Framed, Error> {
         match self {
             FrameEvents::Ready(framed) => Ok(framed.clone()),

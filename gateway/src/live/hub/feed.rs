@@ -23,7 +23,7 @@ use crate::cluster::Cluster;
 use crate::cluster::link::record_ends;
 use crate::live::outlet::{EncodedChunk, Outlet};
 use crate::metrics::Metrics;
-use crate::platform::Turns;
+use crate::platform::FilterScheduler;
 use upstream::{Prepared, Upstream};
 
 /// Frames that a feed buffers for readers that are slightly behind.
@@ -179,8 +179,14 @@ impl Feed {
 
     /// Frames the events of the node. Returns `true` when the stream has ended, `false` when the feed has had no
     /// readers for a while.
-    pub(crate) async fn pump(&self, cluster: &Cluster, key: &FeedKey, turns: &Turns, clock: &dyn Clock) -> bool {
-        let mut upstream = Upstream { feed: self, key, turns, clock };
+    pub(crate) async fn pump(
+        &self,
+        cluster: &Cluster,
+        key: &FeedKey,
+        scheduler: &FilterScheduler,
+        clock: &dyn Clock,
+    ) -> bool {
+        let mut upstream = Upstream { feed: self, key, scheduler, clock };
         tokio::select! {
             () = cluster.keep_open(&mut upstream) => true,
             () = self.wait_until_unused() => false,

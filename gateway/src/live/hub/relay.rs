@@ -21,7 +21,7 @@ use crate::live::outlet::{EncodedChunk, Outlet, Sent};
 /// The most bytes of events in one write. They are copied once, and a slow client keeps them in memory.
 const BATCH_BYTES_MAX: usize = 32 << 10;
 /// Writes before the other tasks of the thread have their turn.
-const WRITES_PER_TURN: usize = 128;
+const WRITES_PER_YIELD: usize = 128;
 /// Up to this many readers on the thread of their feed get their frames from its task. That saves most streams a wake-up.
 const DIRECT_WRITES_MAX: usize = 8;
 
@@ -167,7 +167,7 @@ async fn run(feed: Arc<Feed>, news: Arc<Notify>, members: Arc<Mutex<Members>>) {
             ids.start = {
                 let mut members = lock(&members);
                 let mut rest = members.by_id.range_mut(ids.clone());
-                write(&feed, rest.by_ref().take(WRITES_PER_TURN).map(|(_, member)| member));
+                write(&feed, rest.by_ref().take(WRITES_PER_YIELD).map(|(_, member)| member));
                 rest.next().map_or(ids.end, |(id, _)| *id)
             };
             yield_now().await;

@@ -1,7 +1,7 @@
 //! Computes a state: begins with a base, and folds the pages that follow. Keeps the instances of large states, so that the next
 //! computation need not load them.
 //!
-//! Computations share the threads in turns, and the memory for instances in slices: a slice ends with a saved state, and the
+//! Computations share the threads in quanta of time, and the memory for instances in slices: a slice ends with a saved state, and the
 //! next one queues behind the other computations.
 
 use std::sync::{Arc, Weak};
@@ -26,7 +26,7 @@ use super::mark::Mark;
 use super::programs::Programs;
 use super::snapshots::is_trimmed;
 use super::states::{Memory, State, StateCache, StateKey, state_cache};
-use super::{FoldRequestError, turns};
+use super::{FoldRequestError, quanta};
 use crate::cluster::pages::{Extent, PageReader};
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
@@ -388,7 +388,7 @@ impl Computer {
             Purpose::Folds(activity) => activity.ran(&job.key.stream.bucket, &job.fold, time),
             Purpose::Previews => {}
         };
-        turns::run(&self.threads, work, charge).await
+        quanta::run(&self.threads, work, charge).await
     }
 
     /// Reads the part of the stream that begins at `at`; `None` at the end of the job.

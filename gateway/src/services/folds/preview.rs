@@ -42,7 +42,7 @@ impl Previews {
             return Ok(state);
         }
         let computation = self.states.begin(&StateKey { at: None, ..job.key.clone() }).ok_or(Error::Overloaded)?;
-        let _turn = computation.turn().await;
+        let _guard = computation.lock().await;
         let mut state = cached();
         loop {
             match state {

@@ -15,7 +15,7 @@ use ursula_protocol::ProtocolError;
 use ursula_protocol::fold::FoldEntry;
 
 use super::modules::Modules;
-use super::{FoldRequestError, turns};
+use super::{FoldRequestError, quanta};
 use crate::config::GatewayConfig;
 use crate::platform::Executor;
 
@@ -110,6 +110,6 @@ impl Programs {
 
     async fn compile_now(&self, module: Bytes) -> Result<Result<Fold, FoldError>, Error> {
         let (_permit, limits) = (self.begun.acquire().await, self.limits);
-        turns::run(&self.threads, async move { Fold::compile_with_pauses(&module, &limits).await }, |_| {}).await
+        quanta::run(&self.threads, async move { Fold::compile_with_pauses(&module, &limits).await }, |_| {}).await
     }
 }

@@ -71,7 +71,7 @@ struct Found {
 /// Publishes until the gateway is gone.
 pub(super) async fn run(folds: Weak<Inner>) {
     let (mut states, mut busy, mut rounds) = (BTreeMap::new(), BTreeSet::new(), JoinSet::new());
-    let turns = Arc::new(Semaphore::new(BUCKETS_MAX));
+    let permits = Arc::new(Semaphore::new(BUCKETS_MAX));
     loop {
         sleep(INTERVAL).await;
         let Some(folds) = folds.upgrade().map(Folds) else { return };
@@ -88,9 +88,9 @@ pub(super) async fn run(folds: Weak<Inner>) {
             .fold_deferred_snapshots
             .set(states.values().map(|state| state.deferred.len() as f64).sum::<f64>());
         for bucket in buckets.into_iter().filter(|bucket| busy.insert(bucket.clone())) {
-            let (folds, turns, mut state) = (folds.clone(), turns.clone(), states.remove(&bucket));
+            let (folds, permits, mut state) = (folds.clone(), permits.clone(), states.remove(&bucket));
             rounds.spawn(async move {
-                let _turn = turns.acquire().await;
+                let _permit = permits.acquire().await;
                 if let Err(error) = Box::pin(folds.publish_bucket(&bucket, &mut state)).await {
                     debug!(%bucket, %error, "snapshots of folds are delayed");
                 }

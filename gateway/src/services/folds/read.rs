@@ -173,7 +173,7 @@ impl Folds {
         }
         let (folds, job) = (self.clone(), job.clone());
         let work = async move {
-            let _turn = computation.turn().await;
+            let _guard = computation.lock().await;
             let state = match folds.0.states.get(&job.key) {
                 Some(state) if is_current(&job, &state) => Ok(state),
                 previous => folds.0.computer.compute(&job, previous).await.map(|state| folds.keep(&job.key, state)),

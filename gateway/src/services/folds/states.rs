@@ -197,22 +197,22 @@ impl States {
         if known.len() >= COMPUTATIONS_MAX / 2 && !known.contains_key(key) && is_full() {
             return None;
         }
-        let turn = known.entry(key.clone()).or_default().clone();
-        Some(Computation { key: key.clone(), turn, computations: self.computations.clone() })
+        let lock = known.entry(key.clone()).or_default().clone();
+        Some(Computation { key: key.clone(), lock, computations: self.computations.clone() })
     }
 }
 
 /// A place in the queue for the computation of one state.
 pub(super) struct Computation {
     key: StateKey,
-    turn: Arc<tokio::sync::Mutex<()>>,
+    lock: Arc<tokio::sync::Mutex<()>>,
     computations: Arc<Mutex<Computations>>,
 }
 
 impl Computation {
     /// Waits until no other task computes the state.
-    pub(super) async fn turn(&self) -> tokio::sync::MutexGuard<'_, ()> {
-        self.turn.lock().await
+    pub(super) async fn lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.lock.lock().await
     }
 }
 
@@ -220,7 +220,7 @@ impl Drop for Computation {
     fn drop(&mut self) {
         let mut known = lock(&self.computations);
         // One reference is here, and one in the map.
-        if Arc::strong_count(&self.turn) == 2 {
+        if Arc::strong_count(&self.lock) == 2 {
             known.remove(&self.key);
         }
     }

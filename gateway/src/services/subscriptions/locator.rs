@@ -1,5 +1,5 @@
 //! Searches the first new record of streams that were idle and have no cursor. A search may read the object store, so
-//! each is a task of its own, and no decision waits for it while it has the turn.
+//! each is a task of its own, and no decision waits for it while it has the lock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -51,13 +51,13 @@ impl Lookout {
         }
 
         let Some(search) = self.searches.pop_front() else { return Ok(()) };
-        let mut search = skip_folder_with_turns(search, tails);
+        let mut search = skip_folder_with_tickets(search, tails);
 
         let pattern = Selection::new(lister.bucket.clone(), Vec::from_iter(lister.linked.pattern_part()));
         let page = search.next_page(lister.cluster, &pattern).await?.unwrap_or_default();
 
         for (name, info) in page.iter().filter(|(name, _)| lister.linked.contains(name.as_str())) {
-            if !tails.has_turns(tails.folder_of(name.as_str())) {
+            if !tails.has_tickets(tails.folder_of(name.as_str())) {
                 tails.insert(name.as_str().into(), Tail::from(info));
             }
         }
@@ -82,9 +82,9 @@ impl Lookout {
     }
 }
 
-fn skip_folder_with_turns(search: ChangeSearch, tails: &Tails) -> ChangeSearch {
+fn skip_folder_with_tickets(search: ChangeSearch, tails: &Tails) -> ChangeSearch {
     let folder = tails.folder_of(search.next_name().unwrap_or_default());
-    let Some(name) = folder.strip_suffix('/').filter(|_| tails.has_turns(folder)) else { return search };
+    let Some(name) = folder.strip_suffix('/').filter(|_| tails.has_tickets(folder)) else { return search };
 
     // `0` is the character after `/`.
     let after_folder = format!("{name}0");

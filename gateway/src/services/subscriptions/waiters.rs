@@ -32,7 +32,7 @@ pub(super) struct Waiters {
 }
 
 /// A place in a line. The last one removes the line.
-struct Place<'a> {
+struct LineEntry<'a> {
     waiters: &'a Waiters,
     key: &'a SubscriptionKey,
     line: Arc<Line>,
@@ -78,16 +78,16 @@ impl Waiters {
         }
     }
 
-    fn join<'a>(&'a self, key: &'a SubscriptionKey) -> Place<'a> {
+    fn join<'a>(&'a self, key: &'a SubscriptionKey) -> LineEntry<'a> {
         let mut lines = self.lines.lock();
         let line = lines.get(key).and_then(Weak::upgrade).unwrap_or_default();
         lines.insert(key.clone(), Arc::downgrade(&line));
         self.metrics.subscriptions.waiting.increment(1);
-        Place { waiters: self, key, line }
+        LineEntry { waiters: self, key, line }
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for LineEntry<'_> {
     fn drop(&mut self) {
         self.waiters.metrics.subscriptions.waiting.decrement(1);
         let mut lines = self.waiters.lines.lock();

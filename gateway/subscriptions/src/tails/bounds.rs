@@ -20,7 +20,7 @@ impl Tails {
     }
 
     /// Whether a folder has streams for its next turns, so that such a search can skip it.
-    pub fn has_turns(&self, folder: &str) -> bool {
+    pub fn has_tickets(&self, folder: &str) -> bool {
         let waiting = |kind| self.queue.len(&LineId { folder: folder.into(), kind });
 
         waiting(LineKind::Window) > 0 || waiting(LineKind::Ahead) >= self.next_count()
@@ -39,7 +39,7 @@ impl Tails {
 
     pub(super) fn drop_streams_ahead(&mut self) {
         while self.tally(Class::Ahead).exceeds(self.ahead_max()) {
-            let Some(last) = self.queue.last_ahead().map(|turn| turn.name.clone()) else { break };
+            let Some(last) = self.queue.last_ahead().map(|ticket| ticket.name.clone()) else { break };
             self.take(&last);
             self.risks.remove(&last);
         }

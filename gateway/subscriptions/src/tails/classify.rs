@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Tails;
 use super::entry::{Class, Entry, Waiting};
-use super::queue::{LineId, LineKind, Turn};
+use super::queue::{LineId, LineKind, Ticket};
 use crate::limits::{CONTINUATIONS_MAX, Tally};
 use crate::state::State;
 
@@ -111,8 +111,8 @@ impl Tails {
         let at = state.position(name, &entry.tail).known();
         let line = self.line_of(name, entry.class);
         let round = if line.kind == LineKind::Ahead { 0 } else { self.round };
-        let turn = Turn { round, appended: entry.tail.appended, name: name.clone() };
-        let last = Waiting { line, turn, at, until: entry.tail.tail, continuations: 0 };
+        let ticket = Ticket { round, appended: entry.tail.appended, name: name.clone() };
+        let last = Waiting { line, ticket, at, until: entry.tail.tail, continuations: 0 };
 
         let Some(before) = &entry.waiting else { return Some(last) };
         if entry.is_leased {
@@ -124,13 +124,13 @@ impl Tails {
 
         let has_moved = before.at.is_some() && before.at != at;
         if !has_moved {
-            let turn = if before.line.kind == LineKind::Ahead { last.turn } else { before.turn.clone() };
-            return Some(Waiting { line: last.line, turn, at, ..*before });
+            let ticket = if before.line.kind == LineKind::Ahead { last.ticket } else { before.ticket.clone() };
+            return Some(Waiting { line: last.line, ticket, at, ..*before });
         }
 
         let has_only_new_work = at >= Some(before.until);
         if has_only_new_work && state.has_stream_leases() && before.continuations < CONTINUATIONS_MAX {
-            return Some(Waiting { turn: before.turn.clone(), continuations: before.continuations + 1, ..last });
+            return Some(Waiting { ticket: before.ticket.clone(), continuations: before.continuations + 1, ..last });
         }
 
         Some(last)
@@ -169,13 +169,13 @@ impl Tails {
             self.found.insert(name.clone());
         }
 
-        if let Some(Waiting { line, turn, at, .. }) = entry.queued() {
-            self.queue.insert(line, turn.clone());
+        if let Some(Waiting { line, ticket, at, .. }) = entry.queued() {
+            self.queue.insert(line, ticket.clone());
             if line.kind != LineKind::Ahead {
-                self.by_age.insert(turn.clone());
+                self.by_age.insert(ticket.clone());
             }
             if at.is_none() {
-                self.unlocated.insert(line, turn.clone());
+                self.unlocated.insert(line, ticket.clone());
             }
         }
 
@@ -193,10 +193,10 @@ impl Tails {
             self.found.remove(name);
         }
 
-        if let Some(Waiting { line, turn, .. }) = entry.queued() {
-            self.queue.remove(line, turn);
-            self.by_age.remove(turn);
-            self.unlocated.remove(line, turn);
+        if let Some(Waiting { line, ticket, .. }) = entry.queued() {
+            self.queue.remove(line, ticket);
+            self.by_age.remove(ticket);
+            self.unlocated.remove(line, ticket);
         }
 
         Some(entry)

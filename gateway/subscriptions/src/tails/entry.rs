@@ -2,7 +2,7 @@
 
 use ursula_common::Offset;
 
-use super::queue::{LineId, Turn};
+use super::queue::{LineId, Ticket};
 use crate::tail::Tail;
 
 #[derive(Debug, Clone)]
@@ -18,7 +18,7 @@ pub(super) struct Entry {
 #[derive(Debug, Clone)]
 pub(super) struct Waiting {
     pub(super) line: LineId,
-    pub(super) turn: Turn,
+    pub(super) ticket: Ticket,
     /// The position at which it waits, if that is known.
     pub(super) at: Option<Offset>,
     /// The end of the work that it had then.

@@ -10,7 +10,7 @@ use ursula_common::Millis;
 
 /// A place in a line. Rounds come first, so that no clock and no busy stream can make another stream starve.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Turn {
+pub(super) struct Ticket {
     pub(super) round: u64,
     pub(super) appended: Millis,
     pub(super) name: Arc<str>,
@@ -49,21 +49,21 @@ pub(super) struct Queue {
 #[derive(Debug, Clone)]
 struct Line {
     place: u64,
-    turns: BTreeSet<Turn>,
+    tickets: BTreeSet<Ticket>,
 }
 
 impl Queue {
-    pub(super) fn insert(&mut self, id: &LineId, turn: Turn) {
+    pub(super) fn insert(&mut self, id: &LineId, ticket: Ticket) {
         if !self.lines.contains_key(id) {
             let place = self.take_last_place(id);
-            self.lines.insert(id.clone(), Line { place, turns: BTreeSet::new() });
+            self.lines.insert(id.clone(), Line { place, tickets: BTreeSet::new() });
         }
 
-        self.change(id, |turns| turns.insert(turn));
+        self.change(id, |tickets| tickets.insert(ticket));
     }
 
-    pub(super) fn remove(&mut self, id: &LineId, turn: &Turn) {
-        self.change(id, |turns| turns.remove(turn));
+    pub(super) fn remove(&mut self, id: &LineId, ticket: &Ticket) {
+        self.change(id, |tickets| tickets.remove(ticket));
     }
 
     /// Lets all other lines go before this one, which has had a turn.
@@ -89,21 +89,21 @@ impl Queue {
     }
 
     pub(super) fn len(&self, id: &LineId) -> usize {
-        self.lines.get(id).map_or(0, |line| line.turns.len())
+        self.lines.get(id).map_or(0, |line| line.tickets.len())
     }
 
     /// The first stream of each line, then the second of each, and so on.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Turn> {
-        let mut unvisited = self.rotation.values().map(|id| (id.kind, self.lines[id].turns.iter()));
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Ticket> {
+        let mut unvisited = self.rotation.values().map(|id| (id.kind, self.lines[id].tickets.iter()));
         let mut visited = VecDeque::new();
 
         iter::from_fn(move || {
             loop {
-                let (kind, mut turns) = unvisited.next().or_else(|| visited.pop_front())?;
-                let next = if kind == LineKind::Ahead { turns.next_back() } else { turns.next() };
+                let (kind, mut tickets) = unvisited.next().or_else(|| visited.pop_front())?;
+                let next = if kind == LineKind::Ahead { tickets.next_back() } else { tickets.next() };
 
                 if next.is_some() {
-                    visited.push_back((kind, turns));
+                    visited.push_back((kind, tickets));
                     return next;
                 }
             }
@@ -111,9 +111,9 @@ impl Queue {
     }
 
     /// The stream ahead of the window that is missed least: the last one of the longest line.
-    pub(super) fn last_ahead(&self) -> Option<&Turn> {
+    pub(super) fn last_ahead(&self) -> Option<&Ticket> {
         let (_, longest) = self.ahead.last()?;
-        self.lines[longest].turns.first()
+        self.lines[longest].tickets.first()
     }
 
     fn take_last_place(&mut self, id: &LineId) -> u64 {
@@ -122,14 +122,14 @@ impl Queue {
         self.next_place
     }
 
-    fn change(&mut self, id: &LineId, change: impl FnOnce(&mut BTreeSet<Turn>) -> bool) {
+    fn change(&mut self, id: &LineId, change: impl FnOnce(&mut BTreeSet<Ticket>) -> bool) {
         let Some(line) = self.lines.get_mut(id) else { return };
-        let before = line.turns.len();
-        if !change(&mut line.turns) {
+        let before = line.tickets.len();
+        if !change(&mut line.tickets) {
             return;
         }
 
-        let after = line.turns.len();
+        let after = line.tickets.len();
         if after == 0 {
             self.emptied.insert(id.clone());
         }

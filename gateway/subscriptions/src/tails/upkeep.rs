@@ -25,7 +25,7 @@ impl Tails {
 
     /// Whether further work can only be found after the horizon has moved.
     pub fn must_advance(&self) -> bool {
-        !self.window.is_whole() && !self.is_crowded() && self.had_turns()
+        !self.window.is_whole() && !self.is_crowded() && self.were_handed_out()
     }
 
     /// Whether there is a batch of cursors to remove, or searches meet too many idle streams, as after a restore.
@@ -77,7 +77,7 @@ impl Tails {
 
         let processed = self.kept().filter(|(name, tail)| !state.has_work(name, tail));
         let has_kept = || self.kept.len() >= self.sizes.batch && processed.count() >= self.sizes.batch;
-        (has_batch || self.passed >= self.sizes.window || has_kept()) && self.had_turns()
+        (has_batch || self.passed >= self.sizes.window || has_kept()) && self.were_handed_out()
     }
 
     /// The number of streams with work that the state names, without those that only wait for a retry.
@@ -118,8 +118,8 @@ impl Tails {
 
     /// Whether each stream that waited at the last move of the horizon was handed out since. So a move gives cursors
     /// only to streams that came later, and never to more than a window.
-    fn had_turns(&self) -> bool {
-        let mut older = self.by_age.iter().take_while(|turn| turn.round <= self.barrier);
-        older.all(|turn| self.settled.as_ref().is_some_and(|state| state.is_handed_out(&turn.name)))
+    fn were_handed_out(&self) -> bool {
+        let mut older = self.by_age.iter().take_while(|ticket| ticket.round <= self.barrier);
+        older.all(|ticket| self.settled.as_ref().is_some_and(|state| state.is_handed_out(&ticket.name)))
     }
 }

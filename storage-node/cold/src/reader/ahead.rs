@@ -45,16 +45,16 @@ struct SequentialReader {
     read: Instant,
 }
 
-type Place = (GroupId, StreamId, Offset);
+type ReadPosition = (GroupId, StreamId, Offset);
 
 /// Recent reads, by the offset at which a sequential reader continues.
 #[derive(Debug, Default)]
 struct SequentialReaders {
     count: u64,
     /// By offset, with their sequence numbers.
-    readers: BTreeMap<Place, (u64, SequentialReader)>,
+    readers: BTreeMap<ReadPosition, (u64, SequentialReader)>,
     /// By sequence number: the oldest first.
-    places: BTreeMap<u64, Place>,
+    places: BTreeMap<u64, ReadPosition>,
 }
 
 #[derive(Debug)]
@@ -94,14 +94,14 @@ impl SequentialReader {
 }
 
 impl SequentialReaders {
-    fn take(&mut self, place: &Place) -> Option<SequentialReader> {
+    fn take(&mut self, place: &ReadPosition) -> Option<SequentialReader> {
         let (number, reader_state) = self.readers.remove(place)?;
         self.places.remove(&number);
         Some(reader_state)
     }
 
     /// Remembers a read, and forgets idle and excess ones.
-    fn put(&mut self, place: Place, reader_state: SequentialReader) {
+    fn put(&mut self, place: ReadPosition, reader_state: SequentialReader) {
         let now = reader_state.read;
         drop(self.take(&place));
         self.places.insert(self.count, place);

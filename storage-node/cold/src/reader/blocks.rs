@@ -9,8 +9,8 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use ursula_common::Offset;
 
-use super::cache::{Item, Pin, Turn};
-use super::gate::StoreTurn;
+use super::cache::{FetchGuard, Item, Pin};
+use super::gate::StorePermit;
 use super::trail::Step;
 use super::{Counters, Inner, REFETCHES_MAX, Wanted};
 use crate::pack::{Block, Pack};
@@ -36,7 +36,7 @@ pub(super) struct Fetched {
 struct Part<'a, 'b> {
     blocks: &'b [Block],
     /// One for each block; none if another reader fetches or has fetched the only one.
-    turns: Vec<Turn<'a>>,
+    guards: Vec<FetchGuard<'a>>,
 }
 
 /// The result of a part: the bytes of its first blocks, and the state of the rest.
@@ -150,7 +150,7 @@ impl Inner {
             let own = Block::from_offset(&places, range.start);
             let begun = own.partition_point(|block| block.start < range.end);
             let within = before_gap(&own[..begun]);
-            let parts = self.parts(&pack, within).into_iter().filter(|part| !part.turns.is_empty());
+            let parts = self.parts(&pack, within).into_iter().filter(|part| !part.guards.is_empty());
             let fetched = join_all(parts.map(|part| self.fetch(wanted, &pack, part, Some(reader)))).await;
             if within.len() < own.len() || !fetched.iter().all(|got| matches!(got.rest, Rest::Nothing)) {
                 break;
@@ -166,29 +166,29 @@ impl Inner {
         let mut parts: Vec<Part<'_, '_>> = Vec::new();
         for (at, block) in blocks.iter().enumerate() {
             let Range { start, end } = block.range();
-            let turn = self.cache.turn(id, start);
-            match (parts.last_mut(), turn) {
-                (Some(Part { blocks: before, turns }), Some(turn))
-                    if !turns.is_empty() && follows(before, start, end) =>
+            let guard = self.cache.guard(id, start);
+            match (parts.last_mut(), guard) {
+                (Some(Part { blocks: before, guards }), Some(guard))
+                    if !guards.is_empty() && follows(before, start, end) =>
                 {
                     *before = &blocks[at - before.len()..=at];
-                    turns.push(turn);
+                    guards.push(guard);
                 }
-                (_, turn) => parts.push(Part { blocks: &blocks[at..=at], turns: turn.into_iter().collect() }),
+                (_, guard) => parts.push(Part { blocks: &blocks[at..=at], guards: guard.into_iter().collect() }),
             }
         }
         parts
     }
 
     async fn part_of(&self, wanted: &Wanted, pack: &Pack, mut part: Part<'_, '_>) -> Got {
-        if part.turns.is_empty() {
+        if part.guards.is_empty() {
             match self.cache.block(pack.head().id, part.blocks[0].range().start).await {
                 Ok(bytes) => {
                     Counters::add(&self.counters().hits, 1);
                     return Got { bytes: vec![bytes], rest: Rest::Nothing };
                 }
                 // The other reader failed or gave up.
-                Err(turn) => part.turns.push(turn),
+                Err(guard) => part.guards.push(guard),
             }
         }
         self.fetch(wanted, pack, part, None).await
@@ -220,18 +220,18 @@ impl Inner {
         &self,
         wanted: &Wanted,
         pack: &Pack,
-        Part { blocks, turns }: Part<'_, '_>,
+        Part { blocks, guards }: Part<'_, '_>,
         ahead_of: Option<&Weak<AtomicU64>>,
     ) -> Got {
         let (start, end) = (blocks[0].range().start, blocks[blocks.len() - 1].range().end);
         let store = self.store.enter(&wanted.bucket).await;
-        Counters::add(&self.counters().misses, turns.len() as u64);
+        Counters::add(&self.counters().misses, guards.len() as u64);
         let mut incoming = match pack.stream(&store, start..end).await {
             Ok(body) => Some(Incoming { body, piece: Bytes::new() }),
             Err(error) => return Got { bytes: Vec::new(), rest: Rest::Failed(error) },
         };
         let mut fetched = Vec::new();
-        for (block, turn) in blocks.iter().zip(turns) {
+        for (block, guard) in blocks.iter().zip(guards) {
             let Some(mut body) = incoming.take() else { return Got { bytes: fetched, rest: Rest::Later } };
             let Range { start, end } = block.range();
             let bytes = match body.take((end - start) as usize).await {
@@ -255,13 +255,13 @@ impl Inner {
             }
             let reader = ahead_of.filter(|_| bytes.len() <= PINNED_BYTES_MAX);
             let pin = reader.map(|reader| Pin { reader: reader.clone(), start: block.start });
-            drop(turn.insert(Item::Block(bytes, pin)));
+            drop(guard.insert(Item::Block(bytes, pin)));
         }
         Got { bytes: fetched, rest: Rest::Nothing }
     }
 
     /// Fetches a single block again; `None` if its checksum is wrong each time.
-    async fn refetch(&self, store: &StoreTurn, pack: &Pack, block: &Block) -> Result<Option<Bytes>, StoreError> {
+    async fn refetch(&self, store: &StorePermit, pack: &Pack, block: &Block) -> Result<Option<Bytes>, StoreError> {
         for _ in 0..REFETCHES_MAX {
             let bytes = pack.get(store, block.range()).await?;
             if block.is(&bytes) {

@@ -14,7 +14,7 @@ use quick_cache::{Lifecycle, OptionsBuilder, Weighter};
 use ursula_common::packs::PackRef;
 use ursula_common::{GroupId, Offset, StreamId};
 
-use super::gate::StoreTurn;
+use super::gate::StorePermit;
 use super::trail::Step;
 use super::{Counters, Inner, REFETCHES_MAX, Wanted};
 use crate::pack::{Block, Pack, PackId, Row};
@@ -107,7 +107,7 @@ fn allocated_bytes(bytes: usize) -> usize {
 /// A fixed hash: keys come from packs, not from clients, and every simulated run of a seed must be the same.
 pub(super) type Hasher = BuildHasherDefault<DefaultHasher>;
 /// The exclusive right to fetch a part for all waiting readers.
-pub(super) type Turn<'a> = PlaceholderGuard<'a, Key, Item, Weights, Hasher, Pinning>;
+pub(super) type FetchGuard<'a> = PlaceholderGuard<'a, Key, Item, Weights, Hasher, Pinning>;
 
 pub(super) struct Cache(Weighed<Key, Item, Weights, Hasher, Pinning>);
 
@@ -155,17 +155,17 @@ impl Cache {
     }
 
     /// A block, or the right to fetch it if no other reader has that.
-    pub(super) async fn block(&self, pack: PackId, at: u64) -> Result<Bytes, Turn<'_>> {
+    pub(super) async fn block(&self, pack: PackId, at: u64) -> Result<Bytes, FetchGuard<'_>> {
         match self.0.get_value_or_guard_async(&Key::Block(pack, at)).await {
             Ok(item) => Ok(block(item)),
-            Err(turn) => Err(turn),
+            Err(guard) => Err(guard),
         }
     }
 
     /// The right to fetch a missing block, unless another reader has it. Never waits.
-    pub(super) fn turn(&self, pack: PackId, at: u64) -> Option<Turn<'_>> {
+    pub(super) fn guard(&self, pack: PackId, at: u64) -> Option<FetchGuard<'_>> {
         match self.0.get_value_or_guard(&Key::Block(pack, at), Some(Duration::ZERO)) {
-            GuardResult::Guard(turn) => Some(turn),
+            GuardResult::Guard(guard) => Some(guard),
             GuardResult::Value(_) | GuardResult::Timeout => None,
         }
     }
@@ -182,7 +182,7 @@ impl Inner {
     /// Opens a pack.
     pub(super) async fn pack(&self, wanted: &Wanted, object: &PackRef) -> Result<Pack, StoreError> {
         let id = PackId::of(wanted.group, object);
-        let open = |store: StoreTurn| async move {
+        let open = |store: StorePermit| async move {
             let pack = Pack::open_sized(&store, id, object.bytes).await?;
             let cluster = pack.head().cluster;
             match cluster == self.cluster {
@@ -199,7 +199,7 @@ impl Inner {
     /// The row of the stream in a pack.
     pub(super) async fn row(&self, wanted: &Wanted, pack: &Pack) -> Result<Option<Row>, StoreError> {
         let Some(page) = pack.page_of(wanted.stream) else { return Ok(None) };
-        let fetch = |store: StoreTurn| async move { Ok(Item::Rows(pack.rows(&store, page).await?.into())) };
+        let fetch = |store: StorePermit| async move { Ok(Item::Rows(pack.rows(&store, page).await?.into())) };
         match self.part(wanted, Key::Rows(pack.head().id, page), fetch).await? {
             Item::Rows(rows) => Ok(Row::of(&rows, wanted.stream)),
             _ => unreachable!("invariant: the key of rows has rows"),
@@ -217,7 +217,7 @@ impl Inner {
         if let Some(block) = row.only_block() {
             return Ok(vec![block]);
         }
-        let fetch = |store: StoreTurn| async move { Ok(Item::Places(pack.places(&store, page).await?.into())) };
+        let fetch = |store: StorePermit| async move { Ok(Item::Places(pack.places(&store, page).await?.into())) };
         match self.part(wanted, Key::Places(pack.head().id, page), fetch).await? {
             Item::Places(places) => Ok(row.own(page, &places).to_vec()),
             _ => unreachable!("invariant: the key of places has places"),
@@ -229,7 +229,7 @@ impl Inner {
     ///
     /// Streams of several buckets share these parts. So a reader takes the right to fetch only when it may use the
     /// store; otherwise readers of another bucket would wait in its queue.
-    async fn part<F>(&self, wanted: &Wanted, key: Key, fetch: impl Fn(StoreTurn) -> F) -> Result<Item, StoreError>
+    async fn part<F>(&self, wanted: &Wanted, key: Key, fetch: impl Fn(StorePermit) -> F) -> Result<Item, StoreError>
     where
         F: Future<Output = Result<Item, StoreError>>,
     {
@@ -241,9 +241,9 @@ impl Inner {
             return hit(item);
         }
         let mut store = self.store.enter(&wanted.bucket).await;
-        let turn = match self.cache.0.get_value_or_guard(&key, Some(Duration::ZERO)) {
+        let guard = match self.cache.0.get_value_or_guard(&key, Some(Duration::ZERO)) {
             GuardResult::Value(item) => return hit(item),
-            GuardResult::Guard(turn) => turn,
+            GuardResult::Guard(guard) => guard,
             GuardResult::Timeout => {
                 drop(store);
                 if let Ok(item) = self.cache.0.get_value_or_guard_async(&key).await {
@@ -254,16 +254,20 @@ impl Inner {
                 store = self.store.enter(&wanted.bucket).await;
                 match self.cache.0.get_value_or_guard_async(&key).await {
                     Ok(item) => return hit(item),
-                    Err(turn) => turn,
+                    Err(guard) => guard,
                 }
             }
         };
         let item = self.fetch_with_retry(&store, fetch).await?;
-        drop(turn.insert(item.clone()));
+        drop(guard.insert(item.clone()));
         Ok(item)
     }
 
-    async fn fetch_with_retry<F>(&self, store: &StoreTurn, fetch: impl Fn(StoreTurn) -> F) -> Result<Item, StoreError>
+    async fn fetch_with_retry<F>(
+        &self,
+        store: &StorePermit,
+        fetch: impl Fn(StorePermit) -> F,
+    ) -> Result<Item, StoreError>
     where
         F: Future<Output = Result<Item, StoreError>>,
     {

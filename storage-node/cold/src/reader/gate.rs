@@ -1,4 +1,4 @@
-//! The store as readers use it: requests wait for the turn of their bucket, and are counted. Must not retry.
+//! The store as readers use it: requests wait for a permit of their bucket, and are counted. Must not retry.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -39,12 +39,12 @@ pub(super) struct SharedStore {
     counters: Arc<Counters>,
 }
 
-/// The store for the holder of a turn, for one GET at a time. Clones share the turn.
+/// The store for the holder of a permit, for one GET at a time. Clones share the permit.
 #[derive(Debug, Clone)]
-pub(super) struct StoreTurn {
+pub(super) struct StorePermit {
     inner: Arc<dyn Store>,
     counters: Arc<Counters>,
-    _turn: Arc<Reservation>,
+    _permit: Arc<Reservation>,
 }
 
 impl SharedStore {
@@ -59,10 +59,10 @@ impl SharedStore {
         (self.gets.used(), self.gets.waiters())
     }
 
-    /// Waits for a turn of the bucket.
-    pub(super) async fn enter(&self, bucket: &BucketName) -> StoreTurn {
-        let turn = Arc::new(self.gets.share(bucket).reserve(1).await);
-        StoreTurn { inner: self.inner.clone(), counters: self.counters.clone(), _turn: turn }
+    /// Waits for a permit of the bucket.
+    pub(super) async fn enter(&self, bucket: &BucketName) -> StorePermit {
+        let permit = Arc::new(self.gets.share(bucket).reserve(1).await);
+        StorePermit { inner: self.inner.clone(), counters: self.counters.clone(), _permit: permit }
     }
 
     pub(super) fn counters(&self) -> &Counters {
@@ -70,9 +70,9 @@ impl SharedStore {
     }
 }
 
-impl Store for StoreTurn {
+impl Store for StorePermit {
     fn get<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Bytes> {
-        let StoreTurn { inner, counters, .. } = self;
+        let StorePermit { inner, counters, .. } = self;
         Box::pin(async move {
             Counters::add(&counters.gets, 1);
             let body = inner.get(name, range).await?;
@@ -82,7 +82,7 @@ impl Store for StoreTurn {
     }
 
     fn stream<'a>(&'a self, name: &'a Name, range: Range<u64>) -> Answer<'a, Body<'a>> {
-        let StoreTurn { inner, counters, .. } = self;
+        let StorePermit { inner, counters, .. } = self;
         Box::pin(async move {
             Counters::add(&counters.gets, 1);
             let body = inner.stream(name, range).await?;

@@ -112,18 +112,18 @@ impl Inner {
 
     /// The content of a region. It is empty after a failure, so that waiting readers do not try one after the other.
     async fn region(&self, regions: &Regions, region: &Region, pack: &Pack) -> Bytes {
-        let turn = match regions.cache.get_value_or_guard_async(region).await {
+        let guard = match regions.cache.get_value_or_guard_async(region).await {
             Ok(content) => {
                 Counters::add(&self.counters().hits, 1);
                 return content;
             }
-            Err(turn) => turn,
+            Err(guard) => guard,
         };
         Counters::add(&self.counters().misses, 1);
         let store = self.store.enter(&region.bucket).await;
         let end = pack.blocks_end().min(region.start + REGION_BYTES);
         let content = pack.get(&store, region.start..end).await.unwrap_or_default();
-        drop(turn.insert(content.clone()));
+        drop(guard.insert(content.clone()));
         content
     }
 }

@@ -103,10 +103,10 @@ pub fn merge_metadata(
         let waiting = state.packs.as_mut().map(|packs| std::mem::take(&mut packs.queue)).unwrap_or_default();
 
         // A pack may have a stream that a later one records as removed. No pack has both.
-        for (&turn, gone) in waiting.iter() {
+        for (&ticket, gone) in waiting.iter() {
             let Queued::Removed(id) = *gone else { return Err(CodecError::Damaged) };
             known.insert(id);
-            removed.extend(needs_removal(id).then_some((turn, Queued::Removed(id))));
+            removed.extend(needs_removal(id).then_some((ticket, Queued::Removed(id))));
         }
 
         for (key, stream) in state.changed_streams() {

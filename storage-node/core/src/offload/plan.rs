@@ -18,9 +18,9 @@ pub struct PackPlan {
     pub prev: Option<PackRef>,
     /// The last change that the pack has.
     pub as_of: u64,
-    /// Streams with bytes or metadata in the pack, in the order of their turns.
+    /// Streams with bytes or metadata in the pack, in the order of their tickets.
     pub streams: Vec<PlannedStream>,
-    /// Streams whose removal the pack records, in the order of their turns.
+    /// Streams whose removal the pack records, in the order of their tickets.
     pub removed: Vec<PackedStream>,
     /// The metadata in the pack: a snapshot of the group with only the streams that are whole in the pack, as
     /// [`State::decode`] reads it.
@@ -34,8 +34,8 @@ pub struct BucketList(Vec<(BucketName, BucketSettings)>);
 /// What a pack takes of one stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlannedStream {
-    /// See [`PackedStream::turn`].
-    pub turn: u64,
+    /// See [`PackedStream::ticket`].
+    pub ticket: u64,
     /// Its name.
     pub key: StreamKey,
     /// Its incarnation.
@@ -62,11 +62,11 @@ impl PackPlan {
     pub fn commit(&self, pack: PackRef, ends: &[Offset]) -> CommitPack {
         let packed = self.streams.iter().zip(ends).map(|(planned, end)| {
             let bytes = end.0.saturating_sub(planned.start.0);
-            let PlannedStream { turn, id, skipped, floor, named, .. } = *planned;
-            PackedStream { turn, stream: id, skipped, bytes, floor, named }
+            let PlannedStream { ticket, id, skipped, floor, named, .. } = *planned;
+            PackedStream { ticket, stream: id, skipped, bytes, floor, named }
         });
         let mut streams: Vec<_> = packed.chain(self.removed.iter().copied()).collect();
-        streams.sort_unstable_by_key(|packed| packed.turn);
+        streams.sort_unstable_by_key(|packed| packed.ticket);
         CommitPack { pack, as_of: self.as_of, streams }
     }
 }
@@ -123,9 +123,9 @@ impl State {
 
     fn choose(&self, plan: &mut PackPlan, bytes_max: u64, streams_max: usize, append_bytes_max: u64) {
         let mut left = bytes_max;
-        for (turn, waiting) in self.queue().take(streams_max) {
+        for (ticket, waiting) in self.queue().take(streams_max) {
             match waiting {
-                Queued::Removed(stream) => plan.removed.push(PackedStream::removed(turn, stream)),
+                Queued::Removed(stream) => plan.removed.push(PackedStream::removed(ticket, stream)),
                 Queued::Stream(key) => {
                     let Some(stream) = self.stream(&key) else { continue };
                     let Some(offload) = &stream.offload else { continue };
@@ -138,7 +138,18 @@ impl State {
                     let (id, prev) = (stream.id, if skipped > 0 { 0 } else { offload.pack });
                     let floor = stream.retained().filter(|_| whole).map_or(Offset::ZERO, |_| stream.floor());
                     let named = whole && stream.snapshots().is_some();
-                    plan.streams.push(PlannedStream { turn, key, id, start, skipped, end, prev, whole, floor, named });
+                    plan.streams.push(PlannedStream {
+                        ticket,
+                        key,
+                        id,
+                        start,
+                        skipped,
+                        end,
+                        prev,
+                        whole,
+                        floor,
+                        named,
+                    });
                     left = left.saturating_sub(end.0 - start.0);
                 }
             }

@@ -14,7 +14,7 @@ use crate::{State, View};
 pub enum OffloadTarget {
     /// The metadata of a stream as of this change or a later one, or its removal.
     Stream(StreamId, u64),
-    /// Everything that waits under turns up to this one. The removal of a stream of the name may be among it.
+    /// Everything that waits under tickets up to this one. The removal of a stream of the name may be among it.
     QueueUpTo(u64),
     /// The buckets as of this change or a later one. Every pack takes their changes.
     Buckets(u64),
@@ -45,8 +45,8 @@ impl View<'_> {
             }
             // A kept stream may wait under a turn that a pack without its deletion takes.
             None if self.kept.count > 0 => self.queue_offload_target(),
-            None if self.stored.turns > 0 => Some(OffloadTarget::QueueUpTo(packs.changes)),
-            None => packs.queue.iter().next_back().map(|(turn, _)| OffloadTarget::QueueUpTo(*turn)),
+            None if self.stored.tickets > 0 => Some(OffloadTarget::QueueUpTo(packs.changes)),
+            None => packs.queue.iter().next_back().map(|(ticket, _)| OffloadTarget::QueueUpTo(*ticket)),
         }
     }
 }
@@ -80,7 +80,7 @@ impl State {
         let there = plan.streams.iter().zip(ends).filter(|(planned, end)| planned.whole && planned.end == **end);
         let is_whole = there.clone().count() == plan.streams.len();
         let streams = there.map(|(planned, _)| planned.id).chain(plan.removed.iter().map(|gone| gone.stream)).collect();
-        let first = self.first_turn();
+        let first = self.first_ticket();
         let is_complete = is_whole && first.is_none_or(|first| first > plan.as_of);
         OffloadProgress { as_of: plan.as_of, streams, first, is_complete }
     }
@@ -91,7 +91,7 @@ impl OffloadProgress {
     pub fn reaches(&self, wanted: &OffloadTarget) -> bool {
         match *wanted {
             OffloadTarget::Stream(id, changed) => changed <= self.as_of && self.streams.contains(&id),
-            OffloadTarget::QueueUpTo(turn) => self.first.is_none_or(|first| first > turn),
+            OffloadTarget::QueueUpTo(ticket) => self.first.is_none_or(|first| first > ticket),
             OffloadTarget::Buckets(changed) => changed <= self.as_of,
             OffloadTarget::All(changed) => changed <= self.as_of && self.is_complete,
         }

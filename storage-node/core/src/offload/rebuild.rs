@@ -20,7 +20,7 @@ pub struct PackInventory {
     /// Whether it names forks other than in their own metadata, as earlier versions did. The first content of a fork may be
     /// there, too.
     pub has_fork_names: bool,
-    /// Streams whose removal it records, each with its turn.
+    /// Streams whose removal it records, each with its ticket.
     pub removed: Vec<(u64, StreamId)>,
     /// The names in the metadata of each stream.
     pub names: BTreeMap<StreamId, StreamNames>,
@@ -77,8 +77,8 @@ impl PackInventory {
     pub fn decode(metadata: Bytes) -> Result<PackInventory, CodecError> {
         let state = State::decode(metadata)?;
         let removed =
-            state.packs.iter().flat_map(|packs| packs.queue.iter()).filter_map(|(turn, waiting)| match waiting {
-                Queued::Removed(stream) => Some((*turn, *stream)),
+            state.packs.iter().flat_map(|packs| packs.queue.iter()).filter_map(|(ticket, waiting)| match waiting {
+                Queued::Removed(stream) => Some((*ticket, *stream)),
                 Queued::Stream(_) => None,
             });
         let streams = state.all_streams().map(|(_, stream)| stream.id).collect();
@@ -93,7 +93,7 @@ impl View<'_> {
     pub fn offloaded_streams(&self) -> impl Iterator<Item = OffloadedStream> {
         self.all_streams().filter_map(|(key, stream)| {
             let offload = stream.offload.as_ref().filter(|_| stream.is_recorded())?;
-            let is_current = offload.turn == 0;
+            let is_current = offload.ticket == 0;
             let floor = if is_current { stream.floor() } else { stream.bounds().packed_floor.max(stream.own_start()) };
             let footprint = self.garbage_index().map(|index| index.footprint(&stream));
             let (id, watermark, appended) = (stream.id, offload.end(), stream.appended.time());
@@ -108,7 +108,7 @@ impl View<'_> {
         let mut plan = self.packs.as_ref()?.empty_plan();
         let wanted: BTreeSet<StreamId> = inventory.streams.iter().copied().collect();
         let planned = |(key, stream): (StreamKey, Cow<'_, Stream>)| PlannedStream {
-            turn: 0,
+            ticket: 0,
             key,
             id: stream.id,
             start: stream.tail,
@@ -120,20 +120,21 @@ impl View<'_> {
             named: false,
         };
         plan.streams = self.all_streams().filter(|(_, stream)| wanted.contains(&stream.id)).map(planned).collect();
-        plan.removed = inventory.removed.iter().map(|(turn, stream)| PackedStream::removed(*turn, *stream)).collect();
+        plan.removed =
+            inventory.removed.iter().map(|(ticket, stream)| PackedStream::removed(*ticket, *stream)).collect();
         Some(snapshot::encode_pack(self, &plan, false))
     }
 }
 
 impl State {
-    /// The number of the last change, and of the last turn in the queue.
-    pub fn last_turn(&self) -> u64 {
+    /// The number of the last change, and of the last ticket in the queue.
+    pub fn last_ticket(&self) -> u64 {
         self.packs.as_ref().map_or(0, |packs| packs.changes)
     }
 
-    /// Whether packs have taken every turn up to this one.
-    pub fn has_offloaded_turns(&self, last: u64) -> bool {
-        self.first_turn().is_none_or(|turn| turn > last)
+    /// Whether packs have taken every ticket up to this one.
+    pub fn has_offloaded_tickets(&self, last: u64) -> bool {
+        self.first_ticket().is_none_or(|ticket| ticket > last)
     }
 
     /// Plans a pack without streams, which gives the newest object a successor. `None` if no pack may be made.

@@ -89,7 +89,7 @@ impl Decoder {
                 let packs = state.packs.as_mut().ok_or(CodecError::Damaged)?;
                 check(pack.last < 1 << 62 && Arc::make_mut(&mut packs.catalogue).push(pack))?;
             }
-            Kind::Removed(gone) => self.enqueue(gone.turn, Queued::Removed(StreamId(gone.stream)))?,
+            Kind::Removed(gone) => self.enqueue(gone.ticket, Queued::Removed(StreamId(gone.stream)))?,
             Kind::Replaced(replaced) => {
                 let record::Replaced { object, at, newest } = replaced;
                 let packs = state.packs.as_mut().ok_or(CodecError::Damaged)?;
@@ -156,9 +156,9 @@ impl Decoder {
         Ok(())
     }
 
-    fn enqueue(&mut self, turn: u64, waiting: Queued) -> Result<(), CodecError> {
+    fn enqueue(&mut self, ticket: u64, waiting: Queued) -> Result<(), CodecError> {
         let packs = self.state.packs.as_mut().ok_or(CodecError::Damaged)?;
-        check((1..=packs.changes).contains(&turn) && packs.queue.insert(turn, waiting).is_none())
+        check((1..=packs.changes).contains(&ticket) && packs.queue.insert(ticket, waiting).is_none())
     }
 
     /// Notes the offload state of a stream.
@@ -170,11 +170,11 @@ impl Decoder {
             (Some(_), None) | (None, Some(_)) => return Err(CodecError::Damaged),
         };
         check(stream.own_start() <= offload.end && offload.end <= stream.tail)?;
-        check(offload.changed <= packs.changes && (offload.changed == 0) == (offload.turn == 0))?;
+        check(offload.changed <= packs.changes && (offload.changed == 0) == (offload.ticket == 0))?;
         check(stream.snapshots().is_none_or(|all| all.iter().all(|known| known.since <= packs.changes)))?;
         packs.bytes = packs.bytes.saturating_add(stream.not_offloaded_bytes());
         check(packs.bytes < 1 << 62)?;
-        if offload.turn == 0 { Ok(()) } else { self.enqueue(offload.turn, Queued::Stream(key.clone())) }
+        if offload.ticket == 0 { Ok(()) } else { self.enqueue(offload.ticket, Queued::Stream(key.clone())) }
     }
 
     fn add_stream(&mut self, record: record::Stream) -> Result<(), CodecError> {
@@ -260,10 +260,10 @@ pub(super) fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
         add_retained(&mut stream, retained)?;
     }
     add_snapshots(&mut stream, record.snapshots)?;
-    if let Some(record::StreamOffload { end, pack, turn, changed, recorded, footprint }) = record.offload {
+    if let Some(record::StreamOffload { end, pack, ticket, changed, recorded, footprint }) = record.offload {
         let footprint = PackSet::decode(&footprint).ok_or(CodecError::Damaged)?;
         let footprint = recorded.then(|| Arc::new(footprint));
-        stream.offload = Some(Box::new(StreamOffload { end: offset(end)?, pack, turn, changed, footprint }));
+        stream.offload = Some(Box::new(StreamOffload { end: offset(end)?, pack, ticket, changed, footprint }));
     }
     Ok(stream)
 }

@@ -77,7 +77,7 @@ pub(super) fn pack_records<'a>(
         let streams = here.filter_map(|planned| packed(state, planned, plan.pack));
         std::iter::once(bucket(name, known)).chain(streams).collect::<Vec<_>>()
     });
-    let removed = plan.removed.iter().map(|gone| removed(gone.turn, gone.stream));
+    let removed = plan.removed.iter().map(|gone| removed(gone.ticket, gone.stream));
 
     std::iter::once(head(state, state.is_final_pack(plan)))
         .chain(std::iter::once(Kind::Packs(record::Packs { changes: plan.as_of, ..record::Packs::default() })))
@@ -141,9 +141,9 @@ fn head(state: &State, is_final_pack: bool) -> Kind {
 
 fn packs(packs: &Packs) -> impl Iterator<Item = Kind> {
     let Packs { changes, group_changed, have_times, .. } = *packs;
-    let removed = packs.queue.iter().filter_map(|(turn, waiting)| match waiting {
-        Queued::Removed(stream) => Some(removed(*turn, *stream)),
-        // The record of the stream has its turn.
+    let removed = packs.queue.iter().filter_map(|(ticket, waiting)| match waiting {
+        Queued::Removed(stream) => Some(removed(*ticket, *stream)),
+        // The record of the stream has its ticket.
         Queued::Stream(_) => None,
     });
     std::iter::once(Kind::Packs(record::Packs { changes, group_changed, have_times }))
@@ -152,8 +152,8 @@ fn packs(packs: &Packs) -> impl Iterator<Item = Kind> {
         .chain(packs.replaced.iter().map(|known| Kind::Replaced(replaced(known))))
 }
 
-fn removed(turn: u64, stream: StreamId) -> Kind {
-    Kind::Removed(record::Removed { turn, stream: stream.0 })
+fn removed(ticket: u64, stream: StreamId) -> Kind {
+    Kind::Removed(record::Removed { ticket, stream: stream.0 })
 }
 
 fn replaced(replaced: &Replaced) -> record::Replaced {
@@ -242,7 +242,7 @@ pub(super) fn stream(name: &str, stream: &Stream) -> record::Stream {
         offload: stream.offload.as_ref().map(|offload| record::StreamOffload {
             end: offload.end.0,
             pack: offload.pack,
-            turn: offload.turn,
+            ticket: offload.ticket,
             changed: offload.changed,
             recorded: offload.footprint.is_some(),
             footprint: offload.footprint.as_deref().map(PackSet::encode).unwrap_or_default(),

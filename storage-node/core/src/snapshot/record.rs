@@ -302,7 +302,7 @@ pub(super) struct StreamOffload {
     #[prost(uint64, tag = "2")]
     pub(super) pack: u64,
     #[prost(uint64, tag = "3")]
-    pub(super) turn: u64,
+    pub(super) ticket: u64,
     #[prost(uint64, tag = "4")]
     pub(super) changed: u64,
     #[prost(bool, tag = "5")]
@@ -392,7 +392,7 @@ pub(super) struct Packs {
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Removed {
     #[prost(uint64, tag = "1")]
-    pub(super) turn: u64,
+    pub(super) ticket: u64,
     #[prost(uint64, tag = "2")]
     pub(super) stream: u64,
 }

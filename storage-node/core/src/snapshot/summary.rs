@@ -18,9 +18,9 @@ pub(super) struct Summary {
     #[prost(uint64, tag = "3")]
     unoffloaded_bytes: u64,
     #[prost(uint64, tag = "4")]
-    turns: u64,
+    tickets: u64,
     #[prost(uint64, tag = "5")]
-    first_turn: u64,
+    first_ticket: u64,
     #[prost(uint64, optional, tag = "6")]
     first_deadline: Option<u64>,
     /// For each bucket in order, the use of its shares: streams before bytes.
@@ -41,8 +41,8 @@ impl Summary {
             streams: state.stream_count as u64,
             kept: state.kept.count as u64,
             unoffloaded_bytes: state.packs.as_ref().map_or(0, |packs| packs.bytes),
-            turns: state.stored.turns as u64,
-            first_turn: state.stored.first_turn,
+            tickets: state.stored.tickets as u64,
+            first_ticket: state.stored.first_ticket,
             first_deadline: state.stored.first_deadline.map(|(at, _)| at.0),
             used: shares.flatten().map(|share| share.used).collect(),
             usage: usage.flat_map(|usage| [usage.records, usage.used.streams, usage.used.bytes]).collect(),
@@ -51,18 +51,19 @@ impl Summary {
     }
 
     pub(super) fn add_to(self, state: &mut State) -> Result<(), CodecError> {
-        let Summary { streams, kept, unoffloaded_bytes, turns, first_turn, first_deadline, used, usage, timers } = self;
+        let Summary { streams, kept, unoffloaded_bytes, tickets, first_ticket, first_deadline, used, usage, timers } =
+            self;
         let has_tables = state.needs_tables() || (streams == 0 && state.tables().is_some());
         if !has_tables
             || state.stream_count > 0
-            || kept.max(turns) > streams
+            || kept.max(tickets) > streams
             || streams.max(unoffloaded_bytes).max(timers) >= 1 << 62
         {
             return Err(CodecError::Damaged);
         }
         (state.stream_count, state.kept.count) = (streams as usize, kept as usize);
         let first_deadline = first_deadline.map(|at| (Millis(at), StreamId(0)));
-        state.stored = StoredOrders { first_deadline, turns: turns as usize, first_turn };
+        state.stored = StoredOrders { first_deadline, tickets: tickets as usize, first_ticket };
         state.timers.pending = timers as usize;
         state.timers.first_stored = (timers > 0).then_some((Millis(0), StreamId(0)));
         state.packs.iter_mut().for_each(|packs| packs.bytes = unoffloaded_bytes);

@@ -16,7 +16,7 @@ use crate::stream::Stream;
 const ENTRY_BYTES: usize = 32;
 
 /// A place in the order of recent appends.
-pub(crate) type Place = (Reverse<Stamp>, StreamName);
+pub(crate) type RecencyKey = (Reverse<Stamp>, StreamName);
 
 /// The entries of one bucket. A name is `None` only where a search begins.
 #[derive(Debug, Clone, Default)]
@@ -28,7 +28,7 @@ pub(crate) struct Postings {
 
 impl Postings {
     /// The places from a stamp on, or after a place.
-    pub(crate) fn latest(&self, after: Option<(Stamp, &str)>) -> impl Iterator<Item = Place> + use<'_> {
+    pub(crate) fn latest(&self, after: Option<(Stamp, &str)>) -> impl Iterator<Item = RecencyKey> + use<'_> {
         let after = after.map(|(stamp, name)| (Reverse(stamp), StreamName::parse_any(name).ok()));
         let entries = self.latest.iter_from(after.as_ref().map_or(Unbounded, Excluded));
         entries.filter_map(|((stamp, name), ())| Some((*stamp, name.clone()?)))

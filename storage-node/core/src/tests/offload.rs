@@ -126,7 +126,7 @@ fn an_append_keeps_the_turn_of_its_stream() {
     }
     let after = plan(&world);
     assert_eq!(planned(&after), [("a1", 0, 8), ("a2", 0, 3)]);
-    assert_eq!(after.streams[0].turn, before.streams[0].turn);
+    assert_eq!(after.streams[0].ticket, before.streams[0].ticket);
     assert_eq!(after.as_of, before.as_of + 3);
 }
 
@@ -167,7 +167,7 @@ fn rejects_a_commit_that_was_not_planned() {
         &|commit| commit.pack = object(0),
         &|commit| commit.pack.last = 2,
         &|commit| commit.as_of += 1,
-        &|commit| commit.as_of = commit.streams[1].turn - 1,
+        &|commit| commit.as_of = commit.streams[1].ticket - 1,
         &|commit| commit.streams[1].bytes += 1,
         &|commit| commit.streams[1].bytes = u64::MAX,
         &|commit| commit.streams[1].stream = StreamId(7),
@@ -428,7 +428,7 @@ fn a_commit_lists_everything_planned_by_turn() {
     }
     let plan = plan(&world);
     let commit = commit(&plan);
-    assert!(commit.streams.is_sorted_by(|a, b| a.turn < b.turn));
+    assert!(commit.streams.is_sorted_by(|a, b| a.ticket < b.ticket));
     let packed: Vec<_> = commit.streams.iter().map(|PackedStream { stream, bytes, .. }| (stream.0, *bytes)).collect();
     assert_eq!(packed, [(2, 1), (1, 0), (3, 0)]);
 }

@@ -1,8 +1,8 @@
 //! Timers: their limits, and what they mean for quotas, lifetimes and outages.
 
 mod random;
+mod rotation;
 mod skew;
-mod turns;
 
 use ursula_common::limits::{TIMER_KEYS_MAX, TIMERS_MAX};
 use ursula_common::verb::{
@@ -12,7 +12,7 @@ use ursula_common::verb::{
 use ursula_common::{AttributePatch, Error, GroupId, Millis};
 
 use super::world::*;
-use crate::TimerTurns;
+use crate::TimerRotation;
 
 const GROUP: GroupId = GroupId(1);
 const CHANGED: Result<Reply, Error> = Ok(Reply::TimerChanged(true));
@@ -34,7 +34,7 @@ impl World {
         let clock = self.clock(available_since);
         let leader = &mut self.replicas[GROUP.0 as usize].state;
         let copy = leader.clone();
-        let piece = TimerTurns::default().next_piece(&copy.view(), clock.now, 1);
+        let piece = TimerRotation::default().next_piece(&copy.view(), clock.now, 1);
         leader.finish_timer_scan(&piece.progress);
         piece.streams.iter().filter_map(|key| copy.view().timer_op(key, clock)).map(|(op, _)| op).collect()
     }

@@ -2,11 +2,11 @@
 
 use super::*;
 
-const HOME: Place = Place { siblings: 8, is_home: true };
-const AWAY: Place = Place { siblings: 8, is_home: false };
+const HOME: LeaderPlace = Leadership { siblings: 8, is_home: true };
+const AWAY: LeaderPlace = Leadership { siblings: 8, is_home: false };
 
 /// The load after windows with these entries, requests and bytes.
-fn load_after(place: Place, windows: &[(u64, u64, u64)]) -> Load {
+fn load_after(place: LeaderPlace, windows: &[(u64, u64, u64)]) -> Load {
     let (mut meter, mut now, mut total) = (LoadMeter::default(), Instant::now(), Activity::default());
     meter.sample(now, total, place);
 

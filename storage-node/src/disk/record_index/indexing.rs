@@ -27,7 +27,7 @@ impl RecordIndex {
     /// If the index cannot be written.
     pub(crate) async fn index_oldest(&self, is_settled: impl Fn(SegmentId) -> bool) -> io::Result<bool> {
         let Some(segment) = self.first_unindexed().filter(|segment| is_settled(*segment)) else { return Ok(false) };
-        let Ok(_turn) = self.0.editing.try_lock() else { return Ok(false) };
+        let Ok(_guard) = self.0.editing.try_lock() else { return Ok(false) };
         let job = |(group, index): (&GroupId, &GroupIndex)| {
             let records = index.unindexed.get(&segment)?.clone();
             Some(Job { group: *group, version: self.version(*group), chains: index.chains.clone(), records })
@@ -59,7 +59,7 @@ impl RecordIndex {
     /// # Errors
     /// If a table cannot be read or written.
     pub(crate) async fn drop_removed(&self) -> io::Result<()> {
-        let Ok(_turn) = self.0.editing.try_lock() else { return Ok(()) };
+        let Ok(_guard) = self.0.editing.try_lock() else { return Ok(()) };
         let groups: Vec<GroupId> =
             self.0.groups.borrow().iter().filter(|(_, it)| !it.removed.is_empty()).map(|(group, _)| *group).collect();
         let mut result = Ok(());

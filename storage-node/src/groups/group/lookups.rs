@@ -16,7 +16,7 @@ const LISTS_MAX: usize = 2;
 /// A query may look at all changed streams. Up to this size that takes about a millisecond.
 const ON_CORE_BYTES_MAX: usize = 1 << 20;
 
-/// The turns of the requests of clients that read tables.
+/// The permits of the requests of clients that read tables.
 pub(super) struct TableReadPermits {
     loads: Semaphore,
     lists: Semaphore,
@@ -63,7 +63,7 @@ impl Group {
 
     pub(super) async fn load(&self, keys: Vec<StreamKey>) -> Result<(), Error> {
         debug!(situation = "loads_for_readers", group = %self.id, "a reader waits for its streams");
-        let _turn = self.turns.loads.acquire().await;
+        let _permit = self.permits.loads.acquire().await;
         let (loader, background) = (self.state.borrow().streams().loader(), self.state.borrow().background());
         let loaded = background.read(move || loader.load(keys)).await.map_err(|error| self.unreadable(&error))?;
         self.state.borrow_mut().remember(loaded);
@@ -78,7 +78,7 @@ impl Group {
         &self,
         query: impl FnOnce(&View<'_>) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let _turn = self.turns.lists.acquire().await;
+        let _permit = self.permits.lists.acquire().await;
         let sizes = self.state.borrow().tables().store().shared.sizes;
         let copy = |streams: &State| streams.for_lists().with_page_streams(sizes.page_streams);
         let query = move |streams: &View<'_>| if sizes.has_twin { streams.page_checked(query) } else { query(streams) };

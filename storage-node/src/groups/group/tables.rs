@@ -81,14 +81,14 @@ impl Group {
     fn checkpoint_to_free_space(self: &Rc<Self>, store: &TableStore) {
         let has_new_entries = self.replica.checkpointed() < self.replica.applied();
         let frees_space = store.replaced_bytes() > 0 || (has_new_entries && self.disk_is_full());
-        if frees_space && self.take_turn_to_free_space() {
+        if frees_space && self.admit_checkpoint_to_free_space() {
             let group = self.clone();
             spawn_local(async move { group.replica.checkpoint().await });
         }
     }
 
     /// Whether a checkpoint that only serves to free space may begin now. If so, the next one has to wait.
-    fn take_turn_to_free_space(&self) -> bool {
+    fn admit_checkpoint_to_free_space(&self) -> bool {
         if self.tables.freed_at.get().is_some_and(|at| at.elapsed() < FREEING_INTERVAL) {
             return false;
         }

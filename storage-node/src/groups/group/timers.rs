@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 use ursula_common::verb::{FireTimer, Op, Reply, TimerClock};
 use ursula_common::{Error, Millis};
-use ursula_stream_core::{TimerPiece, TimerTurns, View};
+use ursula_stream_core::{TimerPiece, TimerRotation, View};
 
 use super::{Group, Leader};
 
@@ -75,13 +75,13 @@ impl Leader {
         loop {
             self.timers.due_soon.notified().await;
 
-            let mut turns = TimerTurns::default();
+            let mut rotation = TimerRotation::default();
             while self.group.has_timer_within(LOOKAHEAD) {
                 let began = Instant::now();
                 let demand = self.group.state.borrow().demand.clone();
                 let mark = demand.mark();
 
-                match self.fire_piece(&mut turns).await {
+                match self.fire_piece(&mut rotation).await {
                     Ok(Left::Nothing) => sleep(TICK).await,
                     // The offload must catch up, whatever clients do.
                     Ok(Left::More) if self.group.has_many_waiting_streams() => {
@@ -89,7 +89,7 @@ impl Leader {
                     }
                     Ok(Left::More) => demand.give_way(mark, self.group.pause_after_piece(began)).await,
                     Err(_) => {
-                        turns = TimerTurns::default();
+                        rotation = TimerRotation::default();
                         sleep(FAILED_PAUSE).await;
                     }
                 }
@@ -99,12 +99,12 @@ impl Leader {
     }
 
     /// Proposes the ops for some due timers.
-    async fn fire_piece(&self, turns: &mut TimerTurns) -> Result<Left, Error> {
+    async fn fire_piece(&self, rotation: &mut TimerRotation) -> Result<Left, Error> {
         let clock = self.group.timer_clock();
         // Timers also become overdue while their tables cannot be read.
         self.timers.oldest_due.update(|known| known.or(Some(clock.now)));
 
-        let TimerPiece { streams: keys, has_more, .. } = self.group.next_timer_piece(turns, clock.now).await?;
+        let TimerPiece { streams: keys, has_more, .. } = self.group.next_timer_piece(rotation, clock.now).await?;
         let ops: Vec<(FireTimer, Millis)> =
             self.group.ask(|streams| keys.iter().filter_map(|key| streams.timer_op(key, clock)).collect()).await?;
         self.timers.oldest_due.set(ops.iter().map(|(_, due)| *due).min());
@@ -152,9 +152,9 @@ impl Group {
         self.state.borrow().streams().now().max(self.now())
     }
 
-    async fn next_timer_piece(&self, turns: &mut TimerTurns, now: Millis) -> Result<TimerPiece, Error> {
+    async fn next_timer_piece(&self, rotation: &mut TimerRotation, now: Millis) -> Result<TimerPiece, Error> {
         let limit = self.state.borrow().tables().store().shared.sizes.piece_streams.into();
-        let mut moved = std::mem::take(turns);
+        let mut moved = std::mem::take(rotation);
         let choose = move |streams: &View<'_>| (moved.next_piece(streams, now, limit), moved);
 
         let needs_tables = self.state.borrow().streams().needs_timer_scan(now);
@@ -163,7 +163,7 @@ impl Group {
             false => self.state.borrow().streams().read(choose),
         };
         let (piece, moved) = chosen.map_err(|error| self.unreadable(&error))?;
-        *turns = moved;
+        *rotation = moved;
 
         if needs_tables {
             self.state.borrow_mut().finish_timer_scan(&piece.progress);

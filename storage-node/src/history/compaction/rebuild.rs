@@ -144,9 +144,9 @@ pub(crate) struct Survey {
     earlier: BTreeSet<StreamId>,
     /// Streams with metadata in a later object.
     later: BTreeSet<StreamId>,
-    /// Streams with a recorded removal, and the turns of these.
+    /// Streams with a recorded removal, and the tickets of these.
     removed: BTreeSet<StreamId>,
-    turns: BTreeSet<u64>,
+    tickets: BTreeSet<u64>,
     /// The link to the last earlier pack.
     prev: Option<Link>,
     /// The head of the first later object.
@@ -179,10 +179,10 @@ impl Rebuild {
             gaps.extend(self.gap(stream, survey, next.made));
         }
         gaps.sort_unstable_by_key(|gap| gap.stream);
-        // A merge keeps removals by their turns, so these must differ from all others. The lowest free ones are not
+        // A merge keeps removals by their tickets, so these must differ from all others. The lowest free ones are not
         // above the lost ones, and therefore valid in every later object.
-        let turns = (1u64..).filter(|turn| !survey.turns.contains(turn));
-        inventory.removed = turns.zip(removed.difference(&survey.removed).copied()).collect();
+        let tickets = (1u64..).filter(|ticket| !survey.tickets.contains(ticket));
+        inventory.removed = tickets.zip(removed.difference(&survey.removed).copied()).collect();
         let metadata = state.rebuilt_metadata(&inventory).ok_or(RebuildError::NotYet)?;
 
         // Metadata that later objects supersede is not rebuilt, so a restore of an earlier time must not use this object.
@@ -218,7 +218,7 @@ impl Rebuild {
                 survey.next.get_or_insert(*pack.head());
             }
             survey.removed.extend(inventory.removed.iter().map(|(_, stream)| *stream));
-            survey.turns.extend(inventory.removed.iter().map(|(turn, _)| *turn));
+            survey.tickets.extend(inventory.removed.iter().map(|(ticket, _)| *ticket));
         }
         Ok(survey)
     }

@@ -259,7 +259,7 @@ impl Plan {
         let of_groups = self.backup.groups.values().flat_map(|cut| cut.history.objects.iter().enumerate());
         let mut objects: Vec<(usize, &Object)> = of_groups.collect();
 
-        objects.sort_by_key(|(turn, _)| *turn);
+        objects.sort_by_key(|(round, _)| *round);
         objects.into_iter().map(|(_, object)| *object).collect()
     }
 

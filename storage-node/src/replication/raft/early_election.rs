@@ -62,11 +62,11 @@ impl<M: StateMachine> Replica<M> {
         }
         let voters = self.voters().pop().unwrap_or_default();
         let followers = voters.into_iter().filter(|node| *node != leader).collect();
-        let followers = in_turn(followers, group, shared_order());
-        let Some(turn) = followers.iter().position(|node| *node == peers.node()) else { return };
+        let followers = in_order(followers, group, shared_order());
+        let Some(rank) = followers.iter().position(|node| *node == peers.node()) else { return };
 
-        let (turn, count) = (turn as u32, followers.len() as u32);
-        let first_at = heard_at + PROMISE + MARGIN + SPACING * turn;
+        let (rank, count) = (rank as u32, followers.len() as u32);
+        let first_at = heard_at + PROMISE + MARGIN + SPACING * rank;
         let attempts = spawn_local(stand(self.raft.clone(), lead.term, first_at, SPACING * count));
         self.early_election.give_way();
         self.early_election.planned_after.set(Some(heard_at));
@@ -75,7 +75,7 @@ impl<M: StateMachine> Replica<M> {
 }
 
 /// The followers in the order of their attempts. Groups without a shared order spread over them.
-fn in_turn(mut followers: Vec<NodeId>, group: GroupId, shared_order: Option<Vec<NodeId>>) -> Vec<NodeId> {
+fn in_order(mut followers: Vec<NodeId>, group: GroupId, shared_order: Option<Vec<NodeId>>) -> Vec<NodeId> {
     if let Some(order) = shared_order {
         followers.sort_by_key(|node| order.iter().position(|other| other == node).unwrap_or(usize::MAX));
     } else {

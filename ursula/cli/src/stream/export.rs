@@ -17,7 +17,7 @@ use ursula_common::clock::SystemClock;
 pub(super) use self::flags::ExportFlags;
 use self::printer::{Printer, Progress};
 use self::ranks::{RankSorter, Ranks};
-use self::read_ahead::{ReadAhead, Turn};
+use self::read_ahead::{Prefetched, ReadAhead};
 use self::reader::Reader;
 use self::resume::{Checkpoint, ExportFile};
 use super::archive::{Beginning, Line, Totals, VERSION};
@@ -114,24 +114,24 @@ impl Exporter<'_> {
             let rank = ranks.take(&listed.name)?;
             self.read_ahead.push(listed, rank);
             while self.read_ahead.is_full()
-                && let Some(turn) = self.read_ahead.pop().await
+                && let Some(next) = self.read_ahead.pop().await
             {
-                self.print(turn).await?;
+                self.print(next).await?;
             }
         }
-        while let Some(turn) = self.read_ahead.pop().await {
-            self.print(turn).await?;
+        while let Some(next) = self.read_ahead.pop().await {
+            self.print(next).await?;
         }
         Ok(())
     }
 
-    async fn print(&mut self, turn: Turn) -> Result<(), Failure> {
-        if let Some(buffer) = turn.buffer {
+    async fn print(&mut self, next: Prefetched) -> Result<(), Failure> {
+        if let Some(buffer) = next.buffer {
             return buffer.write_to(&mut self.printer).await;
         }
         let mut reader = Reader { client: self.client, target: &mut self.printer };
-        let printed = Box::pin(reader.stream(&turn.listed, turn.rank)).await;
-        printed.map_err(|failure| Failure { text: format!("{}: {}", turn.listed.name, failure.text), ..failure })
+        let printed = Box::pin(reader.stream(&next.listed, next.rank)).await;
+        printed.map_err(|failure| Failure { text: format!("{}: {}", next.listed.name, failure.text), ..failure })
     }
 }
 

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use ursula_client::Client;
 
 use self::parse::{Activity, Item, Parser};
-use self::source::{Place, Source};
+use self::source::{LinePosition, Source};
 use self::target::{Pass, Target};
 use super::archive::Totals;
 use super::copy::timers_not_set;
@@ -57,7 +57,7 @@ struct Counts {
     trimmed: u64,
     timers: u64,
     /// The lines of the streams, from the first pass.
-    streams: Vec<(Activity, Place)>,
+    streams: Vec<(Activity, LinePosition)>,
 }
 
 /// Imports an export. Returns the result as text and as JSON.

@@ -24,7 +24,7 @@ const SMALL_BYTES_MAX: usize = 2 << 20;
 /// What a request holds until its events are stored.
 pub(super) struct Memory {
     _events: Reservation,
-    _turn: Option<Reservation>,
+    _permit: Option<Reservation>,
 }
 
 pub(super) async fn read(
@@ -34,13 +34,13 @@ pub(super) async fn read(
     body: Body,
 ) -> Result<(Batch, Memory), HandlerError> {
     let bucket = parts.bucket().clone();
-    let (Upload { bytes: body, mut reserved }, turn) = receive(gateway, &bucket, head, body).await?;
+    let (Upload { bytes: body, mut reserved }, permit) = receive(gateway, &bucket, head, body).await?;
     let body_bytes = body.len();
     let converted = compute(body_bytes, move || {
         let batch = parts.batch(&body, &mut |event_bytes| reserved.grow_to(body_bytes + event_bytes))?;
         drop(body);
         reserved.shrink_to(batch.bytes);
-        Ok((batch, Memory { _events: reserved, _turn: turn }))
+        Ok((batch, Memory { _events: reserved, _permit: permit }))
     });
     let (batch, memory) = match converted.await {
         Err(ProtocolError::OtlpTooLarge) => return Err(too_large(gateway, &bucket)),
@@ -53,7 +53,7 @@ pub(super) async fn read(
     Ok((batch, memory))
 }
 
-/// The whole body, and the turn of a large one.
+/// The whole body, and the permit of a large one.
 async fn receive(
     gateway: &App,
     bucket: &BucketName,
@@ -72,19 +72,19 @@ async fn receive(
     }
     // The events take about as much memory again.
     let expected_bytes = 2 * length.map_or(BODY_BYTES_MAX, |length| length as usize);
-    let mut turn = take_turn(gateway, bucket, expected_bytes).await?;
+    let mut permit = acquire_permit(gateway, bucket, expected_bytes).await?;
     let whole = reader.extend(beginning, BODY_BYTES_MAX).await?;
     if reader.has_more() {
         return Err(too_large(gateway, bucket).closing());
     }
-    turn.shrink_to(2 * whole.bytes.len());
-    Ok((whole, Some(turn)))
+    permit.shrink_to(2 * whole.bytes.len());
+    Ok((whole, Some(permit)))
 }
 
 /// Waits until the share of the bucket has room for a large request.
-async fn take_turn(gateway: &App, bucket: &BucketName, bytes: usize) -> Result<Reservation, HandlerError> {
-    let turn = gateway.large_exports.share(bucket).reserve(bytes);
-    let waited = timeout(gateway.config.body_timeout(), turn).await;
+async fn acquire_permit(gateway: &App, bucket: &BucketName, bytes: usize) -> Result<Reservation, HandlerError> {
+    let permit = gateway.large_exports.share(bucket).reserve(bytes);
+    let waited = timeout(gateway.config.body_timeout(), permit).await;
     waited.map_err(|_| HandlerError::from(Error::Overloaded).closing())
 }
 

@@ -36,7 +36,7 @@ fn many_busy_buckets_leave_places_for_writers_and_for_a_quiet_bucket() {
 
 #[tokio::test]
 async fn a_bucket_leaves_places_for_others() {
-    let places = Places::new(80);
+    let places = ConnectionPlaces::new(80);
     let mut held = Vec::new();
     for _ in 0..67 {
         let place = places.take().await;
@@ -56,7 +56,7 @@ async fn a_bucket_leaves_places_for_others() {
 
 #[tokio::test]
 async fn live_readers_over_http2_leave_places_for_writers_and_other_buckets() {
-    let places = Places::new(1);
+    let places = ConnectionPlaces::new(1);
     let place = places.take().await;
     let reader = User { is_live: true, ..bucket("busy") };
 
@@ -70,7 +70,7 @@ async fn live_readers_over_http2_leave_places_for_writers_and_other_buckets() {
 
 #[tokio::test]
 async fn the_connection_of_a_proxy_counts_for_its_latest_bucket() {
-    let places = Places::new(1);
+    let places = ConnectionPlaces::new(1);
     let place = places.take().await;
     for name in ["first", "second", "first"] {
         assert!(place.count_for(&bucket(name)));
@@ -83,7 +83,7 @@ async fn the_connection_of_a_proxy_counts_for_its_latest_bucket() {
 
 #[tokio::test(start_paused = true)]
 async fn a_place_is_wanted_once_another_connection_has_waited() {
-    let places = Places::new(1);
+    let places = ConnectionPlaces::new(1);
     let first = places.take().await;
 
     assert!(timeout(CROWDED_AFTER / 2, places.take()).await.is_err());

@@ -10,7 +10,7 @@ use super::{FILTERED_BYTES_MAX, Feed};
 use crate::cluster::link::record_ends;
 use crate::cluster::{AfterFeed, Cluster, FeedConsumer, FeedEvents, Tail, TailSource};
 use crate::live::hub::{Content, FeedKey, Form, Frame};
-use crate::platform::Turns;
+use crate::platform::FilterScheduler;
 
 /// The frame for a larger event takes more than a millisecond.
 const FRAMED_HERE_BYTES_MAX: usize = 1 << 20;
@@ -27,7 +27,7 @@ pub(super) enum Prepared {
 pub(super) struct Upstream<'a> {
     pub(super) feed: &'a Feed,
     pub(super) key: &'a FeedKey,
-    pub(super) turns: &'a Turns,
+    pub(super) scheduler: &'a FilterScheduler,
     pub(super) clock: &'a dyn Clock,
 }
 
@@ -41,7 +41,7 @@ impl Upstream<'_> {
             Some(_) if bytes > FILTERED_BYTES_MAX => Ok(Prepared::Matches(Vec::new())),
             Some((filter, format)) => {
                 let matching = content_of(event).matches(Form { format, ..form }, lineage, filter, cursor);
-                self.turns.filter(bucket, bytes, matching).await.map(Prepared::Matches)
+                self.scheduler.filter(bucket, bytes, matching).await.map(Prepared::Matches)
             }
             None if bytes > FRAMED_HERE_BYTES_MAX && self.is_one_frame(event) => {
                 let (content, up_to_date, closed) = (content_of(event), event.up_to_date, event.closed);
@@ -51,7 +51,7 @@ impl Upstream<'_> {
                     }
                     Prepared::Frame(Box::new(Frame::new(form, &lineage, content, cursor, up_to_date, closed)))
                 };
-                self.turns.filter(bucket, bytes, framing).await
+                self.scheduler.filter(bucket, bytes, framing).await
             }
             None => Ok(Prepared::Nothing),
         }

@@ -107,7 +107,7 @@ impl Store {
     /// Appends the state as one record. Returns `None` if another gateway was faster.
     async fn write_whole(&self, key: &SubscriptionKey) -> Result<Option<Arc<Known>>, RequestError> {
         // Decisions of this gateway wait, or a busy subscription would always be faster.
-        let _turn = self.lock(key).await?;
+        let _guard = self.lock(key).await?;
         let known = self.load(key).await?.ok_or(SubscriptionError::NotFound)?;
 
         let whole = [Event::whole(&known.state)];

@@ -1,4 +1,4 @@
-//! The steps of a decision: take the turn, get the state, bring the tails up to date, decide, and append the records.
+//! The steps of a decision: take the lock, get the state, bring the tails up to date, decide, and append the records.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::services::subscriptions::locator::{Locator, PositionSearch};
 use crate::services::subscriptions::tracker::Tracker;
 
 /// How long a decision waits for the earlier ones of its subscription in this gateway.
-const TURN_TIMEOUT: Duration = Duration::from_secs(10);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after tidying has left as much to tidy.
 const TIDYING_PAUSE: Duration = Duration::from_secs(1);
 /// How long a reader of the log waits for a decision that may have written what it wants.
@@ -50,13 +50,13 @@ pub(crate) enum Needs<'a> {
 pub(crate) struct Decided<T> {
     pub(crate) answer: T,
     pub(crate) known: Arc<Known>,
-    turn: Option<Turn>,
+    guard: Option<Guard>,
 }
 
 impl<T> Decided<T> {
     /// The tails that the decision was made with, if it needed them.
     pub(crate) fn tails(&self) -> Option<&Tails> {
-        self.turn.as_ref().map(|tracked| &tracked.tracker.tails)
+        self.guard.as_ref().map(|tracked| &tracked.tracker.tails)
     }
 }
 
@@ -71,7 +71,7 @@ pub(super) struct Tracked {
     pub(super) race: Race,
 }
 
-type Turn = OwnedMutexGuard<Tracked>;
+type Guard = OwnedMutexGuard<Tracked>;
 pub(super) type Check<'a> = &'a (dyn Fn(&State) -> Result<(), SubscriptionError> + Sync);
 type Decide<'a> = &'a mut (dyn FnMut(&mut Transition<'_>) + Send);
 
@@ -101,8 +101,8 @@ impl Store {
             let mut decide = |transition: &mut Transition<'_>| answer = Some(decide(transition));
             let attempt = self.attempt(key, needs, &tries, &check, &mut decide);
             let committed = Box::pin(attempt).await?;
-            let Some(((known, turn), answer)) = committed.zip(answer) else { return Ok(None) };
-            Ok(Some(Decided { answer: answer?, known, turn }))
+            let Some(((known, guard), answer)) = committed.zip(answer) else { return Ok(None) };
+            Ok(Some(Decided { answer: answer?, known, guard }))
         })
         .await
     }
@@ -121,8 +121,8 @@ impl Store {
         self.decide(key, needs, |_| Ok(()), decide).await
     }
 
-    pub(super) async fn lock(&self, key: &SubscriptionKey) -> Result<Turn, Error> {
-        timeout(TURN_TIMEOUT, self.tracked(key).lock_owned()).await.map_err(|_| Error::Overloaded)
+    pub(super) async fn lock(&self, key: &SubscriptionKey) -> Result<Guard, Error> {
+        timeout(LOCK_TIMEOUT, self.tracked(key).lock_owned()).await.map_err(|_| Error::Overloaded)
     }
 
     /// Waits a moment for the decisions that are under way.
@@ -157,10 +157,10 @@ impl Store {
         tries: &AtomicU32,
         check: Check<'_>,
         decide: Decide<'_>,
-    ) -> Result<Option<(Arc<Known>, Option<Turn>)>, RequestError> {
+    ) -> Result<Option<(Arc<Known>, Option<Guard>)>, RequestError> {
         let mut this = self.next_try(tries);
 
-        // A refusal needs no turn, and a long read of the log must not have it.
+        // A refusal needs no lock, and a long read of the log must not have it.
         if self.cached(key).is_none_or(|known| check(&known.state).is_err()) {
             self.checked_state(key, Try { has_lost: true, ..this }, check).await?;
         }
@@ -172,8 +172,8 @@ impl Store {
 
         let mut searched_for: Option<Arc<Known>> = None;
         loop {
-            let (known, mut turn) = self.take_turn(key, needs, this, check).await?;
-            let Some(known) = self.keep_up(key, needs, known, &mut turn).await? else { return Ok(None) };
+            let (known, mut guard) = self.lock_and_refresh(key, needs, this, check).await?;
+            let Some(known) = self.keep_up(key, needs, known, &mut guard).await? else { return Ok(None) };
 
             // A move of the horizon outdates the searches, and a whole list would then lack their streams. This ends, because
             // the next move waits until those streams were handed out.
@@ -184,15 +184,17 @@ impl Store {
                 debug!(situation = "outdated_searches", "the horizon has moved during the searches of a claim");
             }
 
-            let searches = self.searches(key, needs, &known.state, &mut turn);
-            let can_proceed = searches.is_empty() || known.state.has_located_work(&turn.tracker.tails, self.now());
+            let searches = self.searches(key, needs, &known.state, &mut guard);
+            let can_proceed = searches.is_empty() || known.state.has_located_work(&guard.tracker.tails, self.now());
             if searches.is_empty() || has_waited && can_proceed {
-                let Some(known) = self.decide_in_turn(key, known, &mut turn, decide).await? else { return Ok(None) };
+                let Some(known) = self.decide_under_lock(key, known, &mut guard, decide).await? else {
+                    return Ok(None);
+                };
                 let is_valid = matches!(needs, Needs::Check(_)) || self.was_current(key, &known, this).await?;
-                return Ok(is_valid.then_some((known, Some(turn))));
+                return Ok(is_valid.then_some((known, Some(guard))));
             }
 
-            drop(turn);
+            drop(guard);
             await_searches(searches, needs, can_proceed).await?;
             if searched_for.is_some() {
                 // A search finds nothing in a stream that was deleted after the tails were read.
@@ -210,36 +212,36 @@ impl Store {
         decide: Decide<'_>,
     ) -> Result<Option<Arc<Known>>, RequestError> {
         // A renewal first avoids the queue, which waits for all groups. But it would never overtake a busy one.
-        let mut turn =
+        let mut guard =
             if this.has_lost { Some(self.lock(key).await?) } else { self.tracked(key).try_lock_owned().ok() };
-        let known = match &mut turn {
-            Some(turn) => self.state_in_turn(key, &mut turn.race, this, check).await?,
+        let known = match &mut guard {
+            Some(guard) => self.state_under_lock(key, &mut guard.race, this, check).await?,
             None => self.checked_state(key, this, check).await?,
         };
 
-        if turn.is_none() && known.log.ends_with_request() {
+        if guard.is_none() && known.log.ends_with_request() {
             return Ok(None);
         }
 
         let no_tails = Tails::new(self.sizes(), Arc::default());
         let (state, mut events) = self.transit(key, &known, &no_tails, decide);
-        if let Some(turn) = &turn {
-            turn.race.end_wait(&known, &mut events);
+        if let Some(guard) = &guard {
+            guard.race.end_wait(&known, &mut events);
         }
 
         let committed = self.commit(key, known, state, &events).await;
-        let committed = match &mut turn {
-            Some(turn) => turn.race.note(committed)?,
+        let committed = match &mut guard {
+            Some(guard) => guard.race.note(committed)?,
             None => unless_conflict(committed)?,
         };
-        drop(turn);
+        drop(guard);
 
         let Some(known) = committed else { return Ok(None) };
         Ok(self.was_current(key, &known, this).await?.then_some(known))
     }
 
     /// The state for the next append of this gateway, once the race with other gateways is fair.
-    pub(super) async fn state_in_turn(
+    pub(super) async fn state_under_lock(
         &self,
         key: &SubscriptionKey,
         race: &mut Race,
@@ -273,54 +275,54 @@ impl Store {
     }
 
     /// Waits for the earlier decisions in this gateway, and brings the tails up to date.
-    async fn take_turn(
+    async fn lock_and_refresh(
         &self,
         key: &SubscriptionKey,
         needs: Needs<'_>,
         this: Try,
         check: Check<'_>,
-    ) -> Result<(Arc<Known>, Turn), RequestError> {
-        let mut turn = self.lock(key).await?;
-        let Tracked { locator, tracker, .. } = &mut *turn;
+    ) -> Result<(Arc<Known>, Guard), RequestError> {
+        let mut guard = self.lock(key).await?;
+        let Tracked { locator, tracker, .. } = &mut *guard;
         locator.collect(&mut tracker.tails);
 
         let (vouched, since) = match needs {
             Needs::Check(since) if !this.has_lost => (self.cached(key), since),
             _ => (None, this.began),
         };
-        let mut known = match vouched.filter(|known| !turn.race.has_lost() && !known.log.ends_with_request()) {
+        let mut known = match vouched.filter(|known| !guard.race.has_lost() && !known.log.ends_with_request()) {
             Some(known) => known,
-            None => self.state_in_turn(key, &mut turn.race, this, check).await?,
+            None => self.state_under_lock(key, &mut guard.race, this, check).await?,
         };
 
         // The tails must not meet a state that is older than the last one.
-        if turn.known.as_ref().is_some_and(|last| !known.includes(last)) {
+        if guard.known.as_ref().is_some_and(|last| !known.includes(last)) {
             known = self.checked_state(key, Try { began: self.moment(), has_lost: true }, check).await?;
         }
-        if turn.known.as_ref().is_some_and(|last| !known.includes(last)) {
-            *turn = self.untracked();
+        if guard.known.as_ref().is_some_and(|last| !known.includes(last)) {
+            *guard = self.untracked();
         }
 
         let more = if let Needs::TailsWith(more) = needs { more } else { &[] };
-        let is_fresh = more.is_empty() && turn.is_fresh(since, &known);
-        turn.known = Some(known.clone());
+        let is_fresh = more.is_empty() && guard.is_fresh(since, &known);
+        guard.known = Some(known.clone());
 
         if is_fresh {
-            self.settle(key, &known.state, &mut turn).await?;
-            return Ok((known, turn));
+            self.settle(key, &known.state, &mut guard).await?;
+            return Ok((known, guard));
         }
 
-        turn.refreshed = None;
+        guard.refreshed = None;
         let began = self.moment();
         let linked = known.state.linked().with(more);
         let lister = Lister { cluster: &self.cluster, bucket: &key.bucket, state: &known.state, linked: &linked };
 
-        turn.tracker.set_sizes(self.sizes());
-        turn.tracker.refresh(&lister).await?;
-        turn.refreshed = more.is_empty().then_some(began);
+        guard.tracker.set_sizes(self.sizes());
+        guard.tracker.refresh(&lister).await?;
+        guard.refreshed = more.is_empty().then_some(began);
 
-        self.weigh(key, &turn);
-        Ok((known, turn))
+        self.weigh(key, &guard);
+        Ok((known, guard))
     }
 
     /// Moves the horizon while the decision could not find all work otherwise, or if a check finds it due. Returns the
@@ -330,31 +332,31 @@ impl Store {
         key: &SubscriptionKey,
         needs: Needs<'_>,
         mut known: Arc<Known>,
-        turn: &mut Turn,
+        guard: &mut Guard,
     ) -> Result<Option<Arc<Known>>, RequestError> {
         if let Needs::TailsWith(_) = needs {
             return Ok(Some(known));
         }
         // Checks can lose every race against a gateway with busy workers. That one must tidy then.
-        let is_responsible = matches!(needs, Needs::Check(_)) || turn.tracker.tails.is_overdue();
-        let mut may_tidy = is_responsible && turn.tidy_after.is_none_or(|at| at <= Instant::now());
+        let is_responsible = matches!(needs, Needs::Check(_)) || guard.tracker.tails.is_overdue();
+        let mut may_tidy = is_responsible && guard.tidy_after.is_none_or(|at| at <= Instant::now());
         loop {
             let before = known.at();
-            let tails = &turn.tracker.tails;
+            let tails = &guard.tracker.tails;
             let after = if tails.is_overfull(&known.state) {
-                self.decide_in_turn(key, known, turn, &mut |transition| transition.omit_idle()).await?
+                self.decide_under_lock(key, known, guard, &mut |transition| transition.omit_idle()).await?
             } else if tails.must_advance() || may_tidy && tails.should_tidy() {
                 may_tidy = false;
-                self.tidy(key, known, turn).await?
+                self.tidy(key, known, guard).await?
             } else {
                 return Ok(Some(known));
             };
             let Some(after) = after else { return Ok(None) };
             known = after;
-            self.settle(key, &known.state, turn).await?;
-            self.weigh(key, turn);
-            turn.tidy_after = turn.tracker.tails.should_tidy().then(|| Instant::now() + TIDYING_PAUSE);
-            if known.at() == before && !turn.tracker.tails.is_overfull(&known.state) {
+            self.settle(key, &known.state, guard).await?;
+            self.weigh(key, guard);
+            guard.tidy_after = guard.tracker.tails.should_tidy().then(|| Instant::now() + TIDYING_PAUSE);
+            if known.at() == before && !guard.tracker.tails.is_overfull(&known.state) {
                 return Ok(Some(known));
             }
         }
@@ -365,23 +367,23 @@ impl Store {
         &self,
         key: &SubscriptionKey,
         known: Arc<Known>,
-        turn: &mut Turn,
+        guard: &mut Guard,
     ) -> Result<Option<Arc<Known>>, RequestError> {
         let linked = known.state.linked();
         let lister = Lister { cluster: &self.cluster, bucket: &key.bucket, state: &known.state, linked: &linked };
-        let looked_up = turn.tracker.tails.begin_kept(&known.state, self.now());
-        lister.find_kept(&mut turn.tracker.tails, &looked_up).await?;
+        let looked_up = guard.tracker.tails.begin_kept(&known.state, self.now());
+        lister.find_kept(&mut guard.tracker.tails, &looked_up).await?;
         lister.advance_time().await?;
         // That took long, so on a busy subscription other gateways have appended. The state is read again.
-        turn.refreshed = None;
+        guard.refreshed = None;
         let Some(current) = self.load(key).await?.filter(|current| current.state.has_horizons_of(&known.state)) else {
             return Ok(None);
         };
-        turn.known = Some(current.clone());
+        guard.known = Some(current.clone());
         let lister = Lister { state: &current.state, ..lister };
-        turn.tracker.refresh(&lister).await?;
-        lister.find_kept(&mut turn.tracker.tails, &[]).await?;
-        Ok(self.decide_in_turn(key, current, turn, &mut |transition| transition.tidy(&looked_up)).await?)
+        guard.tracker.refresh(&lister).await?;
+        lister.find_kept(&mut guard.tracker.tails, &[]).await?;
+        Ok(self.decide_under_lock(key, current, guard, &mut |transition| transition.tidy(&looked_up)).await?)
     }
 
     /// Starts the searches for positions. Returns those that the decision should wait for.
@@ -406,27 +408,27 @@ impl Store {
         if searches.is_empty() || state.awaits_search(tails, count) { searches } else { Vec::new() }
     }
 
-    async fn settle(&self, key: &SubscriptionKey, state: &State, turn: &mut Turn) -> Result<(), Error> {
+    async fn settle(&self, key: &SubscriptionKey, state: &State, guard: &mut Guard) -> Result<(), Error> {
         let linked = state.linked();
-        turn.tracker.settle(&Lister { cluster: &self.cluster, bucket: &key.bucket, state, linked: &linked }).await
+        guard.tracker.settle(&Lister { cluster: &self.cluster, bucket: &key.bucket, state, linked: &linked }).await
     }
 
-    async fn decide_in_turn(
+    async fn decide_under_lock(
         &self,
         key: &SubscriptionKey,
         known: Arc<Known>,
-        turn: &mut Turn,
+        guard: &mut Guard,
         decide: Decide<'_>,
     ) -> Result<Option<Arc<Known>>, Error> {
-        let (state, mut events) = self.transit(key, &known, &turn.tracker.tails, decide);
-        turn.race.end_wait(&known, &mut events);
+        let (state, mut events) = self.transit(key, &known, &guard.tracker.tails, decide);
+        guard.race.end_wait(&known, &mut events);
 
         let has_same_links = events.is_empty() || state.linked() == known.state.linked();
-        let refreshed = turn.refreshed.take();
-        let Some(known) = turn.race.note(self.commit(key, known, state, &events).await)? else { return Ok(None) };
-        turn.known = Some(known.clone());
+        let refreshed = guard.refreshed.take();
+        let Some(known) = guard.race.note(self.commit(key, known, state, &events).await)? else { return Ok(None) };
+        guard.known = Some(known.clone());
         if has_same_links {
-            turn.refreshed = refreshed;
+            guard.refreshed = refreshed;
         }
         Ok(Some(known))
     }
@@ -439,9 +441,9 @@ impl Store {
         transition.finish()
     }
 
-    fn weigh(&self, key: &SubscriptionKey, turn: &Turn) {
-        let bytes = ENTRY_BYTES + turn.tracker.tails.memory_bytes() as u64;
-        self.tails.insert(key.clone(), (OwnedMutexGuard::mutex(turn).clone(), bytes));
+    fn weigh(&self, key: &SubscriptionKey, guard: &Guard) {
+        let bytes = ENTRY_BYTES + guard.tracker.tails.memory_bytes() as u64;
+        self.tails.insert(key.clone(), (OwnedMutexGuard::mutex(guard).clone(), bytes));
     }
 }
 

@@ -149,15 +149,15 @@ impl Store {
         let tries = AtomicU32::new(0);
 
         compare_and_swap(|| async {
-            let mut turn = self.lock(key).await?;
+            let mut guard = self.lock(key).await?;
             let this = self.next_try(&tries);
-            let before = self.state_in_turn(key, &mut turn.race, this, &|_| Ok(())).await?;
+            let before = self.state_under_lock(key, &mut guard.race, this, &|_| Ok(())).await?;
             let Some(stored) = records(&before) else { return Ok(Some(None)) };
 
             let mut log = before.log.clone();
             log.read(before.at(), &stored).map_err(|_| Error::Malformed)?;
 
-            let appended = turn.race.note(self.log(key)?.append(stored, before.at()).await)?;
+            let appended = guard.race.note(self.log(key)?.append(stored, before.at()).await)?;
             Ok(appended.map(|_| Some(self.remember(key, before.after_append(log, this.began)))))
         })
         .await

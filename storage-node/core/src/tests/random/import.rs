@@ -154,7 +154,7 @@ impl Walk {
         stream.offload = Some(Box::new(StreamOffload {
             end: stream.tail,
             pack: found,
-            turn: 0,
+            ticket: 0,
             changed: 0,
             footprint: Some(Default::default()),
         }));

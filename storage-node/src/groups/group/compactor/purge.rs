@@ -162,8 +162,8 @@ impl Compactor {
     async fn await_removals(&self) -> Result<(), Failed> {
         // A pack that was planned earlier adds its removed streams to the queue when it is committed.
         for _ in 0..2 {
-            let turn = self.group.state.borrow().streams().last_turn();
-            self.await_offload(turn, self.newest().unwrap_or_default()).await.map_err(|_| Failed)?;
+            let ticket = self.group.state.borrow().streams().last_ticket();
+            self.await_offload(ticket, self.newest().unwrap_or_default()).await.map_err(|_| Failed)?;
         }
         Ok(())
     }

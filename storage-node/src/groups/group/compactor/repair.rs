@@ -41,7 +41,7 @@ impl Compactor {
         let state = self.group.state.borrow().streams().clone();
         // At the limit of replaced objects the new one would be an orphan.
         let op = state.merge_op(run.len()).ok_or(RebuildError::NotCommitted)?;
-        self.await_offload(state.last_turn(), last).await?;
+        self.await_offload(state.last_ticket(), last).await?;
 
         let (group, now) = (self.group.id, self.group.now());
         let id = PackId { group, first, last, nonce: runtime::random() };
@@ -98,10 +98,10 @@ impl Compactor {
         (SPAN_OBJECTS * self.object_store.compaction().object_bytes).min(Builder::BYTES_MAX as u64)
     }
 
-    /// Waits until packs have the changes up to a turn, and a pack follows `last`: the newest object cannot be replaced.
-    pub(super) async fn await_offload(&self, turn: u64, last: u64) -> Result<(), RebuildError> {
+    /// Waits until packs have the changes up to a ticket, and a pack follows `last`: the newest object cannot be replaced.
+    pub(super) async fn await_offload(&self, ticket: u64, last: u64) -> Result<(), RebuildError> {
         let deadline = Instant::now() + OFFLOAD_TIMEOUT;
-        while self.newest() <= Some(last) || !self.group.state.borrow().streams().has_offloaded_turns(turn) {
+        while self.newest() <= Some(last) || !self.group.state.borrow().streams().has_offloaded_tickets(ticket) {
             if Instant::now() >= deadline {
                 return Err(RebuildError::NotYet);
             }

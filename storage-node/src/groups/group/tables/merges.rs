@@ -118,7 +118,7 @@ impl Group {
             if store.failed_checkpoints() > failures {
                 return false;
             }
-            if self.take_turn_to_free_space() {
+            if self.admit_checkpoint_to_free_space() {
                 self.replica.checkpoint().await;
             }
             if self.pause().await.is_none() {

@@ -18,14 +18,14 @@ pub(crate) struct Oneshot;
 #[error("the sender was dropped")]
 pub(crate) struct Unanswered;
 
-struct Slot<T> {
+struct Channel<T> {
     message: Cell<Option<T>>,
     reader: Cell<Option<Waker>>,
 }
 
-pub(crate) struct Sender<T>(Rc<Slot<T>>);
+pub(crate) struct Sender<T>(Rc<Channel<T>>);
 
-pub(crate) struct Receiver<T>(Rc<Slot<T>>);
+pub(crate) struct Receiver<T>(Rc<Channel<T>>);
 
 impl oneshot::Oneshot for Oneshot {
     type Sender<T: OptionalSend> = Sender<T>;
@@ -33,7 +33,7 @@ impl oneshot::Oneshot for Oneshot {
     type ReceiverError = Unanswered;
 
     fn channel<T: OptionalSend>() -> (Sender<T>, Receiver<T>) {
-        let slot = Rc::new(Slot { message: Cell::new(None), reader: Cell::new(None) });
+        let slot = Rc::new(Channel { message: Cell::new(None), reader: Cell::new(None) });
         (Sender(slot.clone()), Receiver(slot))
     }
 }

@@ -40,7 +40,7 @@ struct Queued {
 }
 
 /// The stream to print now.
-pub(super) struct Turn {
+pub(super) struct Prefetched {
     pub(super) listed: Rc<StreamDetails>,
     pub(super) rank: Option<u64>,
     /// `None` if the stream has yet to be read.
@@ -66,14 +66,14 @@ impl ReadAhead {
     }
 
     /// Waits for the first stream of the queue.
-    pub(super) async fn pop(&mut self) -> Option<Turn> {
+    pub(super) async fn pop(&mut self) -> Option<Prefetched> {
         let Queued { listed, rank, task } = self.queue.pop_front()?;
         let read = match task {
             Some(task) => task.await.expect("a reader does not panic").map(Some),
             None => Ok(None),
         };
         self.window = if read.is_ok() { STREAMS_MAX.min(self.window + 1) } else { self.window.div_ceil(2) };
-        Some(Turn { listed, rank, buffer: read.unwrap_or(None) })
+        Some(Prefetched { listed, rank, buffer: read.unwrap_or(None) })
     }
 
     fn spawn(&self, listed: Rc<StreamDetails>, rank: Option<u64>) -> JoinHandle<Result<Buffer, Failure>> {

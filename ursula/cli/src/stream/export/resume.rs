@@ -161,7 +161,7 @@ struct Current {
 
 /// The fields that show whether a line is in its place.
 #[derive(Deserialize)]
-struct Place<'a> {
+struct LineHead<'a> {
     kind: &'a str,
     #[serde(borrow, default)]
     stream: Cow<'a, str>,
@@ -179,7 +179,7 @@ impl Scan {
         if !line.ends_with(b"\n") {
             return Some(());
         }
-        let place: Place<'_> = serde_json::from_slice(line).ok()?;
+        let place: LineHead<'_> = serde_json::from_slice(line).ok()?;
         match place.kind {
             "stream" => self.begin_stream(serde_json::from_slice(line).ok()?)?,
             "record" => {
@@ -201,7 +201,7 @@ impl Scan {
     }
 
     /// The current stream, if a line continues it.
-    fn stream_at(&mut self, place: &Place<'_>) -> Option<&mut Current> {
+    fn stream_at(&mut self, place: &LineHead<'_>) -> Option<&mut Current> {
         let at = position(place.offset?).ok()?;
         self.current.as_mut().filter(|current| current.description.stream == place.stream && current.at == at)
     }

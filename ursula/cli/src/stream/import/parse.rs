@@ -17,7 +17,7 @@ use ursula_common::limits::{
 };
 use ursula_common::{AttributePatch, Attributes, Clock, ContentType, StreamName};
 
-use super::source::{Place, Source};
+use super::source::{LinePosition, Source};
 use crate::cluster::paint::size;
 use crate::failure::Failure;
 use crate::stream::archive::{
@@ -72,7 +72,7 @@ pub(super) struct Parser {
     new_prefix: Option<String>,
     keeps_settings: bool,
     /// The place of the last value.
-    place: Place,
+    place: LinePosition,
     version: u64,
     /// Whether the items end with one stream, which a first pass has found.
     reads_one: bool,
@@ -103,7 +103,7 @@ impl Parser {
             source,
             new_prefix,
             keeps_settings,
-            place: Place::default(),
+            place: LinePosition::default(),
             version: VERSION,
             reads_one: false,
             prefix: None,
@@ -114,7 +114,7 @@ impl Parser {
     }
 
     /// The place of the last item.
-    pub(super) fn place(&self) -> Place {
+    pub(super) fn place(&self) -> LinePosition {
         self.place
     }
 
@@ -124,7 +124,7 @@ impl Parser {
     }
 
     /// Goes back to the place of a stream. The items then end with that stream.
-    pub(super) fn repeat(&mut self, stream: Place) -> Result<(), Failure> {
+    pub(super) fn repeat(&mut self, stream: LinePosition) -> Result<(), Failure> {
         (self.reads_one, self.current, self.has_ended) = (true, None, false);
         self.source.seek(stream)
     }

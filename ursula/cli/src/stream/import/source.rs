@@ -31,7 +31,7 @@ type Part = Result<Vec<u8>, Failure>;
 
 /// The place of a line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(super) struct LinePosition {
     byte: u64,
     /// Counted from 1.
     pub(super) line: u64,
@@ -40,7 +40,7 @@ pub(super) struct Place {
 /// A file of UTF-8.
 pub(super) struct Source {
     reader: BufReader<File>,
-    next: Place,
+    next: LinePosition,
     /// The text that a temporary file lacks so far.
     rest: Option<mpsc::Receiver<Part>>,
 }
@@ -72,15 +72,15 @@ impl Source {
     }
 
     fn new(file: File, rest: Option<mpsc::Receiver<Part>>) -> Source {
-        Source { reader: BufReader::with_capacity(READ_BYTES, file), next: Place { byte: 0, line: 1 }, rest }
+        Source { reader: BufReader::with_capacity(READ_BYTES, file), next: LinePosition { byte: 0, line: 1 }, rest }
     }
 
     /// The place of the next value.
-    pub(super) fn place(&self) -> Place {
+    pub(super) fn place(&self) -> LinePosition {
         self.next
     }
 
-    pub(super) fn seek(&mut self, place: Place) -> Result<(), Failure> {
+    pub(super) fn seek(&mut self, place: LinePosition) -> Result<(), Failure> {
         self.reader.seek_relative(place.byte.wrapping_sub(self.next.byte).cast_signed()).map_err(unreadable)?;
         self.next = place;
         Ok(())

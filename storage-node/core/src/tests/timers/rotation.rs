@@ -27,7 +27,7 @@ const ALL_FLUSHES: [Flushes; 3] = [Flushes::Never, Flushes::BeforeTheBurst, Flus
 /// The leader of the only group.
 struct Leader {
     state: State,
-    turns: TimerTurns,
+    rotation: TimerRotation,
     flushes: Flushes,
     now: Millis,
     streams: usize,
@@ -36,7 +36,7 @@ struct Leader {
 impl Leader {
     fn new(flushes: Flushes) -> Leader {
         let state = State::new(GROUP, 1).with_tables(Arc::new(ModelTables::default()), usize::MAX);
-        Leader { state, turns: TimerTurns::default(), flushes, now: START, streams: 0 }
+        Leader { state, rotation: TimerRotation::default(), flushes, now: START, streams: 0 }
     }
 
     fn apply(&mut self, op: Op) {
@@ -80,7 +80,7 @@ impl Leader {
 
     /// Returns the bucket of each timer that has fired.
     fn fire_piece(&mut self) -> Vec<String> {
-        let piece = self.turns.next_piece(&self.state.view(), self.now, LIMIT);
+        let piece = self.rotation.next_piece(&self.state.view(), self.now, LIMIT);
         assert!(piece.streams.len() <= LIMIT + 1);
         self.state.finish_timer_scan(&piece.progress);
 
@@ -137,7 +137,7 @@ fn a_timer_that_is_set_during_a_burst_fires_with_the_next_piece() {
         leader.fire_piece();
 
         // The clock of the leader has passed the deadline while the op that sets the timer was in flight.
-        leader.turns.next_piece(&leader.state.view(), Millis(leader.now.0 + 5), LIMIT);
+        leader.rotation.next_piece(&leader.state.view(), Millis(leader.now.0 + 5), LIMIT);
         leader.add_streams("quiet", 1, 1);
         leader.pass(5);
 
@@ -205,8 +205,8 @@ fn no_bucket_waits_for_more_than_its_turns() {
 
         let survey_pieces = counts.values().sum::<usize>().div_ceil(SURVEYED);
         for (tenant, count) in &counts {
-            let turns: usize = counts.values().map(|other| other.min(count)).sum();
-            let pieces_max = turns.div_ceil(LIMIT) + 2 * survey_pieces;
+            let rotation: usize = counts.values().map(|other| other.min(count)).sum();
+            let pieces_max = rotation.div_ceil(LIMIT) + 2 * survey_pieces;
             assert!(last_pieces[tenant] <= pieces_max, "seed {seed}: {counts:?} ended with {last_pieces:?}");
         }
         assert_eq!(leader.state.stats().timers, 0);

@@ -20,12 +20,12 @@ const QUEUED_PIECES: usize = 2;
 
 /// The due streams that a leader has found and not yet fired.
 #[derive(Debug, Default)]
-pub struct TimerTurns {
+pub struct TimerRotation {
     /// Where the survey continues; `None` at the beginning.
     surveyed: Option<Deadline>,
     backlogs: BTreeMap<BucketName, Backlog>,
-    /// The buckets that had the last turn, and the last refill.
-    last_turn: Option<BucketName>,
+    /// The buckets that were last served, and last refilled.
+    last_served: Option<BucketName>,
     last_refill: Option<BucketName>,
     /// The streams of the last piece. Their next timers may be due, too, at places that the survey has passed.
     last_piece: Vec<StreamKey>,
@@ -66,7 +66,7 @@ struct Round<'a> {
     limit: usize,
 }
 
-impl TimerTurns {
+impl TimerRotation {
     /// Takes up to `limit` streams from the buckets in turn, and the oldest due one. Work and memory are proportional to `limit`.
     pub fn next_piece(&mut self, view: &View<'_>, now: Millis, limit: usize) -> TimerPiece {
         let round = Round { view, now, limit };
@@ -83,7 +83,7 @@ impl TimerTurns {
                 backlog.queue.remove(entry);
             }
         }
-        self.take_turns(&mut piece, limit);
+        self.fill_round_robin(&mut piece, limit);
 
         let streams: Vec<StreamKey> = piece.into_values().collect();
         self.backlogs.retain(|_, backlog| !backlog.queue.is_empty() || backlog.skipped.is_some());
@@ -91,7 +91,7 @@ impl TimerTurns {
         if has_more {
             self.last_piece.clone_from(&streams);
         } else {
-            *self = TimerTurns::default();
+            *self = TimerRotation::default();
         }
 
         TimerPiece { streams, has_more, progress }
@@ -178,7 +178,7 @@ impl TimerTurns {
         (passed, next)
     }
 
-    /// Like [`TimerTurns::offer`], for a scan that has queued the skipped entries of the bucket before this one.
+    /// Like [`TimerRotation::offer`], for a scan that has queued the skipped entries of the bucket before this one.
     fn offer_in_order(&mut self, entry: Deadline, key: StreamKey, round: Round<'_>) -> bool {
         if let Some(backlog) = self.backlogs.get_mut(&key.bucket) {
             backlog.skipped = backlog.skipped.map(|skipped| skipped.max(entry));
@@ -203,8 +203,8 @@ impl TimerTurns {
     }
 
     /// Adds up to `limit` streams, one from each bucket at a time.
-    fn take_turns(&mut self, piece: &mut BTreeMap<Deadline, StreamKey>, limit: usize) {
-        let mut waiting = VecDeque::from(self.buckets_after(self.last_turn.as_ref()));
+    fn fill_round_robin(&mut self, piece: &mut BTreeMap<Deadline, StreamKey>, limit: usize) {
+        let mut waiting = VecDeque::from(self.buckets_after(self.last_served.as_ref()));
         let mut taken = 0;
 
         while taken < limit {
@@ -214,7 +214,7 @@ impl TimerTurns {
 
             piece.insert(entry, key);
             taken += 1;
-            self.last_turn = Some(bucket.clone());
+            self.last_served = Some(bucket.clone());
             waiting.push_back(bucket);
         }
     }

@@ -1,4 +1,4 @@
-//! Runs filters in short turns, so that none keeps a thread from other clients. See `docs/adr/0054-filters-take-turns.md`.
+//! Runs filters in short quanta of time, so that none keeps a thread from other clients. See `docs/adr/0054-filters-take-turns.md`.
 
 use tokio::task::{JoinSet, coop, yield_now};
 use ursula_common::budget::{Budget, Limits};
@@ -7,7 +7,7 @@ use ursula_common::{BucketName, Error, work};
 use super::Executor;
 
 /// The slices of one turn on a thread with a low priority: about a millisecond.
-const TURN_SLICES: usize = 32;
+const QUANTUM_SLICES: usize = 32;
 /// The buckets that can have a turn on each thread, or in its queue.
 const BUCKETS_MAX: usize = 64;
 /// A computation on more bytes does not begin on the thread of its caller: a single step can pass over a whole message.
@@ -15,19 +15,19 @@ const INLINE_BYTES_MAX: usize = work::SLICE;
 
 /// Runs computations that have a [`work::Meter`]. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Turns {
+pub(crate) struct FilterScheduler {
     executor: Executor,
     places: Budget,
 }
 
-impl Turns {
+impl FilterScheduler {
     /// `threads` is the number of threads that the executor has.
-    pub(crate) fn new(executor: Executor, threads: usize) -> Turns {
-        Turns { executor, places: Budget::with_limits(Limits::fixed(BUCKETS_MAX * threads, threads)) }
+    pub(crate) fn new(executor: Executor, threads: usize) -> FilterScheduler {
+        FilterScheduler { executor, places: Budget::with_limits(Limits::fixed(BUCKETS_MAX * threads, threads)) }
     }
 
     /// Runs a filter over so many bytes: at most one slice on this thread, and the rest on the executor, where buckets take turns.
-    /// It stops after the current turn if the future is dropped.
+    /// It stops after the current quantum if the future is dropped.
     ///
     /// # Errors
     /// [`Error::Overloaded`] if no thread could run it.
@@ -50,12 +50,12 @@ impl Turns {
         task.spawn(async move {
             loop {
                 let place = places.clone().reserve(1).await;
-                let turn = move || {
-                    let result = (0..TURN_SLICES).find_map(|_| work::advance(computation.as_mut()));
+                let quantum = move || {
+                    let result = (0..QUANTUM_SLICES).find_map(|_| work::advance(computation.as_mut()));
                     drop(place);
                     result.ok_or(computation)
                 };
-                match executor.run(turn).await? {
+                match executor.run(quantum).await? {
                     Ok(result) => return Some(result),
                     Err(rest) => computation = rest,
                 }
@@ -64,12 +64,12 @@ impl Turns {
         task.join_next().await.and_then(Result::ok).flatten().ok_or(Error::Overloaded)
     }
 
-    /// Runs a computation on this thread, and lets other tasks run after each turn. For reads without a filter, which must not wait
+    /// Runs a computation on this thread, and lets other tasks run after each quantum. For reads without a filter, which must not wait
     /// behind folds.
     pub(crate) async fn here<T>(computation: impl Future<Output = T>) -> T {
         let mut computation = Box::pin(computation);
         loop {
-            if let Some(result) = (0..TURN_SLICES).find_map(|_| work::advance(computation.as_mut())) {
+            if let Some(result) = (0..QUANTUM_SLICES).find_map(|_| work::advance(computation.as_mut())) {
                 return result;
             }
             yield_now().await;
