@@ -6,5 +6,4 @@ pub(crate) mod formation;
 pub(crate) mod listener;
 pub(crate) mod node;
 pub(crate) mod operations;
-pub(crate) mod purge;
 pub(crate) mod service;

@@ -13,8 +13,8 @@ use ursula_wal::SegmentId;
 
 use crate::cluster::remote_groups::{RecordResult, RemoteGroups};
 use crate::disk::data_dir::Tombstone;
-use crate::groups::group::Group;
 use crate::groups::proposal::{Proposal, ReplyTo};
+use crate::groups::replica::Group;
 use crate::replication::peers::{InboundRequest, InboundSnapshot};
 use crate::runtime::core_of;
 

@@ -1,5 +1,9 @@
 //! Reads from applied state, after the replica has confirmed that it leads.
 
+mod find_time;
+pub(crate) mod follow;
+mod stored;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -10,9 +14,9 @@ use ursula_common::verb::{BucketSettings, ListPart, ReadFrom, SnapshotInfo, Stre
 use ursula_common::{BucketName, CommitPosition, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
 use ursula_stream_core::{ChangedQuery, FindQuery, Page, Purges, StoredQuery, StoredStream, View};
 
-use crate::groups::group::Group;
-use crate::groups::group::state::GroupState;
 use crate::groups::hot::{Ends, Range};
+use crate::groups::replica::Group;
+use crate::groups::replica::state::GroupState;
 use crate::groups::tails::Tail;
 use crate::replicas::Activity;
 

@@ -17,11 +17,11 @@ use ursula_tls::ClusterTls;
 
 use crate::cluster::{ClusterController, Identity, Task};
 use crate::disk::data_dir::{DataDir, Peer};
+use crate::groups::purge::Purger;
 use crate::history::object_store::ObjectStore;
 use crate::platform::Connect;
 use crate::replicas::{Progress, ReplicaCommand, ReplicaStatus, Role};
 use crate::replication::peers::reach;
-use crate::server::purge::Purger;
 pub(crate) use fold_reports::FoldReports;
 
 /// The service of one node. Cheap to clone.

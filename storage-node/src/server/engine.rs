@@ -17,7 +17,7 @@ use crate::cluster::{Hosting, Identity};
 use crate::disk::data_dir::{DataDir, Peer, Standing, Tombstone};
 use crate::groups::core::NodeSignals;
 use crate::groups::directory::{Directory, Request};
-use crate::groups::group::Group;
+use crate::groups::replica::Group;
 use crate::platform::Connect;
 use crate::replicas::{Activity, Leads, Refusals, ReplicaCommand, ReplicaStatus};
 use crate::replication::fitness::Fitness;

@@ -30,6 +30,7 @@ use crate::disk::data_dir::DataDir;
 use crate::disk::tables::SharedTables;
 use crate::groups::core::{Core, CoreConfig, CoreDisk, NodeSignals};
 use crate::groups::directory::{Directory, MAILBOX_REQUESTS_MAX, Request};
+use crate::groups::purge::{Deadlines, Purger, PurgerParts};
 use crate::history::object_store::ObjectStore;
 use crate::metrics::Metrics;
 use crate::platform::{Connect, Platform};
@@ -40,7 +41,6 @@ use crate::runtime::{self, CoreRuntime, Ended, core_of};
 use crate::server::admin::FoldReports;
 use crate::server::engine::Engine;
 use crate::server::formation::{Predecessor, SelfFormation};
-use crate::server::purge::{Deadlines, Purger, PurgerParts};
 
 /// A running storage node. Cheap to clone; clones share one node.
 #[derive(Clone)]

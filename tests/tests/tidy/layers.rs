@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{assert_none, files, read};
 
 /// Modules from the lowest to the highest, a layer on each line. An entry below a module, such as `http/origin`, gives a file
-/// a place of its own.
+/// a place of its own. Modules that `+` joins may import each other.
 const LAYERS: [(&str, &[&str]); 3] = [
     (
         "storage-node/src",
@@ -20,8 +20,10 @@ const LAYERS: [(&str, &[&str]); 3] = [
             "replicas metrics",
             "replication replication/fitness replication/peers replication/transfer replication/raft",
             "cluster",
-            "groups groups/hot groups/changes groups/tails groups/proposal groups/group groups/reads groups/directory groups/core",
-            "server server/engine server/formation server/purge server/admin server/service",
+            "groups groups/hot groups/changes groups/tails groups/proposal",
+            "groups/replica+groups/leader+groups/reads+groups/purge/replica+groups/purge/store+groups/purge/versions",
+            "groups/directory groups/core groups/purge",
+            "server server/engine server/formation server/admin server/service",
             "server/node server/operations server/listener",
             "process",
         ],
@@ -139,12 +141,13 @@ fn in_cycles(sources: impl IntoIterator<Item = (String, String)>) -> Vec<String>
 
 fn violations(sources: impl IntoIterator<Item = (String, String)>, layers: &[&str]) -> BTreeSet<String> {
     let modules = Modules::new(sources);
-    let order: Vec<&str> = layers.iter().flat_map(|layer| layer.split(' ')).collect();
+    let ranks: Vec<&str> = layers.iter().flat_map(|layer| layer.split(' ')).collect();
+    let order: Vec<&str> = ranks.iter().flat_map(|rank| rank.split('+')).collect();
     let layer_of = |module: &str| {
         let is_below =
             |entry: &&str| module.strip_prefix(*entry).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         let entry = order.iter().copied().filter(is_below).max_by_key(|entry| entry.len())?;
-        order.iter().position(|other| *other == entry)
+        ranks.iter().position(|rank| rank.split('+').any(|other| other == entry))
     };
     let missing = order.iter().filter(|entry| !modules.0.contains_key(**entry));
     let mut wrong: BTreeSet<String> =
@@ -204,7 +207,7 @@ impl Modules {
     }
 }
 
-/// A path in a source, such as `crate::groups::group::Group`.
+/// A path in a source, such as `crate::groups::replica::Group`.
 struct Path {
     parts: Vec<String>,
     /// The last part, or the name after `as`.

@@ -10,8 +10,8 @@ use ursula_common::verb::{AcquireFork, ForkCut, Op, PublishSnapshot, StreamInfo,
 use ursula_common::{Error, Offset, StreamKey, json, pieces};
 
 use crate::groups::directory::Directory;
-use crate::groups::group::Group;
 use crate::groups::hot::Ends;
+use crate::groups::replica::Group;
 
 /// How far the messages of a sub-offset are counted, and how much is read at a time.
 const COUNTED_BYTES_MAX: u64 = 64 << 20;

@@ -15,7 +15,8 @@ use crate::disk::data_dir::LogNeeds;
 use crate::disk::journal::Journal;
 use crate::disk::record_index::RecordIndex;
 use crate::groups::changes::RecentChanges;
-use crate::groups::group::{Group, Leader};
+use crate::groups::leader::Leader;
+use crate::groups::replica::Group;
 
 /// Interval of the maintenance of log files while no new file is started.
 const FILES_INTERVAL: Duration = Duration::from_secs(1);

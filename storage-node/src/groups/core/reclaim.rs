@@ -16,7 +16,7 @@ use ursula_wal::{LogDir, SegmentId};
 
 use super::Core;
 use crate::disk::data_dir::DataDir;
-use crate::groups::group::Group;
+use crate::groups::replica::Group;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A search reads all indexes. The pause after it is this many times as long.

@@ -11,7 +11,7 @@ use ursula_wal::SegmentId;
 
 use super::Core;
 use crate::disk::data_dir::{DataDir, ScrubPosition, Scrubbed};
-use crate::groups::group::Group;
+use crate::groups::replica::Group;
 
 /// The shortest pause, whatever the rate is.
 const PAUSE_MIN: Duration = Duration::from_millis(100);

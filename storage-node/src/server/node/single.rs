@@ -14,7 +14,7 @@ use ursula_common::verb::Op;
 use ursula_common::{ClusterId, Error};
 
 use super::{Node, is_led};
-use crate::groups::group::Group;
+use crate::groups::replica::Group;
 use crate::runtime;
 
 /// Interval between checks whether the offload is complete.

@@ -7,7 +7,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::wire::encode_settings;
 use ursula_proto::v1;
 
-use crate::groups::group::Group;
+use crate::groups::replica::Group;
 
 pub(super) async fn list(meta: &Group, request: v1::ListBucketsRequest) -> Result<v1::ListBucketsReply, Error> {
     let v1::ListBucketsRequest { prefix, after, limit, names } = request;

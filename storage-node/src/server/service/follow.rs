@@ -15,8 +15,8 @@ use ursula_proto::{to_status, v1};
 use super::Messages;
 use crate::groups::changes::StreamChanges;
 use crate::groups::directory::Directory;
-use crate::groups::group::Group;
-use crate::groups::group::follow::{ChangesPage, Content};
+use crate::groups::reads::follow::{ChangesPage, Content};
+use crate::groups::replica::Group;
 use crate::metrics::Metrics;
 
 /// A message ends with the change that reaches this size.

@@ -14,9 +14,9 @@ use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{TargetRef, read_from, to_status, v1};
 
 use super::{NodeService, records};
-use crate::groups::group::Group;
 use crate::groups::hot::Ends;
 use crate::groups::reads::{self, Read, ReadDone};
+use crate::groups::replica::Group;
 use crate::history::object_store::with_signs;
 
 /// Bytes in one message of a read. Each message is encoded and decoded in its own buffer. With its head the buffer

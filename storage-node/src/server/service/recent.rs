@@ -10,8 +10,8 @@ use ursula_proto::{encode_failure, v1};
 
 use super::item;
 use crate::groups::directory::Directory;
-use crate::groups::group::Group;
 use crate::groups::reads;
+use crate::groups::replica::Group;
 
 /// Groups that work for one call at the same time.
 const IN_FLIGHT_MAX: usize = 256;

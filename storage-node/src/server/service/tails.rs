@@ -13,8 +13,8 @@ use ursula_proto::{TargetRef, v1};
 
 use super::Messages;
 use crate::groups::directory::Directory;
-use crate::groups::group::Group;
 use crate::groups::reads;
+use crate::groups::replica::Group;
 use crate::groups::tails::{Outbox, Tail, TailGuard};
 use crate::metrics::Metrics;
 use crate::runtime::read_at_flush;
