@@ -10,7 +10,7 @@ import { BLOCK, GUIDES, ROOT, blocks, commandInRoot, read } from "./documents.mj
 /** The first line of a block of code: `// NAME` for a whole file, or `// from NAME` for consecutive lines of it. */
 const HEADER = /^(?:\/\/|#|<!--) (from )?(\S+)(?: -->)?\n/
 const NOT_CODE = ["sh", "text output"]
-/** Variants that only a guide has. `tests/tests/documents/coverage.txt` names their tests. */
+/** Variants that only a guide has. `tests/tests/tree/documents/coverage.txt` names their tests. */
 const ONLY_IN_GUIDES = ["editor/tiptap.jsx", "editor/tiptap.html", "editor/lexical.jsx"]
 
 test("each example has a guide", () => {

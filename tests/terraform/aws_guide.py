@@ -1,5 +1,5 @@
 """Follows docs/operate/aws.md against moto, with the guide's own code blocks. Started by `run`, which isolates it.
-Instances of moto run nothing: `machines.py` starts their programs, and tests/tests/deploy.rs runs the boot scripts."""
+Instances of moto run nothing: `machines.py` starts their programs, and tests/tests/deploy/aws.rs runs the boot scripts."""
 
 import base64
 import json

@@ -8,7 +8,7 @@
 //!    stored unchanged). `into_op` makes the verb.
 //! 3. [`respond`], [`records`], [`multipart`] and [`sse`] render replies; [`error`] and [`rejection`] render failures.
 //!
-//! The modules have three layers, which `tests/tests/tidy/layers.rs` lists: headers, queries, paths and errors; one module for
+//! The modules have three layers, which `tests/tests/tree/tidy/layers.rs` lists: headers, queries, paths and errors; one module for
 //! each feature, with its parser and its responses; and the router.
 
 mod access;

@@ -1,4 +1,4 @@
-//! The requests of a worker, in their order. `tests/tests/client_rust.rs` and the shared
+//! The requests of a worker, in their order. `tests/tests/clients/rust.rs` and the shared
 //! scenarios have the tests against real servers.
 
 mod reasons;

@@ -1,4 +1,4 @@
-//! Tests of packing scripts. `tests/tests/fold_modules.rs` runs some.
+//! Tests of packing scripts. `tests/tests/commands/fold_modules.rs` runs some.
 
 use super::*;
 

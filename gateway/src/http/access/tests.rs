@@ -77,9 +77,9 @@ const RULES: &[(&str, &str, &str)] = &[
     ("GET", "/{bucket}/__ds/deleted", "any"),
     ("HEAD", "/{bucket}/__ds/deleted", "any"),
     ("POST", "/{bucket}/__ds/undelete/{stream}", "delete+create"),
-    // The model of permissions in `tests/tests/access` checks its lines.
+    // The model of permissions in `tests/tests/security/access` checks its lines.
     ("POST", "/{bucket}/__ds/append", "any"),
-    // `tests/tests/otlp.rs` checks the streams.
+    // `tests/tests/api/otlp.rs` checks the streams.
     ("POST", "/{bucket}/__ds/otlp/v1/{signal}", "any"),
     ("POST", "/{bucket}/__ds/otlp/{folder}/v1/{signal}", "any"),
     ("GET", "/{bucket}/__ds/erasures", "erase"),

@@ -1,0 +1,4 @@
+//! The client libraries against real servers.
+
+mod rust;
+mod typescript;
