@@ -11,6 +11,7 @@ mod import;
 mod info;
 mod levels;
 mod quota;
+mod senders;
 mod snapshot;
 mod timer;
 
@@ -32,6 +33,7 @@ pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
 pub use import::{EndImport, Import, ImportRun};
 pub use info::{ReadFrom, StreamInfo};
 pub use quota::{Allotment, AskAllotment, ClusterQuota, CollectAllotment, SetAllotment};
+pub use senders::Sender;
 pub use snapshot::{PublishSnapshot, RemoveSnapshot, SnapshotCondition, SnapshotInfo};
 pub use timer::{
     ChangeTimer, FireTimer, ListedTimer, Timer, TimerChange, TimerClock, TimerFired, TimerList, TimerTime,

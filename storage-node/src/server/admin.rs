@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use tonic::{Request, Response, Status};
 use ursula_common::cluster::ClusterOp;
-use ursula_common::verb::{GarbageStep, Op, Reply};
+use ursula_common::verb::{Op, Reply, Sender};
 use ursula_common::{ClusterId, Error, GroupId, NodeId, wire};
 use ursula_proto::admin::v1;
 use ursula_proto::{PROTOCOL, PROTOCOL_MIN, cluster_id, cluster_id_bytes, to_status};
@@ -161,20 +161,11 @@ impl v1::admin_server::Admin for AdminService {
 
     async fn import(&self, request: Request<v1::ImportRequest>) -> Result<Response<v1::ImportReply>, Status> {
         let v1::ImportRequest { group, op } = request.into_inner();
-        let op = match wire::decode_op(op).map_err(to_status)? {
-            op @ (Op::BeginImport(_)
-            | Op::Import(_)
-            | Op::EndImport(_)
-            | Op::RecordClock(_)
-            | Op::StopWrites
-            | Op::ResumeWrites
-            | Op::OffloadAll
-            | Op::RequestPurge
-            | Op::Garbage(GarbageStep::Suspect(_))
-            | Op::CreateBucket(..)
-            | Op::ConfigureBucket(_)) => op,
-            _ => return Err(to_status(Error::Malformed)),
-        };
+        let op = wire::decode_op(op).map_err(to_status)?;
+        if !op.may_come_from(Sender::Operator) {
+            return Err(to_status(Error::Malformed));
+        }
+
         let outcome = self.controller.hosting().import(GroupId(group), op).await;
         Ok(Response::new(v1::ImportReply { outcome: wire::reply::encode(&outcome).into() }))
     }

@@ -13,7 +13,7 @@ use ursula_common::limits::{FRAME_OPS_MAX, SESSION_RESULTS_MAX};
 use ursula_common::metrics::OpenGauge;
 use ursula_common::task::spawn;
 use ursula_common::traces::Traces;
-use ursula_common::verb::{Op, OpResult};
+use ursula_common::verb::{Op, OpResult, Sender};
 use ursula_common::wire::{OpDecoder, reply};
 use ursula_common::{Error, GroupId, SessionId};
 use ursula_proto::compression::Decompressor;
@@ -158,25 +158,7 @@ fn sort_by_core(
 /// cause. Other ops are internal to groups.
 fn client_op(decoder: &mut OpDecoder, bytes: Bytes) -> Result<(Op, Option<Bytes>), Error> {
     let (op, whole) = decoder.decode(&bytes)?;
-    match op {
-        Op::CreateBucket(..)
-        | Op::ConfigureBucket(_)
-        | Op::DeleteBucket(_)
-        | Op::Create(_)
-        | Op::Append(_)
-        | Op::Delete(_)
-        | Op::PatchAttributes(_)
-        | Op::ChangeTimer(_)
-        | Op::Undelete(_)
-        | Op::Erase(_)
-        | Op::EraseUnchanged(_)
-        | Op::RequestPurge
-        | Op::RequestErasure(_)
-        | Op::Trim(_)
-        | Op::PublishSnapshot(_)
-        | Op::RemoveSnapshot(_) => Ok((op, whole.then_some(bytes))),
-        _ => Err(Error::Malformed),
-    }
+    if op.may_come_from(Sender::Gateway) { Ok((op, whole.then_some(bytes))) } else { Err(Error::Malformed) }
 }
 
 /// Replies of a lane that are ready to be sent.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{info, warn};
-use ursula_common::verb::{GarbageStep, Op};
+use ursula_common::verb::{Op, Sender};
 use ursula_common::{Error, GroupId, NodeId, Offset, StreamId, StreamKey, wire};
 use ursula_proto::in_process::Messages;
 use ursula_proto::peer::v1;
@@ -110,52 +110,11 @@ impl v1::peer_server::Peer for PeerService {
 
 /// Decodes an op that one group may send to another; all other ops are refused.
 fn decode_group_op(op: Bytes) -> Result<Op, Error> {
-    match wire::decode_op(op)? {
-        op @ (Op::InstallBucket(_) | Op::DropBucket(_) | Op::AcquireFork(_) | Op::ReleaseFork(_)) => Ok(op),
-        op @ (Op::InstallLimitedBucket(_) | Op::AskAllotment(_) | Op::CollectAllotment(_)) => Ok(op),
-        // A restore sends these to any node, which forwards them to the leader.
-        op
-        @ (Op::BeginImport(_) | Op::Import(_) | Op::EndImport(_) | Op::CreateBucket(..) | Op::ConfigureBucket(_)) => {
-            Ok(op)
-        }
-        op @ (Op::RecordClock(_) | Op::StopWrites | Op::ResumeWrites | Op::OffloadAll) => Ok(op),
-        op @ (Op::RequestPurge | Op::Garbage(GarbageStep::Suspect(_))) => Ok(op),
-        Op::Create(_)
-        | Op::Append(_)
-        | Op::Delete(_)
-        | Op::PatchAttributes(_)
-        | Op::ChangeTimer(_)
-        | Op::FireTimer(_)
-        | Op::Undelete(_)
-        | Op::Erase(_)
-        | Op::EraseUnchanged(_)
-        | Op::Upkeep(_)
-        | Op::EvictProducers
-        | Op::EnableBucketSettings
-        | Op::EnablePackTimes
-        | Op::EnableMaxSnapshots
-        | Op::ExemptInternalStreams
-        | Op::BeginLevelFive
-        | Op::RequestErasure(_)
-        | Op::MarkErasure(_)
-        | Op::Garbage(_)
-        | Op::Purge(_)
-        | Op::Trim(_)
-        | Op::PublishSnapshot(_)
-        | Op::RemoveSnapshot(_)
-        | Op::Touch(_)
-        | Op::DeleteBucket(_)
-        | Op::Expire
-        | Op::SagaStep(_)
-        | Op::SetAllotment(_)
-        | Op::RefuseForQuota(_)
-        | Op::Cluster(_)
-        | Op::EnableOffload
-        | Op::CommitPack(_)
-        | Op::MergePacks(_)
-        | Op::MergePacksKeepingMore(_)
-        | Op::ConfirmDeleted(_) => Err(Error::Malformed),
-    }
+    let op = wire::decode_op(op)?;
+
+    // An operator sends ops to any node, which forwards them to the leader.
+    let is_allowed = op.may_come_from(Sender::Group) || op.may_come_from(Sender::Operator);
+    if is_allowed { Ok(op) } else { Err(Error::Malformed) }
 }
 
 async fn next(incoming: &mut Streaming<v1::SnapshotPart>) -> Result<Option<snapshot_part::Part>, Status> {
