@@ -1,8 +1,7 @@
 //! The encoding of ops and outcomes. The same bytes travel on lanes and are stored in the log.
 //!
-//! Protocol Buffers, declared here with `prost`. Numbers are never reused or changed; `docs/formats/ops.md` lists them,
-//! with those that are reserved. `wire/field.rs` converts messages to the types of the vocabulary and back. Decoding checks
-//! everything that these types promise.
+//! The messages are generated from `proto/ops.proto` and the files that it imports. This module converts them to the
+//! types of the vocabulary and back. Decoding checks everything that these types promise.
 
 mod append;
 mod bucket;
@@ -10,13 +9,17 @@ pub mod cluster;
 mod erase;
 mod error;
 mod field;
-pub mod import;
-mod op;
-pub mod packs;
+mod ops;
+mod packs;
 mod quota;
 pub mod reply;
-pub mod snapshot;
+mod snapshot;
 pub mod timer;
+
+#[allow(missing_docs, clippy::all)]
+mod schema {
+    include!(concat!(env!("OUT_DIR"), "/ursula.ops.v1.rs"));
+}
 
 use bytes::Bytes;
 use prost::Message;
@@ -27,14 +30,10 @@ use crate::limits::{
 };
 use crate::{AttributePatch, Attributes, Error, Millis, StreamKey, verb};
 pub use append::OpDecoder;
-pub use bucket::{
-    BucketChange, BucketConfig, BucketLimits, BucketSettings, BucketStep, ConfigureBucket, Limit, decode_settings,
-    encode_settings,
-};
-pub use erase::{EraseUnchanged, GarbageStep, Incarnation, MarkErasure, PurgeStep, RequestErasure};
-use field::{Field, fields, message};
-pub use op::{Kind, Op};
-pub use quota::{Allotment, AskAllotment, CollectAllotment, SetAllotment, decode_quota, encode_quota};
+pub use bucket::{decode_settings, encode_settings};
+use field::{Field, fields, messages};
+pub use quota::{decode_quota, encode_quota};
+pub use schema::*;
 
 /// Encodes an op.
 pub fn encode_op(op: &verb::Op) -> Vec<u8> {
@@ -98,170 +97,40 @@ pub fn decode_ack(number: u32) -> Result<verb::Ack, Error> {
     }
 }
 
-/// A message without fields.
-#[derive(Clone, PartialEq, Message)]
-pub struct Empty {}
-
-/// The key of a stream.
-#[derive(Clone, PartialEq, Message)]
-pub struct Key {
-    /// The name of the bucket.
-    #[prost(string, tag = 1)]
-    pub bucket: String,
-    /// The name of the stream.
-    #[prost(string, tag = 2)]
-    pub name: String,
-}
-
-/// The key of a stream or a companion, encoded like [`Key`].
-#[derive(Clone, PartialEq, Message)]
-pub struct AnyKey {
-    /// The name of the bucket.
-    #[prost(string, tag = 1)]
-    pub bucket: String,
-    /// The name of the stream or companion.
-    #[prost(string, tag = 2)]
-    pub name: String,
-}
-
-/// `ttl_seconds`, both of `expires_at` and `expires_at_ms`, or `no_default`.
-/// A stream that lives for ever has no such message.
-#[derive(Clone, PartialEq, Message)]
-pub struct Lifetime {
-    /// Sliding.
-    #[prost(uint64, optional, tag = 1)]
-    pub ttl_seconds: Option<u64>,
-    /// Absolute, as the client wrote it.
-    #[prost(string, optional, tag = 2)]
-    pub expires_at: Option<String>,
-    /// Absolute, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = 3)]
-    pub expires_at_ms: u64,
-    /// See [`verb::Lifetime::NoDefault`].
-    #[prost(bool, tag = 4)]
-    pub no_default: bool,
-}
-
-message! {
-    #[derive(Copy)]
-    Retention = verb::Retention {
-        max_age: Option<u64> = 1 (uint64, optional),
-        max_bytes: Option<u64> = 2 (uint64, optional),
-        snapshot: bool = 3 (bool),
-        max_snapshots: Option<u32> = 4 (uint32, optional),
-    } if |retention| {
+messages! {
+    Retention = verb::Retention { max_age, max_bytes, snapshot, max_snapshots } if |retention| {
         retention.max_age.is_none_or(|seconds| (1..=TTL_SECONDS_MAX).contains(&seconds))
             && retention.max_bytes.is_none_or(|bytes| (1..=RETENTION_BYTES_MAX).contains(&bytes))
             && retention.max_snapshots.is_none_or(|snapshots| (1..=SNAPSHOTS_MAX).contains(&snapshots))
-    }
-}
+    };
 
-message! {
     Create = verb::Create {
-        key: AnyKey = 1 (message, required),
-        content_type: Option<String> = 2 (string, optional),
-        lifetime: Option<Lifetime> = 3 (message, optional),
-        closed: bool = 4 (bool),
-        body: Bytes = 5 (bytes = "bytes"),
-        fork: Option<ForkFrom> = 6 (message, optional),
-        numbered: bool = 7 (bool),
-        retention: Option<Retention> = 8 (message, optional),
-        attributes: Option<String> = 9 (string, optional),
-        trimmed_bytes: u64 = 10 (uint64),
+        key, content_type, lifetime, closed, body, fork, numbered, retention, attributes, trimmed_bytes
     } if |create| {
         let may_be_trimmed = create.body.is_empty() && create.fork.is_none() && !create.key.name.is_companion();
         create.body.len() <= APPEND_BYTES_MAX
             && !(create.fork.is_some() && create.key.name.is_companion())
             && (create.trimmed_bytes == 0 || may_be_trimmed)
-    }
-}
+    };
 
-message! {
-    PatchAttributes = verb::PatchAttributes {
-        key: Key = 1 (message, required),
-        patch: String = 2 (string),
-        expected_tag: Option<u64> = 3 (fixed64, optional),
-    }
-}
+    PatchAttributes = verb::PatchAttributes { key, patch, expected_tag };
 
-message! {
-    Append = verb::Append {
-        key: AnyKey = 1 (message, required),
-        content_type: Option<String> = 2 (string, optional),
-        body: Bytes = 3 (bytes = "bytes"),
-        close: bool = 4 (bool),
-        producer: Option<Producer> = 5 (message, optional),
-        stream_seq: Option<String> = 6 (string, optional),
-        expected_offset: Option<u64> = 7 (uint64, optional),
-        expected_check: u64 = 8 (uint64),
-    } if is_valid_append
-}
+    Append = verb::Append { key, content_type, body, close, producer, stream_seq, expected_offset, expected_check }
+        if is_valid_append;
 
-message! {
-    Producer = verb::Producer {
-        id: String = 1 (string),
-        epoch: u64 = 2 (uint64),
-        seq: u64 = 3 (uint64),
-    } if is_valid_producer
-}
+    Producer = verb::Producer { id, epoch, seq } if is_valid_producer;
 
-fn is_valid_append(append: &verb::Append) -> bool {
-    (append.close || !append.body.is_empty())
-        && append.body.len() <= APPEND_BYTES_MAX
-        && append.stream_seq.as_ref().is_none_or(|seq| seq.len() <= STREAM_SEQ_BYTES_MAX)
-}
+    Trim = verb::Trim { key, to, cut };
 
-fn is_valid_producer(producer: &verb::Producer) -> bool {
-    (1..=PRODUCER_ID_BYTES_MAX).contains(&producer.id.len()) && producer.epoch.max(producer.seq) <= PRODUCER_NUMBER_MAX
-}
+    ForkFrom = verb::ForkFrom { source, offset, sub_offset };
 
-message! {
-    Trim = verb::Trim {
-        key: Key = 1 (message, required),
-        to: u64 = 2 (uint64),
-        cut: Option<ForkCut> = 3 (message, optional),
-    }
-}
+    ForkRef = verb::ForkRef { source, fork, fork_id };
 
-message! {
-    ForkFrom = verb::ForkFrom {
-        source: Key = 1 (message, required),
-        offset: Option<u64> = 2 (uint64, optional),
-        sub_offset: u64 = 3 (uint64),
-    }
-}
+    AcquireFork = verb::AcquireFork { fork_ref, offset, sub_offset, content_type, cut };
 
-message! {
-    ForkRef = verb::ForkRef {
-        source: Key = 1 (message, required),
-        fork: Key = 2 (message, required),
-        fork_id: u64 = 3 (uint64),
-    }
-}
+    ForkCut = verb::ForkCut { stream, at };
 
-message! {
-    AcquireFork = verb::AcquireFork {
-        fork_ref: ForkRef = 1 (message, required),
-        offset: Option<u64> = 2 (uint64, optional),
-        sub_offset: u64 = 3 (uint64),
-        content_type: Option<String> = 4 (string, optional),
-        cut: Option<ForkCut> = 5 (message, optional),
-    }
-}
-
-message! {
-    ForkCut = verb::ForkCut {
-        stream: u64 = 1 (uint64),
-        at: u64 = 2 (uint64),
-    }
-}
-
-message! {
-    SagaStep = verb::SagaStep {
-        saga: u64 = 1 (uint64),
-        message: u32 = 2 (uint32),
-        outcome: reply::Outcome = 3 (message, required),
-    }
+    SagaStep = verb::SagaStep { saga, message, outcome };
 }
 
 fields! {
@@ -275,6 +144,16 @@ fields! {
     verb::Lifetime as Option<Lifetime>: lifetime_into_wire, lifetime_from_wire;
     verb::Retention as Option<Retention>: |retention| (retention != verb::Retention::default()).then(|| retention.into()),
         |retention| retention.map_or(Some(verb::Retention::default()), |retention| retention.try_into().ok());
+}
+
+fn is_valid_append(append: &verb::Append) -> bool {
+    (append.close || !append.body.is_empty())
+        && append.body.len() <= APPEND_BYTES_MAX
+        && append.stream_seq.as_ref().is_none_or(|seq| seq.len() <= STREAM_SEQ_BYTES_MAX)
+}
+
+fn is_valid_producer(producer: &verb::Producer) -> bool {
+    (1..=PRODUCER_ID_BYTES_MAX).contains(&producer.id.len()) && producer.epoch.max(producer.seq) <= PRODUCER_NUMBER_MAX
 }
 
 fn lifetime_into_wire(lifetime: verb::Lifetime) -> Option<Lifetime> {

@@ -1,14 +1,18 @@
-//! The messages for the cluster and its changes.
+//! Converts the messages for the cluster and its changes.
 
 use std::sync::Arc;
 
-use prost::{Message, Oneof};
+use prost::Message;
 
-use super::field::{Field, fields, message};
+use super::cluster_op::Change;
+use super::field::{Field, fields, messages};
+use super::{ClusterOp, Group, Groups, Node};
 use crate::cluster::{self, ClusterChange, ClusterId, GroupRecord, NewNode, NodeRecord, NodeState};
 use crate::limits::ADDRESS_BYTES_MAX;
 use crate::placement::SlotTable;
 use crate::{Error, FeatureLevel, GroupId, NodeId, Zone};
+
+pub use super::Cluster;
 
 /// Encodes a cluster.
 pub fn encode(cluster: &cluster::Cluster) -> Vec<u8> {
@@ -23,98 +27,10 @@ pub fn decode(bytes: bytes::Bytes) -> Result<cluster::Cluster, Error> {
     Cluster::decode(bytes).map_err(|_| Error::Malformed)?.try_into()
 }
 
-message! {
-    Cluster = cluster::Cluster {
-        id: Vec<u8> = 1 (bytes = "vec"),
-        version: u64 = 2 (uint64),
-        nodes: Vec<Node> = 3 (message, repeated),
-        slots: Vec<u32> = 4 (uint32, repeated),
-        groups: Vec<Group> = 5 (message, repeated),
-        feature_level: u32 = 6 (uint32),
-    }
-}
+messages! {
+    Cluster = cluster::Cluster { id, version, nodes, slots, groups, feature_level };
 
-message! {
-    Form = cluster::Form {
-        cluster: Vec<u8> = 1 (bytes = "vec"),
-        nodes: Vec<Node> = 2 (message, repeated),
-        slots: Vec<u32> = 3 (uint32, repeated),
-        placement: Vec<Group> = 4 (message, repeated),
-    }
-}
-
-/// A node, or the changed fields of a node.
-#[derive(Clone, PartialEq, Message)]
-pub struct Node {
-    /// The id.
-    #[prost(uint64, tag = 1)]
-    pub id: u64,
-    /// `host:port`.
-    #[prost(string, tag = 2)]
-    pub address: String,
-    /// Identifies its data directory.
-    #[prost(fixed64, tag = 3)]
-    pub incarnation: u64,
-    /// 0 active, 1 draining, 2 removed.
-    #[prost(uint32, tag = 4)]
-    pub state: u32,
-    /// The name of its zone.
-    #[prost(string, optional, tag = 5)]
-    pub zone: Option<String>,
-}
-
-/// Several groups.
-#[derive(Clone, PartialEq, Message)]
-pub struct Groups {
-    /// The groups.
-    #[prost(message, repeated, tag = 1)]
-    pub groups: Vec<Group>,
-}
-
-/// A group.
-#[derive(Clone, PartialEq, Message)]
-pub struct Group {
-    /// The id.
-    #[prost(uint32, tag = 1)]
-    pub id: u32,
-    /// The nodes with a voting replica, the preferred leader first.
-    #[prost(uint64, repeated, tag = 2)]
-    pub replicas: Vec<u64>,
-    /// Whether the group has ever elected a leader.
-    #[prost(bool, tag = 3)]
-    pub begun: bool,
-}
-
-/// The message for [`cluster::ClusterOp`].
-#[derive(Clone, PartialEq, Message)]
-pub struct ClusterOp {
-    /// The version that the change was planned for.
-    #[prost(uint64, optional, tag = 1)]
-    pub version: Option<u64>,
-    /// Present in every valid op.
-    #[prost(oneof = "Change", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
-    pub change: Option<Change>,
-}
-
-#[allow(missing_docs)]
-#[derive(Clone, PartialEq, Oneof)]
-pub enum Change {
-    #[prost(message, tag = 2)]
-    Form(Form),
-    #[prost(message, tag = 3)]
-    AddNode(Node),
-    #[prost(message, tag = 4)]
-    SetNodeState(Node),
-    #[prost(message, tag = 5)]
-    SetNodeAddress(Node),
-    #[prost(message, tag = 6)]
-    Place(Groups),
-    #[prost(message, tag = 7)]
-    Begin(Groups),
-    #[prost(uint32, tag = 8)]
-    RaiseFeatureLevel(u32),
-    #[prost(message, tag = 9)]
-    SetNodeZone(Node),
+    Form = cluster::Form { cluster, nodes, slots, placement };
 }
 
 impl From<&cluster::Cluster> for Cluster {

@@ -1,70 +1,16 @@
-//! The messages for undeleting, erasing and purging.
+//! Converts the messages for undeleting, erasing and purging.
 
-use prost::Message;
-
-use super::Key;
-use super::field::{fields, message};
+use super::field::{fields, messages};
+use super::{GarbageStep, PurgeStep};
 use crate::{Fingerprints, Millis, PackSet, StreamKind, verb};
 
-message! {
-    Incarnation = verb::Incarnation {
-        key: Key = 1 (message, required),
-        id: u64 = 2 (uint64),
-    } if |incarnation| matches!(incarnation.key.name.kind(), StreamKind::Client | StreamKind::Companion)
-}
+messages! {
+    Incarnation = verb::Incarnation { key, id }
+        if |incarnation| matches!(incarnation.key.name.kind(), StreamKind::Client | StreamKind::Companion);
 
-message! {
-    EraseUnchanged = verb::EraseUnchanged {
-        stream: Incarnation = 1 (message, required),
-        attributes_tag: Option<u64> = 2 (fixed64, optional),
-        tail: Option<u64> = 3 (uint64, optional),
-    }
-}
+    EraseUnchanged = verb::EraseUnchanged { stream, attributes_tag, tail };
 
-/// The message for [`verb::PurgeStep`].
-#[derive(Clone, Copy, PartialEq, Message)]
-pub struct PurgeStep {
-    /// The number of the step.
-    #[prost(uint32, tag = 1)]
-    pub step: u32,
-    /// The number of the purge.
-    #[prost(uint64, tag = 2)]
-    pub purge: u64,
-    /// See [`verb::StoreReport`].
-    #[prost(bool, tag = 3)]
-    pub keeps_versions: bool,
-    /// See [`verb::StoreReport`].
-    #[prost(uint64, tag = 4)]
-    pub postponed_by: u64,
-}
-
-/// The message for [`verb::Op::RequestErasure`].
-#[derive(Clone, PartialEq, Message)]
-pub struct RequestErasure {
-    /// See [`Fingerprints::encode`].
-    #[prost(uint32, repeated, tag = 1)]
-    pub erased: Vec<u32>,
-}
-
-message! {
-    MarkErasure = verb::MarkErasure {
-        purge: u64 = 1 (uint64),
-        erased: Vec<u32> = 2 (uint32, repeated),
-    }
-}
-
-/// The message for [`verb::GarbageStep`].
-#[derive(Clone, PartialEq, Message)]
-pub struct GarbageStep {
-    /// The number of the step.
-    #[prost(uint32, tag = 1)]
-    pub step: u32,
-    /// See [`PackSet::encode`].
-    #[prost(uint64, repeated, tag = 2)]
-    pub packs: Vec<u64>,
-    /// The number of a round.
-    #[prost(uint64, tag = 3)]
-    pub round: u64,
+    MarkErasure = verb::MarkErasure { purge, erased };
 }
 
 fields! {

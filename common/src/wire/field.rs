@@ -14,27 +14,16 @@ pub(super) trait Field<W>: Sized {
     fn from_wire(wire: W) -> Result<Self, Error>;
 }
 
-/// Declares the message for a struct, with the conversions in both directions. Both have the same field names. Each field
-/// has the type and the number of its encoding, and the type for `prost`. A condition after `if` must hold for decoded
-/// values.
-macro_rules! message {
-    ($(#[$meta:meta])* $message:ident = $type:ty {
-        $($field:ident: $wire:ty = $number:tt ($($encoding:tt)*),)*
-    } $(if $valid:expr)?) => {
-        #[doc = concat!("The message for [`", stringify!($type), "`].")]
-        #[allow(missing_docs)]
-        #[derive(Clone, PartialEq, ::prost::Message)]
-        $(#[$meta])*
-        pub struct $message {
-            $(#[prost($($encoding)*, tag = $number)] pub $field: $wire,)*
-        }
-
-        impl $crate::wire::field::Field<$message> for $type {
-            fn into_wire(self) -> $message {
-                $message { $($field: $crate::wire::field::Field::into_wire(self.$field)),* }
+/// Converts between a struct and its message, which have the same field names. A condition after `if` must hold for
+/// decoded values.
+macro_rules! messages {
+    ($($message:ident = $type:ty { $($field:ident),* } $(if $valid:expr)?;)*) => {$(
+        impl $crate::wire::field::Field<$crate::wire::$message> for $type {
+            fn into_wire(self) -> $crate::wire::$message {
+                $crate::wire::$message { $($field: $crate::wire::field::Field::into_wire(self.$field)),* }
             }
 
-            fn from_wire(wire: $message) -> Result<Self, $crate::Error> {
+            fn from_wire(wire: $crate::wire::$message) -> Result<Self, $crate::Error> {
                 let value = Self { $($field: $crate::wire::field::Field::from_wire(wire.$field)?),* };
                 $(
                     let is_valid: fn(&Self) -> bool = $valid;
@@ -46,22 +35,22 @@ macro_rules! message {
             }
         }
 
-        impl From<$type> for $message {
-            fn from(value: $type) -> $message {
+        impl From<$type> for $crate::wire::$message {
+            fn from(value: $type) -> Self {
                 $crate::wire::field::Field::into_wire(value)
             }
         }
 
-        impl TryFrom<$message> for $type {
+        impl TryFrom<$crate::wire::$message> for $type {
             type Error = $crate::Error;
 
-            fn try_from(wire: $message) -> Result<Self, $crate::Error> {
+            fn try_from(wire: $crate::wire::$message) -> Result<Self, $crate::Error> {
                 $crate::wire::field::Field::from_wire(wire)
             }
         }
-    };
+    )*};
 }
-pub(super) use message;
+pub(super) use messages;
 
 impl<T: Field<W>, W> Field<Option<W>> for Option<T> {
     fn into_wire(self) -> Option<W> {

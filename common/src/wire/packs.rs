@@ -1,36 +1,23 @@
-//! The messages about packs.
+//! Converts the messages about packs, and those that import the streams of another cluster.
 
-use prost::Message;
-
-use super::field::{Field, message};
+use super::field::{Field, messages};
+use super::{CommitPack, ConfirmDeleted};
 use crate::limits::{MERGED_OBJECTS_MAX, PACK_STREAMS_MAX};
 use crate::packs::PackRef;
 use crate::verb::{self, PackedStream};
 use crate::{Error, Offset, StreamId};
 
-message! {
-    Pack = PackRef {
-        first: u64 = 1 (uint64),
-        last: u64 = 2 (uint64),
-        nonce: u64 = 3 (fixed64),
-        bytes: u64 = 4 (uint64),
-        hash: Vec<u8> = 5 (bytes = "vec"),
-    } if |pack| pack.first > 0 && pack.first <= pack.last
-}
+messages! {
+    Pack = PackRef { first, last, nonce, bytes, hash } if |pack| pack.first > 0 && pack.first <= pack.last;
 
-message! {
-    MergePacks = verb::MergePacks {
-        replaced: Vec<Pack> = 1 (message, repeated),
-        object: Pack = 2 (message, required),
-    } if |merge| (1..=MERGED_OBJECTS_MAX).contains(&merge.replaced.len())
-}
+    MergePacks = verb::MergePacks { replaced, object }
+        if |merge| (1..=MERGED_OBJECTS_MAX).contains(&merge.replaced.len());
 
-/// The message for [`verb::Op::ConfirmDeleted`].
-#[derive(Clone, PartialEq, Message)]
-pub struct ConfirmDeleted {
-    /// The deleted objects.
-    #[prost(message, repeated, tag = 1)]
-    pub packs: Vec<Pack>,
+    ImportRun = verb::ImportRun { import, attempt };
+
+    Import = verb::Import { run, packs, records };
+
+    EndImport = verb::EndImport { run, streams, next_stream };
 }
 
 impl TryFrom<ConfirmDeleted> for Vec<PackRef> {
@@ -40,36 +27,6 @@ impl TryFrom<ConfirmDeleted> for Vec<PackRef> {
         let is_valid = (1..=MERGED_OBJECTS_MAX).contains(&deleted.packs.len());
         if is_valid { Field::from_wire(deleted.packs) } else { Err(Error::Malformed) }
     }
-}
-
-/// The message for [`verb::CommitPack`]. A pack can have very many streams, so each field of [`PackedStream`] is a list
-/// with one value for each stream. Tickets and stream ids are differences to the previous ones.
-#[derive(Clone, PartialEq, Message)]
-pub struct CommitPack {
-    /// The object.
-    #[prost(message, required, tag = 1)]
-    pub pack: Pack,
-    /// See [`verb::CommitPack::as_of`].
-    #[prost(uint64, tag = 2)]
-    pub as_of: u64,
-    /// Differences, never 0.
-    #[prost(uint64, repeated, tag = 3)]
-    pub tickets: Vec<u64>,
-    /// Differences.
-    #[prost(sint64, repeated, tag = 4)]
-    pub streams: Vec<i64>,
-    /// See [`PackedStream::bytes`].
-    #[prost(uint64, repeated, tag = 5)]
-    pub bytes: Vec<u64>,
-    /// Absent if all are 0.
-    #[prost(uint64, repeated, tag = 6)]
-    pub skipped: Vec<u64>,
-    /// Absent if all are 0.
-    #[prost(uint64, repeated, tag = 7)]
-    pub floors: Vec<u64>,
-    /// Absent if all are false.
-    #[prost(bool, repeated, tag = 8)]
-    pub named: Vec<bool>,
 }
 
 impl From<verb::CommitPack> for CommitPack {

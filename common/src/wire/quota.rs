@@ -1,41 +1,16 @@
-//! The messages about quotas that hold in the whole cluster.
+//! Converts the messages about quotas that hold in the whole cluster.
 
-use super::field::{fields, message};
+use super::field::{fields, messages};
 use crate::verb::{self, ClusterQuota};
 
-message! {
-    AskAllotment = verb::AskAllotment {
-        bucket: String = 1 (string),
-        quota: u32 = 2 (uint32),
-        group: u32 = 3 (uint32),
-        order: u64 = 4 (uint64),
-        allotted: u64 = 5 (uint64),
-        needed: u64 = 6 (uint64),
-    }
-}
+messages! {
+    AskAllotment = verb::AskAllotment { bucket, quota, group, order, allotted, needed };
 
-message! {
-    CollectAllotment = verb::CollectAllotment {
-        bucket: String = 1 (string),
-        quota: u32 = 2 (uint32),
-        order: u64 = 3 (uint64),
-    }
-}
+    CollectAllotment = verb::CollectAllotment { bucket, quota, order };
 
-message! {
-    SetAllotment = verb::SetAllotment {
-        bucket: String = 1 (string),
-        quota: u32 = 2 (uint32),
-        allotment: Allotment = 3 (message, required),
-    }
-}
+    SetAllotment = verb::SetAllotment { bucket, quota, allotment };
 
-message! {
-    #[derive(Copy)]
-    Allotment = verb::Allotment {
-        order: u64 = 1 (uint64),
-        amount: Option<u64> = 2 (uint64, optional),
-    }
+    Allotment = verb::Allotment { order, amount };
 }
 
 fields! {

@@ -387,8 +387,8 @@ fn refuses_values_that_break_a_limit_or_a_rule() {
         let retention = Some(super::Retention { max_age, max_bytes, ..super::Retention::default() });
         op::Kind::Create(super::Create { retention, ..create().into() })
     };
-    let publish = |change: fn(&mut snapshot::PublishSnapshot)| {
-        let mut wire = snapshot::PublishSnapshot::from(publish());
+    let publish = |change: fn(&mut super::PublishSnapshot)| {
+        let mut wire = super::PublishSnapshot::from(publish());
         change(&mut wire);
         op::Kind::PublishSnapshot(wire)
     };

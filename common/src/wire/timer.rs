@@ -1,10 +1,10 @@
-//! The messages for timers.
+//! Converts the messages for timers.
 
 use bytes::Bytes;
 use prost::Message;
 
-use super::field::{Field, fields, message};
-use super::{Key, Producer};
+use super::field::{Field, fields, messages};
+use super::{TimerChange, TimerList, TimerTime};
 use crate::limits::{TIMER_ID_BYTES_MAX, TIMER_IDLE_MS_MIN, TIMER_KEY_BYTES_MAX, TIMER_MS_MAX, TIMERS_BYTES_MAX};
 use crate::{Error, Millis, verb};
 
@@ -21,93 +21,24 @@ pub fn decode_list(bytes: Bytes) -> Result<verb::TimerList, Error> {
     TimerList::decode(bytes).map_err(|_| Error::Malformed)?.try_into()
 }
 
-message! {
-    Timer = verb::Timer {
-        id: String = 1 (string),
-        time: TimerTime = 2 (message, required),
-        body: Bytes = 3 (bytes = "bytes"),
-        attributes: Option<String> = 4 (string, optional),
-        close: bool = 5 (bool),
-        condition: Option<String> = 6 (string, optional),
-    } if |timer| timer.bytes() <= TIMERS_BYTES_MAX
-}
+messages! {
+    Timer = verb::Timer { id, time, body, attributes, close, condition } if |timer| timer.bytes() <= TIMERS_BYTES_MAX;
 
-/// The message for [`verb::TimerTime`].
-#[derive(Clone, Copy, PartialEq, Message)]
-pub struct TimerTime {
-    /// 1 after, 2 at, 3 idle.
-    #[prost(uint32, tag = 1)]
-    pub kind: u32,
-    /// A duration, or a time since the Unix epoch.
-    #[prost(uint64, tag = 2)]
-    pub ms: u64,
-}
-
-message! {
-    ChangeTimer = verb::ChangeTimer {
-        key: Key = 1 (message, required),
-        change: TimerChange = 2 (message, required),
-        content_type: Option<String> = 3 (string, optional),
-        idempotency_key: Option<String> = 4 (string, optional),
-        producer: Option<Producer> = 5 (message, optional),
-    } if |op| {
+    ChangeTimer = verb::ChangeTimer { key, change, content_type, idempotency_key, producer } if |op| {
         op.key.name.kind().is_visible()
             && (1..=TIMER_ID_BYTES_MAX).contains(&op.change.id().len())
             && op.idempotency_key.as_ref().is_none_or(|key| key.len() <= TIMER_KEY_BYTES_MAX)
-    }
-}
+    };
 
-/// The message for [`verb::TimerChange`]: exactly one of the fields.
-#[derive(Clone, PartialEq, Message)]
-pub struct TimerChange {
-    /// The new timer.
-    #[prost(message, optional, tag = 1)]
-    pub set: Option<Timer>,
-    /// The id of the timer to cancel.
-    #[prost(string, optional, tag = 2)]
-    pub cancel: Option<String>,
-    /// The id of the timer to renew.
-    #[prost(string, optional, tag = 3)]
-    pub renew: Option<String>,
-}
+    FireTimer = verb::FireTimer { key, body, clock };
 
-message! {
-    FireTimer = verb::FireTimer {
-        key: Key = 1 (message, required),
-        body: Bytes = 2 (bytes = "bytes"),
-        clock: TimerClock = 3 (message, required),
-    }
-}
+    TimerClock = verb::TimerClock { now, available_since };
 
-message! {
-    TimerClock = verb::TimerClock {
-        now: u64 = 1 (uint64),
-        available_since: u64 = 2 (uint64),
-    }
-}
+    TimerFired = verb::TimerFired { late_ms, is_incomplete };
 
-message! {
-    TimerFired = verb::TimerFired {
-        late_ms: u64 = 1 (uint64),
-        is_incomplete: bool = 2 (bool),
-    }
-}
+    TimerList = verb::TimerList { content_type, now, pending, incomplete, ahead_ms };
 
-message! {
-    TimerList = verb::TimerList {
-        content_type: String = 1 (string),
-        now: u64 = 2 (uint64),
-        pending: Vec<ListedTimer> = 3 (message, repeated),
-        incomplete: Option<String> = 4 (string, optional),
-        ahead_ms: u64 = 5 (uint64),
-    }
-}
-
-message! {
-    ListedTimer = verb::ListedTimer {
-        timer: Timer = 1 (message, required),
-        due: u64 = 2 (uint64),
-    }
+    ListedTimer = verb::ListedTimer { timer, due };
 }
 
 fields! {

@@ -1,5 +1,9 @@
-//! The encoding of a batch of commands, which is one entry of the log; `docs/formats/commands.md` describes it.
-//! The meaning of a field number must never change.
+//! The encoding of a batch of commands, which is one entry of the log; `proto/commands.proto` describes it.
+
+#[allow(clippy::all, unreachable_pub)]
+mod schema {
+    include!(concat!(env!("OUT_DIR"), "/ursula.commands.v1.rs"));
+}
 
 use bytes::{Buf, Bytes};
 use prost::Message;
@@ -12,43 +16,7 @@ use crate::{CodecError, Command, Origin};
 /// Persisted: the first byte of every batch.
 const VERSION: u8 = 1;
 
-#[derive(Clone, PartialEq, Message)]
-struct Batch {
-    #[prost(message, repeated, tag = "1")]
-    commands: Vec<Entry>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Entry {
-    #[prost(uint64, tag = "1")]
-    at: u64,
-    #[prost(message, optional, tag = "2")]
-    origin: Option<EntryOrigin>,
-    /// A [`wire::Op`].
-    #[prost(bytes = "bytes", tag = "3")]
-    op: Bytes,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct EntryOrigin {
-    #[prost(fixed64, tag = "1")]
-    session: u64,
-    #[prost(uint64, tag = "2")]
-    seq: u64,
-    #[prost(uint64, tag = "3")]
-    acked: u64,
-}
-
-/// The fields before the op in an [`Entry`].
-#[derive(Clone, PartialEq, Message)]
-struct Head {
-    #[prost(uint64, tag = "1")]
-    at: u64,
-    #[prost(message, optional, tag = "2")]
-    origin: Option<EntryOrigin>,
-}
-
-/// Field numbers: of an [`Entry`] in a [`Batch`], and of the op in an [`Entry`].
+/// Field numbers: of a command in a batch, and of the op in a command.
 const COMMAND_TAG: u32 = 1;
 const OP_TAG: u32 = 3;
 /// Upper limit for the size of the fields before the op.
@@ -125,8 +93,8 @@ fn body(op: &mut Op) -> Option<&mut Bytes> {
 
 /// Adds a command with its encoded op. Returns where the op begins.
 fn put(bytes: &mut Vec<u8>, command: &Command, op: &[u8]) -> usize {
-    let origin = |o: Origin| EntryOrigin { session: o.session.0, seq: o.seq, acked: o.acked };
-    let head = Head { at: command.at.0, origin: command.origin.map(origin) };
+    let origin = |o: Origin| schema::Origin { session: o.session.0, seq: o.seq, acked: o.acked };
+    let head = schema::CommandHead { at: command.at.0, origin: command.origin.map(origin) };
     // The field number of the op takes one byte.
     let len = head.encoded_len() + 1 + encoded_len_varint(op.len() as u64) + op.len();
     encode_key(COMMAND_TAG, WireType::LengthDelimited, bytes);
@@ -145,14 +113,14 @@ fn put(bytes: &mut Vec<u8>, command: &Command, op: &[u8]) -> usize {
 /// A [`CodecError`] for anything that [`encode_batch`] does not write.
 pub fn decode_batch(mut bytes: Bytes) -> Result<Vec<Command>, CodecError> {
     let entries = match bytes.try_get_u8() {
-        Ok(VERSION) => Batch::decode(bytes)?.commands,
+        Ok(VERSION) => schema::Batch::decode(bytes)?.commands,
         Ok(other) => return Err(CodecError::UnknownVersion(other)),
         Err(_) => return Err(CodecError::Damaged),
     };
 
     let mut decoder = wire::OpDecoder::default();
     let mut commands = Vec::with_capacity(entries.len());
-    for Entry { at, origin, op } in entries {
+    for schema::Command { at, origin, op } in entries {
         let origin = origin.map(|o| Origin { session: SessionId(o.session), seq: o.seq, acked: o.acked });
         let (op, _) = decoder.decode(&op)?;
         commands.push(Command { at: Millis(at), origin, op });

@@ -56,19 +56,6 @@ impl Term<'_> {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Message)]
-struct BoundsRecord {
-    #[prost(uint64, tag = "1")]
-    tail: u64,
-    /// Like the next, a distance from the tail.
-    #[prost(uint64, tag = "2")]
-    floor: u64,
-    #[prost(uint64, tag = "3")]
-    offload_start: u64,
-    #[prost(uint64, tag = "4")]
-    packed_floor: u64,
-}
-
 /// Adds the entries of a stream.
 pub(crate) fn add(entries: &mut Vec<Entry>, key: &StreamKey, stream: &Stream) {
     let name = || named(&[], &key.bucket, key.name.as_str());
@@ -193,11 +180,11 @@ pub(crate) fn split_number(bytes: &[u8]) -> Option<(u64, &[u8])> {
 
 fn encode_bounds(StreamBounds { tail, floor, offload_start, packed_floor }: StreamBounds) -> Vec<u8> {
     let (floor, offload_start) = (tail.0 - floor.0, tail.0 - offload_start.0);
-    BoundsRecord { tail: tail.0, floor, offload_start, packed_floor: packed_floor.0 }.encode_to_vec()
+    snapshot::Bounds { tail: tail.0, floor, offload_start, packed_floor: packed_floor.0 }.encode_to_vec()
 }
 
 pub(crate) fn decode_bounds(value: &[u8]) -> Option<StreamBounds> {
-    let BoundsRecord { tail, floor, offload_start, packed_floor } = BoundsRecord::decode(value).ok()?;
+    let snapshot::Bounds { tail, floor, offload_start, packed_floor } = snapshot::Bounds::decode(value).ok()?;
     let (floor, offload_start) = (Offset(tail.checked_sub(floor)?), Offset(tail.checked_sub(offload_start)?));
     Some(StreamBounds { tail: Offset(tail), floor, offload_start, packed_floor: Offset(packed_floor) })
 }

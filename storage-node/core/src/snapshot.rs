@@ -1,5 +1,4 @@
-//! The encoding of a group's state; `docs/formats/snapshot.md` describes it. The meaning of a field number must
-//! never change.
+//! The encoding of a group's state; `proto/state.proto` and `docs/formats/snapshot.md` describe it.
 //!
 //! A version byte, then records, each with its length before it: the head, upkeep, packs, every bucket followed by its
 //! streams, sessions, sagas, recent removals, the cluster (meta group), an import, and the end. If tables have the streams, a summary
@@ -26,6 +25,7 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use ursula_common::{GroupId, StreamId, StreamKey};
 
+pub(crate) use self::record::Bounds;
 use self::record::{Kind, Record};
 use crate::stream::Stream;
 use crate::{CodecError, PackPlan, State, Tables, View};

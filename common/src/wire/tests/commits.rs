@@ -4,14 +4,14 @@ use super::*;
 
 #[test]
 fn refuses_invalid_packs() {
-    let change = |change: &dyn Fn(&mut packs::CommitPack)| {
-        let mut wire = packs::CommitPack::from(commit());
+    let change = |change: &dyn Fn(&mut crate::wire::CommitPack)| {
+        let mut wire = crate::wire::CommitPack::from(commit());
         change(&mut wire);
         let encoded = crate::wire::Op { kind: Some(op::Kind::CommitPack(wire)) }.encode_to_vec();
         decode_op(encoded.into())
     };
     assert!(change(&|_| {}).is_ok());
-    let wrong: [&dyn Fn(&mut packs::CommitPack); 13] = [
+    let wrong: [&dyn Fn(&mut crate::wire::CommitPack); 13] = [
         &|commit| commit.tickets[0] = 0,
         &|commit| commit.tickets[1] = 0,
         &|commit| commit.tickets[2] = u64::MAX,
@@ -31,7 +31,7 @@ fn refuses_invalid_packs() {
     }
     for (more, fits) in [(0, true), (1, false)] {
         let count = crate::limits::PACK_STREAMS_MAX + more;
-        let many = |commit: &mut packs::CommitPack| {
+        let many = |commit: &mut crate::wire::CommitPack| {
             (commit.tickets, commit.streams, commit.bytes) = (vec![1; count], vec![-1; count], vec![0; count]);
         };
         assert_eq!(change(&many).is_ok(), fits, "{count} streams");

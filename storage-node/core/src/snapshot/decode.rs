@@ -137,7 +137,7 @@ impl Decoder {
         check(old.is_none())
     }
 
-    fn add_cluster(&mut self, record: wire::cluster::Cluster) -> Result<(), CodecError> {
+    fn add_cluster(&mut self, record: wire::Cluster) -> Result<(), CodecError> {
         let cluster = Cluster::try_from(record)?;
         if cluster.feature_level > FeatureLevel::LATEST {
             return Err(CodecError::UnknownLevel(cluster.feature_level));

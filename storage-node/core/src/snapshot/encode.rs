@@ -6,11 +6,7 @@ use std::ops::Bound;
 use ursula_common::verb::{BucketLimits, BucketSettings, Lifetime, Producer, Retention, SnapshotInfo};
 use ursula_common::{BucketName, FeatureLevel, GroupId, PackSet, StreamId, StreamKey, wire};
 
-use super::purge::PurgeRecord;
 use super::record::{self, Kind};
-use super::summary::Summary;
-use super::timers::TimersRecord;
-use super::upkeep::UpkeepRecord;
 use super::{garbage, quota};
 use crate::import::Import;
 use crate::offload::{Packs, Queued};
@@ -35,18 +31,18 @@ pub(super) fn records(state: &State) -> impl Iterator<Item = Kind> {
 /// The same with a summary instead of the streams.
 pub(super) fn head_records(state: &State) -> impl Iterator<Item = Kind> {
     let buckets = state.buckets.iter().map(|(name, known)| bucket(name, known));
-    around(state, buckets.chain([Kind::Summary(Summary::of(state))]))
+    around(state, buckets.chain([Kind::Summary(record::Summary::of(state))]))
 }
 
 fn around(state: &State, buckets: impl Iterator<Item = Kind>) -> impl Iterator<Item = Kind> {
     std::iter::once(head(state, state.pack_notes.is_final))
-        .chain(UpkeepRecord::of(&state.upkeep).map(Kind::Upkeep))
+        .chain(record::Upkeep::of(&state.upkeep).map(Kind::Upkeep))
         .chain(state.packs.iter().flat_map(|known| packs(known)))
         .chain(state.garbage_index().into_iter().flat_map(garbage::records))
         .chain(state.pack_notes.omits_buckets.then_some(Kind::SameBuckets(wire::Empty {})))
         .chain(buckets)
         .chain(others(state, true))
-        .chain(PurgeRecord::of(state).map(Kind::Purges))
+        .chain(record::Purges::of(state).map(Kind::Purges))
         .chain(state.import.iter().map(|known| import(known)))
         .chain(std::iter::once(end(state.stats().streams)))
 }
@@ -270,7 +266,7 @@ pub(super) fn stream(name: &str, stream: &Stream) -> record::Stream {
         if let Some(deletion) = stream.deletion() {
             (out.deleted_at, out.kept_until) = (Some(deletion.at.0), deletion.kept_until.0);
         }
-        out.timers = stream.timers().map(|timers| Box::new(TimersRecord::of(timers)));
+        out.timers = stream.timers().map(|timers| Box::new(record::Timers::of(timers)));
         out.retained = rare.retained.as_deref().map(retained);
         let has_number = stream.retention().max_snapshots.is_some();
         let snapshots = rare.snapshots.iter().flat_map(|all| all.iter());

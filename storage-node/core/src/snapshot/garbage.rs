@@ -1,36 +1,9 @@
-//! The records of the index of garbage. Persisted: field numbers are never reused or changed.
+//! The records of the index of garbage.
 
-use prost::Message;
 use ursula_common::{Fingerprint, Fingerprints, Millis, PackSet};
 
-use super::record::Kind;
+use super::record::{self, Kind};
 use crate::{CodecError, GarbageIndex, State};
-
-/// The index without its entries.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct IndexRecord {
-    #[prost(uint64, tag = "1")]
-    untracked: u64,
-    #[prost(uint64, tag = "2")]
-    rounds: u64,
-    #[prost(uint32, repeated, tag = "3")]
-    erased: Vec<u32>,
-    #[prost(uint64, repeated, tag = "4")]
-    postponed: Vec<u64>,
-    #[prost(uint64, tag = "5")]
-    postponed_by: u64,
-}
-
-/// One entry.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct EntryRecord {
-    #[prost(uint32, repeated, tag = "1")]
-    name: Vec<u32>,
-    #[prost(uint64, repeated, tag = "2")]
-    packs: Vec<u64>,
-    #[prost(uint32, tag = "3")]
-    part: u32,
-}
 
 /// The parts of the index.
 const OLD: u32 = 0;
@@ -38,7 +11,7 @@ const NEW: u32 = 1;
 const SELECTED: u32 = 2;
 
 pub(super) fn records(index: &GarbageIndex) -> impl Iterator<Item = Kind> {
-    let head = IndexRecord {
+    let head = record::GarbageIndex {
         untracked: index.untracked,
         rounds: index.rounds,
         erased: index.erased.encode(),
@@ -48,7 +21,7 @@ pub(super) fn records(index: &GarbageIndex) -> impl Iterator<Item = Kind> {
 
     let parts = [(&index.old, OLD), (&index.new, NEW), (&index.selected, SELECTED)];
     let entries = parts.into_iter().flat_map(|(entries, part)| {
-        entries.iter().map(move |(name, packs)| EntryRecord {
+        entries.iter().map(move |(name, packs)| record::Garbage {
             name: name.hashes().to_vec(),
             packs: packs.encode(),
             part,
@@ -57,7 +30,7 @@ pub(super) fn records(index: &GarbageIndex) -> impl Iterator<Item = Kind> {
     std::iter::once(Kind::GarbageIndex(head)).chain(entries.map(Kind::Garbage))
 }
 
-impl IndexRecord {
+impl record::GarbageIndex {
     pub(super) fn add_to(self, state: &mut State) -> Result<(), CodecError> {
         let packs = state.packs.as_mut().filter(|packs| packs.garbage.is_none()).ok_or(CodecError::Damaged)?;
         if self.untracked.max(self.rounds) > PackSet::END {
@@ -76,7 +49,7 @@ impl IndexRecord {
     }
 }
 
-impl EntryRecord {
+impl record::Garbage {
     pub(super) fn add_to(self, state: &mut State) -> Result<(), CodecError> {
         let index = state.garbage_index_mut().ok_or(CodecError::Damaged)?;
         let name = Fingerprint::from_hashes(&self.name).ok_or(CodecError::Damaged)?;

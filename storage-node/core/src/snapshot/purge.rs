@@ -1,58 +1,21 @@
-//! The record of purges. Persisted: field numbers are never reused or changed.
+//! The record of purges.
 
 use std::sync::Arc;
 
-use prost::Message;
 use ursula_common::{Fingerprints, Millis};
 
+use super::record;
 use crate::purge::ErasedNames;
 use crate::{CodecError, GroupPurge, Purge, Purges, Requests, State, StorePurge};
 
-/// The purges of the cluster in the meta group, and the progress of any other group.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct PurgeRecord {
-    #[prost(uint64, tag = "1")]
-    last: u64,
-    #[prost(uint64, tag = "2")]
-    done: u64,
-    #[prost(uint64, optional, tag = "3")]
-    running: Option<u64>,
-    #[prost(uint64, tag = "4")]
-    running_count: u64,
-    #[prost(uint64, tag = "5")]
-    running_oldest: u64,
-    #[prost(uint64, tag = "6")]
-    waiting_count: u64,
-    #[prost(uint64, tag = "7")]
-    waiting_oldest: u64,
-    #[prost(uint64, tag = "8")]
-    marked: u64,
-    #[prost(bool, tag = "9")]
-    must_rewrite: bool,
-    #[prost(uint64, optional, tag = "10")]
-    must_delete_until: Option<u64>,
-    /// Empty for all names.
-    #[prost(uint32, repeated, tag = "11")]
-    running_names: Vec<u32>,
-    #[prost(uint32, repeated, tag = "12")]
-    waiting_names: Vec<u32>,
-    #[prost(bool, tag = "13")]
-    store_keeps_versions: bool,
-    #[prost(uint64, tag = "14")]
-    held_count: u64,
-    /// The first and the last number of each range.
-    #[prost(uint64, repeated, tag = "15")]
-    held_ranges: Vec<u64>,
-}
-
-impl PurgeRecord {
+impl record::Purges {
     /// `None` for a state that knows of no purge.
-    pub(super) fn of(state: &State) -> Option<PurgeRecord> {
+    pub(super) fn of(state: &State) -> Option<record::Purges> {
         let Purges { last, done, running, waiting, held, store_keeps_versions } = state.purges;
         let GroupPurge { number, store } = state.purge;
         let encode = |names: &Option<Fingerprints>| names.as_ref().map(Fingerprints::encode).unwrap_or_default();
         let requests = running.map(|purge| purge.requests).unwrap_or_default();
-        let record = PurgeRecord {
+        let record = record::Purges {
             last: last.0,
             done: done.0,
             running: running.map(|purge| purge.number.0),
@@ -72,7 +35,7 @@ impl PurgeRecord {
             held_count: held.count,
             held_ranges: state.held_requests.iter().flat_map(|(first, last)| [first.0, last.0]).collect(),
         };
-        (record != PurgeRecord::default()).then_some(record)
+        (record != record::Purges::default()).then_some(record)
     }
 
     pub(super) fn add_to(self, state: &mut State) -> Result<(), CodecError> {

@@ -1,37 +1,12 @@
-//! The record that stands for the streams of a state if tables have them: what a decoder would otherwise count. Persisted: field
-//! numbers are never reused or changed.
+//! The record that stands for the streams of a state if tables have them: what a decoder would otherwise count.
 
-use prost::Message;
 use ursula_common::{Millis, StreamId};
 
+use super::record::Summary;
 use crate::indexes::StoredOrders;
 use crate::quota::PerQuota;
 use crate::quota::usage::Usage;
 use crate::{CodecError, State};
-
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Summary {
-    #[prost(uint64, tag = "1")]
-    streams: u64,
-    #[prost(uint64, tag = "2")]
-    kept: u64,
-    #[prost(uint64, tag = "3")]
-    unoffloaded_bytes: u64,
-    #[prost(uint64, tag = "4")]
-    tickets: u64,
-    #[prost(uint64, tag = "5")]
-    first_ticket: u64,
-    #[prost(uint64, optional, tag = "6")]
-    first_deadline: Option<u64>,
-    /// For each bucket in order, the use of its shares: streams before bytes.
-    #[prost(uint64, repeated, tag = "7")]
-    used: Vec<u64>,
-    /// If the group works in pieces, for each bucket in order: its records, streams and bytes.
-    #[prost(uint64, repeated, tag = "8")]
-    usage: Vec<u64>,
-    #[prost(uint64, tag = "9")]
-    timers: u64,
-}
 
 impl Summary {
     pub(super) fn of(state: &State) -> Summary {

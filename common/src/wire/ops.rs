@@ -1,151 +1,10 @@
-//! The message for an op: exactly one of its kinds.
-
-use prost::{Message, Oneof};
+//! Converts the message for an op: exactly one of its kinds.
 
 use super::field::Field;
-use super::{
-    AcquireFork, AnyKey, Append, AskAllotment, BucketConfig, BucketStep, CollectAllotment, ConfigureBucket, Create,
-    Empty, EraseUnchanged, ForkRef, GarbageStep, Incarnation, MarkErasure, PatchAttributes, PurgeStep, RequestErasure,
-    SagaStep, SetAllotment, Trim, cluster, decode_quota, encode_quota, import, packs, snapshot, timer,
-};
+use super::op::Kind;
+use super::{BucketConfig, ConfirmDeleted, Create, Empty, Op, RequestErasure, decode_quota, encode_quota};
 use crate::verb::{self, Ack};
 use crate::{BucketName, Error, Millis};
-
-/// The message for [`verb::Op`]. Numbers 1 to 31 are for ops of clients, 32 to 63 for ops between groups, 64 and up for ops
-/// of a group to itself. Reserved: 40 to 47 (slot freeze, import, drop), 69, 70, 73, 74, 78 and 79
-/// (checkpoint).
-#[derive(Clone, PartialEq, Message)]
-pub struct Op {
-    /// Present in every valid op.
-    #[prost(
-        oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 32, 33, 34, 35, 36, 37, 38, \
-                64, 65, 66, 67, 68, 71, 72, 75, 76, 77, 80, 81, 82, 83, 85, 86, 87, 92, 93, 94, 95, 96, 97, 98, 99, \
-                100, 101, 102"
-    )]
-    pub kind: Option<Kind>,
-}
-
-#[allow(missing_docs)]
-#[derive(Clone, PartialEq, Oneof)]
-pub enum Kind {
-    #[prost(message, tag = 1)]
-    Create(Create),
-    #[prost(message, tag = 2)]
-    Append(Append),
-    #[prost(message, tag = 3)]
-    Delete(AnyKey),
-    #[prost(message, tag = 4)]
-    Touch(AnyKey),
-    #[prost(message, tag = 5)]
-    Trim(Trim),
-    #[prost(message, tag = 6)]
-    PublishSnapshot(snapshot::PublishSnapshot),
-    #[prost(message, tag = 7)]
-    RemoveSnapshot(snapshot::RemoveSnapshot),
-    #[prost(message, tag = 8)]
-    PatchAttributes(PatchAttributes),
-    /// A [`Create`] with attributes, which earlier versions would ignore.
-    #[prost(message, tag = 9)]
-    CreateWithAttributes(Create),
-    /// A [`Create`] with `trimmed_bytes`, which earlier versions would ignore.
-    #[prost(message, tag = 10)]
-    CreateTrimmed(Create),
-    #[prost(string, tag = 13)]
-    CreateBucket(String),
-    #[prost(string, tag = 14)]
-    DeleteBucket(String),
-    #[prost(message, tag = 15)]
-    CreateBucketWith(BucketConfig),
-    #[prost(message, tag = 16)]
-    ConfigureBucket(ConfigureBucket),
-    /// A [`Create`] with `retention.max_snapshots`, which earlier versions would ignore.
-    #[prost(message, tag = 17)]
-    CreateWithSnapshots(Create),
-    #[prost(message, tag = 18)]
-    Undelete(Incarnation),
-    #[prost(message, tag = 19)]
-    Erase(Incarnation),
-    #[prost(message, tag = 20)]
-    RequestPurge(Empty),
-    #[prost(message, tag = 21)]
-    EraseUnchanged(EraseUnchanged),
-    #[prost(message, boxed, tag = 22)]
-    ChangeTimer(Box<timer::ChangeTimer>),
-    #[prost(message, tag = 23)]
-    RequestErasure(RequestErasure),
-    #[prost(message, tag = 32)]
-    InstallBucket(BucketStep),
-    #[prost(message, tag = 33)]
-    DropBucket(BucketStep),
-    #[prost(message, tag = 34)]
-    AcquireFork(AcquireFork),
-    #[prost(message, tag = 35)]
-    ReleaseFork(ForkRef),
-    #[prost(message, tag = 36)]
-    InstallLimitedBucket(BucketStep),
-    #[prost(message, tag = 37)]
-    AskAllotment(AskAllotment),
-    #[prost(message, tag = 38)]
-    CollectAllotment(CollectAllotment),
-    #[prost(message, tag = 64)]
-    Expire(Empty),
-    #[prost(message, tag = 65)]
-    SagaStep(SagaStep),
-    #[prost(message, tag = 66)]
-    Cluster(cluster::ClusterOp),
-    #[prost(message, tag = 67)]
-    CommitPack(packs::CommitPack),
-    #[prost(message, tag = 68)]
-    EnableOffload(Empty),
-    #[prost(message, tag = 71)]
-    MergePacks(packs::MergePacks),
-    #[prost(message, tag = 72)]
-    ConfirmDeleted(packs::ConfirmDeleted),
-    #[prost(message, tag = 75)]
-    BeginImport(import::ImportRun),
-    #[prost(message, tag = 76)]
-    Import(import::Import),
-    #[prost(message, tag = 77)]
-    EndImport(import::EndImport),
-    #[prost(message, tag = 80)]
-    EvictProducers(Empty),
-    #[prost(message, tag = 81)]
-    EnableBucketSettings(Empty),
-    #[prost(message, tag = 82)]
-    SetAllotment(SetAllotment),
-    #[prost(message, tag = 83)]
-    EnablePackTimes(Empty),
-    #[prost(message, tag = 85)]
-    EnableMaxSnapshots(Empty),
-    /// The number of the quota.
-    #[prost(uint32, tag = 86)]
-    RefuseForQuota(u32),
-    #[prost(message, tag = 87)]
-    ExemptInternalStreams(Empty),
-    #[prost(message, tag = 92)]
-    StopWrites(Empty),
-    #[prost(message, tag = 93)]
-    ResumeWrites(Empty),
-    #[prost(message, tag = 94)]
-    OffloadAll(Empty),
-    #[prost(message, tag = 95)]
-    MergePacksKeepingMore(packs::MergePacks),
-    #[prost(message, tag = 96)]
-    Purge(PurgeStep),
-    #[prost(uint32, tag = 97)]
-    Upkeep(u32),
-    #[prost(message, tag = 98)]
-    FireTimer(timer::FireTimer),
-    #[prost(uint64, tag = 99)]
-    RecordClock(u64),
-    #[prost(message, tag = 100)]
-    MarkErasure(MarkErasure),
-    #[prost(message, tag = 101)]
-    Garbage(GarbageStep),
-    #[prost(message, tag = 102)]
-    BeginLevelFive(Empty),
-}
 
 impl From<verb::Op> for Op {
     fn from(op: verb::Op) -> Op {
@@ -203,7 +62,7 @@ impl From<verb::Op> for Op {
             verb::Op::CommitPack(commit) => Kind::CommitPack((*commit).into()),
             verb::Op::MergePacks(merge) => Kind::MergePacks((*merge).into_wire()),
             verb::Op::MergePacksKeepingMore(merge) => Kind::MergePacksKeepingMore((*merge).into_wire()),
-            verb::Op::ConfirmDeleted(packs) => Kind::ConfirmDeleted(packs::ConfirmDeleted { packs: packs.into_wire() }),
+            verb::Op::ConfirmDeleted(packs) => Kind::ConfirmDeleted(ConfirmDeleted { packs: packs.into_wire() }),
             verb::Op::BeginImport(run) => Kind::BeginImport(run.into_wire()),
             verb::Op::Import(import) => Kind::Import((*import).into_wire()),
             verb::Op::EndImport(end) => Kind::EndImport(end.into_wire()),
