@@ -1,4 +1,9 @@
 // The tokens and the attributes of a trace, by the rules of the server in `gateway/protocol/src/otlp`. Pure.
+//
+// Screens show the attributes that the server has stored. This file covers two cases that those cannot:
+// - The attributes describe a whole trace, but a conversation has tokens for each span, and totals at the playhead.
+// - A dropped file of single spans, such as a download, is stored unchanged under its own name. It does not pass the OTLP endpoint,
+//   so the server gives it no attributes.
 
 import { read, usageOf } from "../dialects/index.js"
 import { messagesOfState, said } from "../dialects/values.js"
