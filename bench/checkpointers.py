@@ -30,7 +30,8 @@ from langgraph.checkpoint.base import BaseCheckpointSaver
 from langgraph.checkpoint.postgres import PostgresSaver
 from langgraph.checkpoint.sqlite import SqliteSaver
 from langgraph.graph import START, MessagesState, StateGraph
-from server import ROOT, SEGMENT_BYTES, URSULA, Launcher, wait_for
+
+from common import ROOT, SEGMENT_BYTES, URSULA, Launcher, wait_for
 
 sys.path.insert(0, str(ROOT / "clients/python"))
 from ursula_client import Ursula

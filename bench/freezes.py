@@ -13,7 +13,8 @@ from pathlib import Path
 
 from faults import tables
 from faults.plan import Fault, Result, Setup, Trial
-from server import ISOLATE, ROOT, TARGET, URSULA
+
+from common import ISOLATE, ROOT, TARGET, URSULA
 
 sys.path.insert(0, str(ROOT / "bench/peers"))
 from install import from_debian, install  # noqa: E402

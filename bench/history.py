@@ -10,9 +10,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from server import ISOLATE, ROOT, STORE_VARIABLES, TARGET, URSULA, Launcher
 from stored import chats, links, runs
 from stored.trial import Trial
+
+from common import ISOLATE, ROOT, STORE_VARIABLES, TARGET, URSULA, Launcher
 
 sys.path.insert(0, str(ROOT / "bench/peers"))
 from install import from_conda_forge  # noqa: E402

@@ -16,8 +16,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from history import MINIO, MINIO_VERSION, from_conda_forge
-from server import BUCKET, ISOLATE, JSON, LOG_BYTES, SEGMENT_BYTES, STORE_VARIABLES, TARGET, URSULA, Client, Launcher, metric, wait_for
 from stored import store
+
+from common import BUCKET, ISOLATE, JSON, LOG_BYTES, SEGMENT_BYTES, STORE_VARIABLES, TARGET, URSULA, Client, Launcher, metric, wait_for
 
 BINARY = {"Content-Type": "application/octet-stream"}
 OLD_GROUPS = 2

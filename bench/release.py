@@ -6,7 +6,7 @@ import shlex
 import subprocess
 import sys
 
-from server import ROOT, TARGET
+from common import ROOT, TARGET
 
 sys.path.insert(0, str(ROOT / "bench/peers"))
 from report import record  # noqa: E402

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from server import JSON, TARGET, URSULA, Client, Launcher, Process, cpu_seconds, launch, metric, wait_for
+from common import JSON, TARGET, URSULA, Client, Launcher, Process, cpu_seconds, launch, metric, wait_for
 
 USERS = 50_000
 LINES = 500

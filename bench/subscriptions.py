@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from server import JSON, URSULA, WAIT_SECONDS, Client, Cluster, Launcher, cpu_seconds, wait_for
+from common import JSON, URSULA, WAIT_SECONDS, Client, Cluster, Launcher, cpu_seconds, wait_for
 
 SUBSCRIPTION = "/default/__ds/subscriptions/runs"
 LINES_MAX = 1000

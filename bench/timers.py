@@ -19,8 +19,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from runs import LINES, SENDERS, Options, answers, memory_samples, name
-from server import JSON, TARGET, URSULA, WAIT_SECONDS, Client, Launcher, conclude, cpu_seconds, launch, metric, wait_for
 from upkeep import JOB_SECONDS_MAX, WRITERS, require, steady_writer, wait_for_job
+
+from common import JSON, TARGET, URSULA, WAIT_SECONDS, Client, Launcher, conclude, cpu_seconds, launch, metric, wait_for
 
 # A gateway answers the requests of a connection in turn, so only many connections fill the batches of the log.
 CONNECTIONS = 256

@@ -19,7 +19,8 @@ from pathlib import Path
 from typing import Any
 
 from runs import EVENTS, Options, answers
-from server import JSON, TARGET, URSULA, Client, Launcher, conclude, cpu_seconds, launch, metric, wait_for
+
+from common import JSON, TARGET, URSULA, Client, Launcher, conclude, cpu_seconds, launch, metric, wait_for
 
 SMALL = 10_000
 # Each batch of `SMALL` runs has users of its own, so that a user has 20 runs at every size.

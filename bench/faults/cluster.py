@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from server import JSON, ROOT, SEGMENT_BYTES, Client, wait_for
+from common import JSON, ROOT, SEGMENT_BYTES, Client, wait_for
 
 from .hosts import ADDRESSES, ANY_GATEWAY, BALANCER, GATEWAYS, NODES, Hosts
 from .plan import Setup

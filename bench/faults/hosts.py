@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from server import Launcher
+from common import Launcher
 
 NODES = ("storage-node-1", "storage-node-2", "storage-node-3")
 GATEWAYS = ("gateway-1", "gateway-2")

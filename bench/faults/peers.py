@@ -12,7 +12,7 @@ import uuid
 from pathlib import Path
 from typing import Any, Protocol
 
-from server import Client, metric, wait_for
+from common import Client, metric, wait_for
 
 from .hosts import ADDRESSES, NODES, Hosts
 from .tokens import RUNS, Arrivals

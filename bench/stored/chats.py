@@ -6,7 +6,7 @@ import json
 import time
 import urllib.parse
 
-from server import JSON, Client
+from common import JSON, Client
 
 from .load import Author, encode
 from .trial import Subject, Trial, append, offload

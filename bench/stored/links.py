@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from server import JSON, Client, Launcher, wait_for
+from common import JSON, Client, Launcher, wait_for
 
 from . import load
 from .load import Run

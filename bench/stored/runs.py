@@ -10,7 +10,7 @@ import urllib.parse
 from collections.abc import Iterable
 from pathlib import Path
 
-from server import JSON, Client, Single, cpu_seconds, metric
+from common import JSON, Client, Single, cpu_seconds, metric
 
 from . import load
 from .load import Run

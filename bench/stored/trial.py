@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from server import BUCKET, JSON, LOG_BYTES, SEGMENT_BYTES, Client, Launcher, Single, cpu_seconds, wait_for
+from common import BUCKET, JSON, LOG_BYTES, SEGMENT_BYTES, Client, Launcher, Single, cpu_seconds, wait_for
 
 from .store import Relay, round_trips
 
