@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from ursula_client import AsyncStream, AsyncUrsula, NotFoundError, UrsulaError
-from workers.servers import CLOCK_ALLOWANCE_SECONDS
+from workers.api import CLOCK_ALLOWANCE_SECONDS
 from workers.waiting import same, until
 
 from .backend import RUNS_BUCKET, TOKEN_SECONDS, TRACES_BUCKET, Backend

@@ -13,7 +13,7 @@ from pathlib import Path
 CLIENTS = Path(__file__).resolve().parents[2]
 sys.path[:1] = [str(CLIENTS / "testing"), str(CLIENTS / "python")]
 from launcher import Launcher  # noqa: E402
-from workers.servers import cluster_with_tokens, sign  # noqa: E402
+from workers.api import cluster_with_tokens, sign  # noqa: E402
 
 from durable_runs import chat, example, faults, outage  # noqa: E402
 from durable_runs.project import Settings  # noqa: E402

@@ -14,8 +14,8 @@ from pathlib import Path
 sys.path[0] = str(Path(__file__).resolve().parents[1])
 from launcher import Launcher  # noqa: E402
 
+from workers.api import cluster_with_tokens  # noqa: E402
 from workers.program import COMMANDS, Call, Worker  # noqa: E402
-from workers.servers import cluster_with_tokens  # noqa: E402
 from workers.waiting import same, until  # noqa: E402
 from workers.world import World  # noqa: E402
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from faulty_proxy import Client, Connection, Fault, Message, State, address
 
-from .servers import status_of
+from .api import status_of
 from .waiting import until
 
 ALWAYS = 1_000_000

@@ -14,8 +14,8 @@ sys.path[0] = str(Path(__file__).resolve().parents[1])
 from launcher import ROOT, Launcher  # noqa: E402
 
 from workers import scenarios  # noqa: E402
+from workers.api import write_keys  # noqa: E402
 from workers.program import COMMANDS  # noqa: E402
-from workers.servers import write_keys  # noqa: E402
 from workers.world import SCENARIOS, Scenario, World  # noqa: E402
 
 SCENARIO_SECONDS_MAX = 300

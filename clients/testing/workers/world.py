@@ -15,9 +15,9 @@ from typing import Any
 
 from faulty_proxy import Message
 
+from .api import CLOCK_ALLOWANCE_SECONDS, send, sign, status_of
 from .program import COMMANDS, Call, Handler, Worker
 from .relay import Relay
-from .servers import CLOCK_ALLOWANCE_SECONDS, send, sign, status_of
 from .waiting import same, until
 
 SUBSCRIPTION = "/__ds/subscriptions/jobs"

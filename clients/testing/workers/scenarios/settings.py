@@ -1,6 +1,6 @@
 """A library creates, changes and deletes subscriptions."""
 
-from ..servers import status_of
+from ..api import status_of
 from ..waiting import mentions, same
 from ..world import HOUR_MS, SUBSCRIPTION, World, scenario
 

@@ -2,8 +2,8 @@
 
 import time
 
+from ..api import send, status_of
 from ..program import Call
-from ..servers import send, status_of
 from ..waiting import same, until
 from ..world import SHORT_LEASE_MS, World, scenario
 
