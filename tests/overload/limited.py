@@ -5,10 +5,13 @@ import dataclasses
 import os
 import re
 import resource
-import socket
-import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "clients/testing"))
+from launcher import BUCKET, STORE_VARIABLES, Launcher, Process  # noqa: E402
 
 MEMORY_BYTES = 512 << 20
 DESCRIPTORS = 1024
@@ -18,11 +21,44 @@ class NoControlGroupsError(Exception):
     """This user cannot create a control group with a limit of memory."""
 
 
+class Deployment(Launcher):
+    """Its servers have default settings, whatever the environment says. Its methods return the address of the gateway."""
+
+    def __init__(self, program: Path) -> None:
+        super().__init__(program)
+        self._unlimited = {"minio"}
+
+    def start_single(self) -> str:
+        return self.single(f"--data-dir={self.folder}/data").address
+
+    def start_cluster(self, minio: Path, is_gateway_limited: bool) -> str:
+        if not is_gateway_limited:
+            self._unlimited.add("gateway-1")
+
+        store = self.minio(minio)
+        cluster = self.cluster(f"--store=s3://{BUCKET}/main", f"--store-endpoint=http://{store}", "--store-path-style=true")
+        return cluster.gateways[0].address
+
+    def options(self, name: str) -> dict[str, Any]:
+        env = {"PATH": os.environ["PATH"], "NO_COLOR": "1", **STORE_VARIABLES}
+        if name in self._unlimited:
+            return {"env": env}
+
+        group = self.cleanup.enter_context(control_group(name))
+
+        def limit() -> None:
+            (group / "cgroup.procs").write_text(str(os.getpid()))
+            resource.setrlimit(resource.RLIMIT_NOFILE, (DESCRIPTORS, DESCRIPTORS))
+
+        return {"env": env, "preexec_fn": limit}
+
+    def servers(self) -> list["Usage"]:
+        return [Usage(process) for name, process in self.processes.items() if name != "minio"]
+
+
 @dataclasses.dataclass
-class Server:
-    name: str
-    process: subprocess.Popen[bytes]
-    log: Path
+class Usage:
+    process: Process
     peak_memory_bytes: int = 0
     peak_descriptors: int = 0
 
@@ -32,12 +68,6 @@ class Server:
             found = re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text())
             self.peak_memory_bytes = max(self.peak_memory_bytes, int(found[1]) << 10 if found else 0)
             self.peak_descriptors = max(self.peak_descriptors, len(os.listdir(f"/proc/{self.process.pid}/fd")))
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port: int = listener.getsockname()[1]
-        return port
 
 
 @contextlib.contextmanager
@@ -58,20 +88,3 @@ def control_group(name: str) -> Iterator[Path]:
         except OSError as error:
             raise NoControlGroupsError(error) from error
         yield group
-
-
-@contextlib.contextmanager
-def running(name: str, command: list[str], folder: Path, environment: dict[str, str], is_limited: bool) -> Iterator[Server]:
-    with contextlib.ExitStack() as stack:
-        group = stack.enter_context(control_group(name)) if is_limited else None
-
-        def limit() -> None:
-            if group:
-                (group / "cgroup.procs").write_text(str(os.getpid()))
-                resource.setrlimit(resource.RLIMIT_NOFILE, (DESCRIPTORS, DESCRIPTORS))
-
-        log = folder / f"{name}.log"
-        output = stack.enter_context(log.open("w"))
-        process = stack.enter_context(subprocess.Popen(command, stdout=output, stderr=output, env=environment, preexec_fn=limit))
-        stack.callback(process.kill)
-        yield Server(name, process, log)
