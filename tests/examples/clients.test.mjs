@@ -5,14 +5,15 @@ import { existsSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { test } from "node:test"
 
+import { Server } from "../../clients/testing/node/servers.mts"
 import { ROOT, blocks } from "./documents.mjs"
-import { INSTALLED, Terminal, startServer } from "./world.mjs"
+import { INSTALLED, Terminal } from "./world.mjs"
 
 for (const source of ["packages", "git"]) {
   const project = join(INSTALLED, `${source}-agent-log`)
 
   test(`the TypeScript client from ${source} runs the first example of its README`, async (t) => {
-    const { url } = await startServer(t)
+    const { url } = await Server.start(t)
     const [code] = blocks("clients/typescript/README.md", "js")
     const [output] = blocks("clients/typescript/README.md", "text output")
     writeFileSync(join(project, "readme.mjs"), code.replace("http://127.0.0.1:4437", url))

@@ -4,16 +4,17 @@ import { appendFileSync, cpSync, mkdtempSync } from "node:fs"
 import { delimiter, dirname, join } from "node:path"
 import { suite, test } from "node:test"
 
-import { program } from "../../clients/testing/node/kit.mts"
+import { eventually } from "../../clients/testing/node/processes.mts"
+import { Server, program } from "../../clients/testing/node/servers.mts"
 import { GUIDES, blocks, commandInFolder, shownOutput } from "./documents.mjs"
-import { INSTALLED, SOURCES, Terminal, messages, pathWithPython, startBrowser, startExample, startServer, until } from "./world.mjs"
+import { INSTALLED, SOURCES, Terminal, messages, pathWithPython, startBrowser, startExample } from "./world.mjs"
 
 /** @typedef {import("playwright-core").Page} Page */
 
 for (const source of SOURCES) {
   suite(`with the client from ${source}`, () => {
     test("agent-log: the page follows the agent, stops it, and changes to another run", async (t) => {
-      const { url } = await startServer(t)
+      const { url } = await Server.start(t)
       const open = await startBrowser(t)
       const example = startExample(t, "agent-log", source, { URSULA_URL: url })
 
@@ -21,7 +22,7 @@ for (const source of SOURCES) {
       await shows(page, "step 1 is done")
       await page.getByRole("button", { name: "Stop" }).click()
       await shows(page, "stopped")
-      await example.prints("The agent has ended")
+      await example.reached("The agent has ended")
 
       const consolePage = await open(await example.link("Console"))
       await consolePage.getByText("I begin").first().waitFor()
@@ -34,7 +35,7 @@ for (const source of SOURCES) {
     })
 
     test("editor: two pages share a text and its history, and one changes to another document", async (t) => {
-      const { url } = await startServer(t)
+      const { url } = await Server.start(t)
       const open = await startBrowser(t)
       const example = startExample(t, "editor", source, { URSULA_URL: url })
 
@@ -62,7 +63,7 @@ for (const source of SOURCES) {
     })
 
     test("replay: each start prints what the guide shows", async (t) => {
-      const { url } = await startServer(t)
+      const { url } = await Server.start(t)
       const streams = `${url}/console/#/default/stream/replay`
 
       for (let count = 0; count < 2; count++) {
@@ -74,7 +75,7 @@ for (const source of SOURCES) {
     })
 
     test("chat: the page asks, approves and stops, and shows the same after a reload", async (t) => {
-      const { url } = await startServer(t)
+      const { url } = await Server.start(t)
       const open = await startBrowser(t)
       const example = startExample(t, "chat", source, { URSULA_URL: url })
 
@@ -109,7 +110,7 @@ for (const source of SOURCES) {
     })
 
     test("durable-run: it prints what the guide shows, and names its run", async (t) => {
-      const { url } = await startServer(t)
+      const { url } = await Server.start(t)
       const example = startExample(t, "durable-run", source, { URSULA_URL: url })
 
       await example.endsWith(0)
@@ -124,7 +125,7 @@ for (const source of SOURCES) {
 suite("the start and the end", () => {
   for (const name of Object.keys(GUIDES)) {
     test(`${name}: without a server, it names the command that starts one`, async (t) => {
-      const server = await startServer(t)
+      const server = await Server.start(t)
       await server.stop()
       const example = startExample(t, name, "packages", { URSULA_URL: server.url })
 
@@ -142,7 +143,7 @@ suite("the start and the end", () => {
     })
 
     test(`${name}: a copy without the client names the command that installs it`, async (t) => {
-      const { url } = await startServer(t)
+      const { url } = await Server.start(t)
       const example = new Terminal(t, commandInFolder(name), copyOf(name), { URSULA_URL: url, PATH: pathWithPython("bare") })
 
       await example.endsWith(1)
@@ -152,7 +153,7 @@ suite("the start and the end", () => {
 
   for (const name of ["agent-log", "editor", "chat"]) {
     test(`${name}: if its port is in use, it names the variable`, async (t) => {
-      const { url } = await startServer(t)
+      const { url } = await Server.start(t)
       const example = startExample(t, name, "packages", { URSULA_URL: url, PORT: new URL(url).port })
 
       await example.endsWith(1)
@@ -161,7 +162,7 @@ suite("the start and the end", () => {
   }
 
   test("agent-log: Ctrl-C stops the agent, which stores its end", async (t) => {
-    const { url } = await startServer(t)
+    const { url } = await Server.start(t)
     const open = await startBrowser(t)
     const example = startExample(t, "agent-log", "packages", { URSULA_URL: url })
     await shows(await open(await example.link("Page")), "step 1 is done")
@@ -172,19 +173,19 @@ suite("the start and the end", () => {
   })
 
   test("durable-run: Ctrl-C ends the run's script and its worker", async (t) => {
-    const { url } = await startServer(t)
+    const { url } = await Server.start(t)
     const copy = copyOf("durable-run")
     appendFileSync(join(copy, "app.py"), "SLEEP_SECONDS = 86_400\n")
 
     const variables = { URSULA_URL: url, PATH: pathWithPython("packages"), PYTHONUNBUFFERED: "1" }
     const example = new Terminal(t, commandInFolder("durable-run"), copy, variables)
-    await example.prints("approved running")
+    await example.reached("approved running")
 
     await example.interrupt()
   })
 
   test("chat: Ctrl-C ends an endless answer, and the next start takes it over", async (t) => {
-    const { url } = await startServer(t)
+    const { url } = await Server.start(t)
     const open = await startBrowser(t)
     const first = startExample(t, "chat", "packages", { URSULA_URL: url })
     const page = await open(await first.link("Page"))
@@ -197,7 +198,7 @@ suite("the start and the end", () => {
     await shows(page, "The web service does not answer.")
 
     const second = startExample(t, "chat", "packages", { URSULA_URL: url })
-    await until("a second attempt", async () => (await answers(url)).length > 1)
+    await eventually(async () => (await answers(url)).length > 1, "a second attempt")
     const newPage = await open(await second.link("Page"))
     await newPage.getByRole("button", { name: "Stop" }).click()
     await shows(page, "stopped")
@@ -208,7 +209,7 @@ suite("the start and the end", () => {
 })
 
 test("replay: the server folds the order with the commands of the guide", async (t) => {
-  const { url } = await startServer(t)
+  const { url } = await Server.start(t)
   await startExample(t, "replay", "packages", { URSULA_URL: url }).endsWith(0)
 
   const [, commands] = blocks(GUIDES.replay, "sh")

@@ -1,12 +1,10 @@
-// The examples that `install` has prepared, their processes, a server and a browser. All end with their test.
+// The examples that `install` has prepared, their processes and a browser. All end with their test.
 import assert from "node:assert/strict"
-import { spawn } from "node:child_process"
-import { once } from "node:events"
 import { createRequire } from "node:module"
 import { delimiter, join } from "node:path"
-import { setTimeout as sleep } from "node:timers/promises"
 
-import { DEV, PATIENCE_MS, launchBrowser, program, start } from "../../clients/testing/node/kit.mts"
+import { launchBrowser } from "../../clients/testing/node/kit.mts"
+import { PATIENCE_MS, Process, eventually } from "../../clients/testing/node/processes.mts"
 import { ROOT, commandInFolder, commandInRoot } from "./documents.mjs"
 
 /** @typedef {import("node:test").TestContext} Test */
@@ -16,14 +14,6 @@ export const INSTALLED = process.env.URSULA_EXAMPLES || assert.fail("URSULA_EXAM
 
 /** @type {Source[]} */
 export const SOURCES = ["packages", "git", "checkout"]
-
-/**
- * @param {Test} t
- * @returns {Promise<import("../../clients/testing/node/kit.mts").Started>}
- */
-export function startServer(t) {
-  return start(t, program(), [...DEV, "--listen", "127.0.0.1:0"])
-}
 
 /**
  * Starts an example with the one command of its documents.
@@ -47,27 +37,8 @@ export function pathWithPython(source) {
   return [join(INSTALLED, `${source}-python/bin`), process.env.PATH].join(delimiter)
 }
 
-/**
- * @param {string} what
- * @param {() => Promise<boolean>} condition
- */
-export async function until(what, condition) {
-  const deadline = Date.now() + PATIENCE_MS
-
-  while (!(await condition())) {
-    assert.ok(Date.now() < deadline, `waited in vain for ${what}`)
-    await sleep(100)
-  }
-}
-
 /** A command in a process group of its own, as a shell starts it. */
-export class Terminal {
-  stdout = ""
-  stderr = ""
-  /** @type {number | string | undefined} Set when all processes of the command have closed its output. */
-  #status
-  #group
-
+export class Terminal extends Process {
   /**
    * @param {Test} t
    * @param {string} command
@@ -75,19 +46,8 @@ export class Terminal {
    * @param {Record<string, string>} variables
    */
   constructor(t, command, folder, variables) {
-    const env = { ...process.env, PYTHONPATH: "", PORT: "0", npm_config_offline: "true", ...variables }
-    const child = spawn("bash", ["-c", command], { cwd: folder, env, detached: true, stdio: ["ignore", "pipe", "pipe"] })
-    this.#group = child.pid
-
-    child.stdout.setEncoding("utf8").on("data", (text) => (this.stdout += text))
-    child.stderr.setEncoding("utf8").on("data", (text) => (this.stderr += text))
-    child.once("close", (code, signal) => (this.#status = code ?? signal))
-
-    t.after(async () => {
-      if (this.#status !== undefined) return
-      process.kill(-this.#group, "SIGKILL")
-      await once(child, "close")
-    })
+    const env = { PYTHONPATH: "", PORT: "0", npm_config_offline: "true", ...variables }
+    super(t, "bash", ["-c", command], { cwd: folder, env, detached: true, stdio: ["ignore", "pipe", "pipe"] })
   }
 
   /**
@@ -96,45 +56,20 @@ export class Terminal {
    * @returns {Promise<string>} the URL
    */
   async link(label) {
-    const line = new RegExp(`^${label}: +(http\\S+)\n`, "m")
-    await this.#until(`a line with ${label}`, () => line.test(this.stdout))
-    return line.exec(this.stdout)[1]
-  }
-
-  /** @param {string} text */
-  async prints(text) {
-    await this.#until(text, () => this.stdout.includes(text))
-  }
-
-  /** @param {number} status */
-  async endsWith(status) {
-    await this.#until("the end", () => this.#status !== undefined)
-    assert.equal(this.#status, status, this.stdout + this.stderr)
+    const line = await this.reached(`${label}: `)
+    return new RegExp(`^${label}: +(http\\S+)$`).exec(line)?.[1] ?? assert.fail(`no link is in "${line}"`)
   }
 
   /** Presses Ctrl-C. The command must end without an error, and leave no process. */
   async interrupt() {
+    assert.equal(this.status, undefined, this.log)
     const earlierErrors = this.stderr
-    process.kill(-this.#group, "SIGINT")
+    this.kill("SIGINT")
 
-    await this.#until("the end", () => this.#status !== undefined)
+    await eventually(() => this.status !== undefined, "the end")
     // npm passes the signal on, and that second one can arrive while Node exits.
-    assert.ok(this.#status === 0 || this.#status === "SIGINT", `the status is ${this.#status}:\n${this.stdout}${this.stderr}`)
+    assert.ok(this.status === 0 || this.status === "SIGINT", `the status is ${this.status}:\n${this.log}`)
     assert.equal(this.stderr, earlierErrors)
-  }
-
-  /**
-   * @param {string} what
-   * @param {() => boolean} condition
-   */
-  async #until(what, condition) {
-    const deadline = Date.now() + PATIENCE_MS
-
-    while (!condition()) {
-      const canComeTrue = this.#status === undefined && Date.now() < deadline
-      assert.ok(canComeTrue, `waited in vain for ${what}; status ${this.#status}:\n${this.stdout}${this.stderr}`)
-      await sleep(10)
-    }
   }
 }
 

@@ -1,9 +1,5 @@
 // `ursula-client/ag-ui` when processes die, compete, or cannot store.
 import assert from "node:assert/strict"
-import { execFileSync } from "node:child_process"
-import { mkdtempSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
-import { join } from "node:path"
 import { test } from "node:test"
 
 import { ursula } from "ursula-client"
@@ -11,7 +7,7 @@ import { UrsulaAgent } from "ursula-client/ag-ui"
 
 import { Scripted, answer, eventsOf, gate, isPaused, say, texts } from "./ag-ui-script.js"
 import type { Loose } from "./ag-ui-script.js"
-import { Program, Proxy, Server, eventually } from "./harness.js"
+import { Key, Program, Proxy, Server, eventually } from "./harness.js"
 
 const threadId = "thread"
 
@@ -34,7 +30,7 @@ test("after kill -9 in a step, readers get an error and a new process continues"
   await reader.connectAgent()
   assert.deepEqual([events.at(-1)?.["code"], texts(reader)], ["abandoned", ["hang", "re: "]])
   await eventually(() => followed.at(-1)?.["code"] === "abandoned")
-  await Program.start(t, "ag-ui-agent.ts", [server.url, threadId, "15000", "again"]).output()
+  await Program.start(t, "ag-ui-agent.ts", [server.url, threadId, "15000", "again"]).endsWith(0)
   assert.deepEqual(texts(await stored(server)), ["hang", "re: ", "again", "re: again"])
   await eventually(() => texts(follower).join() === "hang,re: ,again,re: again")
   follower.abortRun()
@@ -71,7 +67,7 @@ test("a process that was stopped for longer than its lease is fenced", async (t)
 test("two processes take turns", async (t) => {
   const server = await Server.start(t)
   const turns = ["a", "b"].map((name) => Array.from({ length: 10 }, (_, n) => name + n))
-  await Promise.all(turns.map((own) => Program.start(t, "ag-ui-agent.ts", [server.url, threadId, "15000", ...own]).output()))
+  await Promise.all(turns.map((own) => Program.start(t, "ag-ui-agent.ts", [server.url, threadId, "15000", ...own]).endsWith(0)))
   const reader = await stored(server)
   const questions = texts(reader).filter((_, n) => n % 2 === 0)
   assert.deepEqual(questions.toSorted(), turns.flat())
@@ -140,14 +136,11 @@ test("an event that is too large, or an invalid input, fails the run but not the
 
 test("a reader needs only the permission to read", async (t) => {
   t.mock.method(console, "error", () => {})
-  const folder = mkdtempSync(join(tmpdir(), "ursula-ag-ui-"))
-  t.after(() => rmSync(folder, { recursive: true }))
-  const token = (...args: string[]) => execFileSync(process.env["URSULA_PROGRAM"]!, ["token", ...args], { cwd: folder, stdio: "pipe" })
-  token("key", "key")
-  const server = await Server.start(t, { URSULA_DEV_GATEWAY: `{ token_keys = ["${join(folder, "key.json")}"] }` })
+  const key = new Key(t)
+  const server = await Server.start(t, {}, key.flags)
   const open = (allow: string, agent = new Scripted()) => {
-    const text = String(token("create", "--key", "key.pem", "--stream", `ag-ui/${threadId}`, "--allow", allow)).trim()
-    return new UrsulaAgent(ursula(server.url, { token: text }), { threadId, agent })
+    const token = key.token("--stream", `ag-ui/${threadId}`, "--allow", allow)
+    return new UrsulaAgent(ursula(server.url, { token }), { threadId, agent })
   }
   const pause = gate()
   const [writer, reader] = [open("create,append,read", new Scripted(answer(pause.wait))), open("read")]

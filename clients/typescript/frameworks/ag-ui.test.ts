@@ -1,8 +1,5 @@
 // `ursula-client/ag-ui` with the real client of AG-UI: turns, readers, edits, aborts and clearing.
 import assert from "node:assert/strict"
-import { once } from "node:events"
-import { createServer } from "node:http"
-import type { AddressInfo } from "node:net"
 import { json } from "node:stream/consumers"
 import { before, suite, test } from "node:test"
 
@@ -14,7 +11,7 @@ import type { UrsulaAgentOptions } from "ursula-client/ag-ui"
 import { attributes } from "ursula-client/find"
 
 import { Scripted, answer, eventsOf, gate, isPaused, pushAgUiFold, say, texts } from "./ag-ui-script.js"
-import { Guide, Server, conversation, eventually, freshName, suiteOwner } from "./harness.js"
+import { Guide, Server, conversation, eventually, freshName, serve, suiteOwner } from "./harness.js"
 
 for (const prefix of ["plain/", "folded/"]) {
   suite(`threads in ${prefix}`, () => {
@@ -129,16 +126,14 @@ for (const prefix of ["plain/", "folded/"]) {
     test("abort ends the request of an HttpAgent and the run for all readers, and a clone goes on", async (t) => {
       const { open, stored, described } = thread()
       let [requests, closed] = [0, 0]
-      const backend = createServer(async (request, response) => {
+      const url = await serve(t, async (request, response) => {
         const isFirst = requests++ === 0
         response.writeHead(200, { "content-type": "text/event-stream" }).on("close", () => (closed += 1))
         const events = answer(() => (isFirst ? gate().wait() : Promise.resolve()))((await json(request)) as RunAgentInput)
         for await (const event of events) response.write(`data: ${JSON.stringify(event)}\n\n`)
         response.end()
       })
-      await once(backend.listen(0, "127.0.0.1"), "listening")
-      t.after(() => backend.close().closeAllConnections())
-      const http = new HttpAgent({ url: `http://127.0.0.1:${(backend.address() as AddressInfo).port}` })
+      const http = new HttpAgent({ url })
       http.use((input, next) => next.run(input).pipe(map((event) => (event["delta"] === "two" ? { ...event, delta: "2" } : event))))
       const [writer, reader] = [open({ agent: http }), open()]
       const running = say(writer, "one")
@@ -300,5 +295,5 @@ test("the example of the guide prints what the guide shows", async (t) => {
   const server = await Server.start(t)
   await pushAgUiFold(server, "ag-ui/")
   const guide = new Guide("ag-ui", { "http://127.0.0.1:4437": server.url })
-  assert.deepEqual([await guide.start(t, "thread.mjs").output(), await guide.start(t, "state.mjs").output()], guide.outputs)
+  assert.deepEqual([await guide.start(t, "thread.mjs").endsWith(0), await guide.start(t, "state.mjs").endsWith(0)], guide.outputs)
 })

@@ -1,9 +1,5 @@
 // Chats of the AI SDK when backends compete or die, the server fails, streams change, and requests are bad.
 import assert from "node:assert/strict"
-import { execFileSync } from "node:child_process"
-import { mkdtempSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
-import { join } from "node:path"
 import { before, suite, test } from "node:test"
 
 import type { UIMessage } from "ai"
@@ -12,7 +8,7 @@ import type { ChatRecord } from "ursula-client/ai-sdk"
 import { attributes } from "ursula-client/find"
 
 import { Backend, Tab, lines, question, shows, words, world } from "./ai-sdk-world.js"
-import { Program, Proxy, Server, eventually, freshName, pushFold, suiteOwner } from "./harness.js"
+import { Key, Program, Proxy, Server, eventually, freshName, pushFold, suiteOwner } from "./harness.js"
 
 const delta = (text: string) => ({ type: "text-delta", id: "0", delta: text })
 
@@ -247,12 +243,9 @@ suite("ai-sdk: failures", () => {
   })
 
   test("a page needs only a token that reads its chat", async (t) => {
-    const folder = mkdtempSync(join(tmpdir(), "ursula-keys-"))
-    t.after(() => rmSync(folder, { recursive: true }))
-    const token = (...args: string[]) => execFileSync(process.env["URSULA_PROGRAM"]!, ["token", ...args], { cwd: folder, encoding: "utf8" })
-    token("key", "key")
-    const { url } = await Server.start(t, { URSULA_DEV_GATEWAY: `{token_keys=[${JSON.stringify(join(folder, "key.json"))}]}` })
-    const client = (...grant: string[]) => ursula(url, { token: token("create", "--key", "key.pem", ...grant).trim() })
+    const key = new Key(t)
+    const { url } = await Server.start(t, {}, key.flags)
+    const client = (...grant: string[]) => ursula(url, { token: key.token(...grant) })
     const backend = await Backend.start(t, client("--prefix", "chats/", "--allow", "read,append,create,snapshot,delete"))
     const tab = new Tab(t, client("--stream", "chats/mine", "--allow", "read"), { api: backend.api }, { id: "mine" })
     void tab.sendMessage({ text: "hold" })

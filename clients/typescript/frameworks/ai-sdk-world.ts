@@ -1,7 +1,4 @@
 // A backend with a scripted model, and pages without a browser, for the tests of `ursula-client/ai-sdk`.
-import { once } from "node:events"
-import { createServer } from "node:http"
-import type { AddressInfo } from "node:net"
 import { json } from "node:stream/consumers"
 import { isDeepStrictEqual } from "node:util"
 
@@ -16,7 +13,7 @@ import type { ChatRecord, ChatsOptions, Generate, TransportOptions } from "ursul
 import { attributes } from "ursula-client/find"
 import { z } from "zod"
 
-import { eventually, freshName } from "../tests/lib/processes.js"
+import { eventually, freshName, serve } from "../tests/lib/processes.js"
 import type { Owner } from "../tests/lib/processes.js"
 
 type Call = Parameters<MockLanguageModelV4["doStream"]>[0]
@@ -46,17 +43,12 @@ export class Backend {
 
   static async start(owner: Owner, client: string | Ursula, options: ChatsOptions = {}): Promise<Backend> {
     const backend = new Backend(client, options)
-    const server = createServer(async (request, response) => {
+    owner.after(() => backend.release())
+
+    backend.api = await serve(owner, async (request, response) => {
       const failed = (error: Error) => new Response(error.message, { status: 500 })
       const result = await backend.chats.respond(await json(request), backend.generate).catch(failed)
       response.writeHead(result.status).end(await result.text())
-    }).listen(0, "127.0.0.1")
-    await once(server, "listening")
-    backend.api = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-    owner.after(() => {
-      backend.release()
-      server.closeAllConnections()
-      server.close()
     })
     return backend
   }

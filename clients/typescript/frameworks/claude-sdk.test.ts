@@ -57,11 +57,11 @@ class Project {
   }
 
   async answers(session: string, prompts: string[], url = server.url): Promise<string[]> {
-    return printed(await this.agent(session, prompts, url).output(), "answer")
+    return printed(await this.agent(session, prompts, url).endsWith(0), "answer")
   }
 
   async begin(...prompts: string[]): Promise<string> {
-    return printed(await this.agent("new", prompts).output(), "session").at(-1)!
+    return printed(await this.agent("new", prompts).endsWith(0), "session").at(-1)!
   }
 
   transcript(session: string) {
@@ -83,7 +83,7 @@ test("a session with a subagent goes from TypeScript to Python and back, and is 
   const args = [join(pythonFolder, "frameworks/claude_agent.py"), server.url, session, "list", "say:python"]
   const { stdout } = await promisify(execFile)(python, args, { env, timeout: PATIENCE_MS })
   assert.deepEqual([printed(stdout, "answer"), printed(stdout, "listed")], [["heard one delegate python"], [`${session} say:one`]])
-  const output = await project.agent(session, ["list", "say:end"]).output()
+  const output = await project.agent(session, ["list", "say:end"]).endsWith(0)
   assert.deepEqual([printed(output, "answer"), printed(output, "listed")], [["heard one delegate python end"], [`${session} say:one`]])
 
   const main = project.transcript(session)
@@ -128,7 +128,7 @@ test("the turn of an aborted agent stops when its process has ended", async (t) 
   await eventually(async () => (await read(stream, { contains: '"tool_result"' })).length > 0)
   await eventually(async () => (await stream.timers()).timers.length > 0)
   agent.child.kill("SIGUSR2")
-  await agent.output()
+  await agent.endsWith(0)
 
   // The SDK's program may have written the end of the turn. Otherwise a timer sets the status.
   const [timer] = (await stream.timers()).timers
@@ -138,11 +138,11 @@ test("the turn of an aborted agent stops when its process has ended", async (t) 
 
 test("continues after /clear, and forgets a deleted session", async (t) => {
   const project = new Project(t)
-  const [old = "", , fresh = ""] = printed(await project.agent("new", ["say:delegate", "/clear", "say:two"]).output(), "session")
+  const [old = "", , fresh = ""] = printed(await project.agent("new", ["say:delegate", "/clear", "say:two"]).endsWith(0), "session")
   assert.equal((await client.list(project.transcript(old).name)).length, 2)
   await deleteSession(old, { sessionStore: new UrsulaSessionStore(client), dir: project.dir })
   assert.deepEqual(await client.list(project.transcript(old).name), [])
-  const output = await project.agent(fresh, ["say:three", "list"]).output()
+  const output = await project.agent(fresh, ["say:three", "list"]).endsWith(0)
   assert.deepEqual([printed(output, "answer"), printed(output, "listed")], [["heard two three"], [`${fresh} say:two`]])
 })
 
@@ -154,7 +154,7 @@ test("two processes store both branches of one session, and a fork before them i
   const agents = ["say:left", "say:right"].map((prompt) => project.agent(session, ["/cost", "wait:both", prompt]))
   for (const agent of agents) await agent.reached("wait:both")
   agents.forEach(release)
-  for (const agent of agents) await agent.output()
+  for (const agent of agents) await agent.endsWith(0)
   const entries = (await project.transcript(session).read()).map((event) => event.data as any)
   const uuids = entries.flatMap((entry) => entry.uuid ?? [])
   assert.equal(new Set(uuids).size, uuids.length)
@@ -170,7 +170,7 @@ test("survives a restart of the server", async (t) => {
   await agent.reached("wait:restart")
   await durable.restart()
   release(agent)
-  await agent.output()
+  await agent.endsWith(0)
   assert.deepEqual(await project.answers(await sessionOf(agent), ["say:three"], durable.url), ["heard one two three"])
 })
 
@@ -195,5 +195,5 @@ test("a turn that the SDK has dropped is stored with the next, and a lasting fai
 
 test("the guide", async (t) => {
   const guide = new Guide("claude-agent-sdk", { "http://127.0.0.1:4437": server.url })
-  assert.equal(await guide.start(t, "agent.mjs", [], new Project(t).machine()).output(), guide.outputs[0])
+  assert.equal(await guide.start(t, "agent.mjs", [], new Project(t).machine()).endsWith(0), guide.outputs[0])
 })

@@ -1,5 +1,6 @@
-// Compiles one file of this folder, with the files that it imports, into `target`. Packages stay imports.
+// Compiles one file of this folder, with the files that it imports, into `target`. Packages and `clients/testing` stay imports.
 import { mkdirSync, renameSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
 import { fileURLToPath } from "node:url"
 
 import { buildSync } from "esbuild"
@@ -15,6 +16,7 @@ export function compile(name) {
     outfile,
     bundle: true,
     packages: "external",
+    external: [join(folder, "../../testing/*")],
     platform: "node",
     format: "esm",
     target: "node26",

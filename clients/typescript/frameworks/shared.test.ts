@@ -1,10 +1,6 @@
 // What all modules do alike: the shared vectors of attributes and ids, conversations that stay apart, and large changes.
 import assert from "node:assert/strict"
-import { execFileSync } from "node:child_process"
 import { randomUUID } from "node:crypto"
-import { mkdtempSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
-import { join } from "node:path"
 import { suite, test } from "node:test"
 
 import { Chat } from "@ai-sdk/react"
@@ -17,7 +13,7 @@ import { attributes, updateAttributes } from "ursula-client/find"
 
 import { Scripted } from "./ag-ui-script.js"
 import { lines, words } from "./ai-sdk-world.js"
-import { Server, freshName, generator, seedsOf, suiteOwner, vectors } from "./harness.js"
+import { Key, Server, freshName, generator, seedsOf, suiteOwner, vectors } from "./harness.js"
 
 const server = await Server.start(suiteOwner())
 const client = ursula(server.url)
@@ -145,15 +141,12 @@ for (const { framework, folder = "", maintained = [], deletes, open } of MODULES
     }
 
     test("a conversation outside the scope of the token is neither empty nor cleared", async (t) => {
-      const cwd = mkdtempSync(join(tmpdir(), "ursula-keys-"))
-      t.after(() => rmSync(cwd, { recursive: true }))
       t.mock.method(console, "error", () => {})
-      const token = (...args: string[]) => execFileSync(process.env["URSULA_PROGRAM"]!, ["token", ...args], { cwd, encoding: "utf8" })
-      token("key", "key")
-      const { url } = await Server.start(t, { URSULA_DEV_GATEWAY: `{token_keys=[${JSON.stringify(join(cwd, "key.json"))}]}` })
+      const key = new Key(t)
+      const { url } = await Server.start(t, {}, key.flags)
 
-      const other = token("create", "--key", "key.pem", "--prefix", "other/", "--allow", "read,append,create,delete,snapshot")
-      const store = open(ursula(url, { token: other.trim() }), { prefix: "chats/" })
+      const token = key.token("--prefix", "other/", "--allow", "read,append,create,delete,snapshot")
+      const store = open(ursula(url, { token }), { prefix: "chats/" })
       await assert.rejects(store.questions("one"), { code: "forbidden" })
       await assert.rejects(store.clear("one"), { code: "forbidden" })
     })

@@ -1,6 +1,7 @@
 // Installs the library here, so that each runtime chooses its own entry of the package, and compiles the tests.
 import { execFileSync } from "node:child_process"
 import { copyFileSync, rmSync } from "node:fs"
+import { resolve } from "node:path"
 
 import { buildSync } from "esbuild"
 
@@ -15,6 +16,7 @@ buildSync({
   outdir: "target",
   bundle: true,
   packages: "external",
+  external: [resolve("../../testing/*")],
   platform: "node",
   format: "esm",
   target: "node26",

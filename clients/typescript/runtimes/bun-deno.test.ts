@@ -4,8 +4,9 @@ import { execFile } from "node:child_process"
 import { test } from "node:test"
 import { promisify } from "node:util"
 
-import { PATIENCE_MS } from "../../testing/node/kit.mts"
-import { startProxied, startUrsula } from "./harness.js"
+import { PATIENCE_MS } from "../../testing/node/processes.mts"
+import { Proxy } from "../../testing/node/proxies.mts"
+import { Server } from "../../testing/node/servers.mts"
 import { scenarios, withPackages } from "./programs/scenarios.js"
 
 const FLAGS = { bun: ["--no-install"], deno: ["--no-lock", "--allow-net=127.0.0.1"] }
@@ -21,11 +22,13 @@ for (const [runtime, flags] of Object.entries(FLAGS)) {
   }
 
   test(runtime, async (t) => {
-    const url = await startProxied(t)
+    const server = await Server.start(t)
+    const { url } = await Proxy.start(t, server.url)
     for (const name of Object.keys(scenarios)) await t.test(name, () => run(url, name))
   })
 
   test(`${runtime} appends beside 300 live readers, with the setting of the README`, async (t) => {
-    await run(await startUrsula(t), "many readers", { BUN_CONFIG_MAX_HTTP_REQUESTS: "10000" })
+    const { url } = await Server.start(t)
+    await run(url, "many readers", { BUN_CONFIG_MAX_HTTP_REQUESTS: "10000" })
   })
 }

@@ -7,8 +7,10 @@ import { buildSync } from "esbuild"
 import { chromium } from "playwright-core"
 import type { Page } from "playwright-core"
 
-import { PATIENCE_MS, launchBrowser } from "../../testing/node/kit.mts"
-import { serve, startUrsula } from "./harness.js"
+import { launchBrowser } from "../../testing/node/kit.mts"
+import { PATIENCE_MS } from "../../testing/node/processes.mts"
+import { serve } from "../../testing/node/proxies.mts"
+import { Server } from "../../testing/node/servers.mts"
 
 const HTML = `<!doctype html><meta charset="utf-8"><main></main><script type="module" src="lexical.js"></script>`
 const guide = readFileSync("../../../docs/guides/editor.md", "utf8")
@@ -18,7 +20,8 @@ const forms = { "as in the guide": written, "in strict mode": `import { StrictMo
 
 for (const [form, code] of Object.entries(forms)) {
   test(`pages with Lexical share their text and cursors, ${form}`, async (t) => {
-    const script = bundle(code.replace("http://127.0.0.1:4437", await startUrsula(t)))
+    const server = await Server.start(t)
+    const script = bundle(code.replace("http://127.0.0.1:4437", server.url))
     const url = await serve(t, (request, response) => {
       const [type, body] = request.url === "/lexical.js" ? ["text/javascript", script] : ["text/html", HTML]
       response.writeHead(200, { "content-type": type }).end(body)

@@ -1,6 +1,5 @@
 // The library on workerd, where a request must not wait for the I/O of another.
 import assert from "node:assert/strict"
-import { spawn } from "node:child_process"
 import { mkdtempSync, writeFileSync } from "node:fs"
 import { createInterface } from "node:readline"
 import type { Readable } from "node:stream"
@@ -12,9 +11,10 @@ import { ursula } from "ursula-client"
 import { UrsulaChats } from "ursula-client/ai-sdk"
 import { streams } from "ursula-client/find"
 
-import { PATIENCE_MS, keepLog, logsOfAll } from "../../testing/node/kit.mts"
-import type { Owner } from "../../testing/node/kit.mts"
-import { startProxied } from "./harness.js"
+import { PATIENCE_MS, Process, eventually, logsOfAll } from "../../testing/node/processes.mts"
+import type { Owner } from "../../testing/node/processes.mts"
+import { Proxy } from "../../testing/node/proxies.mts"
+import { Server } from "../../testing/node/servers.mts"
 import { ANSWER, question } from "./programs/answer.js"
 import { answerIn, scenarios } from "./programs/scenarios.js"
 
@@ -23,13 +23,13 @@ const USERS = Array.from({ length: 30 }, (_, n) => `user-${n}`)
 // Only the later date has `process` and the modules of Node.
 for (const date of ["2025-09-01", "2026-12-01"]) {
   test(`workerd with the compatibility date ${date}`, async (t) => {
-    const url = await startProxied(t)
+    const server = await Server.start(t)
+    const proxy = await Proxy.start(t, server.url)
+    const { url } = proxy
     const worker = await startWorker(t, url, date)
     for (const name of Object.keys(scenarios)) await t.test(name, () => post(`${worker}/scenario`, name))
 
-    const distance = [{ fault: "delay", delay_ms: 100, times: 100_000 }]
-    const response = await fetch(`${url}/_faults`, { method: "PUT", body: JSON.stringify(distance) })
-    assert.equal(response.status, 200)
+    await proxy.fail({ fault: "delay", delay_ms: 100, times: 100_000 })
 
     await t.test("one UrsulaChats answers concurrent questions", async () => {
       await overlap((user) => post(`${worker}/ask`, question(user)))
@@ -63,13 +63,11 @@ async function post(url: string, body: unknown): Promise<void> {
   assert.equal(response.status, 200, `${await response.text()}\n${logsOfAll()}`)
 }
 
-async function untilAnswered(url: string): Promise<void> {
-  const deadline = Date.now() + PATIENCE_MS
-  for (;;) {
+function untilAnswered(url: string): Promise<void> {
+  return eventually(async () => {
     const done = await streams(ursula(url), { prefix: "chats/user-", where: { "/status": "done" } })
-    if (done.length === USERS.length) return
-    assert.ok(Date.now() < deadline, `only ${done.length} answers are complete\n${logsOfAll()}`)
-  }
+    return done.length === USERS.length || new Error(`only ${done.length} answers are complete`)
+  })
 }
 
 /** Returns the URL of a worker that can reach only this server. */
@@ -86,9 +84,7 @@ async function startWorker(owner: Owner, server: string, date: string): Promise<
   })
   writeFileSync(`${folder}/config.capnp`, configuration(server, date))
   const args = ["serve", `${folder}/config.capnp`, "--control-fd=3"]
-  const child = spawn("node_modules/.bin/workerd", args, { stdio: ["pipe", "pipe", "pipe", "pipe"] })
-  owner.after(() => child.kill("SIGKILL"))
-  keepLog(owner, child)
+  const { child } = new Process(owner, "node_modules/.bin/workerd", args, { stdio: ["pipe", "pipe", "pipe", "pipe"] })
   for await (const line of createInterface(child.stdio[3] as Readable)) {
     const { event, port } = JSON.parse(line)
     if (event === "listen") return `http://127.0.0.1:${port}`

@@ -1,16 +1,12 @@
 // Appends of a stream handle: after its stream was replaced, with conditions, and several at once.
 import assert from "node:assert/strict"
-import { execFileSync } from "node:child_process"
-import { mkdtempSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
-import { join } from "node:path"
 import { before, suite, test } from "node:test"
 
 import { ConflictError, UrsulaError } from "ursula-client"
 import type { Stream, Ursula, Writer } from "ursula-client"
 
 import { refusal } from "./lib/chance.js"
-import { Proxy, Server, clientOf, eventually, freshName, runProgram, suiteOwner } from "./lib/processes.js"
+import { Key, Proxy, Server, clientOf, eventually, freshName, runProgram, suiteOwner } from "./lib/processes.js"
 
 const contents = async <T>(stream: Stream<T>) => (await stream.read()).map(({ data }) => data)
 const range = (length: number) => Array.from({ length }, (_, n) => n)
@@ -63,12 +59,9 @@ suite("appends", () => {
   })
 
   test("a stream outside the scope of the token is forbidden, and an error names a missing one", async (t) => {
-    const folder = mkdtempSync(join(tmpdir(), "ursula-keys-"))
-    t.after(() => rmSync(folder, { recursive: true }))
-    const run = (...args: string[]) => execFileSync(process.env["URSULA_PROGRAM"]!, ["token", ...args], { cwd: folder, stdio: "pipe" })
-    run("key", "key")
-    const server = await Server.start(t, { URSULA_DEV_GATEWAY: `{ token_keys = ["${join(folder, "key.json")}"] }` })
-    const token = String(run("create", "--key", "key.pem", "--prefix", "ann/", "--allow", "read,append,create,delete")).trim()
+    const key = new Key(t)
+    const server = await Server.start(t, {}, key.flags)
+    const token = key.token("--prefix", "ann/", "--allow", "read,append,create,delete")
     const other = clientOf(server, { token }).stream("bob/chat")
     const calls = [
       () => other.append(1),

@@ -26,11 +26,11 @@ suite("guides", () => {
     const log = clientOf(server).stream<{ text?: string; end?: string }>(`agent/${run}`)
     const place = guides.extract("agent-log", { ...addresses(), "sleep(500": "sleep(1" })
     const agent = guides.start(t, place, "agent.mjs", run)
-    assert.equal(await agent.ended, 0, agent.output())
+    await agent.endsWith(0)
     const lines = (await log.read()).map(({ data }) => data.text ?? data.end)
     assert.deepEqual([lines.length, lines[0], lines[100], lines[101]], [102, "I begin", "step 100 is done", "done"])
     const again = guides.start(t, place, "agent.mjs", run)
-    assert.equal(await again.ended, 0, again.output())
+    await again.endsWith(0)
     assert.equal((await log.read()).length, 204)
   })
 
@@ -43,7 +43,7 @@ suite("guides", () => {
     assert.equal(await guides.start(t, place, "agent.mjs", run).ended, 1)
     await log.append({ stop: true })
     const again = guides.start(t, guides.extract("agent-log", { ...addresses(), "sleep(500": "sleep(1" }), "agent.mjs", run)
-    assert.equal(await again.ended, 0, again.output())
+    await again.endsWith(0)
     const stored = (await log.read()).map(({ data }) => data)
     assert.deepEqual([stored.slice(0, 3), stored.length, stored.at(-1)], [messages, 106, { end: "done" }])
   })
@@ -57,7 +57,7 @@ suite("guides", () => {
     const agent = guides.start(t, place, "agent.mjs", run)
     await page.until(`document.querySelector("ol").innerText.includes("step 1 is done")`)
     await page.evaluate(`document.querySelector("button").click()`)
-    assert.equal(await agent.ended, 0, agent.output())
+    await agent.endsWith(0)
     await page.until(`document.querySelector("button").disabled`)
     const text: string = await page.evaluate(`document.querySelector("ol").innerText`)
     assert.match(text, /I begin\n[^]*step 1 is done\n[^]*stop!\n[^]*stopped$/)
@@ -122,7 +122,7 @@ suite("guides", () => {
     await ask(page, "Why?")
     await page.until(`document.querySelector("main").innerText.includes("Everything")`)
     await page.reload()
-    await eventually(() => backend.output() === "held\n", "the request of the new page")
+    await eventually(() => backend.log === "held\n", "the request of the new page")
     await finish(0)
     await page.until(`document.querySelector("main").innerText.split("in order.").length === 4`)
   })
@@ -143,7 +143,7 @@ suite("guides", () => {
     }
     const whole = /^(user: Why \d\?\s+assistant: (Everything that is written [^.]*? in order\.\s*){3}){2}$/
     for (const page of [a, b]) assert.match(await page.evaluate(text), whole)
-    assert.equal(backend.output(), "")
+    assert.equal(backend.log, "")
   })
 
   test("ai-sdk-6: an answer continues after a reload, and stays", options, async (t) => {
@@ -160,6 +160,6 @@ suite("guides", () => {
     await page.reload()
     await page.until(`${text}?.includes("in order.")`)
     assert.equal(await page.evaluate(text), answer)
-    assert.equal(backend.output(), "")
+    assert.equal(backend.log, "")
   })
 })

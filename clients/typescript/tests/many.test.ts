@@ -1,26 +1,21 @@
 // Follows many streams at once.
 import assert from "node:assert/strict"
-import { once } from "node:events"
 import { readFileSync } from "node:fs"
-import { createServer } from "node:http"
-import type { AddressInfo } from "node:net"
 import { before, suite, test } from "node:test"
 import type { TestContext } from "node:test"
 
 import type { StreamMessage } from "ursula-client"
 
-import { Proxy, Server, bufferedFetch, clientOf, eventually, freshName, suiteOwner } from "./lib/processes.js"
+import { Proxy, Server, bufferedFetch, clientOf, eventually, freshName, serve, suiteOwner } from "./lib/processes.js"
 
 /** A client of a server that sends these event streams, and the queries that the server gets. */
 async function scripted(t: TestContext, responses: string[]) {
   const queries: string[] = []
-  const server = createServer((request, response) => {
+  const url = await serve(t, (request, response) => {
     queries.push(new URL(request.url ?? "", "http://localhost").search)
     response.writeHead(200, { "content-type": "text/event-stream" }).end(responses[queries.length - 1])
-  }).listen(0, "127.0.0.1")
-  await once(server, "listening")
-  t.after(() => server.close())
-  return { u: clientOf({ url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/v1/stream` }), queries }
+  })
+  return { u: clientOf({ url: `${url}/v1/stream` }), queries }
 }
 
 suite("many streams", () => {

@@ -1,9 +1,6 @@
 // In Node, appends use `node:http` unless the program or a proxy needs `fetch`. Small servers stand for proxies.
 import assert from "node:assert/strict"
-import { once } from "node:events"
-import { createServer } from "node:http"
 import type { IncomingMessage, ServerResponse } from "node:http"
-import type { AddressInfo } from "node:net"
 import { buffer } from "node:stream/consumers"
 import { test } from "node:test"
 import type { TestContext } from "node:test"
@@ -12,7 +9,7 @@ import { gzipSync } from "node:zlib"
 import { ursula } from "ursula-client"
 
 import { Clock } from "./lib/clock.js"
-import { eventually, runProgram } from "./lib/processes.js"
+import { eventually, runProgram, serve as serveScripted } from "./lib/processes.js"
 
 const TAIL = "0000000000000000_0000000000000009"
 
@@ -23,13 +20,10 @@ function accept(response: ServerResponse): void {
 /** `answer` gets each response with the number of its request, from 1. */
 async function serve(t: TestContext, answer: (response: ServerResponse, number: number) => unknown = accept) {
   const requests: IncomingMessage[] = []
-  const server = createServer(async (request, response) => {
+  const url = await serveScripted(t, async (request, response) => {
     await buffer(request)
     answer(response, requests.push(request))
   })
-  await once(server.listen(0, "127.0.0.1"), "listening")
-  t.after(() => server.close().closeAllConnections())
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
   const senders = () => requests.map(({ headers }) => (headers["sec-fetch-mode"] ? "fetch" : "http"))
   return { url, requests, senders }
 }

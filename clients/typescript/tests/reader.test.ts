@@ -1,14 +1,10 @@
 // Readers return every message once and in order, whatever happens to their connections.
 import assert from "node:assert/strict"
-import { createServer } from "node:http"
-import type { AddressInfo } from "node:net"
-import { Readable } from "node:stream"
-import { pipeline } from "node:stream/promises"
 import { before, suite, test } from "node:test"
 
 import type { Stream, Ursula } from "ursula-client"
 
-import { Proxy, Server, clientOf, eventually, freshName, suiteOwner } from "./lib/processes.js"
+import { Proxy, Server, clientOf, eventually, forward, freshName, serve, suiteOwner } from "./lib/processes.js"
 
 const range = (length: number) => Array.from({ length }, (_, n) => n)
 const dataOf = <T>(events: readonly { data: T }[]) => events.map(({ data }) => data)
@@ -201,7 +197,7 @@ suite("reader", () => {
     await clientOf(server).stream<number>(name).append(1)
     const seen: string[] = []
     // Accepts each token for one request, and ends the event stream of the second.
-    const gate = createServer(async (request, response) => {
+    const url = await serve(t, async (request, response) => {
       const token = request.headers.authorization ?? ""
       const isNew = !seen.includes(token)
       seen.push(token)
@@ -210,21 +206,13 @@ suite("reader", () => {
         response.end('{"error":{"code":"token_expired","message":"expired","retry":"no"}}')
         return
       }
-      const answer = await fetch(`${server.url}${request.url}`)
       if (!request.url?.includes("live") || seen.length > 4) {
-        response.writeHead(answer.status, Object.fromEntries(answer.headers))
-        await pipeline(Readable.fromWeb(answer.body as never), response).catch(() => {})
+        forward(`${server.url}${request.url}`, request, response)
         return
       }
       response.writeHead(200, { "content-type": "text/event-stream" })
       response.end('event: error\ndata: {"error":{"code":"token_expired","message":"expired","retry":"no"}}\n\n')
     })
-    await new Promise<void>((resolve) => gate.listen(0, "127.0.0.1", resolve))
-    t.after(() => {
-      gate.closeAllConnections()
-      gate.close()
-    })
-    const url = `http://127.0.0.1:${(gate.address() as AddressInfo).port}`
     let tokens = 0
     const client = clientOf({ url }, { token: async () => `token-${(tokens += 1)}\n` })
     const run = client.stream<number>(name)

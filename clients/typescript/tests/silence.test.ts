@@ -9,8 +9,7 @@ import { ursula } from "ursula-client"
 import { follow } from "ursula-client/find"
 
 import { Clock } from "./lib/clock.js"
-import { PATIENCE_MS, Proxy, Server, eventually, freshName, subscribe, suiteOwner } from "./lib/processes.js"
-import { Relay } from "./lib/relay.js"
+import { PATIENCE_MS, Proxy, Relay, Server, eventually, freshName, subscribe, suiteOwner } from "./lib/processes.js"
 
 suite("silent connections", { timeout: 3 * PATIENCE_MS }, () => {
   const owner = suiteOwner()
@@ -20,7 +19,7 @@ suite("silent connections", { timeout: 3 * PATIENCE_MS }, () => {
   const stored = async (name: string) => (await ursula(server.url).stream(name).read()).map(({ data }) => data)
   const start = (t: TestContext) => {
     void new Clock(t, 44_000)
-    return Relay.start(t, server.url)
+    return Relay.start(t, server)
   }
 
   for (const [transport, options] of Object.entries({ "node:http": {}, fetch: { fetch } })) {
@@ -50,12 +49,13 @@ suite("silent connections", { timeout: 3 * PATIENCE_MS }, () => {
 
   test("a copy prefers another address, and the client stays there", async (t) => {
     const dead = await start(t)
-    await Relay.start(t, server.url, "127.0.0.2", dead.port)
+    const port = Number(new URL(dead.url).port)
+    await Relay.start(t, server, { host: "127.0.0.2", port })
     const found = ["127.0.0.1", "127.0.0.2"].map((address) => ({ address, family: 4 }))
     t.mock.method(dns, "lookup", (_host: string, _options: object, done: Function) => {
       setImmediate(() => done(null, found))
     })
-    const run = ursula(`http://localhost:${dead.port}`).stream(freshName())
+    const run = ursula(`http://localhost:${port}`).stream(freshName())
     await run.append(1)
     dead.silence()
     dead.doomed = Infinity

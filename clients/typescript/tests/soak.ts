@@ -3,6 +3,7 @@ import { createInterface } from "node:readline"
 import { fileURLToPath } from "node:url"
 
 import { Browser, serve } from "./lib/browser.js"
+import { Scope } from "./lib/processes.js"
 import { soak } from "./lib/soak.js"
 
 const [prefix = "", url = "", flag] = process.argv.slice(2).toReversed()
@@ -13,8 +14,7 @@ async function* allowed(): AsyncGenerator<number> {
 }
 
 async function soakInBrowser(): Promise<string> {
-  const ends: (() => unknown)[] = []
-  const owner = { after: (end: () => unknown) => ends.push(end) }
+  const owner = new Scope()
   try {
     const browser = await Browser.start(owner)
     const files = await serve(owner, fileURLToPath(new URL("..", import.meta.url)))
@@ -25,7 +25,7 @@ async function soakInBrowser(): Promise<string> {
     for await (const count of allowed()) await page.evaluate(`Promise.race([result, allowed.write(${count})])`)
     return await page.evaluate("allowed.close(), result")
   } finally {
-    for (const end of ends.toReversed()) await end()
+    await owner.end()
   }
 }
 

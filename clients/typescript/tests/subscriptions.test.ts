@@ -1,6 +1,5 @@
 // Subscriptions and their workers, beyond the scenarios in `clients/testing/workers` that all libraries share.
 import assert from "node:assert/strict"
-import { spawn } from "node:child_process"
 import { readFileSync, writeFileSync } from "node:fs"
 import { before, suite, test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
@@ -10,7 +9,7 @@ import { Retry } from "ursula-client"
 import type { Handler, LeasedTask, Task, Ursula, Where, WorkOptions, Writer } from "ursula-client"
 
 import { Clock } from "./lib/clock.js"
-import { Proxy, Server, clientOf, eventually, freshName, keepLog, subscribe, suiteOwner } from "./lib/processes.js"
+import { Process, Proxy, Server, clientOf, eventually, freshName, subscribe, suiteOwner } from "./lib/processes.js"
 
 /** The longest lease, which no test outlasts, and the shortest. */
 const LEASE_MS = 600_000
@@ -370,12 +369,8 @@ suite("subscriptions", () => {
     const program = fileURLToPath(new URL("worker.mjs", import.meta.url))
     writeFileSync(program, block.replace("http://127.0.0.1:4437", server.url))
     await u.subscription("mail").create({ pattern: "mail/*" })
-    const child = spawn(process.execPath, [program], { stdio: ["ignore", "pipe", "pipe"] })
-    keepLog(t, child)
-    t.after(() => child.kill("SIGKILL"))
-    let output = ""
-    child.stdout.setEncoding("utf8").on("data", (text) => (output += text))
+    const worker = new Process(t, process.execPath, [program])
     await u.stream("mail/7").append({ to: "ada@example.com" })
-    await eventually(() => output === "mail/7 ada@example.com\n", "the output of the worker")
+    await eventually(() => worker.stdout === "mail/7 ada@example.com\n", "the output of the worker")
   })
 })

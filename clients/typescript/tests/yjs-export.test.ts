@@ -8,7 +8,7 @@ import { YjsProvider, readHistory } from "ursula-client/yjs"
 import type { YjsHistory } from "ursula-client/yjs"
 import * as Y from "yjs"
 
-import { Server, clientOf, eventually, freshName, suiteOwner } from "./lib/processes.js"
+import { Server, clientOf, eventually, freshName, program, suiteOwner } from "./lib/processes.js"
 
 const TEXT = "Typed letter by letter, with a snapshot after every tenth."
 
@@ -25,7 +25,7 @@ suite("yjs: export and import", () => {
   })
 
   async function run(command: string[], input = ""): Promise<string> {
-    const running = promisify(execFile)(process.env["URSULA_PROGRAM"] ?? "ursula", ["stream", ...command, "--url", server.url])
+    const running = promisify(execFile)(program(), ["stream", ...command, "--url", server.url])
     running.child.stdin?.end(input)
     return (await running).stdout
   }

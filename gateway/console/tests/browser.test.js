@@ -30,8 +30,8 @@ describe("in Chromium", { concurrency: 2, skip: !CHROMIUM && "there is no Chromi
   const stage = (t) => {
     const owner = Owner.of(t)
     const openTab = async (base, options) => new Tab(await newPage(owner, browser, base, options), base)
-    const start = async (flags, options) => {
-      const dev = await Dev.start(owner, flags)
+    const start = async (server, options) => {
+      const dev = await Dev.start(owner, server)
       const tab = await openTab(dev.url, options)
       return { dev, tab, page: tab.page }
     }

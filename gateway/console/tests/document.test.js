@@ -73,7 +73,7 @@ describe("documents in Chromium", { skip: !CHROMIUM && "there is no Chromium on 
   before(async () => {
     browser = await launch(shared)
     dev = await Dev.start(shared)
-    await run("fold", "push", "yjs", "--name", "folded", "--prefix", "folded/", "--url", dev.url)
+    run("fold", "push", "yjs", "--name", "folded", "--prefix", "folded/", "--url", dev.url)
   })
   after(() => shared.end())
 

@@ -5,8 +5,7 @@ import { readFileSync } from "node:fs"
 import { describe, test } from "node:test"
 
 import { CHROMIUM, launch } from "./lib/browser.js"
-import { startRelay } from "./lib/relay.js"
-import { Dev, LEEWAY_S, Owner, createKey, eventually } from "./lib/server.js"
+import { Dev, Key, LEEWAY_S, Owner, Relay, eventually, expiring } from "./lib/server.js"
 
 /**
  * Runs the `js` block of a document in a page of the server, behind a proxy. Returns a function that waits for its next calls of the
@@ -14,7 +13,7 @@ import { Dev, LEEWAY_S, Owner, createKey, eventually } from "./lib/server.js"
  */
 async function runScript(owner, dev, document, fetchToken) {
   let isRefusing = false
-  const { url } = await startRelay(owner, dev, { downStatus: 502, refuses: () => isRefusing })
+  const { url } = await Relay.start(owner, dev, { downStatus: 502, refuses: () => isRefusing })
   const page = await (await launch(owner)).newPage()
   const [calls, expected] = [[], []]
   for (const name of ["show", "showError", "remove"]) await page.exposeFunction(name, (...values) => calls.push([name, ...values]))
@@ -40,7 +39,7 @@ async function runScript(owner, dev, document, fetchToken) {
 describe("scripts of the manual", { skip: !CHROMIUM && "there is no Chromium on PATH" }, () => {
   test("a reader of one stream continues after a 502, and says why the stream has ended", async (t) => {
     const owner = Owner.of(t)
-    const dev = await Dev.start(owner, ["--data-dir", owner.folder()])
+    const dev = await Dev.start(owner, { kind: "durable" })
     await dev.create("run", [1])
     const { calls, restart } = await runScript(owner, dev, "guides/reading.md")
     await calls(["show", [1]])
@@ -52,7 +51,7 @@ describe("scripts of the manual", { skip: !CHROMIUM && "there is no Chromium on 
 
   test("a reader of many streams shows each event once, also after a 502 and if a name is used again", async (t) => {
     const owner = Owner.of(t)
-    const dev = await Dev.start(owner, ["--data-dir", owner.folder()])
+    const dev = await Dev.start(owner, { kind: "durable" })
     await dev.create("agent/a")
     const { calls, restart } = await runScript(owner, dev, "reference/live.md")
     await dev.append("agent/a", [1])
@@ -77,12 +76,12 @@ describe("scripts of the manual", { skip: !CHROMIUM && "there is no Chromium on 
 
   test("a reader continues with a new token when its first one expires", async (t) => {
     const owner = Owner.of(t)
-    const key = await createKey(owner)
-    const dev = await Dev.start(owner, key.flags)
-    dev.token = await key.token("--allow", "create,append,read")
+    const key = new Key(owner)
+    const dev = await Dev.start(owner, { flags: key.flags })
+    dev.token = key.token("--allow", "create,append,read")
     await dev.create("orders", [1])
     let tokens = 0
-    const fetchToken = () => (tokens++ === 0 ? key.expiring(dev.token, Math.ceil(Date.now() / 1000) - LEEWAY_S + 3) : dev.token)
+    const fetchToken = () => (tokens++ === 0 ? expiring(key, dev.token, Math.ceil(Date.now() / 1000) - LEEWAY_S + 3) : dev.token)
     const { calls } = await runScript(owner, dev, "reference/security.md", fetchToken)
     await calls(["show", "[1]"])
     await eventually(() => assert.equal(tokens, 2))

@@ -1,13 +1,11 @@
 // Each change of the console takes effect or fails, behind a proxy that redirects it or shows a login page.
 
 import assert from "node:assert/strict"
-import { once } from "node:events"
 import { readFileSync } from "node:fs"
-import { createServer, request as forward } from "node:http"
 import { test } from "node:test"
 
 import { CHROMIUM, launch } from "./lib/browser.js"
-import { BUCKET, Dev, Owner } from "./lib/server.js"
+import { BUCKET, Dev, Owner, forward, serve } from "./lib/server.js"
 
 const { answers } = JSON.parse(readFileSync(new URL("../../../clients/testing/vectors/changes.json", import.meta.url), "utf8"))
 const JSON_TYPE = { "Content-Type": "application/json" }
@@ -25,21 +23,18 @@ const changesOf = (name) => [
 /** Gives each change the `answer`. Its redirects lead to its own path `/moved`, because the console can reach no other origin. */
 async function startProxy(owner, dev) {
   const proxy = { answer: undefined }
-  const server = createServer((request, response) => {
-    const { method, url, headers } = request
+  proxy.url = await serve(owner, (request, response) => {
+    const { method, url } = request
     const { answer } = proxy
     if (method === "GET" || url.startsWith("/moved/")) {
-      const onResponse = (reply) => reply.pipe(response.writeHead(reply.statusCode, reply.headers))
-      request.pipe(forward(dev.url + url.replace(/^\/moved/, ""), { method, headers, agent: false }, onResponse))
+      forward(dev.url + url.replace(/^\/moved/, ""), request, response)
     } else if (answer.fault === "redirect") {
       response.writeHead(answer.status, { location: answer.location ?? `/moved${url}` }).end()
     } else {
       response.writeHead(answer.status, answer.headers).end(JSON.stringify(answer.body))
     }
   })
-  await once(server.listen(0, "127.0.0.1"), "listening")
-  owner.after(() => server.close().closeAllConnections())
-  return Object.assign(proxy, { url: `http://127.0.0.1:${server.address().port}` })
+  return proxy
 }
 
 /** Runs in the page. Returns the message of the error. */

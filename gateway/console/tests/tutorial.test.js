@@ -1,44 +1,39 @@
 // Follows `docs/start/tutorial.md` with its own commands and files. With `PICTURES=FOLDER`, it also takes the pictures of that page.
 
 import assert from "node:assert/strict"
-import { execFileSync, spawn } from "node:child_process"
-import { once } from "node:events"
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
-import { createServer } from "node:http"
-import { tmpdir } from "node:os"
+import { execFileSync } from "node:child_process"
+import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { test } from "node:test"
 import { fileURLToPath } from "node:url"
 
 import { CHROMIUM, launch, newPage } from "./lib/browser.js"
-import { Dev, Owner, eventually } from "./lib/server.js"
+import { Dev, Owner, Process, eventually, serve, temporaryFolder } from "./lib/server.js"
 import { Tab } from "./lib/tab.js"
 
 const ROOT = fileURLToPath(new URL("../../..", import.meta.url))
 
 test("the tutorial leads from an empty server to a repaired run", { skip: !CHROMIUM && "there is no Chromium on PATH" }, async (t) => {
   const owner = Owner.of(t)
-  const [dev, browser, folder] = [await Dev.start(owner), await launch(owner), mkdtempSync(join(tmpdir(), "ursula-tutorial-"))]
-  owner.after(() => rmSync(folder, { recursive: true }))
+  const dev = await Dev.start(owner)
+  const browser = await launch(owner)
+  const folder = temporaryFolder(owner)
   const text = readFileSync(join(ROOT, "docs/start/tutorial.md"), "utf8").replaceAll("http://127.0.0.1:4437", dev.url)
   const blocks = (language) => Array.from(text.matchAll(new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, "gm")), ([, block]) => block)
   const { PICTURES } = process.env
   const take = (part, name) => PICTURES && part.screenshot({ path: join(PICTURES, `${name}.png`), caret: "hide" })
 
   for (const commands of blocks("sh")) execFileSync("bash", ["-ec", commands], { stdio: "pipe" })
-  const pages = createServer((_, response) => response.setHeader("content-type", "text/html").end(blocks("html")[0]))
-  await once(pages.listen(0, "127.0.0.1"), "listening")
-  owner.after(() => pages.close().closeAllConnections())
+  const pages = await serve(owner, (_, response) => response.setHeader("content-type", "text/html").end(blocks("html")[0]))
   writeFileSync(join(folder, "agent.py"), blocks("python")[0])
   const command = `exec env ${blocks("text")[0].replace("agent.py", join(folder, "agent.py"))}`
-  const agent = spawn("bash", ["-c", command], { cwd: ROOT, stdio: "inherit", env: { ...process.env, PYTHONDONTWRITEBYTECODE: "1" } })
-  owner.after(() => agent.kill("SIGKILL"))
+  void new Process(owner, "bash", ["-c", command], { cwd: ROOT, env: { PYTHONDONTWRITEBYTECODE: "1" } })
 
   const chat = await browser.newPage({ viewport: { width: 720, height: 290 }, deviceScaleFactor: 1.5 })
   const lines = ["assistant: Where are you going?"]
   const shows = (...more) => (lines.push(...more), eventually(async () => assert.deepEqual(await chat.locator("p").allInnerTexts(), lines)))
   const ask = async (city) => (await chat.getByPlaceholder("Name a city").fill(city), chat.getByRole("button").click())
-  await chat.goto(`http://127.0.0.1:${pages.address().port}/chat.html`)
+  await chat.goto(`${pages}/chat.html`)
   await shows()
   await ask("Oslo")
   await chat.getByText("Let me look.").waitFor()

@@ -1,12 +1,10 @@
 // Pages in a headless Chromium. Tests are skipped if there is none on PATH.
 import { readFileSync } from "node:fs"
-import { createServer } from "node:http"
 import { createRequire } from "node:module"
-import type { AddressInfo } from "node:net"
 import { extname, join, normalize } from "node:path"
 
-import { PATIENCE_MS, launchBrowser } from "../../../testing/node/kit.mts"
-import { eventually, shared } from "./processes.js"
+import { launchBrowser } from "../../../testing/node/kit.mts"
+import { PATIENCE_MS, eventually, serve as serveScripted, shared } from "./processes.js"
 import type { Owner } from "./processes.js"
 
 export { CHROMIUM } from "../../../testing/node/kit.mts"
@@ -63,8 +61,8 @@ export class Page {
 const TYPES: Record<string, string> = { ".css": "text/css", ".html": "text/html", ".js": "text/javascript", ".mjs": "text/javascript" }
 
 /** Serves the files of a folder. Returns the URL. */
-export async function serve(t: Owner, folder: string): Promise<string> {
-  const server = createServer((request, response) => {
+export function serve(t: Owner, folder: string): Promise<string> {
+  return serveScripted(t, (request, response) => {
     const path = normalize(new URL(request.url ?? "/", "http://localhost").pathname)
     try {
       const content = readFileSync(join(folder, path))
@@ -73,10 +71,4 @@ export async function serve(t: Owner, folder: string): Promise<string> {
       response.writeHead(404).end()
     }
   })
-  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve))
-  t.after(() => {
-    server.closeAllConnections()
-    server.close()
-  })
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 }

@@ -1,7 +1,7 @@
 // Runs the code of guides: the files of their folder in `examples`, and the other blocks of JavaScript and HTML whose first line is a
 // comment with the name of a file.
 import assert from "node:assert/strict"
-import { execFileSync, spawn } from "node:child_process"
+import { execFileSync } from "node:child_process"
 import { copyFileSync, existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join, relative } from "node:path"
@@ -9,7 +9,7 @@ import type { TestContext } from "node:test"
 import { fileURLToPath } from "node:url"
 
 import { serve } from "./browser.js"
-import { keepLog } from "./processes.js"
+import { Process } from "./processes.js"
 
 const packageFolder = fileURLToPath(new URL("../..", import.meta.url))
 const guides = join(packageFolder, "guides")
@@ -116,18 +116,8 @@ export function build(guide: string, folder: string): void {
   for (const command of commands) run("bash", ["-c", command], folder)
 }
 
-/** Starts a program of a guide. Returns its output so far. */
-export function start(
-  t: TestContext,
-  folder: string,
-  ...args: string[]
-): { output: () => string; ended: Promise<number | null> } {
+/** Starts a program of a guide. */
+export function start(t: TestContext, folder: string, ...args: string[]): Process {
   // The program must use the address that `extract` has written into it.
-  const env = { ...process.env, URSULA_URL: "" }
-  const child = spawn(process.execPath, args, { cwd: folder, env, stdio: ["ignore", "pipe", "pipe"] })
-  t.after(() => child.kill("SIGKILL"))
-  keepLog(t, child)
-  let output = ""
-  for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", (text) => (output += text))
-  return { output: () => output, ended: new Promise((resolve) => child.once("exit", resolve)) }
+  return new Process(t, process.execPath, args, { cwd: folder, env: { URSULA_URL: "" } })
 }

@@ -1,12 +1,12 @@
 // A proxy that gives each of many clients a link of its own, which is slow, loses requests at random, and can go offline.
 // The scripts of the shared proxy hold for all clients together.
 import { once } from "node:events"
-import { Agent, createServer, request } from "node:http"
+import { Agent, request } from "node:http"
 import type { IncomingMessage, ServerResponse } from "node:http"
-import type { AddressInfo } from "node:net"
 import { buffer } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 
+import { serve } from "./processes.js"
 import type { Owner } from "./processes.js"
 
 /** A seeded source of numbers from 0 to 1 (xorshift). */
@@ -78,16 +78,10 @@ export class Network {
 
   static async start(owner: Owner, server: string): Promise<Network> {
     const network = new Network(server)
-    const proxy = createServer((incoming, response) => {
+    network.url = await serve(owner, (incoming, response) => {
       network.#serve(incoming, response).catch(() => response.destroy())
     })
-    await once(proxy.listen(0, "127.0.0.1"), "listening")
-    network.url = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`
-    owner.after(() => {
-      proxy.close()
-      proxy.closeAllConnections()
-      network.#agent.destroy()
-    })
+    owner.after(() => network.#agent.destroy())
     return network
   }
 

@@ -1,19 +1,17 @@
 // Ways to reach the console: with tokens, below a path of a proxy, and with TLS.
 
 import assert from "node:assert/strict"
-import { join } from "node:path"
 import { test } from "node:test"
 
-import { startRelay } from "../lib/relay.js"
 import { ORDER, writeSamples } from "../lib/samples.js"
-import { Dev, LEEWAY_S, createKey, numbered } from "../lib/server.js"
+import { Dev, Key, LEEWAY_S, Relay, expiring, numbered } from "../lib/server.js"
 
 export function accessTests(stage) {
   async function withTokens(t) {
     const { owner, start } = stage(t)
-    const key = await createKey(owner)
-    const scene = await start(key.flags)
-    scene.dev.token = await key.token("--allow", "read,append,create")
+    const key = new Key(owner)
+    const scene = await start({ flags: key.flags })
+    scene.dev.token = key.token("--allow", "read,append,create")
     return { ...scene, key }
   }
 
@@ -21,7 +19,7 @@ export function accessTests(stage) {
     const { dev, tab, page, key } = await withTokens(t)
     await dev.create("mine/notes", [{ text: "findable and mine" }])
     await dev.create("theirs/diary", [{ text: "findable but private" }])
-    const token = await key.token("--allow", "read", "--prefix", "mine/")
+    const token = key.token("--allow", "read", "--prefix", "mine/")
     const urls = []
     page.on("request", (request) => urls.push(request.url()))
     const hidesOthers = async () => assert.doesNotMatch(await page.locator("body").innerHTML(), /theirs|private/)
@@ -64,7 +62,7 @@ export function accessTests(stage) {
     // On a slow machine a token can expire before the page has used it. The next one then lasts longer.
     for (let seconds = 3; (await tab.rows.count()) === 0; seconds *= 2) {
       assert.ok(seconds < 200, "the stream never appeared")
-      await tab.useToken(key.expiring(dev.token, Math.ceil(Date.now() / 1000) - LEEWAY_S + seconds))
+      await tab.useToken(expiring(key, dev.token, Math.ceil(Date.now() / 1000) - LEEWAY_S + seconds))
       await tab.sees(/The token was refused: .*expire/)
     }
     await dev.append("watched", numbered(3, 2))
@@ -77,7 +75,7 @@ export function accessTests(stage) {
   test("the console works below a path of a proxy", async (t) => {
     const { owner, openTab } = stage(t)
     const dev = await Dev.start(owner)
-    const { url, strays } = await startRelay(owner, dev, { prefix: "/tools/ursula" })
+    const { url, strays } = await Relay.start(owner, dev, { prefix: "/tools/ursula" })
     const tab = await openTab(url)
     await writeSamples(dev)
     await tab.enter()
@@ -97,9 +95,9 @@ export function accessTests(stage) {
   })
 
   test("the console works with TLS", async (t) => {
-    const { owner, start } = stage(t)
+    const { start } = stage(t)
     // The authority is made for this test, so the browser cannot know it.
-    const { dev, tab } = await start(["--tls", "--data-dir", join(owner.folder(), "data")], { ignoreHTTPSErrors: true })
+    const { dev, tab } = await start({ kind: "durable", flags: ["--tls"] }, { ignoreHTTPSErrors: true })
     assert.match(dev.url, /^https:/)
     await tab.enter()
     await tab.button("Write sample streams").click()

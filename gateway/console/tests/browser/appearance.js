@@ -8,7 +8,7 @@ import { ORDER, RUN, writeSamples } from "../lib/samples.js"
 
 export function appearanceTests(stage) {
   test("every screen and dialog is accessible in both themes, and fits into 390 pixels", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], { viewport: { width: 390, height: 800 } })
+    const { dev, tab, page } = await stage(t).start({}, { viewport: { width: 390, height: 800 } })
     const found = []
     const check = async (name, text, within) => {
       await tab.sees(text, within)
@@ -85,7 +85,7 @@ export function appearanceTests(stage) {
   })
 
   test("the chosen theme lasts", async (t) => {
-    const { tab, page } = await stage(t).start([], { colorScheme: "light" })
+    const { tab, page } = await stage(t).start({}, { colorScheme: "light" })
     const background = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor)
     await tab.go()
     await tab.sees("No streams yet")

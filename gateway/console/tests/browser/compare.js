@@ -20,7 +20,7 @@ const hasMarks = (within, expected) => eventually(async () => assert.deepEqual(a
 
 export function compareTests(stage) {
   test("compare: two clicks choose the streams, and both changed lines of a prompt appear", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], { viewport: { width: 390, height: 800 } })
+    const { dev, tab, page } = await stage(t).start({}, { viewport: { width: 390, height: 800 } })
     await dev.create("a", [{ role: "system", content: rules(60, "\n", "Monday", "thirty") }])
     await dev.create("b", [{ role: "system", content: rules(60, "\n", "Tuesday", "three") }])
 

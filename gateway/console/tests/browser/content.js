@@ -20,7 +20,7 @@ async function saved(tab) {
 
 export function contentTests(stage) {
   test("markup in values, keys, names and attributes stays text on every screen", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], NARROW)
+    const { dev, tab, page } = await stage(t).start({}, NARROW)
     const events = [
       { role: MARKUP, content: `${MARKUP} [link](javascript:alert(4))` },
       { type: "TOOL_CALL_START", toolCallId: "c", toolCallName: MARKUP },
@@ -99,7 +99,7 @@ export function contentTests(stage) {
   })
 
   test("a message of 16 MiB is cut on the screen, and saved whole", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], NARROW)
+    const { dev, tab, page } = await stage(t).start({}, NARROW)
     // The stored form has a comma after the message.
     const text = `{"type":"large","text":"${"x".repeat((16 << 20) - 27)}"}`
     await dev.create("large", numbered(0, 2))
@@ -125,7 +125,7 @@ export function contentTests(stage) {
   })
 
   test("JSON as deep as a JSON stream takes, and 1,000 deep as text, opens level by level", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], NARROW)
+    const { dev, tab, page } = await stage(t).start({}, NARROW)
     const nested = (depth) => `${'{"a":'.repeat(depth)}"bottom"${"}".repeat(depth)}`
     await dev.create("deep", [nested(126)])
     await assert.rejects(dev.append("deep", [nested(1000)]), /400 .*nested deeper than 126/)

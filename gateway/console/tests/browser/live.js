@@ -3,17 +3,16 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 
-import { startRelay } from "../lib/relay.js"
 import { RUN, eventsOf } from "../lib/samples.js"
-import { Dev, eventually, numbered } from "../lib/server.js"
+import { Dev, Relay, eventually, numbered } from "../lib/server.js"
 
 const offsets = (records) => records.map(({ next }) => next)
 
 export function liveTests(stage) {
-  async function behindRelay(t, { isDurable, ...options }) {
+  async function behindRelay(t, { kind, ...options }) {
     const { owner, openTab } = stage(t)
-    const dev = await Dev.start(owner, isDurable ? ["--data-dir", owner.folder()] : [])
-    const relay = await startRelay(owner, dev, options)
+    const dev = await Dev.start(owner, { kind })
+    const relay = await Relay.start(owner, dev, options)
     const tab = await openTab(relay.url)
     return { dev, relay, tab, page: tab.page }
   }
@@ -49,7 +48,7 @@ export function liveTests(stage) {
   })
 
   test("the live demo run has each row once after a restart of the server", async (t) => {
-    const { dev, tab, page } = await behindRelay(t, { isDurable: true })
+    const { dev, tab, page } = await behindRelay(t, { kind: "durable" })
     await tab.go()
     await tab.button("Write sample streams").click()
     await tab.sees("has not arrived in Vienna")
@@ -73,7 +72,7 @@ export function liveTests(stage) {
   })
 
   test("a fast stream has each row once after crashes behind a proxy that answers 502", async (t) => {
-    const { dev, tab } = await behindRelay(t, { isDurable: true, downStatus: 502 })
+    const { dev, tab } = await behindRelay(t, { kind: "durable", downStatus: 502 })
     await dev.create("fast", numbered(0, 1))
     await tab.open("fast")
     await tab.isAt((await dev.records("fast"))[0])
@@ -89,7 +88,7 @@ export function liveTests(stage) {
   })
 
   test("a server in memory that restarts shows none of the events that it has lost", async (t) => {
-    const { dev, tab } = await behindRelay(t, { isDurable: false })
+    const { dev, tab } = await behindRelay(t, { kind: "memory" })
     await dev.create("again", ['"old"', '"old"'])
     await tab.open("again")
     await tab.hasRows(await dev.records("again"))

@@ -6,9 +6,8 @@ import { readdirSync } from "node:fs"
 import { test } from "node:test"
 import { promisify } from "node:util"
 
-import { program } from "../../../../clients/testing/node/kit.mts"
 import { violations } from "../lib/browser.js"
-import { createKey, encode, eventually } from "../lib/server.js"
+import { Key, encode, eventually, program, temporaryFolder } from "../lib/server.js"
 
 export function orientationTests(stage) {
   test("orientation: the first screen and an absent stream point to a new bucket", async (t) => {
@@ -33,13 +32,13 @@ export function orientationTests(stage) {
 
   test("orientation: a token learns of no bucket that it cannot see", async (t) => {
     const { owner, start } = stage(t)
-    const key = await createKey(owner)
-    const { dev, tab, page } = await start(key.flags)
-    dev.token = await key.token("--bucket", "*", "--allow", "manage,create")
+    const key = new Key(owner)
+    const { dev, tab, page } = await start({ flags: key.flags })
+    dev.token = key.token("--bucket", "*", "--allow", "manage,create")
     await dev.send("PUT", "../secret")
 
     await tab.enter()
-    await tab.useToken(await key.token("--allow", "read"))
+    await tab.useToken(key.token("--allow", "read"))
     await tab.sees("No streams that this token can read")
     // The second answer follows the drawing of the first.
     await page.waitForResponse(/v1\/buckets/)
@@ -63,15 +62,15 @@ export function orientationTests(stage) {
     await tab.button("Undelete").click()
     const command = await tab.dialog.locator("pre").innerText()
 
-    const folder = owner.folder()
+    const folder = temporaryFolder(owner)
     await promisify(execFile)("sh", ["-c", command.replace(/^ursula/, '"$0"'), program()], { cwd: folder })
     assert.deepEqual(readdirSync(folder), [])
     assert.equal((await dev.send("GET", "../shop/NEW_NAME")).text, "old")
   })
 
   test("orientation: the cluster shows its disk space and traffic, and works without a disk", async (t) => {
-    const { owner, start } = stage(t)
-    const { dev, tab, page } = await start(["--data-dir", owner.folder()])
+    const { start } = stage(t)
+    const { dev, tab, page } = await start({ kind: "durable" })
     await dev.create("load")
     const traffic = page.getByRole("region", { name: "Traffic" })
 

@@ -12,7 +12,7 @@ const LAPTOP = { viewport: { width: 1360, height: 820 }, timezoneId: "UTC" }
 
 export function spanTests(stage) {
   async function open(t, spans) {
-    const scene = await stage(t).start([], LAPTOP)
+    const scene = await stage(t).start({}, LAPTOP)
     await scene.dev.send("POST", "__ds/otlp/v1/traces", requestOf(spans), { "Content-Type": "application/json" })
     await scene.tab.open(NAME)
     return { ...scene, section: (name) => scene.page.getByRole("region", { name, exact: true }) }

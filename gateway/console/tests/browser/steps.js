@@ -4,9 +4,8 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { fileURLToPath } from "node:url"
 
-import { start } from "../../../../clients/testing/node/kit.mts"
 import { overflow, violations } from "../lib/browser.js"
-import { eventually } from "../lib/server.js"
+import { Process, eventually } from "../lib/server.js"
 
 const WORKER = fileURLToPath(new URL("../lib/worker.py", import.meta.url))
 const LIBRARY = fileURLToPath(new URL("../../../../clients/python", import.meta.url))
@@ -15,11 +14,12 @@ const CHATS = "__ds/subscriptions/chats"
 
 export function stepTests(stage) {
   async function startOrder(t, order, options) {
-    const { owner, start: startServer } = stage(t)
-    const scene = await startServer([], options)
+    const { owner, start } = stage(t)
+    const scene = await start({}, options)
     await scene.dev.create("orders/7", [{ type: "placed", ...order }], RUNNING)
 
-    const startWorker = () => start(owner, "python3", [WORKER, scene.dev.url], { PYTHONPATH: LIBRARY, PYTHONDONTWRITEBYTECODE: "1" })
+    const env = { PYTHONPATH: LIBRARY, PYTHONDONTWRITEBYTECODE: "1" }
+    const startWorker = () => new Process(owner, "python3", [WORKER, scene.dev.url], { env }).reached("working for")
     return { ...scene, startWorker, timeline: scene.page.getByRole("region", { name: "Timeline" }) }
   }
 

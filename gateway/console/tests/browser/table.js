@@ -82,7 +82,7 @@ function tableOf(tab) {
 
 export function tableTests(stage) {
   test("among 600 traces, three clicks reach the crashes, the costliest run, a model's input and a user", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], LAPTOP)
+    const { dev, tab, page } = await stage(t).start({}, LAPTOP)
     const table = tableOf(tab)
     for (const batch of range(6)) {
       const runs = range(10).flatMap((index) => chat(batch * 10 + index))

@@ -20,7 +20,7 @@ function setTimer(dev, name, id, timer) {
 
 export function timerTests(stage) {
   async function startRun(t, events = [QUESTION]) {
-    const scene = await stage(t).start([], { timezoneId: "UTC" })
+    const scene = await stage(t).start({}, { timezoneId: "UTC" })
     await scene.dev.create("run", events, RUNNING)
     return { ...scene, panel: scene.page.getByRole("region", { name: "Timers" }) }
   }

@@ -215,7 +215,7 @@ export function transcriptTests(stage) {
   })
 
   test("odd content is shown as text, nothing is hidden, and no other host is contacted", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], { viewport: { width: 390, height: 800 } })
+    const { dev, tab, page } = await stage(t).start({}, { viewport: { width: 390, height: 800 } })
     const markup = "<img src=x onerror=alert(1)> [a](javascript:alert(2)) ![b](https://example.com/b.png) **open `code"
     const blocks = [
       { type: "hologram", depth: 3 },

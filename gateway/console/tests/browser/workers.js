@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 
 import { overflow, violations } from "../lib/browser.js"
-import { createKey, eventually, run } from "../lib/server.js"
+import { Key, eventually, run } from "../lib/server.js"
 
 const JOBS = "__ds/subscriptions/jobs"
 const PROCESSED = "Workers have processed every event"
@@ -42,7 +42,7 @@ function amendDescription(dev, page, added) {
 
 export function workerTests(stage) {
   test("workers: a failing stream has its attempts, its reason and its next retry, and does not wait for a worker", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], NARROW)
+    const { dev, tab, page } = await stage(t).start({}, NARROW)
     await subscribe(dev, { dead_letter: { stream: "dead", max_attempts: 5 } })
     await dev.create("jobs/bad", [{ n: 1 }])
     await fail(dev, 0)
@@ -95,7 +95,7 @@ export function workerTests(stage) {
   })
 
   test("workers: missed work is shown until its command clears it", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], NARROW)
+    const { dev, tab, page } = await stage(t).start({}, NARROW)
     await subscribe(dev)
     await dev.send("PUT", "jobs/late", "[1]", { "content-type": "application/json", "stream-retention-max-age": "1" })
     await tab.go("/workers")
@@ -122,7 +122,7 @@ export function workerTests(stage) {
   })
 
   test("workers: the dead letters of a subscription are counted and have their reasons", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], NARROW)
+    const { dev, tab, page } = await stage(t).start({}, NARROW)
     await subscribe(dev, { dead_letter: { stream: "dead", max_attempts: 1 } })
     await tab.go("/workers")
     await tab.sees(PROCESSED)
@@ -159,7 +159,7 @@ export function workerTests(stage) {
   })
 
   test("workers: a run shows that its next event fails, and Next error finds that and its dead letter", async (t) => {
-    const { dev, tab, page } = await stage(t).start([], NARROW)
+    const { dev, tab, page } = await stage(t).start({}, NARROW)
     await subscribe(dev, { dead_letter: { stream: "dead", max_attempts: 2 } })
     await dev.create("jobs/run", [QUESTION])
     await fail(dev, 9_000_000, MARKUP)
@@ -186,15 +186,15 @@ export function workerTests(stage) {
 
   test("workers: a token that cannot see subscriptions gets a run without their failures or an error", async (t) => {
     const { owner, start } = stage(t)
-    const key = await createKey(owner)
-    const { dev, tab, page } = await start(key.flags)
-    dev.token = await key.token("--allow", "read,append,create,subscribe")
+    const key = new Key(owner)
+    const { dev, tab, page } = await start({ flags: key.flags })
+    dev.token = key.token("--allow", "read,append,create,subscribe")
     await subscribe(dev)
     await dev.create("jobs/run", [QUESTION])
     await fail(dev, 9_000_000, "secret")
 
     await tab.open("jobs/run")
-    await tab.useToken(await key.token("--allow", "read", "--prefix", "jobs/"))
+    await tab.useToken(key.token("--allow", "read", "--prefix", "jobs/"))
     await tab.sees(QUESTION.content)
     await tab.button("Next error").click()
 

@@ -8,7 +8,8 @@ import { fileURLToPath } from "node:url"
 import axe from "axe-core"
 import { chromium } from "playwright-core"
 
-import { PATIENCE_MS, launchBrowser } from "../../../../clients/testing/node/kit.mts"
+import { launchBrowser } from "../../../../clients/testing/node/kit.mts"
+import { PATIENCE_MS } from "../../../../clients/testing/node/processes.mts"
 
 const SOURCES = fileURLToPath(new URL("../../src", import.meta.url))
 const CONNECTIONS_MAX = 2

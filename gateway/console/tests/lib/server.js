@@ -1,17 +1,17 @@
-// Real servers for tests, and requests to them. Ports come from the kernel, and everything ends with its owner.
+// A real server with the requests that tests send to it, and waits for assertions.
 
 import assert from "node:assert/strict"
-import { execFile } from "node:child_process"
 import { createPrivateKey, sign } from "node:crypto"
-import { mkdtempSync, readFileSync, rmSync } from "node:fs"
-import { tmpdir } from "node:os"
-import { join } from "node:path"
+import { readFileSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
-import { promisify } from "node:util"
 
-import { DEV, PATIENCE_MS, logsOfAll, program, start } from "../../../../clients/testing/node/kit.mts"
+import { PATIENCE_MS, Scope, logsOfAll } from "../../../../clients/testing/node/processes.mts"
+import { Server } from "../../../../clients/testing/node/servers.mts"
 
-export { PATIENCE_MS }
+export { Relay, forward, serve } from "../../../../clients/testing/node/proxies.mts"
+export { Key, program, run } from "../../../../clients/testing/node/servers.mts"
+export { PATIENCE_MS, Process, temporaryFolder } from "../../../../clients/testing/node/processes.mts"
+
 export const BUCKET = "default"
 /** How long the server accepts a token after its end, for clocks that differ. */
 export const LEEWAY_S = 90
@@ -40,10 +40,7 @@ export async function eventually(check) {
   }
 }
 
-/** Ends things in the opposite order of their beginning. */
-export class Owner {
-  #ends = []
-
+export class Owner extends Scope {
   /** An owner that ends with a test. Any failure of the test gets the logs, such as that of a wait of the browser. */
   static of(t) {
     const owner = new Owner()
@@ -53,77 +50,27 @@ export class Owner {
     })
     return owner
   }
-
-  after(end) {
-    this.#ends.push(end)
-  }
-
-  async end() {
-    const errors = []
-    for (const end of this.#ends.splice(0).toReversed())
-      await Promise.resolve()
-        .then(end)
-        .catch((error) => errors.push(error))
-    if (errors.length > 0) throw errors[0]
-  }
-
-  folder() {
-    const folder = mkdtempSync(join(tmpdir(), "ursula-console-"))
-    this.after(() => rmSync(folder, { recursive: true, force: true, maxRetries: 20 }))
-    return folder
-  }
 }
 
-/** Runs `ursula` to its end, and returns what it has printed. */
-export async function run(...args) {
-  const { stdout, stderr } = await promisify(execFile)(program(), args)
-  return stdout + stderr
+/** The same token of a key with another end, in seconds since 1970. */
+export function expiring(key, token, exp) {
+  const [header, claims] = token.split(".")
+  const changed = { ...JSON.parse(Buffer.from(claims, "base64url")), iat: exp - 3600, nbf: exp - 3600, exp }
+  const signed = `${header}.${Buffer.from(JSON.stringify(changed)).toString("base64url")}`
+
+  const secret = createPrivateKey(readFileSync(key.path))
+  const hash = secret.asymmetricKeyType === "ed25519" ? null : "sha256"
+  const signature = sign(hash, Buffer.from(signed), { key: secret, dsaEncoding: "ieee-p1363" })
+  return `${signed}.${signature.toString("base64url")}`
 }
 
-/** A key that signs tokens, and the flags of a server that accepts them. */
-export async function createKey(owner) {
-  const name = join(owner.folder(), "key")
-  await run("token", "key", name)
-  const token = async (...flags) => /^[\w-]+\.[\w-]+\.[\w-]+$/m.exec(await run("token", "create", "--key", `${name}.pem`, ...flags))[0]
-  /** The same token with another end, in seconds since 1970. */
-  const expiring = (token, exp) => {
-    const [header, claims] = token.split(".")
-    const changed = { ...JSON.parse(Buffer.from(claims, "base64url")), iat: exp - 3600, nbf: exp - 3600, exp }
-    const signed = `${header}.${Buffer.from(JSON.stringify(changed)).toString("base64url")}`
-    const key = createPrivateKey(readFileSync(`${name}.pem`))
-    const signature = sign(key.asymmetricKeyType === "ed25519" ? null : "sha256", Buffer.from(signed), { key, dsaEncoding: "ieee-p1363" })
-    return `${signed}.${signature.toString("base64url")}`
-  }
-  return { flags: ["--token-keys", `${name}.json`], token, expiring }
-}
-
-/** A process of `ursula dev`. Each start has another port, so browsers reach a server that restarts through a relay. */
-export class Dev {
-  /** Missing while the server is stopped. */
-  url
+/** Each start has another port, so browsers reach a server that restarts through a relay. */
+export class Dev extends Server {
   /** What the requests of the test itself send. */
   token
-  #process
-  #start
 
-  static async start(owner, flags = []) {
-    const dev = new Dev()
-    dev.#start = () => start(owner, program(), [...DEV, "--listen", "127.0.0.1:0", ...flags])
-    owner.after(() => dev.stop())
-    await dev.restart()
-    return dev
-  }
-
-  async restart() {
-    await this.stop()
-    this.#process = await this.#start()
-    this.url = this.#process.url
-  }
-
-  /** Ends the process at once, as a crash does. */
-  async stop() {
-    this.url = undefined
-    await this.#process?.stop()
+  static start(owner, options = {}) {
+    return new Dev(owner, { ...options, changesPort: true }).restart()
   }
 
   /** Sends a request below the bucket, again while the server asks for that, and expects success. */
