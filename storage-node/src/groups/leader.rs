@@ -47,9 +47,9 @@ type SagaWaiter = (ReplyTo, Option<Subject>);
 
 /// The state and the tasks of one term.
 pub(crate) struct Leader {
-    pub(super) group: Rc<Group>,
-    pub(super) term: u64,
-    pub(super) shared: Rc<AllTerms>,
+    group: Rc<Group>,
+    term: u64,
+    shared: Rc<AllTerms>,
     has_ended: watch::Sender<bool>,
 
     /// Receivers of results that come when their saga finishes.
@@ -57,33 +57,33 @@ pub(crate) struct Leader {
     /// Messages of the outbox that wait for their replies.
     pub(super) messages_in_flight: RefCell<BTreeSet<(SagaId, u32)>>,
     /// Ops that wait for a larger allotment of a quota.
-    pub(super) allotment_queue: RefCell<AllotmentQueue>,
+    allotment_queue: RefCell<AllotmentQueue>,
 
     /// Replies that wait for an offload.
-    pub(super) held: RefCell<Vec<HeldReply>>,
+    held: RefCell<Vec<HeldReply>>,
     /// Notified when a reply starts to wait for an offload.
-    pub(super) offload_wanted: Notify,
+    offload_wanted: Notify,
     /// While the offload is far behind: how many streams may still be created, and until when that holds.
-    pub(super) creations_left: Cell<Option<(usize, Instant)>>,
+    creations_left: Cell<Option<(usize, Instant)>>,
     pub(crate) pack_health: PackHealth,
     /// What keeps the compactor from purging the object store.
     pub(super) purge_obstacle: RefCell<Option<String>>,
 
-    pub(super) timers: TimerWork,
+    timers: TimerWork,
     /// Wakes the task of the upkeep, unless that is at work.
-    pub(super) upkeep_due: Notify,
+    upkeep_due: Notify,
     /// Whether an op is about to be proposed that moves the time of the group.
     pub(super) expiring: Cell<bool>,
 }
 
 /// What the terms of one replica share. If each term began its own schedule, frequent elections would postpone the work
 /// for ever.
-pub(super) struct AllTerms {
-    pub(super) deliver: Deliver,
+struct AllTerms {
+    deliver: Deliver,
     /// When this replica last tried to store a pack, or else when it started.
-    pub(super) last_pack: Cell<Instant>,
+    last_pack: Cell<Instant>,
     /// The start of the compactor's next round, which checks all objects.
-    pub(super) next_round: Cell<Option<Instant>>,
+    next_round: Cell<Option<Instant>>,
 }
 
 impl Group {
@@ -123,7 +123,7 @@ impl Group {
 
 impl Leader {
     /// The tasks own the leader, so it is dropped with the last of them.
-    pub(super) fn start(group: Rc<Group>, term: u64, shared: Rc<AllTerms>) -> Rc<Leader> {
+    fn start(group: Rc<Group>, term: u64, shared: Rc<AllTerms>) -> Rc<Leader> {
         let leader = Rc::new(Leader {
             group,
             term,

@@ -48,7 +48,7 @@ struct Pace {
     lifetime: Duration,
 }
 
-pub(super) fn chromium() -> Option<PathBuf> {
+pub(crate) fn chromium() -> Option<PathBuf> {
     let folders = env::split_paths(&env::var_os("PATH")?).collect::<Vec<_>>();
     folders
         .iter()
@@ -57,7 +57,7 @@ pub(super) fn chromium() -> Option<PathBuf> {
 }
 
 /// Opens a page in a browser without background traffic.
-pub(super) fn browse(chromium: &PathBuf, flags: &[&str], url: &str) -> (tempfile::TempDir, Process) {
+pub(crate) fn browse(chromium: &PathBuf, flags: &[&str], url: &str) -> (tempfile::TempDir, Process) {
     let folder = tempfile::tempdir().expect("a folder");
     let mut command = Command::new(chromium);
     command.args([

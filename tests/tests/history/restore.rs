@@ -24,8 +24,8 @@ const BUSY: usize = 40;
 const WRITERS: usize = 4;
 /// Streams in a bucket with `ack=offloaded`.
 const SAFE: usize = 8;
-pub(super) const OLD: &str = "old/cluster";
-pub(super) const NEW: &str = "new/cluster";
+pub(crate) const OLD: &str = "old/cluster";
+pub(crate) const NEW: &str = "new/cluster";
 const TEXT: (&str, &str) = ("Content-Type", "text/plain");
 const JSON: (&str, &str) = ("Content-Type", "application/json");
 
@@ -97,7 +97,7 @@ fn start_with_interval(s3: &S3, prefix: &str, nodes: u32, groups: &str, interval
     Cluster::start(options(s3, prefix, nodes, groups, interval_ms))
 }
 
-pub(super) fn options(s3: &S3, prefix: &str, nodes: u32, groups: &str, interval_ms: &str) -> Options {
+pub(crate) fn options(s3: &S3, prefix: &str, nodes: u32, groups: &str, interval_ms: &str) -> Options {
     let mut node_flags = s3.flags(prefix);
     for (flag, value) in [
         ("--cores", "1"),
@@ -114,7 +114,7 @@ pub(super) fn options(s3: &S3, prefix: &str, nodes: u32, groups: &str, interval_
     Options { nodes, node_flags, node_env: S3::env(), ..Options::default() }
 }
 
-pub(super) fn connect(cluster: &Cluster, gateway: usize) -> Http {
+pub(crate) fn connect(cluster: &Cluster, gateway: usize) -> Http {
     let address = cluster.gateways()[gateway].clone().expect("it runs");
     Http::connect(&format!("http://{address}"))
 }
@@ -149,7 +149,7 @@ fn produce(http: &mut Http, number: usize, seq: usize) -> u16 {
 }
 
 /// The content of a stream.
-pub(super) fn read(http: &mut Http, path: &str) -> String {
+pub(crate) fn read(http: &mut Http, path: &str) -> String {
     let (mut content, mut offset) = (String::new(), "-1".to_owned());
     loop {
         let page = http.request("GET", &format!("{path}?offset={offset}"), &[], "");
@@ -214,7 +214,7 @@ fn load(cluster: &mut Cluster, streams: usize, path: fn(usize) -> String, packs_
 }
 
 /// The sum of a metric over all nodes.
-pub(super) fn sum(cluster: &Cluster, metric: &str) -> f64 {
+pub(crate) fn sum(cluster: &Cluster, metric: &str) -> f64 {
     let nodes = cluster.members().into_iter().filter(|member| matches!(member, Member::Node(_)));
     nodes.map(|node| Metrics::fetch(cluster.metrics_url(node).expect("it runs")).value(metric)).sum()
 }
@@ -231,7 +231,7 @@ fn arguments(s3: &S3, args: &[&str], more: &[String]) -> Vec<String> {
 }
 
 /// Runs a command. Returns whether it succeeded, and the printed object.
-pub(super) fn command(s3: &S3, args: &[&str], more: &[String]) -> (bool, Value) {
+pub(crate) fn command(s3: &S3, args: &[&str], more: &[String]) -> (bool, Value) {
     let all = arguments(s3, args, more);
     let env = S3::env();
     let env: Vec<(&str, &str)> = env.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
@@ -244,7 +244,7 @@ pub(super) fn command(s3: &S3, args: &[&str], more: &[String]) -> (bool, Value) 
 }
 
 /// Flags of a restore into a cluster.
-pub(super) fn target(s3: &S3, new: &Cluster, more: &[&str]) -> Vec<String> {
+pub(crate) fn target(s3: &S3, new: &Cluster, more: &[&str]) -> Vec<String> {
     let mut flags = vec!["--store".to_owned(), s3.flags(NEW)[1].clone()];
     flags.extend(["--address".to_owned(), new.node_address(2)]);
     flags.extend(more.iter().map(|flag| (*flag).to_owned()));

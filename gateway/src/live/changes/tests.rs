@@ -72,7 +72,7 @@ fn hub(nodes: &[FakeNode], connect: Arc<crate::cluster::view::Connect>, bytes_ma
         cluster,
         pages,
         Budget::new(bytes_max),
-        crate::tests::turns(),
+        crate::tests::scheduler(),
         Arc::new(ManualClock::default()),
         metrics,
     )

@@ -44,7 +44,8 @@ impl World {
             usize::MAX,
             metrics.clone(),
         );
-        let hub = Hub::new(cluster, kept_bytes_max, crate::tests::turns(), Arc::new(ManualClock::default()), metrics);
+        let hub =
+            Hub::new(cluster, kept_bytes_max, crate::tests::scheduler(), Arc::new(ManualClock::default()), metrics);
         World { hub, stored, node }
     }
 

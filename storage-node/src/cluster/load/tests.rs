@@ -2,8 +2,8 @@
 
 use super::*;
 
-const HOME: LeaderPlace = Leadership { siblings: 8, is_home: true };
-const AWAY: LeaderPlace = Leadership { siblings: 8, is_home: false };
+const HOME: LeaderPlace = LeaderPlace { siblings: 8, is_home: true };
+const AWAY: LeaderPlace = LeaderPlace { siblings: 8, is_home: false };
 
 /// The load after windows with these entries, requests and bytes.
 fn load_after(place: LeaderPlace, windows: &[(u64, u64, u64)]) -> Load {

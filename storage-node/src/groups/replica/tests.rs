@@ -19,6 +19,7 @@ use super::queue::{QUEUE_BYTES_MAX, QUEUE_OPS_MAX};
 use super::*;
 use crate::config::NodeConfig;
 use crate::groups::hot::{Ends, HotBuffer};
+use crate::groups::leader::{Deliver, offloader};
 use crate::groups::reads::{self, Read};
 use crate::replication::peers::Peers;
 use crate::replication::raft::Storage;

@@ -17,7 +17,7 @@ impl Nodes {
         let metrics = crate::tests::metrics();
         let timeout = Duration::from_secs(5);
         let cluster = Cluster::start(vec![nodes[0].seed()], connect, None, 1, timeout, usize::MAX, metrics.clone());
-        let hub = Hub::new(cluster, usize::MAX, crate::tests::turns(), Arc::new(ManualClock::default()), metrics);
+        let hub = Hub::new(cluster, usize::MAX, crate::tests::scheduler(), Arc::new(ManualClock::default()), metrics);
         let nodes = Nodes { nodes, world: World { hub, stored, node: FakeNode::numbered(9) } };
         nodes.lead(1, 1);
         quiet().await;

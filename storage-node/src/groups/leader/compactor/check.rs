@@ -31,7 +31,7 @@ const FIRST_SCRUB_DELAY: Duration = Duration::from_secs(3600);
 
 /// The checks during one leadership.
 #[derive(Default)]
-pub(super) struct Checks {
+pub(in crate::groups) struct Checks {
     /// By the last pack of each object.
     pub(in crate::groups) damaged: BTreeMap<u64, Damaged>,
     /// When each recent suspect was found intact, by its last pack.
@@ -56,7 +56,7 @@ pub(in crate::groups) struct Damaged {
 }
 
 impl Damaged {
-    pub(super) fn has_failed_repair(&self) -> bool {
+    pub(in crate::groups) fn has_failed_repair(&self) -> bool {
         self.obstacle.is_some()
     }
 }

@@ -8,7 +8,7 @@ use ursula_common::GroupId;
 use ursula_common::packs::{Catalogue, PackRef};
 
 /// The differences between a listing and an earlier catalogue.
-pub(super) struct Listing {
+pub(in crate::groups) struct Listing {
     /// Objects of the catalogue that the listing lacks, or has with another size.
     pub(super) differing: Vec<PackRef>,
     /// Listed objects that the catalogue lacks: new ones, replaced ones and orphans, with their sizes.
@@ -18,11 +18,7 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    pub(in crate::groups) async fn read(
-        store: &dyn Store,
-        group: GroupId,
-        packs: &Catalogue,
-    ) -> Result<Listing, StoreError> {
+    pub(super) async fn read(store: &dyn Store, group: GroupId, packs: &Catalogue) -> Result<Listing, StoreError> {
         let mut listed: BTreeMap<PackId, u64> = pack::list(store, &PackId::folder(group)).await?.into_iter().collect();
         let mut nonces: BTreeSet<u64> = listed.keys().map(|id| id.nonce).collect();
         let mut differing = Vec::new();
