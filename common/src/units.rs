@@ -35,7 +35,8 @@ pub fn bytes(text: &str) -> Result<u64, UnitError> {
         return Err(UnitError::Size);
     }
 
-    match text.trim().parse() {
+    // The library does not know the no-break space.
+    match text.replace(char::is_whitespace, "").parse() {
         Ok(ByteSize(u64::MAX)) => Err(UnitError::TooLarge),
         Ok(ByteSize(bytes)) => Ok(bytes),
         Err(_) => Err(UnitError::Size),

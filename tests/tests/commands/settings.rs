@@ -58,7 +58,7 @@ fn a_wrong_unit_or_key_gets_advice() {
 
     assert_says(&ursula(&folder, "dev --config ursula.toml --check", &[]), 1, sizes);
     assert_says(&ursula(&folder, "dev --hot-bytes 256M --check", &[]), 2, sizes);
-    assert_says(&ursula(&folder, "gateway --op-timeout-ms 1min --check", &[]), 2, "ms, s, m, h or d");
+    assert_says(&ursula(&folder, "gateway --op-timeout-ms 1M --check", &[]), 2, "ms, s, m, h or d");
 
     let mistyped = ursula(&folder, "gateway --check", &[("URSULA_GATEWAY_OP_TIMEOUT", "10s")]);
     assert_says(&mistyped, 1, "did you mean op_timeout_ms?");
