@@ -39,6 +39,7 @@ fn new_node(incarnation: u64) -> NodeStatus {
         protocol,
         protocol_min,
         peers: peers(3),
+        feature_level: FeatureLevel::LATEST.0,
         ..NodeStatus::default()
     }
 }

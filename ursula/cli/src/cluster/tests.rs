@@ -125,7 +125,8 @@ fn parses_commands() {
 fn refuses_another_node_or_version() {
     let at = NodeAt { id: NodeId(2), address: "node-2:4438".to_owned() };
     let view = view(3, 2);
-    let of = |id| NodeStatus { version: "0.5.0".to_owned(), ..view.nodes[&NodeId(id)].clone().expect("a status") };
+    let status = |id| view.nodes[&NodeId(id)].clone().expect("a status");
+    let of = |id| NodeStatus { version: "0.5.0".to_owned(), feature_level: 4, ..status(id) };
     assert_eq!(checks::is_named_node(&at, &of(2)), Ok(()));
     refused(checks::is_named_node(&at, &of(3)), "is node 3, not 2");
     let older = NodeStatus { version: "0.4.0".to_owned(), ..of(2) };

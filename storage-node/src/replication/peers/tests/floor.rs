@@ -41,7 +41,13 @@ type Answer<T> = Result<Response<T>, Status>;
 impl Admin for Member {
     async fn describe(&self, _: Request<v1::DescribeRequest>) -> Answer<v1::NodeStatus> {
         let cluster = CLUSTER.to_be_bytes().to_vec().into();
-        Ok(Response::new(v1::NodeStatus { node: 2, version: self.0.to_owned(), cluster, ..Default::default() }))
+        Ok(Response::new(v1::NodeStatus {
+            node: 2,
+            version: self.0.to_owned(),
+            feature_level: 4,
+            cluster,
+            ..Default::default()
+        }))
     }
 
     async fn condition(&self, _: Request<v1::ConditionRequest>) -> Answer<v1::ConditionReply> {
