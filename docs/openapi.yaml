@@ -2028,7 +2028,7 @@ components:
     Stream-Earliest-Offset: { description: Where a trimmed stream begins, schema: { $ref: "#/components/schemas/Offset" } }
     Stream-Fold: { description: The fold that computed the state, schema: { type: string } }
     Stream-Fold-Error: { description: "Why the state ends before the requested position, or lacks its beginning", schema: { type: string } }
-    Settings-Applied: { description: "`true` after a `PUT` or `PATCH`, and absent after a `GET`", schema: { type: boolean } }
+    Settings-Applied: { description: "`true` after a `PUT` or `PATCH`, and absent after a `GET`", schema: { type: string, enum: ["true"] } }
     Stream-Fold-Skipped: { description: How many events the fold refused and skipped, schema: { type: integer } }
     Stream-Fold-Start: { description: "Where the state begins, if the events before were trimmed", schema: { $ref: "#/components/schemas/Offset" } }
     Stream-Fold-Version: { description: "The version of the fold, unless an earlier one computed the state", schema: { type: string } }
