@@ -7,6 +7,7 @@
 mod cluster_tls;
 mod declare;
 mod hints;
+mod migrate;
 mod notation;
 mod paths;
 

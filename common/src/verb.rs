@@ -285,7 +285,7 @@ pub struct Create {
     pub body: Bytes,
     /// The source, for a fork.
     pub fork: Option<ForkFrom>,
-    /// Whether the offsets of the stream begin with a number of its incarnation. Ops of older versions do not set this,
+    /// Whether the offsets of the stream begin with a number of its incarnation. Some stored ops lack this,
     /// and must have the same result whenever they are applied again.
     pub numbered: bool,
     /// The stream begins as if this many bytes had been appended and trimmed. Excludes a body and a fork.

@@ -69,7 +69,7 @@ pub fn accept(response: &mut MetadataMap) {
     response.insert(ACCEPT, MetadataValue::from_static(ZSTD));
 }
 
-/// Whether the receiver of one call accepts compression. The next call may reach an earlier release.
+/// Whether the receiver of one call accepts compression. The next call may reach another process.
 #[derive(Debug, Clone, Default)]
 pub struct Negotiation(Arc<AtomicBool>);
 

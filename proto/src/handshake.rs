@@ -39,7 +39,7 @@ pub struct Handshake {
     pub to: u64,
     /// Identifies the data directory of the called node.
     pub to_incarnation: u64,
-    /// The start counter of the caller; `None` if it has no data directory, or runs a release without the counter.
+    /// The start counter of the caller; `None` if it has no data directory.
     pub start: Option<Start>,
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Each start of a process on a directory takes the next number, and so does a process that runs for a long time. A
 //! random number distinguishes a start from one on a copy of the directory. The counters travel as metadata beside a
-//! [`Handshake`](crate::Handshake); releases without them ignore it.
+//! [`Handshake`](crate::Handshake).
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -32,7 +32,7 @@ class StreamInfo:
     trims_at_snapshot: bool = False
     fold: str | None = None
     created_at: datetime | None = None
-    """None if an earlier release has stored the stream."""
+    """None if the server does not know it."""
     appended_at: datetime | None = None
     """The time of the last append with content, or else of the creation."""
     forked_from: str | None = None

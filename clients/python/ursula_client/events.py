@@ -44,7 +44,7 @@ class Event(Generic[T]):
     next: str
     """Where the following event begins: store it to continue there."""
     time: datetime | None = None
-    """When it was stored. None if an earlier release has stored it without a time, and for a snapshot or a change."""
+    """When it was stored. None if it is stored without a time, and for a snapshot or a change."""
     stream: str = ""
     """The name of the stream."""
     kind: Kind = "data"

@@ -30,7 +30,7 @@ const WARN_REFUSALS = 3
 /** The stream has ended, or belongs to a later writer. */
 const ENDED = ["stream_not_found", "stream_gone", "stream_closed", "bucket_not_found", "producer_epoch_stale"]
 
-/** The clients whose cluster was last found below feature level 3. Its next refusal is not worth a wait. */
+/** The clients whose last timer got `upgrade_pending`. The next refusal is not worth a wait. */
 const notUpgraded = new WeakSet<Http>()
 
 export interface KeepaliveOptions {
@@ -175,7 +175,7 @@ export class Keepalive {
     const connection = new Connection()
     this.#connection = connection
     let intervalMs = this.#intervalMs
-    // A cluster below feature level 3 takes seconds to refuse the first request.
+    // A gateway takes seconds to refuse the first request with `upgrade_pending`.
     const timeoutMs = this.#wasSet ? Math.min(0.9 * intervalMs, TIMEOUT_MS_MAX) : TIMEOUT_MS_MAX
     try {
       const renewal = this.source.http.pacers.timers.run(() => this.#renew(connection.signal))

@@ -36,7 +36,7 @@ export interface FoldedOptions {
 
 /** What a fold of the server has computed from the messages before `next`. */
 export interface FoldedState<S> extends Snapshot<S> {
-  /** The text of a built-in fold, or the digest of a module. Absent if an earlier version computed the state. */
+  /** The text of a built-in fold, or the digest of a module. Absent if another version computed the state. */
   version: string | undefined
   /** With `partial`: why the state is not that of the whole stream: the fold stopped before the tail, or it has a `start`. */
   problem: string | undefined

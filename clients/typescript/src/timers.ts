@@ -60,7 +60,7 @@ export interface TimerCall extends TimerOptions {
 }
 
 export const IDLE_MS_MIN = 100
-/** A gateway waits so long for feature level 3, which is no reason for a hedged request. */
+/** A gateway waits so long for a feature level, which is no reason for a hedged request. */
 const UPGRADE_WAIT_MS = 3000
 
 export async function setTimer(source: Source<Http>, id: string, timer: Timer, call: TimerCall): Promise<void> {

@@ -96,16 +96,13 @@ pub fn socket_address(text: &str) -> Result<SocketAddr, &'static str> {
 }
 
 /// A path with the home directory in place of a leading `~`.
-#[expect(clippy::print_stderr, reason = "logging starts after the settings are read")]
 fn with_home(text: &str, home: Option<&Path>) -> Result<String, String> {
     if text != "~" && !text.starts_with("~/") {
         return Ok(text.to_owned());
     }
 
-    // Versions up to 0.4.0 have created a folder with the name `~`. Its data must not seem to be gone.
-    if Path::new(text).exists() {
-        eprintln!("warning: {text:?} means \"./{text}\" here, because that exists; move it to the home directory");
-        return Ok(format!("./{text}"));
+    if let Some(path) = super::migrate::literal_tilde(text) {
+        return Ok(path);
     }
 
     match home.and_then(Path::to_str) {

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use figment::value::{Dict, Value};
 
+use super::migrate::other_data;
 use super::notation::WrongValue;
-use crate::data_dir::IDENTITY_FILE;
 
 /// The last words in the names of settings that hold paths.
 const PATH_WORDS: [&str; 6] = ["dir", "file", "certificate", "key", "keys", "ca"];
@@ -45,18 +45,4 @@ fn resolve_value(value: &mut Value, key: &str, folder: &Path) -> Vec<WrongValue>
 fn is_relative_path(key: &str, text: &str) -> bool {
     let holds_path = key.rsplit(['.', '_']).next().is_some_and(|word| PATH_WORDS.contains(&word));
     holds_path && !text.is_empty() && !text.contains("://") && Path::new(text).is_relative()
-}
-
-/// Releases up to 0.5.0 have resolved paths against the current directory. Their data must not seem to be gone.
-fn other_data(written: &Path, resolved: &Path) -> Option<String> {
-    let other = written.canonicalize().ok().filter(|other| other.join(IDENTITY_FILE).exists())?;
-    if resolved.canonicalize().is_ok_and(|resolved| resolved == other) {
-        return None;
-    }
-
-    let (other, resolved) = (other.display(), resolved.display());
-    Some(format!(
-        "a path is relative to its settings file, so this is {resolved}, and the data in {other} would not be served: \
-         write the whole path of the one that you mean"
-    ))
 }

@@ -3,7 +3,7 @@
 use super::{InvalidName, StreamName};
 
 const BEGIN: &str = "~ds/";
-/// Paths with this end are routes, so earlier versions let no client create such a stream either.
+/// Paths with this end are routes, so no client has ever created such a stream.
 const END: &str = "/bootstrap";
 
 /// What an internal stream holds. `docs/formats/subscriptions.md` and `docs/formats/folds.md` describe the contents.

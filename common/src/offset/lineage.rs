@@ -83,7 +83,7 @@ impl Lineage {
         }
     }
 
-    /// What a fork at this position inherits. Nothing from a stream without a check, so that releases without checks store
+    /// What a fork at this position inherits. Nothing from a stream without a check, so that replicas below level 5 store
     /// the same.
     pub fn until(&self, at: Offset) -> Vec<Inherited> {
         if self.check == Check::NONE {

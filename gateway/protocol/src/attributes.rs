@@ -57,7 +57,7 @@ pub(crate) fn first(json: &[u8]) -> Result<Option<Attributes>, ProtocolError> {
     Ok(Some(attributes).filter(|attributes| attributes.as_str() != Attributes::NONE))
 }
 
-/// Says what became of the attributes in a create request, if it had any. Earlier releases drop them without a word.
+/// Says what became of the attributes in a create request, if it had any.
 pub fn confirm(request: &HeaderMap, is_new: bool, response: &mut HeaderMap) {
     if request.contains_key(STREAM_ATTRIBUTES) {
         response.insert(STREAM_ATTRIBUTES, HeaderValue::from_static(if is_new { "stored" } else { "ignored" }));

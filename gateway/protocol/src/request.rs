@@ -164,7 +164,7 @@ impl Request {
         }
     }
 
-    /// Whether it asks for events with parameters that earlier releases ignore. The response confirms them.
+    /// Whether it asks for events with parameters that other servers may ignore. The response confirms them.
     pub fn chooses_events(&self) -> bool {
         match self {
             Request::Read(parts) => {

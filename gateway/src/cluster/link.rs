@@ -151,9 +151,10 @@ impl NodeLink {
     /// The refusal of such a node, with the steps to take.
     pub(crate) async fn check_release(&self) -> Result<(), String> {
         match self.client().list_recent_of_groups(v1::ListRecentOfGroupsRequest::default()).await {
-            Err(status) if is_unknown_call(&status) => {
-                Err(below_floor(&format!("the storage node at {}", self.address()), "an earlier version"))
-            }
+            Err(status) if is_unknown_call(&status) => Err(below_floor(
+                &format!("the storage node at {}", self.address()),
+                "a version without a call that this one needs",
+            )),
             Ok(_) | Err(_) => Ok(()),
         }
     }

@@ -19,7 +19,7 @@ const CONFLICT_BACKOFF: Backoff = Backoff::from_millis(1, 64);
 
 /// The value of a register, stored as one JSON message. The default is the value of a log without such a message.
 pub(crate) trait Record: Default {
-    /// Parses a message; `None` if it is no value of this register. Earlier versions let clients append to internal logs.
+    /// Parses a message; `None` if it is no value of this register. An internal log can have messages of clients.
     ///
     /// # Errors
     /// If it is a value of a later version, which must not be replaced.
@@ -142,7 +142,7 @@ impl<T: Record, L: Log> Register<T, L> {
     async fn replace_lost(&self, version: Offset, message: &[u8]) -> Result<bool, Error> {
         let is_first = self.append(version, message).await?.is_some();
         if is_first {
-            // Earlier releases read the whole log, and the object store is repaired only once no stream needs the lost bytes.
+            // The object store is repaired only once no stream needs the lost bytes.
             self.trim(version).await;
         }
         Ok(is_first)

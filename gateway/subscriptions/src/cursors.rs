@@ -19,7 +19,7 @@ pub struct Cursor {
     /// The id of a fork, which can have the same offsets as an earlier stream of its name.
     #[serde(rename = "f", default, skip_serializing_if = "Option::is_none")]
     fork: Option<u64>,
-    /// The id of any other stream, because the numbers in offsets wrap around. Earlier versions did not store it.
+    /// The id of any other stream, because the numbers in offsets wrap around. It can be missing.
     #[serde(rename = "i", default, skip_serializing_if = "Option::is_none")]
     id: Option<u64>,
     /// The check of the stream, for the offsets that clients get while the stream is not at hand.

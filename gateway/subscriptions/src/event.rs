@@ -1,12 +1,11 @@
 //! The records in the log of a subscription. `docs/formats/subscriptions.md` describes them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use crate::cursors::{Cursor, CursorMap};
+use crate::migrate;
 use crate::missed::MissedWork;
 use crate::replay::Replay;
 use crate::snapshot::{Erased, SnapshotPart};
@@ -92,7 +91,7 @@ pub enum Event {
         worker: Arc<str>,
         /// When the lease ends.
         until: u64,
-        /// The ends of the streams with work that the worker was given. Earlier versions did not store them.
+        /// The ends of the streams with work that the worker was given. They can be missing.
         #[serde(default, skip_serializing_if = "CursorMap::is_empty")]
         snapshot: CursorMap,
     },
@@ -102,7 +101,7 @@ pub enum Event {
         cursors: CursorMap,
         /// When the lease ends; absent if it does not change.
         until: Option<u64>,
-        /// What else happened. Earlier versions skip this field, but would refuse another kind of record.
+        /// What else happened.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         note: Option<Note>,
     },
@@ -113,7 +112,7 @@ pub enum Event {
         /// The streams.
         streams: Vec<Arc<str>>,
     },
-    /// Finished streams left the state. Only 0.4.0 and earlier versions write this.
+    /// Finished streams left the state. This record is only read.
     Retired {
         /// The new horizon: a closed stream without a cursor is finished if its last record is older.
         horizon: u64,
@@ -148,7 +147,7 @@ pub enum Event {
     MissedLetters(u64),
 }
 
-/// An event without which earlier versions still deliver every message.
+/// What else an ack records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Note {
@@ -176,7 +175,7 @@ pub enum Note {
     },
     /// Webhooks have a short list of at most so many streams.
     ShortList(usize),
-    /// A gateway before 0.4.0 has stopped at this limit, or goes on again. It has no effect.
+    /// This note is only read, and has no effect.
     Exceeded(Option<String>),
 }
 
@@ -216,17 +215,13 @@ pub fn encode(events: &[Event]) -> Vec<u8> {
     stored
 }
 
-/// Decodes a stored record. Skips a message that does not have the form of a record: earlier versions let a subscription
-/// append its wakes to the log of another one.
+/// Decodes a stored record. Skips a message that does not have the form of a record.
 ///
 /// # Errors
 /// If a later version wrote the record, or it is damaged.
 pub(crate) fn decode_one(message: &[u8]) -> Result<Option<Event>, serde_json::Error> {
-    let is_foreign =
-        || serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(message).is_ok_and(|members| members.len() > 1);
-
     match serde_json::from_slice(message) {
-        Err(_) if is_foreign() => Ok(None),
+        Err(_) if migrate::is_foreign(message) => Ok(None),
         event => event.map(Some),
     }
 }

@@ -49,7 +49,7 @@
 //! | files | own |
 //! |---|---|
 //! | `limits`, `error`, `input`, `pauses`, `reason`, `pattern`, `authorization`, `config`, `patch`, `linked`, `missed`, `body` | settings and requests |
-//! | `tail`, `cursors`, `by_name`, `sweep`, `retry_order`, `stalls`, `replay`, `wake`, `stream_leases`, `token` | the parts of a state |
+//! | `tail`, `migrate`, `cursors`, `by_name`, `sweep`, `retry_order`, `stalls`, `replay`, `wake`, `stream_leases`, `token` | the parts of a state |
 //! | `state`, `position`, `risk`, `leases`, `snapshot`, `event`, `apply`, `log` | the state and its log |
 //! | `tails`, `work`, `links`, `view`, `delivery` | the streams, and what follows from them and a state |
 //! | `transition` | decisions |
@@ -69,6 +69,7 @@ mod limits;
 mod linked;
 mod links;
 mod log;
+mod migrate;
 mod missed;
 mod patch;
 mod pattern;

@@ -50,7 +50,7 @@ pub struct Sizes {
     pub kept: usize,
     /// A larger state is written in several records.
     pub record_bytes: usize,
-    /// Whether missed work is counted. That needs feature level 5, because 0.5.0 cannot read its records.
+    /// Whether missed work is counted. That needs feature level 5.
     pub counts_missed: bool,
 }
 

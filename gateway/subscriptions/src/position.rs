@@ -3,6 +3,7 @@
 use ursula_common::{Millis, Offset};
 
 use crate::cursors::Cursor;
+use crate::migrate;
 use crate::state::State;
 use crate::tail::{Position, Tail};
 
@@ -91,17 +92,9 @@ impl State {
     }
 
     fn position_by_horizon(&self, name: &str, tail: &Tail) -> Position {
-        if let Some(horizon) = self.swept_until(name) {
-            return tail.first_since(horizon);
-        }
-
-        // Before the first sweep. The horizon of earlier versions covers a closed stream as a whole or not at all.
-        if !tail.is_closed || tail.appended_at_least().0 >= self.horizon {
-            return Position::At(tail.start);
-        }
-        match tail.first_since(Millis(self.horizon)) {
-            Position::At(at) if at < tail.tail => Position::At(tail.start),
-            finished_or_unknown => finished_or_unknown,
+        match self.swept_until(name) {
+            Some(horizon) => tail.first_since(horizon),
+            None => migrate::position_before_sweep(tail, Millis(self.horizon)),
         }
     }
 }

@@ -36,7 +36,7 @@ pub struct State {
     /// Streams that are linked by name.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) explicit: Arc<BTreeSet<Arc<str>>>,
-    /// Links by name whose streams an erasure with conditions is about to remove. 0.3.0 drops this.
+    /// Links by name whose streams an erasure with conditions is about to remove.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) erasing: Arc<BTreeSet<Arc<str>>>,
     /// Since when an erasure copies the dead letters. Until it is done, some are in their stream twice.
@@ -45,11 +45,10 @@ pub struct State {
     /// How far streams were processed. For a stream without a cursor, the horizons tell.
     #[serde(default, skip_serializing_if = "ByName::is_empty")]
     pub(crate) cursors: ByName<Cursor>,
-    /// The horizon of closed streams that 0.4.0 and earlier versions have left. It holds until the first sweep.
+    /// The horizon of closed streams that a record `retired` has left. It holds until the first sweep.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) horizon: u64,
-    /// Whether there are too many open streams to list the idle ones, and to keep a cursor for each. 0.4.0 drops this, and a
-    /// later gateway then finds out again.
+    /// Whether there are too many open streams to list the idle ones, and to keep a cursor for each.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub omits_idle: bool,
     /// Counts wakes.
@@ -146,7 +145,6 @@ impl State {
     /// Leaves the idle streams out of lists from now on, and lets their cursors go.
     pub fn omit_idle(&mut self) {
         self.omits_idle = true;
-        // 0.4.0 knows by the sweep that it must not list them.
         self.sweep.get_or_insert_default();
     }
 

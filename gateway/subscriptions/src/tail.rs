@@ -18,7 +18,7 @@ pub struct Tail {
     pub tail: Offset,
     /// Whether it refuses appends.
     pub is_closed: bool,
-    /// The commit time of its creation; 0 if an earlier version has created it.
+    /// The commit time of its creation; 0 if it is not known.
     pub created: Millis,
     /// The commit time of its last record, or else of its creation. It can be too late if `created` is 0.
     pub appended: Millis,
@@ -124,7 +124,7 @@ impl From<&StreamInfo> for Tail {
             tail: info.tail,
             is_closed: info.closed,
             created: info.created.time(),
-            // The time is not known for data of 0.1.0.
+            // A time that is not known counts as recent.
             appended: if info.appended == Stamp(0) { Millis(u64::MAX) } else { info.appended.time() },
             found: None,
             former: info.former.as_slice().into(),

@@ -22,7 +22,7 @@ pub struct Wake {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holder: Option<Arc<str>>,
     /// When the lease ends by the clock of the gateway that renewed it, in milliseconds since 1970; `None` while no worker has
-    /// it. Only earlier versions compare it with their clocks.
+    /// it. No gateway compares it with its clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
     /// The ends of the streams with work that were handed out, in the claim or the webhook.

@@ -245,7 +245,7 @@ impl GarbageIndex {
 }
 
 impl State {
-    /// The index of garbage; `None` until a leader has begun it, which needs feature level 4.
+    /// The index of garbage; `None` until a leader has begun it.
     pub fn garbage_index(&self) -> Option<&GarbageIndex> {
         self.packs.as_ref()?.garbage.as_ref()
     }

@@ -41,7 +41,7 @@ pub struct PackMetadata {
     pub cluster: Option<Arc<Cluster>>,
     /// Whether the group refused the changes of clients.
     pub writes_stopped: bool,
-    /// Whether packs have everything that the group had acknowledged before that stop. Earlier versions never say so.
+    /// Whether packs have everything that the group had acknowledged before that stop.
     pub is_final: bool,
     /// The id of the copy, if a restore wrote the pack and had more to write.
     pub unfinished_copy: Option<u64>,
@@ -277,7 +277,7 @@ impl StreamMetadata {
         }
     }
 
-    /// Names all packs that have it, after [`StreamMetadata::relocate`]. Needs feature level 4.
+    /// Names all packs that have it, after [`StreamMetadata::relocate`].
     pub fn set_footprint(&mut self, footprint: PackSet) {
         if let Some(offload) = &mut Arc::make_mut(&mut self.stream).offload {
             offload.footprint = Some(Arc::new(footprint.limited(FOOTPRINT_RANGES_MAX)));

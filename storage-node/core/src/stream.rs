@@ -25,7 +25,7 @@ pub(crate) struct Stream {
     pub(crate) check: Check,
     /// Time of the last change, or of the last read that renewed the sliding time to live.
     pub(crate) touched: Millis,
-    /// Its creation; 0 if an earlier version stored it. Replicas that were upgraded at different times can disagree about both
+    /// Its creation; 0 if it is not known. Replicas that were upgraded at different times can disagree about both
     /// stamps, so no command may depend on them.
     pub(crate) created: Stamp,
     /// Its last append with content, or else its creation.

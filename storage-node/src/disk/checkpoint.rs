@@ -121,7 +121,7 @@ struct StoredExtents {
     len: Vec<u32>,
     #[prost(uint32, repeated, tag = "5")]
     crc: Vec<u32>,
-    /// The commit time of the last extent; 0 if it is not known. Earlier versions write no times, and ignore them.
+    /// The commit time of the last extent; 0 if it is not known.
     #[prost(uint64, tag = "6")]
     last_time: u64,
     /// The gaps between the commit times.

@@ -9,7 +9,7 @@ mod find;
 mod find_time;
 mod group;
 mod indexing;
-mod times;
+mod migrate;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ pub(crate) use chains::{Chain, Chains, Spans};
 use find::Found;
 pub(crate) use find_time::TimeHit;
 pub(crate) use group::{ChainTables, GroupIndex, IndexedStream, StoredIndex};
-pub(crate) use times::{recover_times, stamp};
+pub(crate) use migrate::{recover_times, stamp};
 
 /// The most streams of one [`RecordIndex::read_many`].
 pub(crate) const READ_STREAMS_MAX: usize = 1024;

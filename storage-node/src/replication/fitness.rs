@@ -105,7 +105,6 @@ struct Peers {
 pub(crate) struct PeerReport {
     pub(crate) at: Instant,
     pub(crate) fit: bool,
-    /// Earlier versions do not report it.
     pub(crate) clock: Option<Reading>,
     /// How far the clock of its machine is ahead of `clock`.
     pub(crate) clock_jump_ms: i64,

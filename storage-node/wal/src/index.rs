@@ -207,9 +207,8 @@ fn row_extents(file: &dyn File, row: &Row) -> io::Result<Option<Vec<Extent>>> {
     let mut bytes = vec![0; row.extents as usize * EXTENT_BYTES];
     file.read_at(&mut bytes, u64::from(row.extents_at))?;
     let (mut extents, crc) = format::decode_extents(&bytes, row.first);
-    // Earlier releases wrote a row with a gap after the body of a fork: see "Displaced records" in the description of the format.
-    let gap = extents.last().map_or(0, |last| row.end.saturating_sub(last.end()));
-    extents.iter_mut().skip(1).for_each(|extent| extent.offset += gap);
+    crate::migrate::close_gap(&mut extents, row.end);
+
     let whole = extents.last().map(Extent::end) == Some(row.end) && crc == row.extents_crc;
     Ok(whole.then_some(extents))
 }

@@ -16,10 +16,10 @@
 mod appender;
 mod dir;
 pub mod dump;
-mod entries;
 mod index;
 pub mod io;
 mod metadata;
+mod migrate;
 mod open;
 mod options;
 mod read;

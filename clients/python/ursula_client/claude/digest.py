@@ -60,7 +60,7 @@ class Digest:
         if uuid := uuid_of(entry):
             self.uuids.add(uuid)
         self._count(entry)
-        # Earlier versions of the SDK wrote the entries of subagents into their session.
+        # Some versions of the SDK write the entries of subagents into their session.
         if "subpath" in self.key or not entry.get("isSidechain"):
             if prompt := prompt_of(entry):
                 self.title, self.prompts = self.title or runs.title(prompt), self.prompts + 1

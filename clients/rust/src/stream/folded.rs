@@ -22,7 +22,7 @@ pub struct Folded {
     pub data: Bytes,
     /// The name of the fold.
     pub fold: String,
-    /// Its version; `None` if an earlier version computed the state.
+    /// Its version; `None` if another version of the fold computed the state.
     pub version: Option<String>,
     /// How many messages the fold has refused and skipped.
     pub skipped: u64,

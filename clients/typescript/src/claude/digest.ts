@@ -47,7 +47,7 @@ export class Digest {
     const uuid = uuidOf(entry)
     if (uuid) this.uuids.add(uuid)
     if (isMessage(entry)) this.#count(entry)
-    // Earlier versions of the SDK wrote the entries of subagents into their session.
+    // Some versions of the SDK write the entries of subagents into their session.
     if (this.key.subpath !== undefined || !entry.isSidechain) {
       const status = statusAfter(entry)
       this.title ||= title(promptOf(entry))

@@ -57,7 +57,7 @@ impl QueryId {
         QueryId(hasher.finish())
     }
 
-    /// The same with parameters that earlier versions lack. A query without them keeps its id, so clients can change gateways.
+    /// The same with optional parameters. A query without them keeps its id.
     pub(crate) fn with<T: Hash + Default + PartialEq>(self, further: &T) -> QueryId {
         if *further == T::default() { self } else { QueryId::new(None, (self.0, further)) }
     }

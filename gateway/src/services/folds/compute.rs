@@ -253,7 +253,7 @@ impl Computer {
             return Ok(Ok(Run { program, instance, reached, mark }));
         }
         if let Some(base) = base.as_ref().filter(|base| base.mark.digest != key.digest && fold.module.is_none()) {
-            // A module can load what its earlier version saved. The state of another built-in fold means something else.
+            // A module can load what another version of it saved. The state of another built-in fold means something else.
             self.metrics.fold_failed(Cause::State.name());
             let problem = "the state is that of an earlier fold, and the beginning of the stream was trimmed";
             return Ok(Err(base.stopped(format!("{}: {problem}", Cause::State.name()).into())));

@@ -51,7 +51,7 @@ pub(crate) struct ForkCopy {
     fork: StreamKey,
     source: StreamKey,
     fold: FoldEntry,
-    /// Whether the source has this fold, too, so that the state of an earlier version counts.
+    /// Whether the source has this fold, too, so that the state of another version counts.
     is_same_fold: bool,
     /// The source and its states before the fork was created. The source may replace them at any moment.
     before: Option<(StreamId, Vec<Arc<State>>)>,

@@ -38,7 +38,7 @@ const BUCKETS_MAX: usize = 8;
 const SNAPSHOTS_MAX: usize = 4;
 /// Streams of a bucket that wait for a snapshot. Further ones get theirs at once.
 const DEFERRED_MAX: usize = 4096;
-/// The lease is in this companion of the fold table. Earlier versions have their lock in companion 1, and uploads of snapshots
+/// The lease is in this companion of the fold table. Companion 1 is reserved, and uploads of snapshots
 /// have random numbers.
 const LEASE_COMPANION: u64 = 2;
 const LEASE_TTL_SECONDS: u64 = 600;

@@ -65,7 +65,7 @@ pub(super) struct Message<'a> {
 impl<'a> LetterStream<'a> {
     /// `None` if no JSON stream has this name.
     pub(super) async fn open(cluster: &'a Cluster, bucket: &BucketName, name: &str) -> Result<Option<Self>, Error> {
-        // Earlier versions accepted the name of an internal stream in a configuration.
+        // A stored configuration can name an internal stream.
         let Ok(key) = StreamKey::parse(bucket.as_str(), name) else { return Ok(None) };
         let stream = |info: StreamInfo| LetterStream { cluster, key: key.clone(), tail: Tail::from(&info) };
 

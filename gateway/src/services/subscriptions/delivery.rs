@@ -215,7 +215,7 @@ impl Deliverer {
 
     /// Appends a message. A repeated one is stored once.
     async fn append(&self, bucket: &BucketName, stream: &str, body: Vec<u8>, producer: Producer) -> Result<(), Error> {
-        // Earlier versions accepted the name of an internal stream in a configuration.
+        // A stored configuration can name an internal stream.
         let key = StreamKey::parse(bucket.as_str(), stream).map_err(|_| Error::StreamNotFound)?;
         let append = Append {
             key,

@@ -72,7 +72,7 @@ impl<'a> Transition<'a> {
             return Some(complete_before);
         }
 
-        // Only a search can tell whether the horizon of an earlier version covers such a stream.
+        // Only a search can tell whether the horizon of a record `retired` covers such a stream.
         let is_in_doubt =
             |(name, tail): &Stream<'_>| self.state.swept_until(name).is_none() && !self.state.is_located(name, tail);
         if unpinned.iter().any(is_in_doubt) {

@@ -80,7 +80,7 @@ impl Pack {
         &self.0.trailer.head
     }
 
-    /// When the object was written. For a merged object of an earlier version this is the time of its last pack.
+    /// When the object was written. If a merged object does not record that, it is the time of its last pack.
     pub fn written(&self) -> Millis {
         self.0.trailer.rewritten.unwrap_or(self.head().made)
     }

@@ -17,7 +17,7 @@ use crate::{CodecError, State, View, garbage, snapshot};
 pub struct PackInventory {
     /// Streams whose metadata it has.
     pub streams: Vec<StreamId>,
-    /// Whether it names forks other than in their own metadata, as earlier versions did. The first content of a fork may be
+    /// Whether it names forks other than in their own metadata. The first content of a fork may be
     /// there, too.
     pub has_fork_names: bool,
     /// Streams whose removal it records, each with its ticket.

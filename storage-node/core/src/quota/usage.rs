@@ -1,5 +1,5 @@
 //! What the streams of a bucket use in a group. It is counted with or without a quota, so that the first quota of a big
-//! bucket costs nothing. Streams from before feature level 3 are counted once, by a job of `upkeep.rs`.
+//! bucket costs nothing. Streams from before the first piece of upkeep are counted once, by a job of `upkeep.rs`.
 
 use ursula_common::StreamKey;
 use ursula_common::verb::ClusterQuota;

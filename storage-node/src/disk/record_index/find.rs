@@ -6,7 +6,7 @@ use ursula_common::{GroupId, Offset, Record, StreamId};
 use ursula_wal::{Extent, Location, LogDir, Row, RowRef, SegmentId};
 
 use super::chains::ChainReader;
-use super::times;
+use super::migrate;
 
 /// Limit of records in one result; bounds the memory for their positions.
 const RECORDS_MAX: usize = 64 << 10;
@@ -73,7 +73,7 @@ impl Plan {
         places.extend(self.unindexed.iter().take_while(|(_, extent)| extent.offset < end));
         for places in places.chunk_by_mut(|(one, _), (other, _)| one == other) {
             let segment = places[0].0;
-            times::recover(&self.dir, self.group, segment, places.iter_mut().map(|(_, extent)| extent))?;
+            migrate::recover(&self.dir, self.group, segment, places.iter_mut().map(|(_, extent)| extent))?;
         }
         self.records(&places)
     }

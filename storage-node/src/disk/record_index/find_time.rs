@@ -6,7 +6,7 @@ use ursula_common::{GroupId, Millis, Offset, StreamId};
 use ursula_wal::{Extent, LogDir, Row, RowRef};
 
 use super::chains::ChainReader;
-use super::times;
+use super::migrate;
 
 /// The result of a search for a commit time in a part of a stream, from some record on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl TimePlan {
     /// # Errors
     /// If the log cannot be read, or is damaged.
     pub(super) fn find(self, chains: &mut ChainReader) -> io::Result<Option<TimeHit>> {
-        // Rows without times, which an earlier version wrote: the newest first.
+        // Rows without times, the newest first.
         let mut untimed: Vec<(RowRef, Row)> = Vec::new();
         let (mut hit, mut first) = (self.unindexed, None);
         let mut next = if self.may_have_chain { chains.get(self.stream)?.map(|chain| chain.newest) } else { None };
@@ -106,7 +106,7 @@ impl TimePlan {
     }
 
     fn with_times(&self, at: RowRef, mut extents: Vec<Extent>) -> io::Result<Vec<Extent>> {
-        times::recover(&self.dir, self.group, at.segment, extents.iter_mut())?;
+        migrate::recover(&self.dir, self.group, at.segment, extents.iter_mut())?;
         Ok(extents)
     }
 }

@@ -243,7 +243,7 @@ async fn times_in_a_removed_segment_are_an_error_except_for_a_checkpoint() {
         let (segment, streams) = &mut places.unindexed[0];
         let extents = &mut streams[0].1;
         extents[0].time = Millis(0);
-        let error = times::recover(dir, G, *segment, extents.iter_mut()).expect_err("no times");
+        let error = migrate::recover(dir, G, *segment, extents.iter_mut()).expect_err("no times");
         assert!(matches!(read_error(&error), Some(ReadError::Gone(SegmentId(1)))), "{error}");
         recover_times(dir, G, &mut places).expect("the other times");
     })

@@ -5,8 +5,8 @@
 //! ```
 //! After each message of its leader a follower promises no vote for 800 ms, and stands for election 500 to 800 ms
 //! later. So a silent leader is replaced after 1.2 to 1.6 s, and a crashed one earlier (`early_election.rs`). A leader
-//! trusts its lease for 400 ms after it sent the request that renewed it: less than a follower keeps its promise, also
-//! one of version 0.2.0 after a restart (docs/adr/0010-own-read-lease.md).
+//! trusts its lease for 400 ms after it sent the request that renewed it: less than a follower keeps its promise
+//! (docs/adr/0010-own-read-lease.md).
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ const NO_SEGMENT: u64 = 0;
 pub(super) struct Header {
     pub(super) segment: SegmentId,
     pub(super) rows: u32,
-    /// The position of the commit times; 0 in files of earlier versions, which have none.
+    /// The position of the commit times; 0 in a file without them.
     pub(super) times_at: u32,
 }
 

@@ -1,4 +1,4 @@
-//! The commit times in an index file. Earlier versions wrote none, and ignore them.
+//! The commit times in an index file. A file can lack them.
 
 use std::io;
 

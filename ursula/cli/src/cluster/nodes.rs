@@ -264,7 +264,7 @@ fn check_data_dirs(view: &View, new: &NodeStatus) -> Result<(), Failure> {
     }
 }
 
-/// Checks that the nodes of the cluster reach a new node at its address. Old releases cannot check and count as yes.
+/// Checks that the nodes of the cluster reach a new node at its address. A node that does not answer counts as yes.
 pub(super) async fn check_reachable(view: &View, new: &NodeAt, status: &NodeStatus) -> Result<(), Failure> {
     for node in view.nodes.iter().filter(|(node, answer)| **node != new.id && answer.is_ok()).map(|(node, _)| node) {
         let address = view.cluster.nodes.get(node).map_or("", |known| &known.address);

@@ -151,8 +151,7 @@ fn old_gateway(view: &View) -> Option<String> {
     let has_old_gateway = view.nodes.values().flatten().any(|status| status.has_old_gateway);
     let latest = FeatureLevel::LATEST;
 
-    has_old_gateway
-        .then(|| format!("a gateway of an earlier release is connected: feature level {latest} needs its upgrade"))
+    has_old_gateway.then(|| format!("a connected gateway lacks feature level {latest}, and needs an upgrade"))
 }
 
 /// Names the nodes that run this version and yet report a lower feature level, which the table does not show.

@@ -1,5 +1,5 @@
 //! The lines of an export, which `export` writes and `import` reads. docs/formats/export.md defines the format, and a change
-//! that earlier versions would misread needs a new [`VERSION`].
+//! that an import would misread needs a new [`VERSION`].
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

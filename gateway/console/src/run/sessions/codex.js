@@ -18,7 +18,7 @@ const REFUSAL = /^(unsupported (custom tool )?call|failed to parse function argu
 const CONTEXT = /^<(environment_context|user_instructions|turn_aborted)>|^# AGENTS\.md/
 
 const session = () => ({
-  /** Older versions store most texts in two types of record. This is the type that came first. */
+  /** Some versions store most texts in two types of record. This is the type that came first. */
   seen: /** @type {Map<string, string>} */ (new Map()),
   thread: "",
 })

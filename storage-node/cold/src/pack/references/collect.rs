@@ -36,7 +36,7 @@ struct Earlier {
 }
 
 /// The references of new rows. Where the row before has none because no merge has met it yet, this walks back some more
-/// rows. It stops at an earlier version, where every stream would walk, and at a missing or damaged object.
+/// rows. It stops at a pack before version 3, where every stream would walk, and at a missing or damaged object.
 ///
 /// # Errors
 /// If the store fails.

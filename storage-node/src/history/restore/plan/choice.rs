@@ -66,7 +66,7 @@ impl Plan {
     }
 
     /// Notes where a restorable fork must begin, if its sources lack what it has inherited. Groups offload at different moments,
-    /// so packs can have a fork whose deletion has already released its source. Restores up to 0.4.0 left such forks, too.
+    /// so packs can have a fork whose deletion has already released its source. A restored cluster can have such forks, too.
     fn shorten(&mut self, group: GroupId, image: &StreamMetadata) -> io::Result<()> {
         let (mut begin, mut end) = (image.earliest(), image.tail());
         let mut next = image.fork().cloned();

@@ -1,11 +1,12 @@
-//! Lists the entries of a group in a segment, whether the group still needs them or not. An index of an earlier version has
-//! no commit times, and the entries do.
+//! What only the logs of earlier releases need. Their indexes have no commit times, so a reader takes these from the
+//! entries. Some of their rows have displaced records.
 
 use std::io;
 
 use ursula_common::GroupId;
 
 use crate::dir::LogDir;
+use crate::index::Extent;
 use crate::io::File;
 use crate::read::ReadError;
 use crate::record::{self, Kind, Location};
@@ -62,3 +63,10 @@ fn read_all(file: &dyn File, bytes_max: u64) -> io::Result<Vec<u8>> {
 
 #[cfg(test)]
 mod tests;
+
+/// Moves the records of a row that ends at `end` to their offsets. Earlier releases wrote a row with a gap after the body of a
+/// fork: see "Displaced records" in the description of the format.
+pub(crate) fn close_gap(extents: &mut [Extent], end: u64) {
+    let gap = extents.last().map_or(0, |last| end.saturating_sub(last.end()));
+    extents.iter_mut().skip(1).for_each(|extent| extent.offset += gap);
+}
