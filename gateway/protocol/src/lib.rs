@@ -85,7 +85,7 @@ pub use refuse::{Refusal, error, missing_stream_or_state, rejection};
 pub use rejection::ProtocolError;
 pub use rejection::quota::{Quota, QuotaOwner, QuotaUnit};
 pub use request::Request;
-pub use router::{check_host, parse};
+pub use router::{check_host, delete_with_body, parse};
 pub use snapshot::{PublishParts, SnapshotParts, WantedSnapshot};
 pub use status::{Context, is_throttled, status_number};
 

@@ -198,10 +198,8 @@ fn check_conditions(method: &Method, route: &Route, headers: &HeaderMap) -> Resu
 }
 
 fn delete_or_trim(key: StreamKey, text: Option<&str>, headers: &HeaderMap) -> Result<Request, ProtocolError> {
-    // A trim with its offset in the body would delete the whole stream.
     if headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0") {
-        let problem = "must be 0: a DELETE removes the whole stream, and only ?before=OFFSET makes it a trim";
-        return Err(headers::invalid(CONTENT_LENGTH, problem));
+        return Err(delete_with_body());
     }
 
     let wrong = |problem| Err(ProtocolError::InvalidQuery { name: "before", problem });
@@ -214,6 +212,12 @@ fn delete_or_trim(key: StreamKey, text: Option<&str>, headers: &HeaderMap) -> Re
             Err(_) => wrong("must be an offset that the stream returned"),
         },
     }
+}
+
+/// Refuses a trim with its offset in the body, which would delete the whole stream.
+pub fn delete_with_body() -> ProtocolError {
+    let problem = "must be 0: a DELETE removes the whole stream, and only ?before=OFFSET makes it a trim";
+    headers::invalid(CONTENT_LENGTH, problem)
 }
 
 fn list_buckets(text: Option<&str>) -> Result<Request, ProtocolError> {
