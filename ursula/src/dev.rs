@@ -1,6 +1,6 @@
 //! `ursula dev`: a gateway and a storage node in one process, in memory or with a data directory.
 
-mod data_dir;
+pub(crate) mod data_dir;
 mod operations;
 
 use std::net::SocketAddr;

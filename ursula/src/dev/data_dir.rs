@@ -32,11 +32,22 @@ pub(super) fn check(dir: &Path, gateway: &GatewayConfig) -> Result<(), String> {
 pub(super) fn protect(dir: &Path, gateway: &GatewayConfig) -> Result<(), String> {
     make_private(dir);
 
-    let marker = dir.join(TOKENS_REQUIRED);
-    if gateway.is_open() || marker.exists() {
+    if gateway.is_open() || dir.join(TOKENS_REQUIRED).exists() {
         return Ok(());
     }
+    require_tokens(dir)
+}
 
+/// Gives a restored directory the protection of the data directory around the folder of its backup.
+pub(crate) fn inherit_protection(dir: &Path, backup: &Path) -> Result<(), String> {
+    let backup = backup.canonicalize().map_err(|error| format!("cannot resolve {}: {error}", backup.display()))?;
+    let was_protected = backup.ancestors().any(|old| old.join(TOKENS_REQUIRED).exists());
+
+    if was_protected { require_tokens(dir) } else { Ok(()) }
+}
+
+fn require_tokens(dir: &Path) -> Result<(), String> {
+    let marker = dir.join(TOKENS_REQUIRED);
     let written = File::create(&marker).and_then(|_| File::open(dir)?.sync_all());
     written.map_err(|error| format!("cannot create {}: {error}", marker.display()))
 }

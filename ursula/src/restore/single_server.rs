@@ -22,6 +22,7 @@ use super::{
     CLOCK_WAIT_MAX, RestoreFlags, accepted_damage, copy_memory_bytes, data_dir, newest_pack_time, report, skipped_text,
 };
 use crate::backup::{Found, Source, damages_text, failed, groups_text, patient, text_of};
+use crate::dev::data_dir::inherit_protection;
 use crate::dev::{DISK_RESERVE_BYTES, LOG_FILTER};
 use crate::unfinished_dir::UnfinishedDir;
 
@@ -58,6 +59,9 @@ pub(super) async fn restore(
     let import = Import { found: &found, flags, guide: OutputGuide { output, patience: flags.patience() } };
     let plan = import.run(path, &damaged).await.map_err(|failure| with_next_step(failure, path, flags))?;
     if let Some(dir) = dir {
+        if let Some(folder) = flags.from.from.strip_prefix("file://") {
+            inherit_protection(&UnfinishedDir::staging(path), Path::new(folder)).map_err(failed)?;
+        }
         dir.finish()?;
     }
 

@@ -78,6 +78,29 @@ fn a_directory_remembers_that_it_needs_tokens() {
 }
 
 #[test]
+fn a_restored_directory_needs_tokens_if_the_old_one_did() {
+    let folder = TempDir::new().expect("a directory");
+    let path = |name| folder.path().join(name).display().to_string();
+    assert!(ursula(&folder, "token key backend", &[]).status.success());
+    let open = Server::dev_with_one_group(&["--data-dir", &path("data")]);
+    assert_eq!(open.request("PUT", STREAM, &[], "").status, 201);
+    open.gateway().terminate();
+    assert!(open.gateway().wait().success());
+
+    let restore_and_check = |name| {
+        let restored =
+            ursula(&folder, &format!("restore --from file://{} --to-data-dir {name}", path("data/store")), &[]);
+        assert!(restored.status.success(), "{restored:?}");
+        ursula(&folder, &format!("dev --data-dir {name} --check"), &[])
+    };
+    assert!(restore_and_check("open").status.success());
+
+    drop(Server::dev_with_one_group(&["--data-dir", &path("data"), "--token-keys", &path("backend.json")]));
+
+    assert_says(&restore_and_check("protected"), 1, "were protected by access tokens");
+}
+
+#[test]
 fn other_users_cannot_read_the_data() {
     let folder = TempDir::new().expect("a directory");
     let [single, store, node] = ["single", "store", "node"].map(|name| folder.path().join(name).display().to_string());
