@@ -54,6 +54,8 @@ export class State<S, T> {
   #type: string | undefined
 
   constructor(source: Source, fold: Fold<S, T>, initial: S, options: StateOptions) {
+    checkCopy(initial)
+
     this.#source = source
     this.#reduce = fold
     this.#initialState = initial
@@ -196,6 +198,16 @@ function isWithin({ next }: { next: string }, to: Place): boolean {
 
 function trimmed(why: string): UrsulaError {
   return new UrsulaError("offset_gone", `the beginning of the stream was trimmed, and ${why}`, { status: 410 })
+}
+
+/** Throws if a copy of a state would lack the methods and getters of its class. */
+function checkCopy(state: unknown): void {
+  if (!isObject(state)) return
+
+  const copy = structuredClone(state)
+  const members = Object.getOwnPropertyNames(Object.getPrototypeOf(state) ?? {})
+  const lost = members.find((name) => !(name in copy))
+  if (lost) throw new TypeError(`states are copied without their class, so this one would lose \`${lost}\`: use plain data`)
 }
 
 /** Throws if a value would be another one after a round trip through JSON. */

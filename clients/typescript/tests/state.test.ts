@@ -93,6 +93,20 @@ suite("state", () => {
     )
   })
 
+  test("a state cannot be of a class whose members its copies would lack", () => {
+    class Cart {
+      prices: number[] = []
+
+      get total() {
+        return this.prices.reduce((sum, price) => sum + price, 0)
+      }
+    }
+    const run = u.stream<number>(freshName())
+
+    assert.throws(() => run.state((cart) => cart, new Cart()), /this one would lose `total`/)
+    for (const initial of [Object.create(null), [], new Map(), new Date(), new Uint8Array()]) run.state((state) => state, initial)
+  })
+
   test("a state that is not JSON cannot be a checkpoint", async () => {
     const run = u.stream<number>(freshName())
     await run.append(1)
