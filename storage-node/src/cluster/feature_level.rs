@@ -45,7 +45,7 @@ async fn raise(controller: &ClusterController, cluster: &Cluster, own: FeatureLe
         status.map_or(FeatureLevel::NONE, |status| usable(FeatureLevel(status.feature_level), status.has_old_gateway))
     }));
     let level = answers.await.into_iter().fold(usable(own, controller.has_old_gateway()), FeatureLevel::min);
-    // A node that is down is refused at its next start unless it supports the floor.
+    // A node that is down must come back with a release that supports the floor.
     let level = level.max(FeatureLevel::FLOOR);
 
     // With the version, the change is refused if a node was added meanwhile.
