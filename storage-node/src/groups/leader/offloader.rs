@@ -22,8 +22,7 @@ use ursula_common::{ClusterId, Offset, Record, StreamId};
 use ursula_stream_core::{BucketList, OffloadLag, PackPlan, PlannedStream, StreamRange, View, merge_metadata};
 use ursula_wal::SegmentId;
 
-use super::Leader;
-use super::upload;
+use super::{Leader, upload};
 use crate::groups::replica::Group;
 use crate::history::object_store::ObjectStore;
 use crate::runtime;
