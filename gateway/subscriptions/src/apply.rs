@@ -50,12 +50,12 @@ impl State {
             }
             Event::Retried => self.end_pauses(),
             Event::Forgotten { streams } => self.replace_cursors(&streams, CursorMap::new()),
-            Event::Retired { horizon, streams, cursors } => {
-                self.horizon = horizon;
+            Event::Retired { low_watermark, streams, cursors } => {
+                self.low_watermark = low_watermark;
                 self.replace_cursors(&streams, cursors);
             }
-            Event::Swept { window, horizon, streams, cursors } => {
-                Arc::make_mut(self.sweep.get_or_insert_default()).advance(&window, Millis(horizon));
+            Event::Swept { window, low_watermark, streams, cursors } => {
+                Arc::make_mut(self.sweep.get_or_insert_default()).advance(&window, Millis(low_watermark));
                 self.replace_cursors(&streams, cursors);
             }
             Event::Replaying { stream, replay } => {

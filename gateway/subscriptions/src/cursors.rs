@@ -94,7 +94,7 @@ impl Tail {
         Cursor { at: at.0, fork, id, check: self.lineage.check.0, since: None, expires: 0, counted: 0 }
     }
 
-    /// The cursor that keeps a position of this stream, whatever happens to the horizon.
+    /// The cursor that keeps a position of this stream, whatever happens to the low watermark.
     pub(crate) fn pin(&self, position: Position) -> Cursor {
         match position {
             Position::At(at) => self.cursor(at),

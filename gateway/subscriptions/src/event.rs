@@ -114,19 +114,21 @@ pub enum Event {
     },
     /// Finished streams left the state. This record is only read.
     Retired {
-        /// The new horizon: a closed stream without a cursor is finished if its last record is older.
-        horizon: u64,
+        /// The new low watermark: a closed stream without a cursor is finished if its last record is older.
+        #[serde(rename = "horizon")]
+        low_watermark: u64,
         /// The streams whose cursors are removed.
         streams: Vec<Arc<str>>,
         /// New cursors at the start of streams with work, which must not count as finished.
         cursors: CursorMap,
     },
-    /// The horizon of a range of names moved.
+    /// The low watermark of a range of names moved.
     Swept {
         /// The names.
         window: Window,
         /// A stream of the window without a cursor is processed strictly before this commit time.
-        horizon: u64,
+        #[serde(rename = "horizon")]
+        low_watermark: u64,
         /// The idle streams whose cursors are removed.
         streams: Vec<Arc<str>>,
         /// New cursors of streams with older work.

@@ -16,7 +16,8 @@
 //!
 //! 1. **Which streams have work?** The append changes no state. The gateway learns of it from the storage nodes, and enters
 //!    the new end of the stream into its [`Tails`]. The *position* of the stream is its cursor, if the state has one.
-//!    Otherwise it is the first record since the *horizon*, a commit time (`position`). Bytes after the position are work.
+//!    Otherwise it is the first record since the *low watermark*, a commit time (`position`). Bytes after the position
+//!    are work.
 //! 2. **Whose turn is it?** The stream joins the line of its folder, `chats/ada/`, and the lines take turns (`tails/queue`).
 //!    Retries have an order of their own, by the ends of their pauses (`retry_order`), and alternate with the lines (`work`).
 //! 3. **A worker is woken, and claims.** [`Transition::check`] begins a *wake*. [`Transition::claim`] gives the stream a
@@ -24,8 +25,8 @@
 //! 4. **The worker reports** (`transition/reports`). Success moves the cursor. A failure makes the stream *stalled*: the state
 //!    has its attempts, its pause and the reason (`transition/attempts`). After the last attempt the gateway moves the
 //!    message to the dead-letter stream.
-//! 5. **The cursor leaves again.** A *sweep* moves the horizon to the present, gives a cursor to each older stream with work,
-//!    and removes those of processed streams (`transition/cleanup`). So idle streams cost nothing.
+//! 5. **The cursor leaves again.** A *sweep* moves the low watermark to the present, gives a cursor to each older
+//!    stream with work, and removes those of processed streams (`transition/cleanup`). So idle streams cost nothing.
 //! 6. **The log is compacted.** The gateway appends the state, and trims the records before it ([`Log`]).
 //!
 //! If the stream expires or is trimmed before step 4, its work is counted as *missed* (`risk`, `transition/missed`).

@@ -15,14 +15,14 @@ pub(crate) fn is_foreign(message: &[u8]) -> bool {
     serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(message).is_ok_and(|members| members.len() > 1)
 }
 
-/// The position of a stream without a cursor, before the first sweep. The horizon of `retired` covers a closed stream as a
-/// whole or not at all. Without such a record it is 0.
-pub(crate) fn position_before_sweep(tail: &Tail, horizon: Millis) -> Position {
-    if !tail.is_closed || tail.appended_at_least() >= horizon {
+/// The position of a stream without a cursor, before the first sweep. The low watermark of `retired` covers a closed
+/// stream as a whole or not at all. Without such a record it is 0.
+pub(crate) fn position_before_sweep(tail: &Tail, low_watermark: Millis) -> Position {
+    if !tail.is_closed || tail.appended_at_least() >= low_watermark {
         return Position::At(tail.start);
     }
 
-    match tail.first_since(horizon) {
+    match tail.first_since(low_watermark) {
         Position::At(at) if at < tail.tail => Position::At(tail.start),
         finished_or_unknown => finished_or_unknown,
     }

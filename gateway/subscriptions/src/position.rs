@@ -1,4 +1,4 @@
-//! Where the processing of a stream goes on: at its cursor, or without one where the horizons say.
+//! Where the processing of a stream goes on: at its cursor, or without one where the low watermarks say.
 
 use ursula_common::{Millis, Offset};
 
@@ -14,16 +14,16 @@ impl State {
     }
 
     /// The time before which the streams from this name on need a cursor to have work.
-    pub fn horizon_from(&self, name: &str) -> Millis {
+    pub fn low_watermark_from(&self, name: &str) -> Millis {
         self.sweep.as_ref().map_or(Millis(0), |sweep| sweep.earliest_from(name))
     }
 
     /// The times from which a gateway must find the open streams, and the closed ones, from this name on.
     pub fn search_times_from(&self, name: &str) -> (Millis, Millis) {
-        let horizon = self.horizon_from(name);
-        let of_open = if self.omits_idle { horizon } else { Millis(0) };
+        let low_watermark = self.low_watermark_from(name);
+        let of_open = if self.omits_idle { low_watermark } else { Millis(0) };
 
-        (of_open, horizon.max(Millis(self.horizon)))
+        (of_open, low_watermark.max(Millis(self.low_watermark)))
     }
 
     /// The cursor of this incarnation.
@@ -32,7 +32,7 @@ impl State {
     }
 
     pub(crate) fn position(&self, name: &str, tail: &Tail) -> Position {
-        let Some(cursor) = self.cursor(name, tail) else { return self.position_by_horizon(name, tail) };
+        let Some(cursor) = self.cursor(name, tail) else { return self.position_by_low_watermark(name, tail) };
         match cursor.since {
             Some(time) => tail.first_since(Millis(time)),
             None => Position::At(cursor.offset().min(tail.tail)),
@@ -49,7 +49,7 @@ impl State {
         self.position(name, tail).known().is_some()
     }
 
-    /// The cursor that keeps the position of a stream when its horizon moves.
+    /// The cursor that keeps the position of a stream when its low watermark moves.
     pub(crate) fn pin(&self, name: &str, tail: &Tail) -> Cursor {
         if self.swept_until(name).is_some() {
             tail.pin(self.position(name, tail))
@@ -58,9 +58,9 @@ impl State {
         }
     }
 
-    /// Whether a stream is processed, and the horizon alone would say so too.
-    pub(crate) fn is_behind_horizon(&self, name: &str, tail: &Tail) -> bool {
-        let is_covered = self.swept_until(name).is_some_and(|horizon| tail.appended < horizon);
+    /// Whether a stream is processed, and the low watermark alone would say so too.
+    pub(crate) fn is_behind_low_watermark(&self, name: &str, tail: &Tail) -> bool {
+        let is_covered = self.swept_until(name).is_some_and(|low_watermark| tail.appended < low_watermark);
         is_covered && !self.has_work(name, tail)
     }
 
@@ -88,13 +88,13 @@ impl State {
     }
 
     pub(crate) fn swept_until(&self, name: &str) -> Option<Millis> {
-        Some(self.sweep.as_ref()?.horizon(name)).filter(|horizon| *horizon > Millis(0))
+        Some(self.sweep.as_ref()?.low_watermark(name)).filter(|low_watermark| *low_watermark > Millis(0))
     }
 
-    fn position_by_horizon(&self, name: &str, tail: &Tail) -> Position {
+    fn position_by_low_watermark(&self, name: &str, tail: &Tail) -> Position {
         match self.swept_until(name) {
-            Some(horizon) => tail.first_since(horizon),
-            None => migrate::position_before_sweep(tail, Millis(self.horizon)),
+            Some(low_watermark) => tail.first_since(low_watermark),
+            None => migrate::position_before_sweep(tail, Millis(self.low_watermark)),
         }
     }
 }

@@ -42,12 +42,12 @@ pub struct State {
     /// Since when an erasure copies the dead letters. Until it is done, some are in their stream twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copying_letters_since: Option<u64>,
-    /// How far streams were processed. For a stream without a cursor, the horizons tell.
+    /// How far streams were processed. For a stream without a cursor, the low watermarks tell.
     #[serde(default, skip_serializing_if = "ByName::is_empty")]
     pub(crate) cursors: ByName<Cursor>,
-    /// The horizon of closed streams that a record `retired` has left. It holds until the first sweep.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub(crate) horizon: u64,
+    /// The low watermark of closed streams that a record `retired` has left. It holds until the first sweep.
+    #[serde(rename = "horizon", default, skip_serializing_if = "is_zero")]
+    pub(crate) low_watermark: u64,
     /// Whether there are too many open streams to list the idle ones, and to keep a cursor for each.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub omits_idle: bool,
@@ -67,7 +67,7 @@ pub struct State {
     /// The length of the short list, if webhooks have that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) short_list: Option<usize>,
-    /// The horizons, once one has moved.
+    /// The low watermarks, once one has moved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) sweep: Option<Arc<Sweep>>,
     #[serde(default, skip_serializing_if = "ByName::is_empty")]
@@ -114,7 +114,7 @@ impl State {
             created_at: now.0,
             secret: Secret::new(secret),
             cursors: ByName::default(),
-            horizon: 0,
+            low_watermark: 0,
             omits_idle: false,
             generation: 0,
             wake: None,
@@ -191,18 +191,18 @@ impl State {
         self.secret == other.secret
     }
 
-    /// Whether both are states of one subscription with the same links and horizons.
-    pub fn has_horizons_of(&self, other: &State) -> bool {
+    /// Whether both are states of one subscription with the same links and low watermarks.
+    pub fn has_low_watermarks_of(&self, other: &State) -> bool {
         self.is_same(other)
             && self.linked() == other.linked()
-            && self.horizon == other.horizon
+            && self.low_watermark == other.low_watermark
             && self.sweep == other.sweep
             && self.omits_idle == other.omits_idle
     }
 
     /// Whether the tails that were read after an earlier state also fit this one, because it says nothing new about a stream.
     pub fn has_streams_of(&self, other: &State) -> bool {
-        self.has_horizons_of(other) && self.generation == other.generation && self.differences(other).is_empty()
+        self.has_low_watermarks_of(other) && self.generation == other.generation && self.differences(other).is_empty()
     }
 
     /// The number of cursors.
@@ -215,7 +215,7 @@ impl State {
         self.cursors.get(name).is_some()
     }
 
-    /// The names at which the horizon changes. An erasure must replace those of its streams.
+    /// The names at which the low watermark changes. An erasure must replace those of its streams.
     pub fn boundaries(&self) -> impl Iterator<Item = &Arc<str>> {
         self.sweep.iter().flat_map(|sweep| sweep.boundaries())
     }

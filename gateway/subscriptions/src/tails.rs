@@ -78,7 +78,8 @@ pub struct Tails {
     needs_search: bool,
     /// The streams of the class `Found`.
     found: BTreeSet<Arc<str>>,
-    /// The round of the last move of the horizon. The next waits until the streams up to that round had their turn.
+    /// The round of the last move of the low watermark. The next waits until the streams up to that round had their
+    /// turn.
     barrier: u64,
     /// Idle and paused streams that were entered in vain since that move.
     passed: usize,
@@ -169,8 +170,8 @@ impl Tails {
         self.unknown.iter()
     }
 
-    /// Whether the window is new. The owner must then enter its streams that changed since their horizons. The window
-    /// ends earlier when it fills.
+    /// Whether the window is new. The owner must then enter its streams that changed since their low watermarks. The
+    /// window ends earlier when it fills.
     pub fn take_search(&mut self) -> bool {
         mem::take(&mut self.needs_search)
     }
@@ -272,9 +273,9 @@ impl Tails {
             self.changed.extend(state.stalls.streams.names().filter(|name| !self.all.contains_key(*name)).cloned());
         }
 
-        let horizons = |state: &State| (state.horizon, state.sweep.as_ref().map(|sweep| sweep.moves));
+        let low_watermarks = |state: &State| (state.low_watermark, state.sweep.as_ref().map(|sweep| sweep.moves));
         let lists_other_streams = state.omits_idle != before.omits_idle;
-        if horizons(state) != horizons(&before) || lists_other_streams {
+        if low_watermarks(state) != low_watermarks(&before) || lists_other_streams {
             self.changed.extend(self.all.keys().cloned());
             self.barrier = self.round;
             self.passed = 0;

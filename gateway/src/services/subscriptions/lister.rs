@@ -41,7 +41,7 @@ impl Lister<'_> {
         live_streams(self.cluster, self.bucket, names.iter().filter(|name| self.linked.contains(name))).await
     }
 
-    /// Enters the kept streams with these names, and those of the window with an append since their horizon.
+    /// Enters the kept streams with these names, and those of the window with an append since their low watermark.
     pub(super) async fn find_kept(&self, tails: &mut Tails, names: &[Arc<str>]) -> Result<(), Error> {
         if !self.cluster.has_kept_streams(self.bucket).await? {
             return Ok(());
@@ -60,7 +60,7 @@ impl Lister<'_> {
             }
         }
         let Window { from, until } = tails.window().clone();
-        let since = self.state.horizon_from(&from);
+        let since = self.state.low_watermark_from(&from);
         for part in self.linked.short_selection(self.bucket).parts() {
             let mut after = StreamName::parse(&from).ok().map(|name| name.kept(StreamId(0)));
             loop {

@@ -141,7 +141,7 @@ impl Store {
         state.check_links()?;
         let linked = state.linked();
         let mut tracker = Tracker::new(self.sizes());
-        let mut has_horizon = false;
+        let mut has_low_watermark = false;
 
         loop {
             let lister = Lister { cluster: &self.cluster, bucket, state: &state, linked: &linked };
@@ -149,16 +149,16 @@ impl Store {
 
             let is_overfull = tracker.tails.is_overfull(&state);
             let closed = tracker.tails.iter().filter(|(_, tail)| tail.is_closed).count();
-            let needs_horizon = is_overfull || closed >= self.sizes.batch && linked.has_wildcard();
+            let needs_low_watermark = is_overfull || closed >= self.sizes.batch && linked.has_wildcard();
 
-            // Streams need no cursors if a horizon is after them.
-            if config.from == Start::Now && needs_horizon && !has_horizon {
+            // Streams need no cursors if a low watermark is after them.
+            if config.from == Start::Now && needs_low_watermark && !has_low_watermark {
                 match lister.advance_time().await? {
                     Millis(0) if is_overfull => return Err(Error::Unavailable.into()),
                     Millis(0) => break,
                     time => state.skip_before(time),
                 }
-                has_horizon = true;
+                has_low_watermark = true;
             } else if is_overfull {
                 state.omit_idle();
             } else {

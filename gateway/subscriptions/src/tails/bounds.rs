@@ -66,7 +66,7 @@ impl Tails {
             for name in Vec::from_iter(paused.map(|(name, _)| name.clone())) {
                 self.take(&name);
                 self.risks.remove(&name);
-                // Until a horizon has passed it, the search of each new gateway finds it in vain.
+                // Until a low watermark has passed it, the search of each new gateway finds it in vain.
                 self.passed += 1;
             }
         }

@@ -37,7 +37,7 @@ pub(super) enum Class {
     Ahead,
     /// It is stalled. It can be dropped until its retry comes near, because the state has its position.
     Paused,
-    /// It is processed, and a horizon could replace its cursor.
+    /// It is processed, and a low watermark could replace its cursor.
     Retirable,
     /// It is processed, and stays.
     Idle,

@@ -1,4 +1,4 @@
-//! When a subscription must move its horizon or remove cursors, and what it needs to know for that.
+//! When a subscription must move its low watermark or remove cursors, and what it needs to know for that.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ impl Tails {
         is_large && !state.omits_idle && state.linked().has_wildcard()
     }
 
-    /// Whether further work can only be found after the horizon has moved.
+    /// Whether further work can only be found after the low watermark has moved.
     pub fn must_advance(&self) -> bool {
         !self.window.is_whole() && !self.is_crowded() && self.were_handed_out()
     }
@@ -55,7 +55,7 @@ impl Tails {
         if is_replaced || !has_work && !state.has_cursor(&name) {
             return true;
         }
-        // The cursor of a processed stream only stays until the horizon passes it.
+        // The cursor of a processed stream only stays until the low watermark passes it.
         let has_room = !has_work || self.kept.len() < self.sizes.kept || self.kept.contains_key(&name);
         if has_room {
             self.kept.insert(name, (tail, until));
@@ -105,7 +105,7 @@ impl Tails {
         self.kept.contains_key(name)
     }
 
-    /// The processed streams whose cursors a horizon could replace.
+    /// The processed streams whose cursors a low watermark could replace.
     pub(crate) fn retirable(&self) -> impl Iterator<Item = Stream<'_>> {
         let entries = self.all.iter().filter(|(_, entry)| entry.class == Class::Retirable);
         entries.map(|(name, entry)| (name, &entry.tail))
@@ -116,8 +116,8 @@ impl Tails {
         self.tally(Class::Pending).exceeds(self.sizes.pending)
     }
 
-    /// Whether each stream that waited at the last move of the horizon was handed out since. So a move gives cursors
-    /// only to streams that came later, and never to more than a window.
+    /// Whether each stream that waited at the last move of the low watermark was handed out since. So a move gives
+    /// cursors only to streams that came later, and never to more than a window.
     fn were_handed_out(&self) -> bool {
         let mut older = self.by_age.iter().take_while(|ticket| ticket.round <= self.barrier);
         older.all(|ticket| self.settled.as_ref().is_some_and(|state| state.is_handed_out(&ticket.name)))

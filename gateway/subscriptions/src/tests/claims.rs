@@ -206,7 +206,7 @@ fn the_lease_of_a_worker_without_access_passes_on_at_once() {
 }
 
 #[test]
-fn accepts_an_ack_of_trimmed_messages_that_a_horizon_has_passed() {
+fn accepts_an_ack_of_trimmed_messages_that_a_low_watermark_has_passed() {
     let mut world = World::new(pull(r#""pattern":"events/*""#), &[]);
     world.put("events/a", 20);
     let claimed = world.claim("w").expect("a lease");

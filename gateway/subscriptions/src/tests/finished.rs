@@ -59,7 +59,7 @@ fn a_backlog_of_closed_streams_drains_with_a_small_state() {
 #[test]
 fn a_finished_stream_of_the_first_versions_stays_away_although_it_was_touched() {
     let mut world = World::new(pull(r#""pattern":"*""#), &[]);
-    world.state.horizon = 20;
+    world.state.low_watermark = 20;
     let touched = Tail { created: Millis(0), ..closed(1, 30) };
     for (name, first_new) in [("finished", 5), ("new", 2)] {
         world.tails.insert(name.into(), touched.clone());

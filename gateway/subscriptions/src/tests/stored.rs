@@ -43,7 +43,7 @@ fn new_records_keep_their_form() {
     let events = decode(stored.as_bytes()).expect("records");
     assert_eq!(String::from_utf8_lossy(&encode(&events)), stored);
     let state = State::fold(Some(World::new(pull(r#""pattern":"*""#), &[]).state), events).expect("a state");
-    assert_eq!(state.horizon, 20);
+    assert_eq!(state.low_watermark, 20);
 }
 
 #[test]

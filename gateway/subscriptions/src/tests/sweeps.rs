@@ -40,7 +40,7 @@ enum Step {
     DeleteOrUndelete(u8),
     Erase(u8),
     Restore,
-    /// Time passes only now, so many records have the time of a horizon.
+    /// Time passes only now, so many records have the time of a low watermark.
     Tick,
     SwitchGateway,
     RestartGateway,

@@ -141,7 +141,7 @@ impl<'a> Transition<'a> {
         if pause.is_zero() { 0 } else { self.context.now.after(pause).0 }
     }
 
-    /// Stores an attempt, and the position of its stream, so that no move of the horizon needs its tail.
+    /// Stores an attempt, and the position of its stream, so that no move of the low watermark needs its tail.
     fn remember(&mut self, (name, tail): Stream<'_>, stalled: Stalled, pause_of_all: Duration) {
         let mut cursors = CursorMap::new();
         if !self.state.cursors.get(name).is_some_and(|cursor| cursor.is_of_same_stream(&stalled.cursor)) {

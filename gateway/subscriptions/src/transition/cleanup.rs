@@ -1,7 +1,7 @@
 //! Removes what a subscription no longer needs: the cursors of deleted and of processed streams, and erased names.
 //!
-//! A processed stream still exists, and a stream without a cursor normally begins at its start. A *horizon* tells the
-//! two apart. A commit time never changes, and new records have later ones, whatever the name of their stream.
+//! A processed stream still exists, and a stream without a cursor normally begins at its start. A *low watermark* tells
+//! the two apart. A commit time never changes, and new records have later ones, whatever the name of their stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,8 +23,8 @@ impl<'a> Transition<'a> {
         self.emit_state(Erased::default());
     }
 
-    /// Moves the horizon if that is due, and removes cursors. The tails have the kept streams; `looked_up` are the
-    /// deleted streams that were looked for among them.
+    /// Moves the low watermark if that is due, and removes cursors. The tails have the kept streams; `looked_up` are
+    /// the deleted streams that were looked for among them.
     pub fn tidy(&mut self, looked_up: &[Arc<str>]) {
         self.count_missed();
 
@@ -40,39 +40,39 @@ impl<'a> Transition<'a> {
         self.sweep(time);
     }
 
-    /// Moves the horizon of the window, at most up to a time before which the tails are complete.
+    /// Moves the low watermark of the window, at most up to a time before which the tails are complete.
     fn sweep(&mut self, complete_before: Millis) {
         let latest =
-            self.state.sweep.as_ref().map_or(Millis(0), |sweep| sweep.latest()).max(Millis(self.state.horizon));
+            self.state.sweep.as_ref().map_or(Millis(0), |sweep| sweep.latest()).max(Millis(self.state.low_watermark));
         let window = self.tails.window().clone();
         let unpinned: Vec<Stream<'_>> = self.without_cursor().filter(|(name, _)| window.contains(name)).collect();
-        let Some(horizon) = self.next_horizon(&unpinned, complete_before) else { return };
+        let Some(low_watermark) = self.next_low_watermark(&unpinned, complete_before) else { return };
 
-        // An earlier horizon would deliver messages again.
-        if horizon < latest {
+        // An earlier low watermark would deliver messages again.
+        if low_watermark < latest {
             return;
         }
 
         let mut after = self.state.clone();
-        Arc::make_mut(after.sweep.get_or_insert_default()).advance(&window, horizon);
-        let streams = self.behind_horizon(&after);
+        Arc::make_mut(after.sweep.get_or_insert_default()).advance(&window, low_watermark);
+        let streams = self.behind_low_watermark(&after);
         if streams.is_empty() && !self.state.omits_idle {
             return;
         }
 
-        let passed = unpinned.into_iter().filter(|(_, tail)| tail.created < horizon);
+        let passed = unpinned.into_iter().filter(|(_, tail)| tail.created < low_watermark);
         let cursors = passed.map(|(name, tail)| (name.clone(), self.pin(name, tail))).collect();
-        self.emit(Event::Swept { window, horizon: horizon.0, streams, cursors });
+        self.emit(Event::Swept { window, low_watermark: low_watermark.0, streams, cursors });
     }
 
-    /// How far the horizon can move past these streams, each of which then needs a cursor. A window limits their
-    /// number. A subscription that lists all streams has none, so a backlog holds its horizon back.
-    fn next_horizon(&self, unpinned: &[Stream<'_>], complete_before: Millis) -> Option<Millis> {
+    /// How far the low watermark can move past these streams, each of which then needs a cursor. A window limits their
+    /// number. A subscription that lists all streams has none, so a backlog holds its low watermark back.
+    fn next_low_watermark(&self, unpinned: &[Stream<'_>], complete_before: Millis) -> Option<Millis> {
         if self.state.omits_idle {
             return Some(complete_before);
         }
 
-        // Only a search can tell whether the horizon of a record `retired` covers such a stream.
+        // Only a search can tell whether the low watermark of a record `retired` covers such a stream.
         let is_in_doubt =
             |(name, tail): &Stream<'_>| self.state.swept_until(name).is_none() && !self.state.is_located(name, tail);
         if unpinned.iter().any(is_in_doubt) {
@@ -88,7 +88,7 @@ impl<'a> Transition<'a> {
         Some(created.get(room).map_or(complete_before, |first_left| complete_before.min(*first_left)))
     }
 
-    /// The live and the kept streams that need a cursor before a horizon passes them. It would hide their work.
+    /// The live and the kept streams that need a cursor before a low watermark passes them. It would hide their work.
     fn without_cursor(&self) -> impl Iterator<Item = Stream<'a>> {
         let streams = self.tails.iter().chain(self.tails.kept());
         let unpinned = streams.filter(|(name, tail)| self.state.cursor(name, tail).is_none());
@@ -102,12 +102,15 @@ impl<'a> Transition<'a> {
         !self.state.omits_idle && !tail.is_closed || self.tails.is_lost(name)
     }
 
-    /// The streams that no longer need their cursors in a state with a later horizon.
-    fn behind_horizon(&self, after: &State) -> Vec<Arc<str>> {
+    /// The streams that no longer need their cursors in a state with a later low watermark.
+    fn behind_low_watermark(&self, after: &State) -> Vec<Arc<str>> {
         let streams =
             self.tails.retirable().chain(self.tails.kept()).filter(|(name, tail)| !self.keeps_cursor(name, tail));
         let processed = streams.filter(|(name, tail)| self.state.has_cursor(name) && !self.state.has_work(name, tail));
-        processed.filter(|(name, tail)| after.is_behind_horizon(name, tail)).map(|(name, _)| name.clone()).collect()
+        processed
+            .filter(|(name, tail)| after.is_behind_low_watermark(name, tail))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
     /// Marks the links by name to streams that are about to be erased. After a crash, nothing else would tell them from

@@ -149,7 +149,7 @@ impl Transition<'_> {
                 refuse("it belongs to messages that a restore lost")
             }
             Ok(at) if is_of_earlier(at) => refuse(OF_EARLIER_STREAM),
-            // A horizon passes a stream whose work was trimmed, also while a worker processes it.
+            // A low watermark passes a stream whose work was trimmed, also while a worker processes it.
             Ok(at) if at < position && at <= tail.earliest && self.state.cursor(name, tail).is_none() => Ok(None),
             Ok(at) if at < position => refuse("a later offset was acknowledged before"),
             Ok(at) if at > tail.tail => refuse("it is after the end of the stream"),

@@ -23,7 +23,7 @@ pub(super) enum FutureTimes {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Rewind {
     pub(super) to: Millis,
-    /// Whether commit times go back, too. Subscriptions would then skip the records before their horizons.
+    /// Whether commit times go back, too. Subscriptions would then skip the records before their low watermarks.
     pub(super) has_commit_times: bool,
 }
 
@@ -37,8 +37,8 @@ impl FutureTimes {
             return Ok(Some(FutureTimes::Rewind(Rewind { to: now, has_commit_times: true })));
         }
 
-        // A group that was not ahead may have records that a later time would remove by their age. But a horizon is
-        // never after the time of any group, so it is rarely in the future then.
+        // A group that was not ahead may have records that a later time would remove by their age. But a low watermark
+        // is never after the time of any group, so it is rarely in the future then.
         let mut data_groups = backup.groups.iter().filter(|(group, _)| **group != GroupId::META);
         let are_all_ahead =
             data_groups.all(|(_, cut)| cut.history.made().is_none_or(|made| made.since(now) > AHEAD_MAX));

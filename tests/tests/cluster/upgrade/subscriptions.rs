@@ -9,7 +9,7 @@ use super::JSON;
 use super::releases::{RELEASES, connect, restart_with};
 
 const PATH: &str = "/default/__ds/subscriptions/s";
-/// More than a batch, so that a horizon replaces their cursors.
+/// More than a batch, so that a low watermark replaces their cursors.
 const FINISHED: usize = 1100;
 
 /// A worker that uses only the requests of the protocol.
@@ -102,7 +102,7 @@ fn nightly_subscriptions_of_all_releases_continue_with_their_cursors() {
             worker.work_a_while(round);
         }
 
-        // A small subscription lists its idle streams, whichever release has moved its horizon.
+        // A small subscription lists its idle streams, whichever release has moved its low watermark.
         let described = worker.http.request("GET", PATH, &[], "").text();
         assert!(described.contains("runs/0-idle") && !described.contains("omits_idle"), "{described}");
     }

@@ -175,13 +175,13 @@ impl Store {
             let (known, mut guard) = self.lock_and_refresh(key, needs, this, check).await?;
             let Some(known) = self.keep_up(key, needs, known, &mut guard).await? else { return Ok(None) };
 
-            // A move of the horizon outdates the searches, and a whole list would then lack their streams. This ends, because
-            // the next move waits until those streams were handed out.
+            // A move of the low watermark outdates the searches, and a whole list would then lack their streams. This
+            // ends, because the next move waits until those streams were handed out.
             let is_whole = matches!(needs, Needs::AllPositions);
-            let is_usable = |earlier: &Arc<Known>| !is_whole || known.state.has_horizons_of(&earlier.state);
+            let is_usable = |earlier: &Arc<Known>| !is_whole || known.state.has_low_watermarks_of(&earlier.state);
             let has_waited = searched_for.as_ref().is_some_and(is_usable);
             if searched_for.is_some() && !has_waited {
-                debug!(situation = "outdated_searches", "the horizon has moved during the searches of a claim");
+                debug!(situation = "outdated_searches", "the low watermark has moved during the searches of a claim");
             }
 
             let searches = self.searches(key, needs, &known.state, &mut guard);
@@ -325,8 +325,8 @@ impl Store {
         Ok((known, guard))
     }
 
-    /// Moves the horizon while the decision could not find all work otherwise, or if a check finds it due. Returns the
-    /// state after that; `None` if another gateway was faster.
+    /// Moves the low watermark while the decision could not find all work otherwise, or if a check finds it due.
+    /// Returns the state after that; `None` if another gateway was faster.
     async fn keep_up(
         &self,
         key: &SubscriptionKey,
@@ -376,7 +376,8 @@ impl Store {
         lister.advance_time().await?;
         // That took long, so on a busy subscription other gateways have appended. The state is read again.
         guard.refreshed = None;
-        let Some(current) = self.load(key).await?.filter(|current| current.state.has_horizons_of(&known.state)) else {
+        let Some(current) = self.load(key).await?.filter(|current| current.state.has_low_watermarks_of(&known.state))
+        else {
             return Ok(None);
         };
         guard.known = Some(current.clone());

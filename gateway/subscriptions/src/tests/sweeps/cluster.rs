@@ -70,7 +70,7 @@ impl Cluster {
                 self.world.decide(|transition| transition.omit_idle());
             } else if tails.must_advance() || std::mem::take(&mut may_tidy) && tails.should_tidy() {
                 let deleted = tails.begin_kept(state, Millis(u64::MAX));
-                let since = state.horizon_from(&tails.window().from);
+                let since = state.low_watermark_from(&tails.window().from);
                 for (name, stream) in self.streams.iter().filter(|(_, stream)| stream.is_kept) {
                     if deleted.contains(name) || tails.window().contains(name) && stream.tail.appended >= since {
                         assert!(tails.keep(state, name.clone(), stream.tail.clone(), Millis(0)));
@@ -81,7 +81,7 @@ impl Cluster {
                 return;
             }
         }
-        panic!("the horizon moves for ever");
+        panic!("the low watermark moves for ever");
     }
 
     /// Searches positions as a storage node does, which hides trims and returns inherited records.
