@@ -51,10 +51,10 @@ impl ClusterController {
         self.0.is_stopping.load(Ordering::Relaxed)
     }
 
-    /// The order among successors that are equally good. Gathered siblings stay together, and other groups spread.
+    /// The order among successors that are equally good. Co-located siblings stay together, and other groups spread.
     fn next_leaders(&self, cluster: &Cluster, group: GroupId) -> Option<Vec<NodeId>> {
         let leads = self.hosting().leads().borrow().clone();
-        if let Some(siblings) = self.siblings(cluster, group).filter(|siblings| siblings.are_gathered(&leads)) {
+        if let Some(siblings) = self.siblings(cluster, group).filter(|siblings| siblings.are_colocated(&leads)) {
             return Some(siblings.leaders);
         }
 

@@ -19,8 +19,8 @@ const LIGHT_OPS: u64 = 128;
 const CYCLE_MAX: Duration = Duration::from_millis(10);
 /// With fewer entries in a sample, groups hardly ever meet in a sync.
 const ENTRIES_MIN: u64 = 6;
-/// A group stays gathered for this time without load, and gathers at most once in this time. Each transfer delays its
-/// appends for a moment, and moves its tails.
+/// A group stays co-located for this time without load, and co-locates at most once in this time. Each transfer delays
+/// its appends for a moment, and moves its tails.
 const HOLD: Duration = Duration::from_secs(60);
 
 /// The load of a group.
@@ -53,7 +53,7 @@ pub(super) struct LoadMeter {
     last_window: Load,
     light_at: Option<Instant>,
     /// When the group last left its home to join its siblings.
-    gathered_at: Option<Instant>,
+    colocated_at: Option<Instant>,
 }
 
 impl LoadMeter {
@@ -63,12 +63,12 @@ impl LoadMeter {
 
     /// Forgets the load, because another replica leads or has led.
     pub(super) fn reset(&mut self) {
-        *self = LoadMeter { gathered_at: self.gathered_at, ..LoadMeter::default() };
+        *self = LoadMeter { colocated_at: self.colocated_at, ..LoadMeter::default() };
     }
 
-    /// Lets the group gather again at once, because a fault or a drain has brought it home, and not its load.
-    pub(super) fn forget_gathering(&mut self) {
-        self.gathered_at = None;
+    /// Lets the group co-locate again at once, because a fault or a drain has brought it home, and not its load.
+    pub(super) fn forget_colocation(&mut self) {
+        self.colocated_at = None;
     }
 
     /// Takes the total work of the replica until now.
@@ -79,7 +79,7 @@ impl LoadMeter {
 
         match window {
             Load::Heavy if is_steady => self.load = Load::Heavy,
-            Load::Light if is_steady => self.gather(now, place),
+            Load::Light if is_steady => self.colocate(now, place),
             Load::Heavy | Load::Light | Load::Idle => {}
         }
         if self.load == Load::Light && !is_recent(self.light_at, now) {
@@ -105,12 +105,12 @@ impl LoadMeter {
         place.is_home && self.load != Load::Light
     }
 
-    fn gather(&mut self, now: Instant, place: LeaderPlace) {
+    fn colocate(&mut self, now: Instant, place: LeaderPlace) {
         if self.would_leave_home(place) {
-            if is_recent(self.gathered_at, now) {
+            if is_recent(self.colocated_at, now) {
                 return;
             }
-            self.gathered_at = Some(now);
+            self.colocated_at = Some(now);
         }
 
         self.load = Load::Light;

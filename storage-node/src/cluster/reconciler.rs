@@ -172,7 +172,7 @@ impl Reconciler {
         let first = siblings.leaders[0];
         let health = members.health(first);
         if health.draining || health.unfit || !self.controller.hosting().fitness().has_caught_up(first) {
-            self.meter.forget_gathering();
+            self.meter.forget_colocation();
         }
 
         if self.meter.load() == Load::Light {

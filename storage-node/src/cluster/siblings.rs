@@ -1,5 +1,5 @@
 //! The groups that share a core and their replicas. With one leader they also share syncs and frames (ADR 0050). Only
-//! says which node that leader should be; `load.rs` says when they gather there.
+//! says which node that leader should be; `load.rs` says when they co-locate there.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ impl Siblings {
     }
 
     /// Whether one node leads all of them.
-    pub(crate) fn are_gathered(&self, leads: &Leads) -> bool {
+    pub(crate) fn are_colocated(&self, leads: &Leads) -> bool {
         let leader = |group: &GroupId| leads.get(group).and_then(|lead| lead.leader);
         let first = leader(&self.groups[0]);
 

@@ -1,6 +1,6 @@
 //! Clusters of controllers over a simulated engine: each change is carried out without further help.
 
-mod gathering;
+mod colocation;
 mod topology_only;
 mod world;
 

@@ -417,7 +417,7 @@ impl Plan {
             plan.load = LoadOptions { rate: Some(10.0), probes: 1, lifetimes: 0, ..plan.load };
         }
         if accident == Some(AccidentKind::SharedRequests) {
-            // On a slow network, a group has too few entries to gather.
+            // On a slow network, a group has too few entries to co-locate.
             let latency = Duration::from_millis(1);
             plan = Plan { latency_min: latency, latency_max: 2 * latency, disk_max: latency, ..plan };
             // Nothing else may cause many syncs, or an election.

@@ -87,7 +87,7 @@ impl Core {
                 leader.maintain(self.signals.has_gateway(), &left);
             } else {
                 group.drop_effects();
-                group.replica.watch_leader(group.id, &self.peers, || self.leaders_of_gathered(group.id));
+                group.replica.watch_leader(group.id, &self.peers, || self.leaders_of_colocated(group.id));
             }
         }
         self.watch_disk(&hosted);
@@ -99,11 +99,11 @@ impl Core {
     }
 
     /// The order of the leaders of a group and its siblings, if one node leads them all.
-    fn leaders_of_gathered(&self, group: GroupId) -> Option<Vec<NodeId>> {
+    fn leaders_of_colocated(&self, group: GroupId) -> Option<Vec<NodeId>> {
         let cluster = self.signals.cluster.borrow().clone()?;
         let siblings = Siblings::of(&cluster, group, self.directory.cores(), &self.signals.fitness)?;
 
-        siblings.are_gathered(&self.signals.leads.borrow()).then_some(siblings.leaders)
+        siblings.are_colocated(&self.signals.leads.borrow()).then_some(siblings.leaders)
     }
 
     /// Without a data directory, each stream takes memory even if it is empty.

@@ -17,8 +17,8 @@ use crate::network;
 use crate::operator::{Leads, Order, PATIENCE};
 use crate::simulation::{LoadControl, World};
 
-/// Time for groups to notice their load, and to gather.
-const GATHERING: Duration = Duration::from_secs(3);
+/// Time for groups to notice their load, and to co-locate.
+const COLOCATION: Duration = Duration::from_secs(3);
 const COUNTING: Duration = LOOK_EVERY.saturating_mul(6);
 /// Time for a node that is back to get its groups. Groups that are not settled would move again within it.
 const SETTLING: Duration = Duration::from_secs(13);
@@ -45,17 +45,17 @@ impl Nemesis {
         if !world.step_until(SERVED_MAX, |_, _| requests.answered() > 0) {
             return Err("no shared request is answered".to_owned());
         }
-        self.pass(world, GATHERING);
-        let gathered = self.gathered_leads(world, "under shared requests")?;
+        self.pass(world, COLOCATION);
+        let colocated = self.colocated_leads(world, "under shared requests")?;
         self.check_cost(world, requests)?;
 
-        let (leader, _) = gathered[&1];
+        let (leader, _) = colocated[&1];
         let index = leader as usize - 1;
         if self.random.random_ratio(1, 2) {
             self.note(world, format!("node {leader} is killed while it leads the groups of a core"));
             self.stop(world, index, false);
-            self.pass(world, GATHERING);
-            self.gathered_leads(world, "after a crash")?;
+            self.pass(world, COLOCATION);
+            self.colocated_leads(world, "after a crash")?;
             self.later_by(world, Duration::ZERO, Action::Start(index));
         } else {
             self.note(world, format!("node {leader} is drained while it leads the groups of a core"));
@@ -64,9 +64,9 @@ impl Nemesis {
         self.heal(world, desk, index, "it has led the groups of a core");
 
         self.pass(world, SETTLING);
-        let settled = self.gathered_leads(world, "after all nodes are back")?;
+        let settled = self.colocated_leads(world, "after all nodes are back")?;
         self.pass(world, SETTLING);
-        let later = self.gathered_leads(world, "later")?;
+        let later = self.colocated_leads(world, "later")?;
         if later != settled {
             return Err(format!("leadership has not settled: {settled:?}, and then {later:?}"));
         }
@@ -76,7 +76,7 @@ impl Nemesis {
     }
 
     /// The leaders, if the groups of each core have the same one.
-    fn gathered_leads(&mut self, world: &mut World, when: &str) -> Result<Leads, String> {
+    fn colocated_leads(&mut self, world: &mut World, when: &str) -> Result<Leads, String> {
         self.find_leader_within(world, PATIENCE);
         let leads = self.desk.leads();
         let leader = |group: u32| leads.get(&group).map(|(node, _)| *node);

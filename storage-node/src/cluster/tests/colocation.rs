@@ -1,4 +1,4 @@
-//! Groups that share a core gather at one leader under a light load, and spread under a heavy one.
+//! Groups that share a core co-locate at one leader under a light load, and spread under a heavy one.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ async fn set_state(world: &World, node: u64, state: NodeState) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn gathers_under_a_light_load_and_spreads_under_a_heavy_one() {
+async fn colocates_under_a_light_load_and_spreads_under_a_heavy_one() {
     let world = formed(&[1, 2, 3]).await;
     assert_eq!(leaders(&world), SPREAD);
 
@@ -44,7 +44,7 @@ async fn gathers_under_a_light_load_and_spreads_under_a_heavy_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_core_gathers_at_another_node() {
+async fn each_core_colocates_at_another_node() {
     let world = formed(&[1, 2, 3]).await;
     for (node, cores) in [(1, 2), (2, 4), (3, 3)] {
         world.set_cores(node, cores);
@@ -57,7 +57,7 @@ async fn each_core_gathers_at_another_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stays_gathered_through_a_pause_and_spreads_when_the_load_has_ended() {
+async fn stays_colocated_through_a_pause_and_spreads_when_the_load_has_ended() {
     let world = formed(&[1, 2, 3]).await;
     pass_with(&world, LIGHT, 5).await;
 
@@ -82,7 +82,7 @@ async fn bursts_move_a_group_twice_a_minute_at_most() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_moves_gathered_groups_together() {
+async fn a_drain_moves_colocated_groups_together() {
     let world = formed(&[1, 2, 3]).await;
     pass_with(&world, LIGHT, 5).await;
 
@@ -96,7 +96,7 @@ async fn a_drain_moves_gathered_groups_together() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_stops_hands_gathered_groups_to_one_successor() {
+async fn a_node_that_stops_hands_colocated_groups_to_one_successor() {
     let world = formed(&[1, 2, 3]).await;
     pass_with(&world, LIGHT, 5).await;
 
