@@ -88,7 +88,7 @@ pub enum Op {
     Expire,
     /// Does a piece of the work that concerns any number of streams: at most this many, and at least 1. From then on
     /// no other op does more. Proposed by the leader to its own group.
-    Upkeep(u16),
+    Maintenance(u16),
     /// The time of the clocks, while that of the group is ahead of it. Proposed by the leader to its own group.
     RecordClock(Millis),
     /// Announces a bucket to a group that holds streams. Sent by the meta group.

@@ -110,7 +110,7 @@ ursula_common::metrics! {
         pub(crate) recent_changes: Gauge = "ursula_node_recent_changes",
             "Changes remembered for clients that follow many streams; limit 16384 per group";
         pub(crate) streams: Gauge = "ursula_node_streams", "Streams in the groups of this node";
-        pub(crate) upkeep_jobs: Gauge = "ursula_node_upkeep_jobs",
+        pub(crate) maintenance_jobs: Gauge = "ursula_node_upkeep_jobs",
             "Unfinished maintenance jobs in the groups of this node, such as counting for a quota";
         pub(crate) pending_timers: Gauge = "ursula_node_pending_timers",
             "Pending timers in the groups of this node; limit 16 per stream";

@@ -29,7 +29,7 @@ pub struct Sizes {
     pub block_bytes: usize,
     /// Memory that the changed streams of a group get, however small `table_cache_bytes` is.
     pub changed_bytes_min: usize,
-    /// Streams that an entry of upkeep handles, at least 1. Appends wait for the entry.
+    /// Streams that an entry of maintenance handles, at least 1. Appends wait for the entry.
     pub piece_streams: u16,
     /// Streams that a page of a list looks at, at least 1.
     pub page_streams: usize,

@@ -62,7 +62,7 @@ impl Op {
             Op::Touch(_)
             | Op::Expire
             | Op::FireTimer(_)
-            | Op::Upkeep(_)
+            | Op::Maintenance(_)
             | Op::SagaStep(_)
             | Op::SetAllotment(_)
             | Op::RefuseForQuota(_)

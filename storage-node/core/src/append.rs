@@ -56,7 +56,7 @@ fn try_append(
         }
         shares.add_bytes(bytes);
     }
-    usage.add_bytes(&state.upkeep, &append.key, bytes);
+    usage.add_bytes(&state.maintenance, &append.key, bytes);
 
     (stream.tail, stream.touched) = (tail, now);
     let is_retained = tail > at && stream.retained().is_some_and(Retained::has_limits);

@@ -220,11 +220,11 @@ pub(crate) fn drop(state: &mut State, step: BucketStep, effects: &mut Vec<Effect
             return Ok(Reply::Done);
         }
         // The job may end its kept streams: the meta group asks again.
-        if state.upkeep.reschedules.contains_key(&name) {
+        if state.maintenance.reschedules.contains_key(&name) {
             return Err(Error::Overloaded);
         }
         // A walk would pass the tombstones of all its streams.
-        let is_empty = state.upkeep.has_counted_all(&name) && bucket.usage.records == 0;
+        let is_empty = state.maintenance.has_counted_all(&name) && bucket.usage.records == 0;
         if !is_empty {
             expire_due_streams(state, &name, effects)?;
         }

@@ -162,7 +162,7 @@ impl State {
         let (mut waiting, mut bytes, mut ids) = (BTreeMap::new(), 0, BTreeSet::new());
         for (key, stream) in self.all_streams() {
             let Some(offload) = &stream.offload else {
-                let from = self.upkeep.offload_from.as_ref();
+                let from = self.maintenance.offload_from.as_ref();
                 assert!(from.is_some_and(|from| !from.has_passed(&key)), "{key} will join the queue");
                 continue;
             };
@@ -203,7 +203,7 @@ impl State {
         for (name, bucket) in self.buckets.iter() {
             let mut usage = Usage::default();
             for (stream_name, stream) in self.streams.all(name, Bound::Unbounded) {
-                usage.add(&self.upkeep, &StreamKey { bucket: name.clone(), name: stream_name }, &stream);
+                usage.add(&self.maintenance, &StreamKey { bucket: name.clone(), name: stream_name }, &stream);
             }
             assert_eq!(usage, bucket.usage, "the usage has the streams that were counted");
             for quota in ClusterQuota::ALL {

@@ -72,7 +72,7 @@ impl State {
 
     /// Largest number of deadlines that one command handles. The rest stays due, and the leader proposes again.
     pub(crate) fn expire_streams_max(&self) -> usize {
-        self.upkeep.piece_streams().unwrap_or(EXPIRE_STREAMS_MAX)
+        self.maintenance.piece_streams().unwrap_or(EXPIRE_STREAMS_MAX)
     }
 }
 

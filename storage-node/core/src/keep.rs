@@ -135,13 +135,15 @@ pub(crate) fn reschedule(state: &mut State, bucket: &BucketName, old_seconds: Op
         return;
     }
     let now = state.now;
-    match state.upkeep.reschedules.get_mut(bucket) {
+    match state.maintenance.reschedules.get_mut(bucket) {
         Some(pending) => {
             let age_max = old_seconds.map_or(0, |seconds| (u64::from(seconds) * 1000).saturating_sub(1));
             pending.first_kept = pending.first_kept.max(Millis(now.0.saturating_sub(age_max)));
-            state.upkeep.reschedule_from.take_if(|from| from.bucket == *bucket);
+            state.maintenance.reschedule_from.take_if(|from| from.bucket == *bucket);
         }
-        None => _ = state.upkeep.reschedules.insert(bucket.clone(), Reschedule { since: now, first_kept: Millis(0) }),
+        None => {
+            _ = state.maintenance.reschedules.insert(bucket.clone(), Reschedule { since: now, first_kept: Millis(0) })
+        }
     }
 }
 
@@ -160,8 +162,8 @@ pub(crate) fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change
     let Some(mut shared) = state.streams.take(from) else { return };
     let stream = Arc::make_mut(&mut shared);
     if let Some(bucket) = state.buckets.get_mut(&from.bucket) {
-        bucket.usage.remove(&state.upkeep, from, stream);
-        bucket.usage.add(&state.upkeep, to, stream);
+        bucket.usage.remove(&state.maintenance, from, stream);
+        bucket.usage.add(&state.maintenance, to, stream);
     }
     state.kept.remove_sources(from, stream);
     state.kept.count = state.kept.count + usize::from(to.name.is_kept()) - usize::from(from.name.is_kept());
@@ -188,7 +190,7 @@ impl State {
     /// The deletion of a kept stream, if that in its record is outdated.
     fn rescheduled(&self, bucket: &BucketName, stream: &Stream) -> Option<Deletion> {
         let stored = stream.deletion().filter(|_| stream.presence == Presence::Live)?;
-        let pending = self.upkeep.reschedules.get(bucket).filter(|pending| stored.kept_until > pending.since)?;
+        let pending = self.maintenance.reschedules.get(bucket).filter(|pending| stored.kept_until > pending.since)?;
         let seconds = self.buckets.get(bucket)?.settings.keep_deleted.filter(|_| stored.at >= pending.first_kept);
         Some(Deletion::new(stored.at, seconds)).filter(|deletion| *deletion != stored)
     }

@@ -118,7 +118,7 @@ impl State {
             skew: self.skew,
             buckets: self.buckets.clone(),
             streams: self.streams.clone(),
-            upkeep: self.upkeep.clone(),
+            maintenance: self.maintenance.clone(),
             import: self.import.clone(),
             ..State::new(self.group, self.data_groups)
         }

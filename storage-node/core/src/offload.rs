@@ -206,7 +206,7 @@ impl State {
     /// What is not offloaded yet; `None` until offload is enabled.
     pub fn offload_lag(&self) -> Option<OffloadLag> {
         let packs = self.packs.as_ref()?;
-        let has_more = self.upkeep.offload_from.is_some();
+        let has_more = self.maintenance.offload_from.is_some();
         Some(OffloadLag {
             streams: self.queue_len().max(has_more.into()),
             bytes: packs.bytes.max(has_more.into()),
@@ -225,7 +225,8 @@ impl State {
         let packs = self.packs.as_ref().filter(|packs| packs.group_changed == 0 && self.queue_len() == 1);
         let Some((_, Queued::Stream(key))) = packs.and_then(|packs| packs.queue.first()) else { return false };
 
-        let is_lease = InternalKind::of(&key.name) == Some(InternalKind::Waker) && self.upkeep.offload_from.is_none();
+        let is_lease =
+            InternalKind::of(&key.name) == Some(InternalKind::Waker) && self.maintenance.offload_from.is_none();
         is_lease && self.stream(key).is_some_and(|lease| lease.is_recorded())
     }
 
@@ -257,7 +258,7 @@ pub(crate) fn enable(state: &mut State) -> Result<Reply, Error> {
     }
     state.packs = Some(Box::default());
     if state.works_in_pieces() {
-        state.upkeep.offload_from = state.first_position();
+        state.maintenance.offload_from = state.first_position();
     } else {
         migrate::queue_all_streams(state);
     }

@@ -9,7 +9,7 @@ use ursula_common::{Error, FeatureLevel, Fingerprints, GroupId, Millis, SagaId};
 
 use crate::saga::Saga;
 use crate::stream::{ForkId, Stream};
-use crate::{GarbageIndex, State, fork, garbage, upkeep};
+use crate::{GarbageIndex, State, fork, garbage, maintenance};
 
 /// The most ranges of held requests. Beyond that, the last one grows.
 const HELD_RANGES_MAX: usize = 1024;
@@ -251,5 +251,5 @@ fn mark(state: &mut State, number: Millis, erased: Option<Fingerprints>) {
     }
 
     Arc::make_mut(&mut state.released_forks).iter_mut().for_each(|id| *id = fork::anonymous(id));
-    upkeep::forget_removed_names(state);
+    maintenance::forget_removed_names(state);
 }

@@ -60,7 +60,7 @@ pub struct Stats {
     /// Running sagas.
     pub sagas: usize,
     /// Jobs in pieces that are not finished.
-    pub upkeep_jobs: usize,
+    pub maintenance_jobs: usize,
     /// Pending timers.
     pub timers: usize,
 }
@@ -248,7 +248,7 @@ impl State {
             sessions: self.sessions.known.len(),
             sagas: self.sagas.running.len(),
             timers: self.timers.pending,
-            upkeep_jobs: self.upkeep.jobs(),
+            maintenance_jobs: self.maintenance.jobs(),
         }
     }
 }

@@ -1,18 +1,18 @@
 //! The encoding of a group's state; `proto/state.proto` and `docs/formats/snapshot.md` describe it.
 //!
-//! A version byte, then records, each with its length before it: the head, upkeep, packs, every bucket followed by its
-//! streams, sessions, sagas, recent removals, the cluster (meta group), an import, and the end. If tables have the streams, a summary
-//! of them follows the buckets instead.
+//! A version byte, then records, each with its length before it: the head, maintenance, packs, every bucket followed by
+//! its streams, sessions, sagas, recent removals, the cluster (meta group), an import, and the end. If tables have the
+//! streams, a summary of them follows the buckets instead.
 
 mod decode;
 mod encode;
 mod garbage;
+mod maintenance;
 mod purge;
 mod quota;
 mod record;
 mod summary;
 mod timers;
-mod upkeep;
 
 #[cfg(test)]
 mod tests;

@@ -19,6 +19,7 @@ use crate::content_types::ContentTypes;
 use crate::import::{self, Import};
 use crate::indexes::StoredOrders;
 use crate::keep::{self, KeptIndex};
+use crate::maintenance::{self, Maintenance};
 use crate::offload::{self, Packs};
 use crate::pack_metadata::PackNotes;
 use crate::purge::{self, ErasedNames, GroupPurge, Purges};
@@ -31,7 +32,6 @@ use crate::skew::{self, Skew};
 use crate::stream::{ForkId, Presence, Stream};
 use crate::streams::Streams;
 use crate::timer_order::TimerOrder;
-use crate::upkeep::{self, Upkeep};
 use crate::{
     Answer, Command, Effect, SharedMap, StreamEvent, append, attributes, bucket, cluster, create, expire, fork,
     garbage, migrate, publish, timer, trim, writes,
@@ -99,7 +99,7 @@ pub struct State {
     pub(crate) purge: GroupPurge,
     /// Only in the decoded metadata of a pack.
     pub(crate) pack_notes: PackNotes,
-    pub(crate) upkeep: Upkeep,
+    pub(crate) maintenance: Maintenance,
     /// See [`State::with_page_streams`]. Not replicated.
     pub(crate) page_streams: usize,
 }
@@ -164,7 +164,7 @@ impl State {
             erased_names: ErasedNames::default(),
             purge: GroupPurge::default(),
             pack_notes: PackNotes::default(),
-            upkeep: Upkeep::default(),
+            maintenance: Maintenance::default(),
             page_streams: SEARCHED_STREAMS_MAX,
         }
     }
@@ -220,7 +220,7 @@ impl State {
             Op::Garbage(step) => garbage::step(self, step),
             Op::Purge(step) => purge::step(self, step),
             Op::RecordClock(clock) => Ok(skew::record(self, clock)),
-            Op::Upkeep(streams) => upkeep::step(self, streams),
+            Op::Maintenance(streams) => maintenance::step(self, streams),
             Op::BeginLevelFive => Ok(fork::begin_level_five(self)),
             _ if self.is_importing() && !import::is_allowed_during_import(&op) => Err(Error::Restoring),
             Op::StopWrites => Ok(writes::set_stopped(self, true)),
@@ -335,7 +335,7 @@ impl State {
         stream.content_type = self.content_types.share(stream.content_type);
         if let Some(bucket) = self.buckets.get_mut(&key.bucket) {
             bucket.shares.add(self.counting, &key.name, &stream);
-            bucket.usage.add(&self.upkeep, key, &stream);
+            bucket.usage.add(&self.maintenance, key, &stream);
             self.kept.count += usize::from(key.name.is_kept());
             self.last_stamp = self.last_stamp.max(stream.appended);
             self.stream_count += 1;
@@ -381,7 +381,7 @@ impl State {
         let Some(stream) = self.streams.take(key) else { return };
         self.streams.removed.extend(self.streams.reader.is_attached().then_some((stream.id, ())));
         bucket.shares.remove(self.counting, &key.name, &stream);
-        bucket.usage.remove(&self.upkeep, key, &stream);
+        bucket.usage.remove(&self.maintenance, key, &stream);
         self.stream_count -= 1;
         self.kept.count -= usize::from(key.name.is_kept());
         self.kept.remove_sources(key, &stream);

@@ -11,6 +11,7 @@ mod fork;
 mod import;
 mod keep;
 mod lifetime;
+mod maintenance;
 mod model;
 mod offload;
 mod producers;
@@ -24,7 +25,6 @@ mod session;
 mod tables;
 mod timers;
 mod trim;
-mod upkeep;
 mod world;
 mod writes;
 

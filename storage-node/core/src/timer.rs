@@ -222,10 +222,10 @@ fn update(state: &mut State, key: &StreamKey, available_since: Millis, change: i
 
     let added_bytes = timers.body_bytes().saturating_sub(bytes_before);
     shares.add_bytes(added_bytes);
-    usage.add_bytes(&state.upkeep, key, added_bytes);
+    usage.add_bytes(&state.maintenance, key, added_bytes);
     let removed_bytes = bytes_before.saturating_sub(timers.body_bytes());
     shares.remove_bytes(state.counting, &key.name, removed_bytes);
-    usage.remove_bytes(&state.upkeep, key, removed_bytes);
+    usage.remove_bytes(&state.maintenance, key, removed_bytes);
 
     let added_weight = timers.weight().saturating_sub(weight_before);
     stream.set_timers(timers);

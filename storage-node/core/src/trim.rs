@@ -70,7 +70,7 @@ pub(crate) fn change(state: &mut State, key: &StreamKey, effects: &mut Vec<Effec
     }
     if stream.floor() > floor {
         shares.remove_bytes(state.counting, &key.name, stream.floor().0 - floor.0);
-        usage.remove_bytes(&state.upkeep, key, stream.floor().0 - floor.0);
+        usage.remove_bytes(&state.maintenance, key, stream.floor().0 - floor.0);
         effects.push(Effect::Trimmed { stream: stream.id, to: stream.floor() });
     }
     // Never later than the true deadline. An earlier entry costs one look.

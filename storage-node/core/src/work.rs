@@ -97,10 +97,10 @@ impl State {
         let named = match &command.op {
             Op::CommitPack(commit) => commit.streams.len(),
             Op::Import(import) => import.records.len(),
-            Op::Upkeep(streams) => usize::from(*streams),
+            Op::Maintenance(streams) => usize::from(*streams),
             _ => 0,
         };
-        let bound = self.upkeep.piece_streams().map(|piece| TOUCHES_MAX * (piece + named + 1));
+        let bound = self.maintenance.piece_streams().map(|piece| TOUCHES_MAX * (piece + named + 1));
         let before = self.streams.reader.touched.records.load(Relaxed);
         let answer = self.apply(command, effects)?;
         let records = self.streams.reader.touched.records.load(Relaxed) - before;

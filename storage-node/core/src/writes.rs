@@ -27,7 +27,7 @@ impl State {
     /// The saga of a bucket would be acknowledged after the next pack, and a job would change streams after it.
     fn is_busy(&self) -> bool {
         let is_busy = |saga: &Saga| matches!(saga, Saga::Bucket(saga) if saga.phase != Phase::Change);
-        self.sagas.running.values().any(is_busy) || self.upkeep.jobs() > 0
+        self.sagas.running.values().any(is_busy) || self.maintenance.jobs() > 0
     }
 }
 

@@ -7,12 +7,12 @@
 
 pub(super) mod compactor;
 pub(super) mod held_replies;
+mod maintenance;
 pub(super) mod offloader;
 mod outbox;
 mod pack_health;
 mod quota;
 mod timers;
-mod upkeep;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,8 +70,8 @@ pub(crate) struct Leader {
     pub(super) purge_obstacle: RefCell<Option<String>>,
 
     timers: TimerWork,
-    /// Wakes the task of the upkeep, unless that is at work.
-    upkeep_due: Notify,
+    /// Wakes the task of the maintenance, unless that is at work.
+    maintenance_due: Notify,
     /// Whether an op is about to be proposed that moves the time of the group.
     pub(super) expiring: Cell<bool>,
 }
@@ -138,11 +138,11 @@ impl Leader {
             pack_health: PackHealth::default(),
             purge_obstacle: RefCell::default(),
             timers: TimerWork::default(),
-            upkeep_due: Notify::new(),
+            maintenance_due: Notify::new(),
             expiring: Cell::new(false),
         });
 
-        leader.spawn(leader.clone().run_upkeep());
+        leader.spawn(leader.clone().run_maintenance());
         leader.spawn(leader.clone().run_timers());
         if let Some(object_store) = &leader.group.object_store {
             leader.spawn(Offloader::new(leader.clone(), object_store.clone()).run());
@@ -178,7 +178,7 @@ impl Leader {
 
     /// Starts the work that is due. The core calls this regularly. `left` are streams whose last live reader has left.
     pub(crate) fn maintain(self: &Rc<Self>, has_gateway: bool, left: &[StreamKey]) {
-        self.wake_upkeep();
+        self.wake_maintenance();
         self.watch_availability(has_gateway);
         self.wake_timers();
         self.send_unanswered_messages();

@@ -306,7 +306,7 @@ impl Group {
                 reply.send(Err(Error::NOT_HERE));
                 continue;
             }
-            if matches!(op, Op::Expire | Op::Upkeep(_))
+            if matches!(op, Op::Expire | Op::Maintenance(_))
                 && let Some(leader) = self.leader()
             {
                 leader.expiring.set(false);

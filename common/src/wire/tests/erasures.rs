@@ -65,7 +65,7 @@ fn ops_of_level_3_have_these_bytes() {
     let change = BucketChange { default_ttl: Some(Some(60)), ..BucketChange::default() };
     let configure = ConfigureBucket { bucket: bucket(), create: None, change };
     let cases: [(Op, &[u8]); 3] = [
-        (Op::Upkeep(128), b"\x88\x06\x80\x01"),
+        (Op::Maintenance(128), b"\x88\x06\x80\x01"),
         (
             Op::EraseUnchanged(erase),
             b"\xaa\x01\x18\x0a\x0b\x0a\x07\x0a\x02bk\x12\x01a\x10\x09\x11\x01\0\0\0\0\0\0\0\x18\x02",
@@ -76,7 +76,7 @@ fn ops_of_level_3_have_these_bytes() {
         assert_eq!(encode_op(&op), bytes);
         assert_eq!(decode_op(bytes.into()), Ok(op));
     }
-    assert_eq!(decode_op(encode_op(&Op::Upkeep(0)).into()), Err(Error::Malformed));
+    assert_eq!(decode_op(encode_op(&Op::Maintenance(0)).into()), Err(Error::Malformed));
 }
 
 #[test]

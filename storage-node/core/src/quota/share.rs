@@ -231,7 +231,7 @@ pub(crate) fn collect(state: &mut State, collect: CollectAllotment, effects: &mu
     let used = match known.shares.get(quota) {
         Some(share) => share.used,
         None if !works_in_pieces => state.counting.used(quota, &state.streams, &bucket),
-        None if state.upkeep.has_counted_all(&bucket) => *known.usage.used.get(quota),
+        None if state.maintenance.has_counted_all(&bucket) => *known.usage.used.get(quota),
         None => return Err(Error::Overloaded),
     };
     let share = known.shares.get_mut(quota).get_or_insert(Share::closed(0, used));
@@ -245,7 +245,7 @@ pub(crate) fn collect(state: &mut State, collect: CollectAllotment, effects: &mu
 fn may_hold_expired(state: &State, bucket: &BucketName) -> bool {
     let due = state.deadlines.first().filter(|((at, _), _)| *at <= state.now);
     due.is_some_and(|(_, key)| key.bucket == *bucket || !state.works_in_pieces())
-        || state.upkeep.reschedules.contains_key(bucket)
+        || state.maintenance.reschedules.contains_key(bucket)
 }
 
 /// Takes an allotment, unless a later one is known.

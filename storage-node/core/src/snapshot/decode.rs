@@ -79,9 +79,9 @@ impl Decoder {
             Kind::Garbage(entry) => entry.add_to(state)?,
             Kind::SameBuckets(wire::Empty {}) => state.pack_notes.omits_buckets = true,
             Kind::Summary(summary) => summary.add_to(state)?,
-            Kind::Upkeep(upkeep) => {
+            Kind::Maintenance(maintenance) => {
                 check(self.bucket.is_none())?;
-                state.upkeep = upkeep.into_upkeep()?;
+                state.maintenance = maintenance.into_maintenance()?;
             }
             Kind::Packs(packs) => self.add_packs(&packs)?,
             Kind::Pack(pack) => {
@@ -165,7 +165,7 @@ impl Decoder {
     fn add_offload(&mut self, key: &StreamKey, stream: &Stream) -> Result<(), CodecError> {
         let (offload, packs) = match (&stream.offload, &mut self.state.packs) {
             (None, None) => return Ok(()),
-            (None, Some(_)) if self.state.upkeep.offload_from.is_some() => return Ok(()),
+            (None, Some(_)) if self.state.maintenance.offload_from.is_some() => return Ok(()),
             (Some(offload), Some(packs)) => (offload, packs),
             (Some(_), None) | (None, Some(_)) => return Err(CodecError::Damaged),
         };

@@ -36,7 +36,7 @@ pub(super) fn head_records(state: &State) -> impl Iterator<Item = Kind> {
 
 fn around(state: &State, buckets: impl Iterator<Item = Kind>) -> impl Iterator<Item = Kind> {
     std::iter::once(head(state, state.pack_notes.is_final))
-        .chain(record::Upkeep::of(&state.upkeep).map(Kind::Upkeep))
+        .chain(record::Maintenance::of(&state.maintenance).map(Kind::Maintenance))
         .chain(state.packs.iter().flat_map(|known| packs(known)))
         .chain(state.garbage_index().into_iter().flat_map(garbage::records))
         .chain(state.pack_notes.omits_buckets.then_some(Kind::SameBuckets(wire::Empty {})))

@@ -354,7 +354,7 @@ fn limits_the_number_of_pending_forks() {
 fn a_late_answer_to_an_earlier_attempt_does_not_bring_a_deleted_fork_back() {
     let mut world = world();
     let group = home(&key("b"));
-    world.apply(group, Op::Upkeep(64), None);
+    world.apply(group, Op::Maintenance(64), None);
     let (Answer::Pending(first_attempt), request) = start(&mut world, fork("b", "a")) else { unreachable!() };
     world.deliver(request);
     let late_answer = world.in_flight.remove(0);

@@ -101,8 +101,8 @@ impl Walk {
 
     fn expire(&mut self) {
         for group in GROUPS {
-            while !self.world.state(group).upkeep.reschedules.is_empty() {
-                self.world.apply(group, Op::Upkeep(2), None);
+            while !self.world.state(group).maintenance.reschedules.is_empty() {
+                self.world.apply(group, Op::Maintenance(2), None);
             }
             self.world.apply(group, Op::Expire, None);
             while self.world.state(group).next_expiry().is_some_and(|at| at <= self.world.now) {
@@ -258,7 +258,7 @@ impl Walk {
             (30..38, _, Some(index)) => self.publish(index),
             (23..62, ..) => self.rename(),
             (62..70, Some(index), _) => self.erase(index),
-            (70, ..) if self.streams.len() > 20 => drop(self.world.apply(group, Op::Upkeep(2), None)),
+            (70, ..) if self.streams.len() > 20 => drop(self.world.apply(group, Op::Maintenance(2), None)),
             (70..75, ..) => self.settle(),
             (75..80, ..) => {
                 self.world.pass(self.dice.below(3000) as f64 / 1000.0);

@@ -228,7 +228,7 @@ pub(super) fn group_of(op: &Op) -> GroupId {
         Op::RemoveSnapshot(remove) => home(&remove.key),
         Op::CreateBucket(..) | Op::ConfigureBucket(_) | Op::DeleteBucket(_) => GroupId::META,
         Op::Expire
-        | Op::Upkeep(_)
+        | Op::Maintenance(_)
         | Op::EnableOffload
         | Op::EnablePackTimes
         | Op::CommitPack(_)

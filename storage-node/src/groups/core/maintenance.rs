@@ -138,7 +138,7 @@ impl Core {
         gauges.waiting_tails.set(sum(|group| group.state.borrow().waiting_tails()));
         gauges.recent_changes.set(sum(|group| group.state.borrow().changes().map_or(0, RecentChanges::len)));
         gauges.streams.set(sum(|group| group.state.borrow().streams().stats().streams));
-        gauges.upkeep_jobs.set(sum(|group| group.state.borrow().streams().stats().upkeep_jobs));
+        gauges.maintenance_jobs.set(sum(|group| group.state.borrow().streams().stats().maintenance_jobs));
         gauges.pending_timers.set(sum(|group| group.state.borrow().streams().stats().timers));
         let overdue = leaders.iter().map(|leader| leader.timers_overdue()).max();
         gauges.timers_overdue_seconds.set(overdue.unwrap_or_default().as_secs_f64());

@@ -278,7 +278,7 @@ async fn retries_a_refused_expiry() {
         world.group.propose(world.group.take_batch(), world.group.time_of_next_entry().await).await;
         created.await.expect("an answer").expect("created");
         let start = async || {
-            world.leader().wake_upkeep();
+            world.leader().wake_maintenance();
             for _ in 0..10 {
                 yield_now().await;
             }

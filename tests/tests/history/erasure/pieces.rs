@@ -174,7 +174,7 @@ fn a_condition_selects_a_source_that_has_ended_and_so_reaches_its_forks() {
     previewed.sort();
     assert_eq!(previewed, selected);
 
-    // The soft-deleted and the expired source count, too, unless upkeep has ended them before their forks go.
+    // The soft-deleted and the expired source count, too, unless maintenance has ended them before their forks go.
     let erased = shop.erase(&format!("{ADA}&forks=true"));
     assert!((3..=5).contains(&erased), "{erased}");
     assert_eq!(shop.preview("all=true"), ["(other)", "other-edited"]);

@@ -124,7 +124,7 @@ impl Walk {
         let keep_deleted = dice.chance(50).then_some(5);
         let step =
             BucketStep { bucket: bucket("default"), order: 1, ack: Ack::Quorum, keep_deleted, default_ttl: None };
-        for op in [Op::InstallBucket(step), Op::EnableOffload, Op::Upkeep(2)] {
+        for op in [Op::InstallBucket(step), Op::EnableOffload, Op::Maintenance(2)] {
             world.apply(GROUP, op, None);
         }
         world.count_streams(GROUP);

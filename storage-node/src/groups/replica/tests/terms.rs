@@ -72,7 +72,7 @@ fn create_at(key: StreamKey) -> Op {
 }
 
 #[tokio::test(start_paused = true)]
-async fn during_the_upkeep() {
+async fn during_the_maintenance() {
     with_group(usize::MAX, async |world| {
         world.commit(create(Lifetime::Ttl(10))).await;
         world.clock.advance(Duration::from_secs(10));
@@ -149,7 +149,7 @@ async fn while_an_op_waits_for_an_allotment() {
 #[tokio::test(start_paused = true)]
 async fn while_a_rule_starts() {
     with_group(usize::MAX, async |world| {
-        world.work_until(|op| matches!(op, Op::Upkeep(_))).await;
+        world.work_until(|op| matches!(op, Op::Maintenance(_))).await;
         world.depose().await;
     })
     .await;
@@ -158,7 +158,7 @@ async fn while_a_rule_starts() {
 #[tokio::test(start_paused = true)]
 async fn the_first_entry_begins_all_rules() {
     with_group(usize::MAX, async |world| {
-        assert!(matches!(world.group.missing_rules()[..], [Op::Upkeep(_), Op::EvictProducers]));
+        assert!(matches!(world.group.missing_rules()[..], [Op::Maintenance(_), Op::EvictProducers]));
 
         world.commit(create(Lifetime::Forever)).await;
         assert_eq!(world.group.missing_rules(), []);

@@ -226,7 +226,7 @@ pub(super) struct Node {
     pub(super) replicas: Vec<Rc<Replica<Recorder>>>,
     pub(super) machines: Vec<Rc<RefCell<Recorder>>>,
     disk: FaultIo,
-    upkeep: AbortHandle,
+    maintenance: AbortHandle,
 }
 
 /// How the log of a node is kept: small, so that tests reach its limits.
@@ -343,7 +343,7 @@ impl World {
         });
         let kept = replicas.clone();
         let watched = peers.clone();
-        let upkeep = spawn_local(async move {
+        let maintenance = spawn_local(async move {
             loop {
                 sleep(UPKEEP_INTERVAL).await;
                 for (group, replica) in (0..).zip(&kept) {
@@ -352,9 +352,9 @@ impl World {
                 }
             }
         });
-        let upkeep = upkeep.abort_handle();
+        let maintenance = maintenance.abort_handle();
         let service = PeerService::new(peers.clone(), directory, true);
-        self.nodes.insert(id, Node { peers, service, replicas, machines, disk, upkeep });
+        self.nodes.insert(id, Node { peers, service, replicas, machines, disk, maintenance });
         self.lives += 1;
         for other in self.nodes.keys().copied().filter(|other| *other != id) {
             self.introduce(id, other);
@@ -390,7 +390,7 @@ impl World {
         for replica in &node.replicas {
             replica.stop().await;
         }
-        node.upkeep.abort();
+        node.maintenance.abort();
         node.disk.power_loss(Keep { sectors: Part::None, names: Part::None });
         Dead(id, node.disk)
     }

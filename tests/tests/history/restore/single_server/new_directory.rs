@@ -56,7 +56,7 @@ impl Machine {
         let lines: String = (0..RUNS).map(line).collect();
         accepted(&mut http, "POST", "/default/__ds/append", &[("Content-Type", "application/x-ndjson")], &lines);
 
-        // The tick that sets this gauge also begins the upkeep, which reads all streams once. In a later run, that
+        // The tick that sets this gauge also begins the maintenance, which reads all streams once. In a later run, that
         // entry could follow the last checkpoint, and a start would need the record of the victim.
         let banner = dev.process.line_with("Metrics: ");
         let url = banner.rsplit(' ').find(|word| word.starts_with("http")).expect("a URL");

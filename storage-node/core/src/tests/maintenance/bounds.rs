@@ -24,7 +24,7 @@ fn run(name: &str, user: &str) -> Op {
 /// Two runs of one user, and then many of another. All are in memory.
 fn many() -> State {
     let mut state = State::new(GROUP, 1).with_tables(Arc::new(ModelTables::default()), usize::MAX);
-    apply(&mut state, 0, Op::Upkeep(4));
+    apply(&mut state, 0, Op::Maintenance(4));
     apply(&mut state, 0, run("zoe/1", "zoe"));
     apply(&mut state, 0, run("zoe/2", "zoe"));
     for number in 0..STREAMS {
@@ -54,7 +54,7 @@ fn no_command_touches_all_streams() {
         Op::InstallBucket(step("default", 2, Some(60))),
         Op::EnableOffload,
         Op::ExemptInternalStreams,
-        Op::Upkeep(4),
+        Op::Maintenance(4),
     ];
     for op in ops {
         assert!(matches!(apply(&mut state, 3, op), Answer::Done(Ok(_))));

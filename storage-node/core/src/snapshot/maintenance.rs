@@ -5,34 +5,34 @@ use ursula_common::{BucketName, Millis};
 use super::record;
 use crate::CodecError;
 use crate::keep::Reschedule;
-use crate::upkeep::{Position, Upkeep};
+use crate::maintenance::{Maintenance, Position};
 
-impl record::Upkeep {
-    pub(super) fn of(upkeep: &Upkeep) -> Option<record::Upkeep> {
-        upkeep.piece_streams()?;
+impl record::Maintenance {
+    pub(super) fn of(maintenance: &Maintenance) -> Option<record::Maintenance> {
+        maintenance.piece_streams()?;
         let position = |from: &Position| record::Position { bucket: from.bucket.to_string(), name: from.name.clone() };
-        let reschedules = upkeep.reschedules.iter().map(|(bucket, pending)| record::Reschedule {
+        let reschedules = maintenance.reschedules.iter().map(|(bucket, pending)| record::Reschedule {
             bucket: bucket.to_string(),
             since: pending.since.0,
             first_kept: pending.first_kept.0,
         });
-        Some(record::Upkeep {
-            piece_streams: upkeep.piece_streams.into(),
-            count_from: upkeep.count_from.as_ref().map(position),
-            offload_from: upkeep.offload_from.as_ref().map(position),
+        Some(record::Maintenance {
+            piece_streams: maintenance.piece_streams.into(),
+            count_from: maintenance.count_from.as_ref().map(position),
+            offload_from: maintenance.offload_from.as_ref().map(position),
             reschedules: reschedules.collect(),
-            reschedule_from: upkeep.reschedule_from.as_ref().map(position),
+            reschedule_from: maintenance.reschedule_from.as_ref().map(position),
         })
     }
 
-    pub(super) fn into_upkeep(self) -> Result<Upkeep, CodecError> {
+    pub(super) fn into_maintenance(self) -> Result<Maintenance, CodecError> {
         let bucket = |name: &str| BucketName::parse(name).map_err(|_| CodecError::Damaged);
         let position = |from: record::Position| bucket(&from.bucket).map(|bucket| Position { bucket, name: from.name });
         let reschedules = self.reschedules.into_iter().map(|record| {
             let pending = Reschedule { since: Millis(record.since), first_kept: Millis(record.first_kept) };
             bucket(&record.bucket).map(|bucket| (bucket, pending))
         });
-        Ok(Upkeep {
+        Ok(Maintenance {
             piece_streams: self.piece_streams.try_into().map_err(|_| CodecError::Damaged)?,
             count_from: self.count_from.map(position).transpose()?,
             offload_from: self.offload_from.map(position).transpose()?,

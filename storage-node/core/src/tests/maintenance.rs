@@ -1,5 +1,5 @@
-//! Upkeep in pieces: a random walk beside a group that does all of it at once, and the work of commands and lists among
-//! many streams.
+//! Maintenance in pieces: a random walk beside a group that does all of it at once, and the work of commands and lists
+//! among many streams.
 
 mod bounds;
 mod settings;
@@ -30,7 +30,7 @@ fn collect(name: &str, quota: ClusterQuota) -> Op {
 
 struct Walk {
     world: World,
-    /// Never gets [`Op::Upkeep`].
+    /// Never gets [`Op::Maintenance`].
     model: World,
     dice: Dice,
     order: u64,
@@ -75,7 +75,7 @@ impl Walk {
             86..88 => self.pack(),
             _ if has_level => {
                 let streams = 1 + self.dice.below(3) as u16;
-                self.world.run(Op::Upkeep(streams)).expect("a piece");
+                self.world.run(Op::Maintenance(streams)).expect("a piece");
             }
             _ => {}
         }
@@ -96,9 +96,9 @@ impl Walk {
     fn finish(mut self) {
         self.both(Op::EnableOffload);
         for _ in 0..self.world.state(GROUP).stream_count + 3 * BUCKETS.len() {
-            self.world.run(Op::Upkeep(3)).expect("a piece");
+            self.world.run(Op::Maintenance(3)).expect("a piece");
         }
-        assert_eq!(self.world.state(GROUP).stats().upkeep_jobs, 0);
+        assert_eq!(self.world.state(GROUP).stats().maintenance_jobs, 0);
         for _ in 0..=self.world.state(GROUP).stream_count / 3 {
             self.both(Op::Expire);
         }
@@ -153,7 +153,7 @@ fn counting() -> World {
     for name in ["a1", "a2-secret", "a3"] {
         world.run(create(name)).expect("created");
     }
-    world.run(Op::Upkeep(1)).expect("a piece");
+    world.run(Op::Maintenance(1)).expect("a piece");
     world
 }
 
@@ -167,7 +167,7 @@ fn a_first_quota_and_a_last_pack_wait_for_the_jobs() {
         Answer::Done(Err(Error::Overloaded))
     );
     assert_eq!(world.apply(GROUP, Op::OffloadAll, None), Answer::Done(Err(Error::BucketBusy)));
-    world.run(Op::Upkeep(100)).expect("the rest");
+    world.run(Op::Maintenance(100)).expect("the rest");
     for op in [collect("default", ClusterQuota::Streams), Op::OffloadAll] {
         assert!(matches!(world.apply(GROUP, op, None), Answer::Done(Ok(_))));
     }

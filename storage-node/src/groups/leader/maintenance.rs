@@ -16,22 +16,22 @@ use crate::groups::replica::Group;
 
 /// After a piece, clients have the group for this many times as long as the piece took.
 const PAUSE_FACTOR: u32 = 7;
-/// The longest pause, so that upkeep proceeds under any load.
+/// The longest pause, so that maintenance proceeds under any load.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Pause after a table has failed.
 const FAILED_PAUSE: Duration = Duration::from_secs(2);
 
 impl Leader {
-    /// Starts to propose the upkeep that is due, unless that is in progress.
-    pub(in crate::groups) fn wake_upkeep(&self) {
-        if !self.group.due_upkeep().is_empty() {
-            self.upkeep_due.notify_waiters();
+    /// Starts to propose the maintenance that is due, unless that is in progress.
+    pub(in crate::groups) fn wake_maintenance(&self) {
+        if !self.group.due_maintenance().is_empty() {
+            self.maintenance_due.notify_waiters();
         }
     }
 
-    pub(super) async fn run_upkeep(self: Rc<Self>) {
+    pub(super) async fn run_maintenance(self: Rc<Self>) {
         loop {
-            self.upkeep_due.notified().await;
+            self.maintenance_due.notified().await;
             let result = self.propose_pieces().await;
             self.expiring.set(false);
 
@@ -45,14 +45,14 @@ impl Leader {
     async fn propose_pieces(&self) -> Result<(), Error> {
         loop {
             let began = Instant::now();
-            for op in self.group.due_upkeep() {
+            for op in self.group.due_maintenance() {
                 self.expiring.set(true);
                 self.group.load_for(&op).await?;
                 if !self.propose(op).await {
                     return Ok(());
                 }
             }
-            if !self.group.has_upkeep_left() {
+            if !self.group.has_maintenance_left() {
                 return Ok(());
             }
             self.expiring.set(true);
@@ -98,7 +98,7 @@ impl Group {
         pause.min(PAUSE_MAX)
     }
 
-    fn due_upkeep(&self) -> Vec<Op> {
+    fn due_maintenance(&self) -> Vec<Op> {
         let state = self.state.borrow();
         let streams = state.streams();
 
@@ -106,8 +106,8 @@ impl Group {
         let mut ops = self.missing_rules();
         ops.truncate(1);
 
-        if streams.stats().upkeep_jobs > 0 {
-            ops.push(Op::Upkeep(state.tables().store().shared.sizes.piece_streams));
+        if streams.stats().maintenance_jobs > 0 {
+            ops.push(Op::Maintenance(state.tables().store().shared.sizes.piece_streams));
         }
         if streams.next_expiry().is_some_and(|at| at <= self.now()) || self.is_skew_outdated() {
             ops.push(Op::Expire);
@@ -116,17 +116,17 @@ impl Group {
     }
 
     /// Deadlines after the last entry wait for the next start, so that they share an entry.
-    fn has_upkeep_left(&self) -> bool {
+    fn has_maintenance_left(&self) -> bool {
         let state = self.state.borrow();
         let has_expired = state.streams().next_expiry().is_some_and(|at| at <= state.streams().now());
-        self.due_upkeep().iter().any(|op| *op != Op::Expire || has_expired)
+        self.due_maintenance().iter().any(|op| *op != Op::Expire || has_expired)
     }
 
     async fn load_for(&self, op: &Op) -> Result<(), Error> {
         let now = self.now();
         match op {
             Op::Expire | Op::CollectAllotment(_) => self.load_found(move |streams| streams.expiring_streams(now)).await,
-            Op::Upkeep(_) => self.load_found(|streams| streams.upkeep_streams()).await,
+            Op::Maintenance(_) => self.load_found(|streams| streams.maintenance_streams()).await,
             Op::Delete(key) => self.ask(|streams| drop(streams.info(key, now))).await,
             Op::Erase(stream) | Op::EraseUnchanged(EraseUnchanged { stream, .. }) => {
                 self.ask(|streams| drop(streams.info_for_fork(&stream.key, stream.id))).await

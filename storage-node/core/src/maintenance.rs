@@ -1,5 +1,5 @@
 //! Jobs that concern all streams of a bucket or of the group. Each walks over them by name, a piece for each
-//! [`Op::Upkeep`](ursula_common::verb::Op::Upkeep), while other commands go on. See
+//! [`Op::Maintenance`](ursula_common::verb::Op::Maintenance), while other commands go on. See
 //! `docs/adr/0067-upkeep-comes-in-pieces.md`.
 
 use std::ops::Bound::{Excluded, Included};
@@ -18,7 +18,7 @@ const BUCKET_STREAMS: usize = 8;
 
 /// The jobs of a group.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Upkeep {
+pub(crate) struct Maintenance {
     /// The most streams that a command handles without naming them; 0 before the first piece.
     pub(crate) piece_streams: u16,
     /// Streams from here on are not in the usage of their buckets.
@@ -65,7 +65,7 @@ impl Position {
     }
 }
 
-impl Upkeep {
+impl Maintenance {
     pub(crate) fn piece_streams(&self) -> Option<usize> {
         (self.piece_streams > 0).then_some(self.piece_streams.into())
     }
@@ -103,12 +103,12 @@ impl Upkeep {
 pub(crate) fn step(state: &mut State, piece_streams: u16) -> Result<Reply, Error> {
     if !state.works_in_pieces() {
         migrate::exempt_internal_streams(state);
-        state.upkeep.count_from = state.first_position();
+        state.maintenance.count_from = state.first_position();
     }
-    state.upkeep.piece_streams = piece_streams;
+    state.maintenance.piece_streams = piece_streams;
     let mut left = usize::from(piece_streams);
     while left > 0
-        && let Some((job, from)) = state.upkeep.next_job()
+        && let Some((job, from)) = state.maintenance.next_job()
     {
         let streams = advance(state, job, &from, left);
         left = left.saturating_sub(streams + BUCKET_STREAMS);
@@ -119,7 +119,7 @@ pub(crate) fn step(state: &mut State, piece_streams: u16) -> Result<Reply, Error
 /// Moves each job to a stream that exists, because its position may have the name of an erased one.
 pub(crate) fn forget_removed_names(state: &mut State) {
     for job in JOBS {
-        if let Some(from) = state.upkeep.position(job) {
+        if let Some(from) = state.maintenance.position(job) {
             advance(state, job, &from, 0);
         }
     }
@@ -131,10 +131,10 @@ fn advance(state: &mut State, job: Job, from: &Position, streams_max: usize) -> 
     let count = streams.len();
     match job {
         Job::Count => {
-            state.upkeep.count_from = next;
+            state.maintenance.count_from = next;
             for (key, stream) in streams {
                 if let Some(bucket) = state.buckets.get_mut(&key.bucket) {
-                    bucket.usage.add(&state.upkeep, &key, &stream);
+                    bucket.usage.add(&state.maintenance, &key, &stream);
                 }
             }
         }
@@ -143,9 +143,9 @@ fn advance(state: &mut State, job: Job, from: &Position, streams_max: usize) -> 
                 keep::catch_up(state, &key);
             }
             if next.is_none() {
-                state.upkeep.reschedules.remove(&from.bucket);
+                state.maintenance.reschedules.remove(&from.bucket);
             }
-            state.upkeep.reschedule_from = next;
+            state.maintenance.reschedule_from = next;
         }
         Job::Offload => {
             for (key, stream) in streams {
@@ -153,16 +153,16 @@ fn advance(state: &mut State, job: Job, from: &Position, streams_max: usize) -> 
                     state.mark_changed(&key);
                 }
             }
-            state.upkeep.offload_from = next;
+            state.maintenance.offload_from = next;
         }
     }
     count
 }
 
 impl State {
-    /// Whether an [`Op::Upkeep`](ursula_common::verb::Op::Upkeep) was applied.
+    /// Whether an [`Op::Maintenance`](ursula_common::verb::Op::Maintenance) was applied.
     pub fn works_in_pieces(&self) -> bool {
-        self.upkeep.piece_streams > 0
+        self.maintenance.piece_streams > 0
     }
 
     /// Where a job for all streams begins; `None` if there are none.
@@ -192,9 +192,9 @@ impl State {
 impl View<'_> {
     /// The streams that the next piece changes, for the leader to load them first. A count changes none, but finds its
     /// blocks in the file cache after this.
-    pub fn upkeep_streams(&self) -> Vec<StreamKey> {
-        let Some((job, from)) = self.upkeep.next_job() else { return Vec::new() };
-        let piece = self.piece(job, &from, self.upkeep.piece_streams.into());
+    pub fn maintenance_streams(&self) -> Vec<StreamKey> {
+        let Some((job, from)) = self.maintenance.next_job() else { return Vec::new() };
+        let piece = self.piece(job, &from, self.maintenance.piece_streams.into());
         let keys = piece.streams.into_iter().map(|(key, _)| key);
         keys.filter(|key| job != Job::Count && self.streams.in_memory(key).is_none()).collect()
     }
