@@ -113,7 +113,7 @@ class KilledRuns(FrameworkTest):
         def requests() -> list[Any]:
             return [request for request in proxy.report()["requests"] if TIMERS in request["path"]]
 
-        for fault in (refusal(404, "not_found"), refusal(503, "upgrade_pending", "later"), refusal(403, "forbidden")):
+        for fault in (refusal(404, "not_found"), refusal(403, "forbidden")):
             proxy.script({**fault, "path": TIMERS, "times": 1000})
             before = len(requests())
             self.run_all(proxy.url, lambda: eventually(lambda: self.prefix in str(requests())))

@@ -16,6 +16,7 @@ from ursula_client import (
     ClosedError,
     NotFoundError,
     Stream,
+    UnavailableError,
     UnsupportedError,
     Ursula,
     UrsulaError,
@@ -97,12 +98,22 @@ class Streams(ServerTest):
         self.assertRaises(ValueError, stream.writer, abandon_after=0)
         self.assertEqual(ids(stream), [])
 
-    def test_a_cluster_without_timers_is_an_error(self) -> None:
+    def test_a_pending_upgrade_is_awaited_and_then_named(self) -> None:
+        proxy = self.proxy()
+        stream = self.connect(proxy.url, retry_seconds=0.2).stream(self.name())
+        proxy.script({**refusal(503, "upgrade_pending", "later"), "path": TIMERS, "times": 1000})
+
+        with self.assertRaises(UnsupportedError) as raised:
+            stream.set_timer("t", after=1, close=True)
+
+        self.assertIsInstance(raised.exception, UnavailableError)
+
+    def test_a_refused_timer_is_an_error(self) -> None:
         proxy = self.proxy()
         stream = self.connect(proxy.url).stream(self.name())
-        proxy.script({**refusal(503, "upgrade_pending", "later"), "path": TIMERS, "times": 2})
-        self.assertRaises(UnsupportedError, stream.set_timer, "t", after=1, close=True)
-        with self.assertRaisesRegex(UnsupportedError, "no timers"), stream.writer(abandon_after=HOUR):
+        proxy.script({**refusal(403, "forbidden"), "path": TIMERS, "times": 2})
+        self.assertRaisesRegex(UrsulaError, "forbidden", stream.set_timer, "t", after=1, close=True)
+        with self.assertRaisesRegex(UrsulaError, "forbidden"), stream.writer(abandon_after=HOUR):
             self.fail("the block has begun")
 
         proxy.script({"fault": "status", "status": 200, "body": "<html>"})

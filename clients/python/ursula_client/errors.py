@@ -100,7 +100,7 @@ class TooLargeError(UrsulaError):
     """The message or snapshot is larger than the server accepts."""
 
 
-class UnsupportedError(UrsulaError):
+class UnsupportedError(UnavailableError):
     """The cluster cannot do this until its feature level has risen."""
 
 

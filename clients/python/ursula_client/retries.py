@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from .errors import KINDS, UnavailableError, UrsulaError, foreign, parsing
+from .errors import KINDS, UnavailableError, UnsupportedError, UrsulaError, foreign, parsing
 
 PAUSE_MIN_MS = 100
 PAUSE_MAX_MS = 5000
@@ -81,7 +81,8 @@ class Failure:
 
     def error(self, may_be_applied: bool) -> UrsulaError:
         """The exception for the caller. An earlier attempt may have been applied, too."""
-        kind = UnavailableError if self.retry != "no" else KINDS.get(self.code or "", UrsulaError)
+        temporary = UnsupportedError if self.code == "upgrade_pending" else UnavailableError
+        kind = temporary if self.retry != "no" else KINDS.get(self.code or "", UrsulaError)
         message = self.message + ("; it may have been applied, so check before you repeat it" if may_be_applied else "")
         error = kind(message, code=self.code, status=self.status, headers=self.headers, may_be_applied=may_be_applied, forks=self.forks)
         error.__cause__ = self.cause

@@ -11,7 +11,7 @@ from typing import Any, TypedDict
 from urllib.parse import quote
 
 from .encoding import JSON, Encoder
-from .errors import UnsupportedError, parsing
+from .errors import parsing
 from .events import parse_time
 from .producer import Target, stream_path
 from .session import Answer, Attempts
@@ -19,9 +19,6 @@ from .state import MISSING
 
 Duration = float | timedelta
 """A number is in seconds."""
-
-# The answer of a cluster below the feature level of timers.
-UNSUPPORTED = "upgrade_pending"
 
 
 class TimerOptions(TypedDict, total=False):
@@ -103,12 +100,7 @@ async def ask(
 ) -> Answer:
     headers = {**request.headers, **(producer or {})}
     path = request.path(target)
-    expected = (UNSUPPORTED, *expected)
-    answer = await target.session.ask(request.method, path, headers, request.body, expected=expected, attempts=attempts)
-    if answer.code == UNSUPPORTED:
-        message = "the cluster has no timers yet: upgrade all nodes, and let the feature level rise"
-        raise UnsupportedError(message, code=answer.code, status=answer.status)
-    return answer
+    return await target.session.ask(request.method, path, headers, request.body, expected=expected, attempts=attempts)
 
 
 async def renew(target: Target, id: str) -> bool:

@@ -114,8 +114,7 @@ impl Stream {
     /// Sets a timer, in place of a pending one with this id. Does not create the stream.
     ///
     /// # Errors
-    /// The stream is missing or closed, the timer is invalid or one too many, the token does not permit appends, or the
-    /// server has no timers.
+    /// The stream is missing or closed, the timer is invalid or one too many, or the token does not permit appends.
     pub async fn set_timer(&self, id: &str, timer: Timer) -> Result<(), Error> {
         let key = timer.key.clone().unwrap_or_else(random_key);
         TimerApi::new(self, id).set(&timer, &key).await
@@ -124,7 +123,7 @@ impl Stream {
     /// Cancels a timer, if it is pending. The stream tells whether it had fired.
     ///
     /// # Errors
-    /// The stream is missing, the token does not permit appends, or the server has no timers.
+    /// The stream is missing, or the token does not permit appends.
     pub async fn cancel_timer(&self, id: &str) -> Result<(), Error> {
         self.cancel_timer_with_key(id, &random_key()).await
     }

@@ -30,7 +30,7 @@ use self::retry::{AttemptError, Next, QUICK_FOR_REFUSED_READER};
 pub(crate) use self::retry::{Retries, quick_retries};
 pub(crate) use self::silence::Silence;
 use crate::address::{Address, Root};
-use crate::error::{Refusal, Retry, code};
+use crate::error::{Refusal, code};
 use crate::request::{Repeat, Request, Response, is_web_page};
 use crate::token::Tokens;
 use crate::{Error, ErrorKind, tls};
@@ -59,7 +59,6 @@ pub(crate) struct Transport {
     mode: Mode,
     retries: bool,
     patience: Duration,
-    awaits_upgrade: bool,
     renews_ttl: bool,
     shared: Arc<Shared>,
 }
@@ -111,7 +110,6 @@ impl Transport {
             mode: Mode::Plain,
             retries: true,
             patience,
-            awaits_upgrade: true,
             renews_ttl: true,
             shared: Arc::new(shared),
         }
@@ -143,11 +141,6 @@ impl Transport {
     /// A transport that retries without a time limit.
     pub(crate) fn patient(&self) -> Transport {
         Transport { patience: Duration::MAX, ..self.clone() }
-    }
-
-    /// A transport for which `upgrade_pending` is a final answer.
-    pub(crate) fn without_awaiting_upgrade(self) -> Transport {
-        Transport { awaits_upgrade: false, ..self }
     }
 
     /// A transport whose reads do not renew the time to live of streams.
@@ -356,10 +349,7 @@ impl Transport {
             return Ok(response);
         }
         let Response { status, headers, body } = whole(response).await?;
-        let mut refusal = Refusal::parse(status, headers, &body);
-        if !self.awaits_upgrade && refusal.code.as_deref() == Some(code::UPGRADE_PENDING) {
-            refusal.retry = Retry::No;
-        }
+        let refusal = Refusal::parse(status, headers, &body);
         let error = AttemptError::Refused(Box::new(refusal));
         if error.blames_gateway() {
             self.hedger().pools.leave(&route);

@@ -11,14 +11,14 @@ import { UrsulaSessionStore } from "ursula-client/claude"
 import { attributes, updateAttributes } from "ursula-client/find"
 
 import { Clock } from "../tests/lib/clock.js"
-import { Wire, serverWithoutTimers } from "../tests/lib/timers.js"
+import { Wire, serverThatRefusesTimers } from "../tests/lib/timers.js"
 import { Scripted, answer, gate, isPaused, say } from "./ag-ui-script.js"
 import { Backend, question } from "./ai-sdk-world.js"
 import { PATIENCE_MS, Program, Server, eventually, freshName, suiteOwner } from "./harness.js"
 import type { Owner } from "./harness.js"
 
 const server = await Server.start(suiteOwner())
-const old = await serverWithoutTimers(suiteOwner(), server)
+const refusing = await serverThatRefusesTimers(suiteOwner(), server)
 const u = ursula(server.url)
 const LONG_MS = 900_000
 
@@ -161,9 +161,9 @@ for (const [name, { prefix, begin }] of Object.entries(MODULES)) {
     assert.equal(await statusOf(stream), "done")
   })
 
-  test(`${name}: a server without timers gets one request, and nothing is logged`, async (t) => {
+  test(`${name}: a server that refuses timers gets one request, and nothing is logged`, async (t) => {
     const logs = [t.mock.method(console, "warn"), t.mock.method(console, "error")]
-    const wire = new Wire(old)
+    const wire = new Wire(refusing)
     const id = freshId()
     const end = await begin(t, wire.client, id, LONG_MS)
     await end()

@@ -30,9 +30,6 @@ const WARN_REFUSALS = 3
 /** The stream has ended, or belongs to a later writer. */
 const ENDED = ["stream_not_found", "stream_gone", "stream_closed", "bucket_not_found", "producer_epoch_stale"]
 
-/** The clients whose last timer got `upgrade_pending`. The next refusal is not worth a wait. */
-const notUpgraded = new WeakSet<Http>()
-
 export interface KeepaliveOptions {
   timer: Timer & { idleMs: number }
   /** Whether a writer begins and ends a run in the attributes. */
@@ -111,7 +108,6 @@ export class Keepalive {
    * @param ending replaces the timer of a framework module. By default it fires at once, and changes nothing.
    */
   async cancel(call: TimerCall = {}, ending: Timer = { afterMs: 0, attributes: RUNNING }): Promise<void> {
-    if (!this.#wasSet && notUpgraded.has(this.source.http)) return this.abort()
     // A renewal in flight could set the timer again.
     await this.stop()
     if (!this.#mayBeSet) return
@@ -175,7 +171,7 @@ export class Keepalive {
     const connection = new Connection()
     this.#connection = connection
     let intervalMs = this.#intervalMs
-    // A gateway takes seconds to refuse the first request with `upgrade_pending`.
+    // Only a renewal must end within its interval.
     const timeoutMs = this.#wasSet ? Math.min(0.9 * intervalMs, TIMEOUT_MS_MAX) : TIMEOUT_MS_MAX
     try {
       const renewal = this.source.http.pacers.timers.run(() => this.#renew(connection.signal))
@@ -237,10 +233,8 @@ export class Keepalive {
       await setTimer(this.source, ID, timer, call)
     } catch (error) {
       if (isOneOf(error, ["timer_condition_unmet"])) return false
-      if (isOneOf(error, ["upgrade_pending"])) notUpgraded.add(this.source.http)
       throw error
     }
-    notUpgraded.delete(this.source.http)
     this.#wasSet = true
     return true
   }
@@ -248,6 +242,5 @@ export class Keepalive {
 
 /** After a 401, the next attempt has a new token. */
 function isLasting(error: unknown): boolean {
-  if (!(error instanceof UrsulaError)) return false
-  return error.code === "upgrade_pending" || (error.retry === "no" && error.status !== 401)
+  return error instanceof UrsulaError && error.retry === "no" && error.status !== 401
 }

@@ -60,12 +60,10 @@ export interface TimerCall extends TimerOptions {
 }
 
 export const IDLE_MS_MIN = 100
-/** A gateway waits so long for a feature level, which is no reason for a hedged request. */
-const UPGRADE_WAIT_MS = 3000
 
 export async function setTimer(source: Source<Http>, id: string, timer: Timer, call: TimerCall): Promise<void> {
   const body = toJson(bodyOf(timer), source.http.options.bigInts)
-  const request = { method: "PUT", body, isEmpty: true, extraMs: UPGRADE_WAIT_MS }
+  const request = { method: "PUT", body, isEmpty: true }
   const answer = await send(source, `?${query({ id: checkId(id), key: call.key ?? randomName() })}`, request, call)
   if (answer.body.length > 0) throw foreign(answer.status, answer.headers)
 }
@@ -112,8 +110,7 @@ async function send(source: Source<Http>, parameters: string, base: Request, cal
     try {
       return await source.http.attempt(`/__ds/timers${source.path}${parameters}`, request, retries.connect())
     } catch (error) {
-      // An operator can hold a cluster at its feature level for days.
-      if (isOneOf(error, ["upgrade_pending"]) || call.isSingleAttempt) throw error
+      if (call.isSingleAttempt) throw error
       await retries.after(error, request)
     }
   }

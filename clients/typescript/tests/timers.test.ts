@@ -8,7 +8,7 @@ import { attributes, streams } from "ursula-client/find"
 
 import { Clock } from "./lib/clock.js"
 import { Proxy, Server, eventually, freshName, runProgram, suiteOwner } from "./lib/processes.js"
-import { Wire, serverWithoutTimers } from "./lib/timers.js"
+import { Wire, serverThatRefusesTimers } from "./lib/timers.js"
 
 const server = await Server.start(suiteOwner())
 const u = ursula(server.url)
@@ -70,11 +70,11 @@ suite("timers", () => {
     assert.deepEqual(await idsOf(stream), [])
   })
 
-  test("are an error without a retry if the server has none", async (t) => {
-    const old = await serverWithoutTimers(t, server)
-    const stream = ursula(old.url, { onRetry: () => assert.fail("a retry") }).stream(freshName())
+  test("are an error without a retry if the server refuses them", async (t) => {
+    const refusing = await serverThatRefusesTimers(t, server)
+    const stream = ursula(refusing.url, { onRetry: () => assert.fail("a retry") }).stream(freshName())
     await stream.create()
-    const refusal = { code: "upgrade_pending" }
+    const refusal = { code: "forbidden" }
     await Promise.all([
       assert.rejects(stream.setTimer("a", { afterMs: 1, data: 1 }), refusal),
       assert.rejects(stream.writer({ abandonAfterMs: HOUR_MS }).append(1), refusal),

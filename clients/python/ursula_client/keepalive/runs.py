@@ -24,7 +24,7 @@ from ..producer import Target
 from .renewal import ABANDONED, FINAL_CODES, ID, RETRY_SECONDS, Keepalive
 
 IDLE_SECONDS = 30.0
-# How long an end waits for a timer that is still being set. A cluster without timers takes seconds to refuse it.
+# How long an end waits for a timer that is still being set.
 UNCONFIRMED_SECONDS = 0.5
 
 # The latest run of each stream.
@@ -64,8 +64,8 @@ async def cancel_owned(owner: object | None) -> None:
         keepalive.leave()
     cancelled = [keepalive for keepalive in owned if keepalive.ending]
     if cancelled:
-        has_timers = any(keepalive.is_confirmed for keepalive in cancelled)
-        seconds = LAST_ATTEMPT_SECONDS if has_timers else UNCONFIRMED_SECONDS
+        is_confirmed = any(keepalive.is_confirmed for keepalive in cancelled)
+        seconds = LAST_ATTEMPT_SECONDS if is_confirmed else UNCONFIRMED_SECONDS
         await asyncio.wait([keepalive.task for keepalive in cancelled], timeout=seconds)
 
 
@@ -143,7 +143,7 @@ class RunKeepalive(Keepalive):
             except UrsulaError as error:
                 if error.code in FINAL_CODES:
                     self.stop()
-                if not is_temporary(error):
+                if not isinstance(error, UnavailableError):
                     # A timer that an earlier attempt has set needs its renewals.
                     self._is_refused = not may_be_set
                     return
@@ -188,13 +188,9 @@ class RunKeepalive(Keepalive):
                 await self._send(request)
                 return
             except UrsulaError as error:
-                if not is_temporary(error):
+                if not isinstance(error, UnavailableError):
                     return
             await asyncio.sleep(RETRY_SECONDS)
-
-
-def is_temporary(error: UrsulaError) -> bool:
-    return isinstance(error, UnavailableError) and error.code != timers.UNSUPPORTED
 
 
 def has_values(present: Mapping[str, Any], values: Mapping[str, Any]) -> bool:

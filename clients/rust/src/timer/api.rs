@@ -25,7 +25,7 @@ pub(crate) struct TimerApi<'a> {
 
 impl<'a> TimerApi<'a> {
     pub(crate) fn new(stream: &'a Stream, id: &'a str) -> TimerApi<'a> {
-        TimerApi { stream, id, transport: transport(stream), producer: None }
+        TimerApi { stream, id, transport: stream.transport().hedged(), producer: None }
     }
 
     pub(crate) fn fenced_by(self, producer: Option<ProducerEpoch>) -> TimerApi<'a> {
@@ -78,9 +78,4 @@ impl<'a> TimerApi<'a> {
 
 pub(crate) fn random_key() -> String {
     format!("{:032x}", rand::random::<u128>())
-}
-
-/// The gateway has waited for the feature level of a new cluster. An upgrade takes longer than a caller should wait.
-pub(super) fn transport(stream: &Stream) -> Transport {
-    stream.transport().hedged().without_awaiting_upgrade()
 }

@@ -6,7 +6,6 @@ use http::Method;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::api::transport;
 use crate::request::{Repeat, Request};
 use crate::{Attributes, Error, Stream, time};
 
@@ -52,10 +51,10 @@ impl Stream {
     /// The pending timers of the stream.
     ///
     /// # Errors
-    /// The stream is missing, the token does not permit reading, or the server has no timers.
+    /// The stream is missing, or the token does not permit reading.
     pub async fn timers(&self) -> Result<Timers, Error> {
         let request = Request::new(Method::GET, self.resource_path("timers").await?, Repeat::Read);
-        let response = transport(self).send(&request).await?;
+        let response = self.transport().hedged().send(&request).await?;
         serde_json::from_slice(&response.body)
             .map_err(|error| Error::malformed(format!("the server did not return timers: {error}; check the URL")))
     }

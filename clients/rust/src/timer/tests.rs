@@ -1,4 +1,4 @@
-//! The requests of timers, their retries, and servers without timers.
+//! The requests of timers, their retries, and their refusals.
 
 use super::*;
 use crate::WriterOptions;
@@ -35,8 +35,7 @@ async fn a_retry_has_the_same_key_and_the_next_call_another() {
 
 #[tokio::test]
 async fn a_writer_stores_nothing_if_it_gets_no_timer() {
-    for (answer, code) in [(busy("upgrade_pending"), "upgrade_pending"), (response(200, &[], "ok"), "foreign_response")]
-    {
+    for (answer, code) in [(error(403, "forbidden"), "forbidden"), (response(200, &[], "ok"), "foreign_response")] {
         let server = Scripted::start([answer]).await;
         let options = WriterOptions::default().abandon_after(Duration::from_secs(30));
         let writer = server.client.stream("a").writer_with(options);

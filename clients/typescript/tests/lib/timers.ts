@@ -1,4 +1,4 @@
-// What the tests of timers share: a client whose requests a test sees and cuts, and a server without timers.
+// What the tests of timers share: a client whose requests a test sees and cuts, and a server that refuses them.
 import { ursula } from "ursula-client"
 import type { Ursula } from "ursula-client"
 
@@ -23,11 +23,11 @@ export class Wire {
   }
 }
 
-/** The server behind a proxy that refuses all requests for timers, as a cluster refuses what its feature level lacks. */
-export async function serverWithoutTimers(owner: Owner, { url }: { url: string }): Promise<Proxy> {
-  const body = { error: { code: "upgrade_pending", message: "a storage node runs an earlier version", retry: "later" } }
+/** The server behind a proxy that refuses all requests for timers. */
+export async function serverThatRefusesTimers(owner: Owner, { url }: { url: string }): Promise<Proxy> {
+  const body = { error: { code: "forbidden", message: "the token does not permit this", retry: "no" } }
 
   const proxy = await Proxy.start(owner, url)
-  await proxy.fail({ fault: "status", path: "/__ds/timers/", status: 503, body, times: Number.MAX_SAFE_INTEGER })
+  await proxy.fail({ fault: "status", path: "/__ds/timers/", status: 403, body, times: Number.MAX_SAFE_INTEGER })
   return proxy
 }

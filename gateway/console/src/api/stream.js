@@ -201,7 +201,7 @@ export class Stream {
     await this.server.send({ path: this.#pathBelow("__ds/attributes/"), method: "PATCH", body, isRepeatable: true }, signal)
   }
 
-  /** One attempt, because a server may have no timers. @param {AbortSignal} signal @returns {Promise<Timers>} */
+  /** One attempt, because the next poll follows soon. @param {AbortSignal} signal @returns {Promise<Timers>} */
   async timers(signal) {
     const request = { path: this.#pathBelow("__ds/timers/"), isOptional: true, isRepeatable: false }
     const list = fields((await this.server.send(request, signal)).text)

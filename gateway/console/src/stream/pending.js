@@ -43,7 +43,7 @@ export class TimerPanel {
   watch(signal) {
     /** @param {unknown} error */
     const onError = (error) => {
-      // The stream is gone, the token may not read it, or the gateway has no timers.
+      // The stream is gone, or the token may not read it.
       if (hasStatus(error, 400, 401, 403, 404, 410)) this.#list = undefined
       this.#isStale = true
     }
