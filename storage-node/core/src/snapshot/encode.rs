@@ -58,7 +58,7 @@ pub(super) fn pack_records<'a>(
     whole.sort_unstable_by(|a, b| a.key.cmp(&b.key));
     let count = whole.len();
 
-    // Before feature level 4, a merge drops the streams of buckets that its last pack lacks.
+    // Without an index of garbage, a merge drops the streams of buckets that its last pack lacks.
     let has_all = state.garbage_index().is_none() || (state.group == GroupId::META && !omits_buckets);
     let mut names: Vec<&BucketName> = match has_all {
         true => state.buckets.keys().collect(),

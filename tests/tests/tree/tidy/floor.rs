@@ -46,7 +46,7 @@ fn floor() -> [u64; 3] {
 
 /// The version with which a text begins.
 fn version(text: &str) -> Option<[u64; 3]> {
-    let mut numbers = text.split(|c: char| !c.is_ascii_digit()).map(|number| number.parse().ok());
+    let mut numbers = text.split(|c: char| !c.is_ascii_digit() && c != '_').map(|number| number.parse().ok());
     Some([numbers.next()??, numbers.next()??, numbers.next()??])
 }
 
@@ -81,7 +81,12 @@ fn finds_mentions_of_earlier_releases() {
         assert!(mentions_earlier_release(line), "{line}");
     }
 
-    for line in ["// Needs feature level 5.", "/// Such as 10.0.4.0/24.", "// Fallback for 0.5.0: it sends no time."] {
+    for line in [
+        "// Needs feature level 5.",
+        "/// Such as 10.0.4.0/24.",
+        "[0.001, 0.002_5]",
+        "// Fallback for 0.5.0: it sends no time.",
+    ] {
         assert!(!mentions_earlier_release(line), "{line}");
     }
 }
