@@ -104,16 +104,10 @@ async function send(source: Source<Http>, parameters: string, base: Request, cal
     "producer-id": producer?.id,
     "producer-epoch": producer?.epoch,
   })
-  const request = { ...base, headers, signal, isHedged: true }
-  const retries = source.http.retries(signal, call.patienceMs ?? source.patienceMs)
-  for (;;) {
-    try {
-      return await source.http.attempt(`/__ds/timers${source.path}${parameters}`, request, retries.connect())
-    } catch (error) {
-      if (call.isSingleAttempt) throw error
-      await retries.after(error, request)
-    }
-  }
+  const path = `/__ds/timers${source.path}${parameters}`
+  const request = { ...base, headers, signal, isHedged: true, patienceMs: call.patienceMs ?? source.patienceMs }
+
+  return call.isSingleAttempt ? source.http.attempt(path, request) : source.http.send(path, request)
 }
 
 function bodyOf(timer: Timer): object {
