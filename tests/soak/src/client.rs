@@ -1,6 +1,7 @@
 //! A client with one request in flight at one gateway; changes the gateway after a failure. Must not retry: the
 //! caller knows whether that is allowed.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -26,13 +27,15 @@ pub type Connect = dyn Fn(String) -> Opening + Send + Sync;
 /// The current addresses of the gateways, and how to connect. A stopped gateway has none.
 pub struct Gateways {
     addresses: RwLock<Vec<Option<String>>>,
+    /// The gateways that may run the last release.
+    old: RwLock<BTreeSet<usize>>,
     connect: Box<Connect>,
 }
 
 impl Gateways {
     /// No gateways yet.
     pub fn new(connect: Box<Connect>) -> Gateways {
-        Gateways { addresses: RwLock::default(), connect }
+        Gateways { addresses: RwLock::default(), old: RwLock::default(), connect }
     }
 
     /// No gateways yet, connected by TCP.
@@ -50,6 +53,20 @@ impl Gateways {
     /// Sets the addresses.
     pub fn set(&self, addresses: Vec<Option<String>>) {
         *self.addresses.write().unwrap_or_else(PoisonError::into_inner) = addresses;
+    }
+
+    /// Sets whether gateway `at` may run the last release.
+    pub(crate) fn set_old(&self, at: usize, is_old: bool) {
+        let mut old = self.old.write().unwrap_or_else(PoisonError::into_inner);
+        if is_old {
+            old.insert(at);
+        } else {
+            old.remove(&at);
+        }
+    }
+
+    pub(crate) fn old(&self) -> BTreeSet<usize> {
+        self.old.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The addresses of the gateways that run.

@@ -62,6 +62,9 @@ pub fn run(options: RunOptions, tell: &mut dyn FnMut(&str)) -> std::io::Result<R
     let mut cluster = Cluster::start(layout);
     let gateways = Arc::new(Gateways::over_tcp());
     gateways.set(cluster.gateways());
+    for gateway in 0..gateways.count() {
+        gateways.set_old(gateway, cluster.options().earlier.is_some());
+    }
     let mut load_options = options.load.clone();
     if options.kinds.contains(&Kind::DisksHang) && cluster.disk_of(1).is_some() {
         load_options.planned_outage = options.hang_max;

@@ -181,6 +181,8 @@ pub(crate) struct History {
     now: Tick,
     pub(crate) streams: Vec<Stream>,
     pub(super) messages: Vec<Message>,
+    /// Whether a gateway of the last release has run, which publishes states that are no base for earlier ones.
+    pub(crate) has_met_old_gateway: bool,
 }
 
 impl History {

@@ -113,7 +113,8 @@ impl State {
                 format!("it is not the fold of messages {start} to {}", self.next.index),
             );
         }
-        let is_promised = stream.is_promised(wanted == Wanted::Tail) || stream.has_all_bases(since);
+        let has_all_bases = stream.has_all_bases(since) && !history.has_met_old_gateway;
+        let is_promised = stream.is_promised(wanted == Wanted::Tail) || has_all_bases;
         if start > 0 && (is_promised || start > stream.earliest_max()) {
             return fail(ViolationKind::Lost, "it is incomplete, although no trim has removed its base");
         }

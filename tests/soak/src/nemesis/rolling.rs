@@ -49,8 +49,16 @@ impl Nemesis<'_> {
             members.reverse();
         }
         for member in members {
+            self.set_old(member, true);
             self.roll(Kind::Upgrade, member, |cluster| cluster.set_release(member, release));
+            self.set_old(member, release == Release::Earlier);
             self.wait(MIXED);
+        }
+    }
+
+    fn set_old(&self, member: Member, is_old: bool) {
+        if let Member::Gateway(gateway) = member {
+            self.shared.gateways.set_old(gateway as usize - 1, is_old);
         }
     }
 

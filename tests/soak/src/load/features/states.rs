@@ -128,6 +128,11 @@ impl Round {
             accepts_partial = true;
         };
 
+        // The last release sends partial states to every client, and its snapshots can trim the base of an earlier state.
+        let old = self.shared.gateways.old();
+        accepts_partial |= old.contains(&client.gateway());
+        self.models().history.has_met_old_gateway |= !old.is_empty();
+
         let check = || -> Result<_, Violation> {
             let (mut models, asked) = (self.models(), (name, wanted));
             if response.status != 200 {
