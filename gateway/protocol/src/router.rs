@@ -79,7 +79,7 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
             Method::GET => ReadParts::parse(key, uri.query(), headers).map(Request::Read),
             Method::PUT => CreateParts::parse(key, headers).map(Request::Create),
             Method::HEAD => Ok(Request::Head(key)),
-            Method::DELETE => delete_or_trim(key, uri.query(), headers),
+            Method::DELETE => delete_or_trim(key, uri.query()),
             _ => unsupported,
         },
         Route::Snapshot(key, at) => match *method {
@@ -197,11 +197,7 @@ fn check_conditions(method: &Method, route: &Route, headers: &HeaderMap) -> Resu
     Ok(())
 }
 
-fn delete_or_trim(key: StreamKey, text: Option<&str>, headers: &HeaderMap) -> Result<Request, ProtocolError> {
-    if headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0") {
-        return Err(delete_with_body());
-    }
-
+fn delete_or_trim(key: StreamKey, text: Option<&str>) -> Result<Request, ProtocolError> {
     let wrong = |problem| Err(ProtocolError::InvalidQuery { name: "before", problem });
     let mut before = query::pairs(text).filter(|(name, _)| *name == "before");
     match (before.next(), before.next()) {

@@ -48,12 +48,8 @@ async fn handle_any(
     let is_reusable = match &parsed {
         Ok(Request::Append(_) | Request::Create(_) | Request::PublishSnapshot(_) | Request::PushFold(_)) => true,
         Ok(Request::PatchAttributes(_) | Request::MultiAppend(_) | Request::Otlp(_)) => true,
-        Ok(Request::SetTimer(_) | Request::RenewTimer(_)) => true,
+        Ok(Request::SetTimer(_) | Request::RenewTimer(_) | Request::Delete(_) | Request::Trim(..)) => true,
         Ok(Request::Control(parts)) if parts.takes_body() => true,
-        // A body need not announce its length.
-        Ok(Request::Delete(_)) => {
-            upload::skip_at_most(0, &head.headers, std::mem::take(&mut body), gateway.config.body_timeout()).await
-        }
         _ => skip_body(gateway, caller, &head.headers, std::mem::take(&mut body)).await,
     };
     let answer = match parsed {
@@ -87,9 +83,8 @@ async fn handle_any(
         }
         Ok(Request::Read(parts)) => read::serve(gateway, parts, caller, head).await,
         Ok(Request::Head(key)) => respond_with(streams::head(gateway, key, caller, &head).await),
-        Ok(Request::Trim(trim, check)) => respond_with(streams::trim(gateway, trim, check, &head).await),
-        Ok(Request::Delete(_)) if !is_reusable => Err(protocol::delete_with_body().into()),
-        Ok(Request::Delete(key)) => respond_with(streams::delete(gateway, key).await),
+        Ok(Request::Trim(trim, check)) => respond_with(streams::trim(gateway, trim, check, &head, body).await),
+        Ok(Request::Delete(key)) => respond_with(streams::delete(gateway, key, &head, body).await),
         Ok(Request::ListDeleted(parts)) => respond_with(deletions::list(gateway, parts, caller).await),
         Ok(Request::Undelete(parts)) => respond_with(Box::pin(deletions::undelete(gateway, parts, caller)).await),
         Ok(Request::Erase(parts)) => respond_with(Box::pin(erasures::erase(gateway, parts, caller)).await),

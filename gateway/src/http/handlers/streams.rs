@@ -2,6 +2,7 @@
 
 use axum::body::Body;
 use http::request::Parts;
+use http_body::Body as _;
 use ursula_common::error::Retry;
 use ursula_common::verb::{Created, Op, OpResult, Reply, Trim};
 use ursula_common::{Check, ClientOffset, ContentType, Error, StreamKey};
@@ -10,7 +11,7 @@ use ursula_protocol::{self as protocol, AppendParts, CreateParts, ProtocolError,
 
 use super::answer::{Answer, HandlerError, changed_if, location};
 use super::appender::{self, Arrival, prepare_creation};
-use super::upload::{Upload, read_body};
+use super::upload::{self, Upload, read_body};
 use crate::app::App;
 use crate::http::access::Caller;
 
@@ -123,12 +124,29 @@ async fn submit_create(gateway: &App, op: &Op) -> OpResult {
     reply
 }
 
-pub(super) async fn delete(gateway: &App, key: StreamKey) -> Answer {
+/// Refuses a `DELETE` with a body. The connection stays open if a body of known length could be skipped.
+async fn require_no_body(gateway: &App, head: &Parts, body: Body) -> Result<(), HandlerError> {
+    let announced = body.size_hint().lower().min(upload::SKIPPED_BYTES_MAX as u64) as usize;
+    let is_skipped = upload::skip_at_most(announced, &head.headers, body, gateway.config.body_timeout()).await;
+    let refusal = || HandlerError::from(ursula_protocol::delete_with_body());
+
+    match (is_skipped, announced) {
+        (true, 0) => Ok(()),
+        (true, _) => Err(refusal()),
+        (false, _) => Err(refusal().closing()),
+    }
+}
+
+pub(super) async fn delete(gateway: &App, key: StreamKey, head: &Parts, body: Body) -> Answer {
+    require_no_body(gateway, head, body).await?;
+
     gateway.cluster.submit(&Op::Delete(key)).await?;
     Ok(respond::deleted())
 }
 
-pub(super) async fn trim(gateway: &App, trim: Trim, check: Check, head: &Parts) -> Answer {
+pub(super) async fn trim(gateway: &App, trim: Trim, check: Check, head: &Parts, body: Body) -> Answer {
+    require_no_body(gateway, head, body).await?;
+
     let may_lose_state = ursula_protocol::fold::may_lose_state(head.uri.query())?;
     let info = gateway.cluster.describe(&trim.key).await?;
     info.accept(ClientOffset { at: trim.to, check })?;
