@@ -3,7 +3,7 @@
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The file that makes a directory a data directory.
 pub const IDENTITY_FILE: &str = "identity.toml";
@@ -39,4 +39,11 @@ fn restrict(dir: &Path) -> io::Result<()> {
     }
 
     fs::set_permissions(dir, Permissions::from_mode(mode & !(ACCESS_OF_GROUP | ACCESS_OF_OTHERS)))
+}
+
+/// The folders that can be the data directory of a store: those above its path, and those above the target of a link.
+pub fn parents_of_store(folder: &Path) -> impl Iterator<Item = PathBuf> {
+    let paths = [Some(folder.to_owned()), folder.canonicalize().ok()];
+
+    paths.into_iter().flatten().flat_map(|path| path.ancestors().map(Path::to_owned).collect::<Vec<_>>())
 }

@@ -87,11 +87,10 @@ impl StoppedServer {
 
     /// The data directory of `cluster` that contains a folder, if there is one and it has a log.
     pub fn around(folder: &Path, cluster: ClusterId) -> Option<PathBuf> {
-        let resolved = folder.canonicalize().ok();
         // A directory with a damaged identity may be that of the cluster.
-        let is_own = |dir: &&Path| stored_cluster(dir).map_or(true, |found| found == Some(cluster));
-        let dirs = folder.ancestors().chain(resolved.iter().flat_map(|resolved| resolved.ancestors()));
-        dirs.filter(|dir| dir.join("log").is_dir()).find(is_own).map(Path::to_owned)
+        let is_own = |dir: &PathBuf| stored_cluster(dir).map_or(true, |found| found == Some(cluster));
+
+        ursula_common::data_dir::parents_of_store(folder).filter(|dir| dir.join("log").is_dir()).find(is_own)
     }
 
     /// Whether the history of a group is in an object store.

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::path::Path;
 
-use ursula_common::data_dir::make_private;
+use ursula_common::data_dir::{make_private, parents_of_store};
 use ursula_gateway::GatewayConfig;
 
 use crate::unfinished_dir;
@@ -40,8 +40,7 @@ pub(super) fn protect(dir: &Path, gateway: &GatewayConfig) -> Result<(), String>
 
 /// Gives a restored directory the protection of the data directory around the folder of its backup.
 pub(crate) fn inherit_protection(dir: &Path, backup: &Path) -> Result<(), String> {
-    let backup = backup.canonicalize().map_err(|error| format!("cannot resolve {}: {error}", backup.display()))?;
-    let was_protected = backup.ancestors().any(|old| old.join(TOKENS_REQUIRED).exists());
+    let was_protected = parents_of_store(backup).any(|old| old.join(TOKENS_REQUIRED).exists());
 
     if was_protected { require_tokens(dir) } else { Ok(()) }
 }
