@@ -1,8 +1,8 @@
 //! Names of buckets and streams, checked once when they are parsed.
 
 mod internal;
-mod kept;
 mod kind;
+mod soft_deleted;
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use crate::limits::{BUCKET_NAME_BYTES_MAX, STREAM_NAME_BYTES_MAX};
 pub use internal::{InternalKind, is_internal};
-pub use kept::{FIRST_NAME, kept_prefix};
 pub use kind::StreamKind;
+pub use soft_deleted::{FIRST_NAME, soft_deleted_prefix};
 
 /// Bucket names that are reserved for routes of the server.
 pub const RESERVED_BUCKETS: [&str; 5] = ["v1", "health", "ready", "metrics", "console"];
@@ -88,9 +88,9 @@ impl BucketName {
 }
 
 /// The name of a stream within its bucket: UTF-8 segments separated by `/`. Internally also the name of a companion,
-/// `<stream>//<upload>`, the stream that holds the bytes of a snapshot, that of an internal stream, or that of a kept stream.
-/// Text of a client can name none of these: they come from [`StreamName::companion`], from an [`InternalKind`], and from
-/// storage nodes.
+/// `<stream>//<upload>`, the stream that holds the bytes of a snapshot, that of an internal stream, or that of a
+/// soft-deleted stream. Text of a client can name none of these: they come from [`StreamName::companion`], from an
+/// [`InternalKind`], and from storage nodes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamName(Arc<str>);
 
@@ -103,12 +103,13 @@ impl StreamName {
         if is_internal(name) { Err(InvalidName::InternalStream) } else { Self::parse_plain(name) }
     }
 
-    /// Parses a name that was stored or sent by another tier. It may be the name of an internal or a kept stream.
+    /// Parses a name that was stored or sent by another tier. It may be the name of an internal or a soft-deleted
+    /// stream.
     ///
     /// # Errors
     /// The rule that the name breaks.
     pub fn parse_stored(name: &str) -> Result<Self, InvalidName> {
-        Self::parse_kept(name).map_or_else(|| Self::parse_plain(name), Ok)
+        Self::parse_soft_deleted(name).map_or_else(|| Self::parse_plain(name), Ok)
     }
 
     fn parse_plain(name: &str) -> Result<Self, InvalidName> {
@@ -149,8 +150,8 @@ impl StreamName {
 
     /// What its stream is for.
     pub fn kind(&self) -> StreamKind {
-        if self.is_kept() {
-            StreamKind::Kept
+        if self.is_soft_deleted() {
+            StreamKind::SoftDeleted
         } else if is_internal(&self.0) {
             StreamKind::Internal
         } else if self.is_companion() {
@@ -175,9 +176,10 @@ impl StreamName {
         self.is_companion() && !stream.is_companion() && self.owner() == stream.owner()
     }
 
-    /// The name that clients know: for a companion that of its stream, for a kept stream the one before its deletion.
+    /// The name that clients know: for a companion that of its stream, for a soft-deleted stream the one before its
+    /// deletion.
     pub fn owner(&self) -> &str {
-        kept::split(&self.0).or_else(|| split_companion(&self.0)).map_or(&self.0, |(owner, _)| owner)
+        soft_deleted::split(&self.0).or_else(|| split_companion(&self.0)).map_or(&self.0, |(owner, _)| owner)
     }
 
     /// The name as text.

@@ -60,7 +60,7 @@ pub enum Op {
     FireTimer(FireTimer),
     /// Deletes a stream. Its bucket may keep it for a time.
     Delete(StreamKey),
-    /// Gives a kept stream its name back.
+    /// Gives a soft-deleted stream its name back.
     Undelete(Incarnation),
     /// Removes a stream without forks at once, also a kept one.
     Erase(Incarnation),

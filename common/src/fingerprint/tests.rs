@@ -35,7 +35,7 @@ fn snapshots_and_kept_streams_have_the_fingerprint_of_their_name() {
     let chat = key("chats/1");
 
     assert_eq!(Fingerprint::of(&chat.companion(7)), Fingerprint::of(&chat));
-    assert_eq!(Fingerprint::of(&chat.kept(StreamId(7))), Fingerprint::of(&chat));
+    assert_eq!(Fingerprint::of(&chat.soft_deleted(StreamId(7))), Fingerprint::of(&chat));
 }
 
 #[test]

@@ -10,7 +10,7 @@ pub enum StreamKind {
     /// It holds state of the gateways.
     Internal,
     /// It was deleted, and can be undeleted.
-    Kept,
+    SoftDeleted,
 }
 
 impl StreamKind {
@@ -18,7 +18,7 @@ impl StreamKind {
     pub fn is_visible(self) -> bool {
         match self {
             StreamKind::Client => true,
-            StreamKind::Companion | StreamKind::Internal | StreamKind::Kept => false,
+            StreamKind::Companion | StreamKind::Internal | StreamKind::SoftDeleted => false,
         }
     }
 
@@ -26,7 +26,7 @@ impl StreamKind {
     pub fn is_announced(self) -> bool {
         match self {
             StreamKind::Client | StreamKind::Internal => true,
-            StreamKind::Companion | StreamKind::Kept => false,
+            StreamKind::Companion | StreamKind::SoftDeleted => false,
         }
     }
 }

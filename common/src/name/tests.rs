@@ -82,9 +82,9 @@ fn parses_names_of_companions() {
 #[test]
 fn a_kept_stream_has_a_name_that_no_client_can_send() {
     let name = StreamName::parse(&"n".repeat(STREAM_NAME_BYTES_MAX)).unwrap();
-    let kept = name.kept(crate::StreamId(26));
+    let kept = name.soft_deleted(crate::StreamId(26));
     assert_eq!(kept.as_str(), format!("\x01{name}\x01000000000000001a"));
-    assert!(kept.is_kept() && !kept.is_companion() && kept.as_str() < FIRST_NAME);
+    assert!(kept.is_soft_deleted() && !kept.is_companion() && kept.as_str() < FIRST_NAME);
     assert_eq!((kept.owner(), kept.companion(7)), (name.as_str(), name.companion(7)));
     assert_eq!(StreamName::parse_any(kept.as_str()), Ok(kept.clone()));
     assert!(StreamName::parse(kept.as_str()).is_err());

@@ -30,8 +30,9 @@ pub struct DeletedParts {
 impl DeletedParts {
     pub(crate) fn parse(bucket: BucketName, text: Option<&str>) -> Result<DeletedParts, ProtocolError> {
         let cursor = |after: String| {
-            let kept =
-                after.split_once(':').and_then(|(id, name)| Some(StreamName::parse(name).ok()?.kept(stream_id(id)?)));
+            let kept = after
+                .split_once(':')
+                .and_then(|(id, name)| Some(StreamName::parse(name).ok()?.soft_deleted(stream_id(id)?)));
             kept.ok_or(ProtocolError::InvalidQuery { name: "after", problem: "must be the `next` of the page before" })
         };
         let (prefix, after) =

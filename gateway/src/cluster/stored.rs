@@ -29,7 +29,7 @@ pub(crate) struct StoredStream {
 pub(crate) struct StoredQuery<'a> {
     pub(crate) bucket: &'a BucketName,
     pub(crate) part: &'a Part,
-    /// [`StreamKind::Client`] or [`StreamKind::Kept`].
+    /// [`StreamKind::Client`] or [`StreamKind::SoftDeleted`].
     pub(crate) kind: StreamKind,
     /// The most streams of each group in a page.
     pub(crate) limit: u32,
@@ -42,12 +42,12 @@ pub(crate) struct StoredQuery<'a> {
 }
 
 impl<'a> StoredQuery<'a> {
-    /// All kept streams that had these names.
-    pub(crate) fn kept(bucket: &'a BucketName, part: &'a Part) -> StoredQuery<'a> {
+    /// All soft-deleted streams that had these names.
+    pub(crate) fn soft_deleted(bucket: &'a BucketName, part: &'a Part) -> StoredQuery<'a> {
         StoredQuery {
             bucket,
             part,
-            kind: StreamKind::Kept,
+            kind: StreamKind::SoftDeleted,
             limit: LIST_ITEMS_MAX,
             since: Millis(0),
             before: None,
@@ -81,7 +81,7 @@ impl Cluster {
     /// The same after any text.
     pub(crate) async fn list_stored_after(&self, query: StoredQuery<'_>, after: &str) -> Result<StoredPage, Error> {
         let StoredQuery { bucket, part, kind, limit, since, before, conditions } = query;
-        let kept = kind == StreamKind::Kept;
+        let kept = kind == StreamKind::SoftDeleted;
         let groups: Vec<GroupId> = match part.is_name {
             true => vec![
                 self.group_of(&StreamKey::parse(bucket.as_str(), &part.text).map_err(|_| Error::Malformed)?).await?,
@@ -139,9 +139,9 @@ impl Cluster {
     }
 
     /// Of the streams of a name that can be undeleted, the one that was deleted last.
-    pub(crate) async fn last_kept(&self, key: &StreamKey) -> Result<Option<StreamId>, Error> {
+    pub(crate) async fn last_soft_deleted(&self, key: &StreamKey) -> Result<Option<StreamId>, Error> {
         let part = &Part::name(key.name.as_str());
-        let query = StoredQuery::kept(&key.bucket, part);
+        let query = StoredQuery::soft_deleted(&key.bucket, part);
         let (mut last, mut after) = (None, None);
         loop {
             let streams;
@@ -155,9 +155,9 @@ impl Cluster {
     }
 
     /// Whether a bucket has deleted streams that it keeps, or that their forks need.
-    pub(crate) async fn has_kept_streams(&self, bucket: &BucketName) -> Result<bool, Error> {
+    pub(crate) async fn has_soft_deleted_streams(&self, bucket: &BucketName) -> Result<bool, Error> {
         let all = Part::prefix("");
-        let query = StoredQuery { limit: 1, ..StoredQuery::kept(bucket, &all) };
+        let query = StoredQuery { limit: 1, ..StoredQuery::soft_deleted(bucket, &all) };
         Ok(!self.first_stored(query).await?.is_empty())
     }
 

@@ -156,7 +156,7 @@ impl World {
     }
 
     fn tidy(&mut self) {
-        let deleted = self.tails.begin_kept(&self.state, Millis(self.now));
+        let deleted = self.tails.begin_soft_deleted(&self.state, Millis(self.now));
         self.decide(|transition| transition.tidy(&deleted));
     }
 

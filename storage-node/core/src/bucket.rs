@@ -13,7 +13,7 @@ use crate::quota::share::{Share, Shares};
 use crate::saga::{BucketSaga, Phase, Saga};
 use crate::state::{Bucket, Caller};
 use crate::stream::Presence;
-use crate::{Answer, Effect, State, keep, offload};
+use crate::{Answer, Effect, State, offload, soft_delete};
 
 /// Largest number of removed buckets that a group remembers.
 pub(crate) const DROPPED_MAX: usize = 1024;
@@ -202,7 +202,7 @@ pub(crate) fn install(state: &mut State, step: BucketStep, is_limited: bool) -> 
         bucket.settings.default_ttl = step.default_ttl;
         let before = std::mem::replace(&mut bucket.settings.keep_deleted, step.keep_deleted);
         if before != step.keep_deleted {
-            keep::reschedule(state, &step.bucket, before, step.keep_deleted);
+            soft_delete::reschedule(state, &step.bucket, before, step.keep_deleted);
         }
     }
     state.mark_group_changed();
@@ -219,7 +219,7 @@ pub(crate) fn drop(state: &mut State, step: BucketStep, effects: &mut Vec<Effect
         if bucket.order >= order {
             return Ok(Reply::Done);
         }
-        // The job may end its kept streams: the meta group asks again.
+        // The job may end its soft-deleted streams: the meta group asks again.
         if state.maintenance.reschedules.contains_key(&name) {
             return Err(Error::Overloaded);
         }

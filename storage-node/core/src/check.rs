@@ -11,12 +11,12 @@ use ursula_common::{GroupId, Millis, Offset, StreamKey};
 use crate::bucket::DROPPED_MAX;
 use crate::cluster::is_sound;
 use crate::fork::RELEASED_MAX;
-use crate::keep::KeptIndex;
 use crate::offload::Queued;
 use crate::quota::usage::Usage;
 use crate::retained::{MARKS_MAX, Retained};
 use crate::saga::{Phase, Saga};
 use crate::skew::Skew;
+use crate::soft_delete::SoftDeletedIndex;
 use crate::state::Bucket;
 use crate::stream::{ForkStart, Life, Presence, RareState, Stream};
 use crate::stream_snapshots::RETIRED_MAX;
@@ -45,14 +45,18 @@ impl View<'_> {
 impl State {
     fn check_streams(&self) {
         let (mut ids, mut indexed) = (BTreeSet::new(), SharedMap::default());
-        let mut kept = KeptIndex::default();
+        let mut kept = SoftDeletedIndex::default();
         for (key, stream) in self.all_streams() {
             let (stream, is_changed) = (&*stream, self.streams.changed.get(&key).is_some());
-            kept.count += usize::from(key.name.is_kept());
+            kept.count += usize::from(key.name.is_soft_deleted());
             if is_changed {
                 kept.add_sources(&key, stream);
             }
-            assert_eq!(key == key.kept(stream.id), stream.deletion().is_some(), "a kept stream is named by its id");
+            assert_eq!(
+                key == key.soft_deleted(stream.id),
+                stream.deletion().is_some(),
+                "a kept stream is named by its id"
+            );
             assert!(self.group != GroupId::META, "the meta group holds no streams");
             assert!(ids.insert(stream.id) && stream.id.0 < self.next_stream, "the id of {key} is unique");
             check_stream(stream);
@@ -108,8 +112,12 @@ impl State {
     fn check_snapshots(&self, key: &StreamKey, stream: &Stream) {
         if key.name.is_companion() {
             let owner = key.owner();
-            let kept =
-                self.streams.walk_kept(&key.bucket, &Part::name(owner.name.as_str()), Bound::Unbounded, Millis(0));
+            let kept = self.streams.walk_soft_deleted(
+                &key.bucket,
+                &Part::name(owner.name.as_str()),
+                Bound::Unbounded,
+                Millis(0),
+            );
             let live = self.stream(&owner).filter(|owner| owner.presence == Presence::Live);
             let is_named =
                 kept.filter_map(|(_, kept)| kept).chain(live.clone()).any(|owner| owner.names_upload(&key.name));
@@ -138,8 +146,8 @@ impl State {
                 "the upload of a snapshot is complete and closed"
             );
         }
-        // A kept stream catches up when it is undeleted.
-        if key.name.is_kept() {
+        // A soft-deleted stream catches up when it is undeleted.
+        if key.name.is_soft_deleted() {
             return;
         }
         assert!(all.unneeded(|known| self.is_restorable(key, known)).is_empty(), "each retired snapshot is needed");

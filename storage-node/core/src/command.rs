@@ -96,7 +96,7 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// An event of a stream; `None` for a companion or a kept stream, which readers cannot see.
+    /// An event of a stream; `None` for a companion or a soft-deleted stream, which readers cannot see.
     pub(crate) fn event(key: &StreamKey, stream: StreamId, event: StreamEvent) -> Option<Effect> {
         key.name.kind().is_announced().then(|| Effect::Event { key: key.clone(), stream, event })
     }

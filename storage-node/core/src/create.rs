@@ -98,7 +98,7 @@ fn same_configuration(stream: &Stream, create: &Create, default_ttl: Option<u64>
     let same_fork = match (stream.fork(), &create.fork) {
         (None, None) => true,
         (Some(link), Some(wanted)) => {
-            (link.source == wanted.source || link.source.kept(link.source_id) == wanted.source)
+            (link.source == wanted.source || link.source.soft_deleted(link.source_id) == wanted.source)
                 && wanted.offset.is_none_or(|offset| stream.resolve(offset) == link.anchor)
                 && wanted.sub_offset == link.sub_offset
         }

@@ -68,7 +68,7 @@ pub(crate) fn add(entries: &mut Vec<Entry>, key: &StreamKey, stream: &Stream) {
         entries.push((deadline_key(TIMER, deadline), name()));
     }
     entries.extend(stream.ticket().map(|ticket| (number_key(TICKET, ticket), name())));
-    if key.name.is_kept() {
+    if key.name.is_soft_deleted() {
         entries.extend(stream.forks().map(|fork| (source_key(fork), name())));
     }
     if !key.name.kind().is_visible() {
@@ -121,7 +121,7 @@ pub(crate) fn number_key(kind: u8, number: u64) -> Vec<u8> {
     [&[kind][..], &number.to_be_bytes()].concat()
 }
 
-/// The key under which the kept source of a fork is named.
+/// The key under which the soft-deleted source of a fork is named.
 pub(crate) fn source_key((key, id): &ForkId) -> Vec<u8> {
     named(&number_key(SOURCE, id.0), &key.bucket, key.name.as_str())
 }

@@ -6,7 +6,7 @@ use ursula_common::{Error, Millis, StreamKey};
 
 use crate::indexes::stored_deadlines;
 use crate::stream::{Life, Presence};
-use crate::{Effect, State, View, keep, trim};
+use crate::{Effect, State, View, soft_delete, trim};
 
 /// Largest number of deadlines that one command handles before the group [works in pieces](State::works_in_pieces).
 pub(crate) const EXPIRE_STREAMS_MAX: usize = 1000;
@@ -19,7 +19,7 @@ pub(crate) fn delete(state: &mut State, key: &StreamKey, effects: &mut Vec<Effec
     }
     let is_of_client = key.name.kind().is_visible();
     match state.buckets.get(&key.bucket).and_then(|bucket| bucket.settings.keep_deleted).filter(|_| is_of_client) {
-        Some(seconds) => keep::keep(state, key, seconds, effects),
+        Some(seconds) => soft_delete::keep(state, key, seconds, effects),
         None => state.end_stream(key, Presence::Deleted, effects),
     }
     Ok(Reply::Done)
@@ -39,7 +39,7 @@ pub(crate) fn expire(state: &mut State, effects: &mut Vec<Effect>) -> Result<Rep
         state.pull_due(&mut stored);
         let Some((&(at, id), _)) = state.deadlines.first().filter(|((at, _), _)| *at <= state.now) else { break };
         let Some(key) = state.deadlines.remove(&(at, id)) else { break };
-        keep::catch_up(state, &key);
+        soft_delete::catch_up(state, &key);
         let (now, skew) = (state.now, state.skew);
         let Some(stream) = state.streams.changed_mut(&key) else { continue };
         if stream.due(now, skew) {

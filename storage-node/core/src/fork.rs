@@ -59,7 +59,7 @@ pub(crate) fn acquire(state: &mut State, acquire: AcquireFork, effects: &mut Vec
     stream.add_fork(id.clone(), start);
     let point = point(stream, start);
     state.streams.changed.bytes += FORK_BYTES;
-    if source.name.is_kept() {
+    if source.name.is_soft_deleted() {
         state.kept.sources.insert(id, source.clone());
     }
     state.mark_changed(source);

@@ -281,7 +281,7 @@ impl State {
         let packs = index.footprint_so_far(stream, catalogue.next());
 
         let is_inherited = heir.is_some_and(|heir| self.add_to_footprint(heir, &packs));
-        let has_expired = !key.name.is_kept() && stream.due(self.now, self.skew);
+        let has_expired = !key.name.is_soft_deleted() && stream.due(self.now, self.skew);
         let entries_max = if has_expired { EXPIRED_ENTRIES_MAX } else { NAME_ENTRIES_MAX };
         let Some(index) = self.garbage_index_mut() else { return };
         if is_inherited {

@@ -1,4 +1,5 @@
-//! The orders in which commands find streams: by deadline, by ticket in the offload queue, and kept sources by their forks.
+//! The orders in which commands find streams: by deadline, by ticket in the offload queue, and soft-deleted sources by
+//! their forks.
 //!
 //! Memory has the entries of changed streams, and commands maintain them. Tables have the entries of the others; one of a stream that
 //! has changed since is outdated.
@@ -117,8 +118,8 @@ impl State {
         stored.filter(|(_, key)| self.streams.changed.get(key).is_none()).take(self.stored.tickets)
     }
 
-    /// The kept stream on which a fork holds a reference.
-    pub(crate) fn kept_source(&self, fork: &ForkId) -> Option<StreamKey> {
+    /// The soft-deleted stream on which a fork holds a reference.
+    pub(crate) fn soft_deleted_source(&self, fork: &ForkId) -> Option<StreamKey> {
         let stored = || self.streams.reader.get(&entries::source_key(fork), entries::decode_key);
         let stored = || (self.kept.count > 0).then(stored)?.filter(|key| self.streams.changed.get(key).is_none());
         self.kept.sources.get(fork).cloned().or_else(stored)

@@ -136,8 +136,8 @@ fn only_stream(op: &Op, clock: Millis) -> Option<&StreamKey> {
             };
             (!is_over && !create.key.name.is_companion()).then_some(&create.key)
         }
-        // The record of a kept stream may not show that it has expired.
-        Op::Touch(key) => Some(key).filter(|key| !key.name.is_kept()),
+        // The record of a soft-deleted stream may not show that it has expired.
+        Op::Touch(key) => Some(key).filter(|key| !key.name.is_soft_deleted()),
         Op::Append(_) | Op::PatchAttributes(_) | Op::ChangeTimer(_) | Op::Trim(_) => op.stream_key(),
         Op::FireTimer(fire) => Some(&fire.key),
         _ => None,

@@ -8,7 +8,7 @@ use ursula_common::selection::Part;
 use ursula_common::verb::Reply;
 use ursula_common::{BucketName, Error, Millis, StreamKey};
 
-use crate::keep::{self, Reschedule};
+use crate::soft_delete::{self, Reschedule};
 use crate::stream::Stream;
 use crate::streams::present;
 use crate::{SharedMap, State, View, migrate};
@@ -140,7 +140,7 @@ fn advance(state: &mut State, job: Job, from: &Position, streams_max: usize) -> 
         }
         Job::Reschedule => {
             for (key, _) in streams {
-                keep::catch_up(state, &key);
+                soft_delete::catch_up(state, &key);
             }
             if next.is_none() {
                 state.maintenance.reschedules.remove(&from.bucket);
@@ -173,7 +173,9 @@ impl State {
     fn piece(&self, job: Job, from: &Position, streams_max: usize) -> Piece {
         let Position { bucket, name } = from;
         let mut walk = match job {
-            Job::Reschedule => present(self.streams.walk_kept(bucket, &Part::prefix(""), Included(name), Millis(0))),
+            Job::Reschedule => {
+                present(self.streams.walk_soft_deleted(bucket, &Part::prefix(""), Included(name), Millis(0)))
+            }
             Job::Count | Job::Offload => self.streams.all(bucket, Included(name)),
         };
         let mut streams = Vec::new();

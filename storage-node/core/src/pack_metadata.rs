@@ -261,8 +261,8 @@ impl StreamMetadata {
 
     /// Gives the stream another id, and sets the newest pack with its bytes; 0 if it has none of its own.
     pub fn relocate(&mut self, id: StreamId, pack: u64) {
-        if self.key.name.is_kept() {
-            self.key = self.key.kept(id);
+        if self.key.name.is_soft_deleted() {
+            self.key = self.key.soft_deleted(id);
         }
         let stream = Arc::make_mut(&mut self.stream);
         stream.id = id;

@@ -162,12 +162,13 @@ impl State {
         self.packs.is_none() || published.since == 0 && companion().is_some_and(|companion| companion.is_offloaded())
     }
 
-    /// Removes the companions of a stream that has ended. Other published ones of its name belong to kept streams.
+    /// Removes the companions of a stream that has ended. Other published ones of its name belong to soft-deleted
+    /// streams.
     pub(crate) fn remove_companions(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) {
         let Some(stream) = self.stream(key).filter(|_| !key.name.is_companion()) else { return };
         let is_own = |name: &StreamName, companion: &Stream| match companion.life {
             Life::Forever => stream.names_upload(name),
-            Life::Ttl(_) | Life::DefaultTtl(_) | Life::Until => !key.name.is_kept(),
+            Life::Ttl(_) | Life::DefaultTtl(_) | Life::Until => !key.name.is_soft_deleted(),
         };
         for companion in self.companions(key, is_own) {
             self.remove_companion(key, &companion, effects);

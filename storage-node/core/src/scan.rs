@@ -34,8 +34,8 @@ pub(crate) enum Among<'a> {
     Current,
     /// The same, but streams without this term may be left out.
     WithTerm(Term<'a>),
-    /// Those of kept streams.
-    Kept,
+    /// Those of soft-deleted streams.
+    SoftDeleted,
 }
 
 /// A part of a list, in the order of stored names.
@@ -108,7 +108,7 @@ impl View<'_> {
             let steps = match among {
                 Among::Current => shortcut.walk(part, Included(&first), since),
                 Among::WithTerm(term) => streams.walk_term(bucket, term, part, &first),
-                Among::Kept => streams.walk_kept(bucket, part, Included(&first), since),
+                Among::SoftDeleted => streams.walk_soft_deleted(bucket, part, Included(&first), since),
             };
 
             for (name, stream) in steps {

@@ -18,7 +18,6 @@ use crate::append::Author;
 use crate::content_types::ContentTypes;
 use crate::import::{self, Import};
 use crate::indexes::StoredOrders;
-use crate::keep::{self, KeptIndex};
 use crate::maintenance::{self, Maintenance};
 use crate::offload::{self, Packs};
 use crate::pack_metadata::PackNotes;
@@ -29,6 +28,7 @@ use crate::quota::usage::Usage;
 use crate::saga::{self, Saga, Sagas};
 use crate::session::Sessions;
 use crate::skew::{self, Skew};
+use crate::soft_delete::{self, SoftDeletedIndex};
 use crate::stream::{ForkId, Presence, Stream};
 use crate::streams::Streams;
 use crate::timer_order::TimerOrder;
@@ -88,7 +88,7 @@ pub struct State {
     pub(crate) writes_stopped: bool,
     /// See [`Op::BeginLevelFive`].
     pub(crate) has_level_five: bool,
-    pub(crate) kept: KeptIndex,
+    pub(crate) kept: SoftDeletedIndex,
     /// Only in the meta group.
     pub(crate) purges: Purges,
     /// The first and the last number of each range of [held](Purges::held) requests.
@@ -158,7 +158,7 @@ impl State {
             max_snapshots_enabled: false,
             writes_stopped: false,
             has_level_five: false,
-            kept: KeptIndex::default(),
+            kept: SoftDeletedIndex::default(),
             purges: Purges::default(),
             held_requests: Arc::default(),
             erased_names: ErasedNames::default(),
@@ -246,9 +246,9 @@ impl State {
             Op::FireTimer(fire) => timer::fire(self, fire, effects),
             Op::PatchAttributes(patch) => attributes::patch(self, &patch, effects),
             Op::Delete(key) => expire::delete(self, &key, effects),
-            Op::Undelete(stream) => keep::undelete(self, &stream, effects),
-            Op::Erase(stream) => keep::erase(self, &stream, effects),
-            Op::EraseUnchanged(erase) => keep::erase_unchanged(self, &erase, effects),
+            Op::Undelete(stream) => soft_delete::undelete(self, &stream, effects),
+            Op::Erase(stream) => soft_delete::erase(self, &stream, effects),
+            Op::EraseUnchanged(erase) => soft_delete::erase_unchanged(self, &erase, effects),
             Op::Touch(key) => expire::touch(self, &key, effects),
             Op::Trim(trim) => trim::trim(self, trim, effects),
             Op::PublishSnapshot(publish) => publish::publish(self, publish, effects),
@@ -312,7 +312,7 @@ impl State {
     /// depend on when the sweep runs. The stream is [pulled](State::pull).
     pub(crate) fn expire_if_due(&mut self, key: &StreamKey, effects: &mut Vec<Effect>) {
         self.pull(key);
-        keep::catch_up(self, key);
+        soft_delete::catch_up(self, key);
         let Some(stream) = self.stream(key) else { return };
         if stream.due(self.now, self.skew) {
             self.end_stream(key, Presence::Expired, effects);
@@ -336,7 +336,7 @@ impl State {
         if let Some(bucket) = self.buckets.get_mut(&key.bucket) {
             bucket.shares.add(self.counting, &key.name, &stream);
             bucket.usage.add(&self.maintenance, key, &stream);
-            self.kept.count += usize::from(key.name.is_kept());
+            self.kept.count += usize::from(key.name.is_soft_deleted());
             self.last_stamp = self.last_stamp.max(stream.appended);
             self.stream_count += 1;
             self.timers.pending += stream.pending_timers().len();
@@ -383,7 +383,7 @@ impl State {
         bucket.shares.remove(self.counting, &key.name, &stream);
         bucket.usage.remove(&self.maintenance, key, &stream);
         self.stream_count -= 1;
-        self.kept.count -= usize::from(key.name.is_kept());
+        self.kept.count -= usize::from(key.name.is_soft_deleted());
         self.kept.remove_sources(key, &stream);
         self.deadlines.remove(&(stream.indexed, stream.id));
         if let Some(packs) = &mut self.packs {

@@ -20,7 +20,7 @@ pub struct StoredQuery {
     pub bucket: BucketName,
     /// The names that clients know.
     pub part: Part,
-    /// Whether kept streams are wanted, or else the others.
+    /// Whether soft-deleted streams are wanted, or else the others.
     pub kept: bool,
     /// The stored name after which the answer begins.
     pub after: String,
@@ -70,7 +70,8 @@ impl View<'_> {
             return Ok(Page { streams: Vec::from_iter(found), next: None });
         }
 
-        let (among, kind) = if *kept { (Among::Kept, StreamKind::Kept) } else { (Among::Current, StreamKind::Client) };
+        let (among, kind) =
+            if *kept { (Among::SoftDeleted, StreamKind::SoftDeleted) } else { (Among::Current, StreamKind::Client) };
         let selection = Selection::new(bucket.clone(), vec![part.clone()]);
         let scan = Scan { among, since: *since, conditions, ..Scan::new(&selection, Excluded(after), *limit) };
         let times = *since..before.unwrap_or(Millis(u64::MAX));

@@ -10,10 +10,10 @@ use ursula_common::{
     StreamKey, StreamName, limits,
 };
 
-use crate::keep::Deletion;
 use crate::offload::StreamOffload;
 use crate::retained::Retained;
 use crate::skew::Skew;
+use crate::soft_delete::Deletion;
 use crate::stream_snapshots::{PublishedSnapshot, StreamSnapshots};
 use crate::stream_timers::StreamTimers;
 
@@ -106,7 +106,7 @@ pub(crate) struct Extras {
     former: Box<[Former]>,
     /// For forks: see [`Lineage::inherited`].
     inherited: Option<Arc<[Inherited]>>,
-    /// For kept streams.
+    /// For soft-deleted streams.
     deletion: Option<Deletion>,
     attributes: Option<Attributes>,
     timers: Option<Box<StreamTimers>>,
@@ -207,7 +207,7 @@ impl Stream {
         self.lineage().show(at)
     }
 
-    /// The deletion of a kept stream.
+    /// The deletion of a soft-deleted stream.
     pub(crate) fn deletion(&self) -> Option<Deletion> {
         self.extras()?.deletion
     }
@@ -399,7 +399,7 @@ impl Stream {
             Life::Forever => kept_until,
             // A run that sleeps is in use.
             Life::Ttl(_) | Life::DefaultTtl(_) if !self.pending_timers().is_empty() => None,
-            // No client can renew the time to live of a kept stream.
+            // No client can renew the time to live of a soft-deleted stream.
             Life::Ttl(seconds) | Life::DefaultTtl(seconds) => {
                 kept_until.or(Some(Millis(self.touched.0.saturating_add(seconds.get() * 1000))))
             }

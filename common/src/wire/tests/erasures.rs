@@ -1,4 +1,4 @@
-//! Ops about kept streams, erasures and purges.
+//! Ops about soft-deleted streams, erasures and purges.
 
 use super::*;
 use crate::verb::{BucketChange, ConfigureBucket, EraseUnchanged, GarbageStep, Incarnation, MarkErasure, PurgeStep};
@@ -52,7 +52,7 @@ fn ops_of_the_index_of_garbage_have_stable_bytes_and_need_level_4() {
 #[test]
 fn only_streams_of_clients_are_undeleted_and_erased() {
     let internal = StreamKey::parse_any("bk", "~ds/waker/all/bootstrap").expect("a name");
-    for key in [key("a").kept(StreamId(9)), key("a").companion(1), internal] {
+    for key in [key("a").soft_deleted(StreamId(9)), key("a").companion(1), internal] {
         let op = Op::Erase(Incarnation { key, id: StreamId(9) });
         assert_eq!(decode_op(encode_op(&op).into()), Err(Error::Malformed), "{op:?}");
     }

@@ -36,18 +36,18 @@ pub enum Phase {
 /// The lists of a phase, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pass {
-    /// Kept streams. One that is undeleted meanwhile is in the next list.
-    Kept = 0,
+    /// Soft-deleted streams. One that is undeleted meanwhile is in the next list.
+    SoftDeleted = 0,
     /// All others.
     Live = 1,
-    /// Kept streams again, for those that were deleted meanwhile.
-    KeptAgain = 2,
+    /// Soft-deleted streams again, for those that were deleted meanwhile.
+    SoftDeletedAgain = 2,
 }
 
 impl Position {
     /// The beginning of a phase.
     pub fn start(phase: Phase) -> Position {
-        Position { phase, pass: Pass::Kept, after: String::new() }
+        Position { phase, pass: Pass::SoftDeleted, after: String::new() }
     }
 
     /// The position after a name of this list.
@@ -59,10 +59,10 @@ impl Position {
     /// The beginning of the next list; `None` after the last one.
     pub fn next_list(&self) -> Option<Position> {
         let (phase, pass) = match (self.phase, self.pass) {
-            (phase, Pass::Kept) => (phase, Pass::Live),
-            (Phase::Preview, _) | (Phase::Remove, Pass::KeptAgain) => return None,
-            (phase, Pass::Live) => (phase, Pass::KeptAgain),
-            (Phase::Check, Pass::KeptAgain) => (Phase::Remove, Pass::Kept),
+            (phase, Pass::SoftDeleted) => (phase, Pass::Live),
+            (Phase::Preview, _) | (Phase::Remove, Pass::SoftDeletedAgain) => return None,
+            (phase, Pass::Live) => (phase, Pass::SoftDeletedAgain),
+            (Phase::Check, Pass::SoftDeletedAgain) => (Phase::Remove, Pass::SoftDeleted),
         };
         Some(Position { phase, pass, after: String::new() })
     }
@@ -94,7 +94,9 @@ fn decode(text: &str, query: QueryId, phases: &[Phase]) -> Option<Position> {
     let ([phase, pass], name) = bytes.split_first_chunk()?;
     Some(Position {
         phase: *phases.iter().find(|known| **known as u8 == *phase)?,
-        pass: [Pass::Kept, Pass::Live, Pass::KeptAgain].into_iter().find(|known| *known as u8 == *pass)?,
+        pass: [Pass::SoftDeleted, Pass::Live, Pass::SoftDeletedAgain]
+            .into_iter()
+            .find(|known| *known as u8 == *pass)?,
         after: std::str::from_utf8(name).ok()?.to_owned(),
     })
 }

@@ -86,7 +86,7 @@ fn conditions_are_complete_and_have_their_own_selector() {
 #[test]
 fn a_position_belongs_to_one_selection_method_and_cluster() {
     let id = |query, cluster| parts(query).unwrap().id(Some(ClusterId(cluster)));
-    let position = Position::start(Phase::Remove).after(&StreamName::parse("ä/b").unwrap().kept(StreamId(7)));
+    let position = Position::start(Phase::Remove).after(&StreamName::parse("ä/b").unwrap().soft_deleted(StreamId(7)));
     let text = position.text(id("all=true", 1));
     assert_eq!(Position::parse(&text, id("all=true&limit=5", 1), &[Phase::Remove]), Ok(position));
     assert!(Position::parse(&text, id("all=true", 1), &[Phase::Preview]).is_err());

@@ -69,7 +69,7 @@ pub(super) async fn delete(gateway: &App, bucket: BucketName) -> Answer {
     let mut deleted = gateway.cluster.submit(&op).await;
     // The folds of a bucket are deleted with it.
     if deleted == Err(Error::BucketNotEmpty)
-        && !gateway.cluster.has_kept_streams(&bucket).await?
+        && !gateway.cluster.has_soft_deleted_streams(&bucket).await?
         && gateway.folds.clear_bucket(&bucket).await?
     {
         deleted = gateway.cluster.submit(&op).await;

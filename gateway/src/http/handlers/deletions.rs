@@ -23,7 +23,7 @@ pub(super) async fn list(gateway: &App, parts: DeletedParts, caller: &Caller) ->
         let (part, mut after) = (Part { text, is_name }, after.clone());
         // One more than the page, to know whether another one follows.
         while found.len() <= limit as usize {
-            let query = StoredQuery { limit: limit + 1, ..StoredQuery::kept(&bucket, &part) };
+            let query = StoredQuery { limit: limit + 1, ..StoredQuery::soft_deleted(&bucket, &part) };
             let streams;
             (streams, after) = gateway.cluster.list_stored(query, after.as_ref()).await?;
             found.extend(streams.into_iter().filter_map(deleted));
@@ -48,7 +48,7 @@ pub(super) async fn undelete(gateway: &App, parts: UndeleteParts, caller: &Calle
     }
     let id = match id {
         Some(id) => id,
-        None => gateway.cluster.last_kept(&key).await?.ok_or(Error::NotKept)?,
+        None => gateway.cluster.last_soft_deleted(&key).await?.ok_or(Error::NotKept)?,
     };
     let stream = Incarnation { key, id };
     let created = match target == stream.key {
@@ -61,7 +61,7 @@ pub(super) async fn undelete(gateway: &App, parts: UndeleteParts, caller: &Calle
 /// Another name may belong to another group, so the stream comes back as a fork of the kept one, with copies of its snapshots.
 async fn undelete_as(gateway: &App, stream: &Incarnation, target: &StreamKey) -> Result<Created, Error> {
     let kept = gateway.cluster.find_stored(stream).await?.and_then(deleted).ok_or(Error::NotKept)?;
-    let source = stream.key.kept(stream.id);
+    let source = stream.key.soft_deleted(stream.id);
     let as_undelete = |error| match error {
         Error::StreamExists { .. } => Error::NameInUse,
         Error::ForkSourceNotFound | Error::ForkSourceGone | Error::StreamNotFound | Error::StreamGone => Error::NotKept,
@@ -82,7 +82,8 @@ async fn undelete_as(gateway: &App, stream: &Incarnation, target: &StreamKey) ->
     };
     let created = created(gateway.cluster.submit(&Op::Create(create)).await.map_err(as_undelete)?)?;
     if !created.new {
-        // Only a fork with exactly the content of the kept stream can be taken for the result of an earlier attempt.
+        // Only a fork with exactly the content of the soft-deleted stream can be taken for the result of an earlier
+        // attempt.
         let (found, end) = (gateway.cluster.describe(target).await?, kept.info.tail);
         if found.tail != end || found.fork.is_none_or(|link| link.at != end) {
             return Err(Error::NameInUse);

@@ -84,10 +84,10 @@ impl Selector<'_> {
     /// Lists about `wanted` streams.
     pub(super) async fn page(&self, from: &Position, wanted: usize) -> Result<Page, Error> {
         let EraseParts { bucket, part, conditions, before, .. } = self.parts;
-        let kind = if from.pass == Pass::Live { StreamKind::Client } else { StreamKind::Kept };
+        let kind = if from.pass == Pass::Live { StreamKind::Client } else { StreamKind::SoftDeleted };
         let share = wanted.min(PAGE_STREAMS) / self.cluster.data_groups().await?.max(1);
         let limit = share.max(GROUP_STREAMS_MIN) as u32;
-        let query = StoredQuery { kind, limit, conditions, before: *before, ..StoredQuery::kept(bucket, part) };
+        let query = StoredQuery { kind, limit, conditions, before: *before, ..StoredQuery::soft_deleted(bucket, part) };
         let (listed, last) = self.cluster.list_stored_after(query, &from.after).await?;
         let mut streams = Vec::new();
         let mut meter = Meter::default();
@@ -198,7 +198,7 @@ impl Selector<'_> {
         } else {
             Role::Other
         };
-        let is_deleted = is_detached || name.is_kept();
+        let is_deleted = is_detached || name.is_soft_deleted();
         Ok(Found { stream: Incarnation { key, id: info.id }, stored_name: name, role, is_deleted, forks, info })
     }
 
@@ -206,7 +206,7 @@ impl Selector<'_> {
         if stored.forks.is_empty() {
             return Ok(false);
         }
-        if stored.name.is_kept() {
+        if stored.name.is_soft_deleted() {
             return Ok(stored.deletion.is_none());
         }
         Ok(self.cluster.live_id(key).await? != Some(stored.info.id))

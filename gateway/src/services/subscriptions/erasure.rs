@@ -24,8 +24,8 @@ impl Subscriptions {
         stream::iter(keys).map(mark).buffer_unordered(ERASED_AT_ONCE).try_collect().await
     }
 
-    /// Removes those of these names that no live or kept stream has from all subscriptions of a bucket. Returns the garbage
-    /// that may still have them, for the purge.
+    /// Removes those of these names that no live or soft-deleted stream has from all subscriptions of a bucket. Returns
+    /// the garbage that may still have them, for the purge.
     pub(crate) async fn erase(
         &self,
         bucket: &BucketName,

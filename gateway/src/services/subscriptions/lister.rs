@@ -16,7 +16,7 @@ use crate::cluster::{ChangeSearch, Cluster};
 
 /// How long a decision waits for idle groups to move their time.
 const ADVANCE_PATIENCE: Duration = Duration::from_millis(300);
-/// Names whose kept streams are looked up at once.
+/// Names whose soft-deleted streams are looked up at once.
 const KEPT_AT_ONCE: usize = 32;
 
 /// Reads the streams of a subscription. The state was read before.
@@ -41,9 +41,10 @@ impl Lister<'_> {
         live_streams(self.cluster, self.bucket, names.iter().filter(|name| self.linked.contains(name))).await
     }
 
-    /// Enters the kept streams with these names, and those of the window with an append since their low watermark.
-    pub(super) async fn find_kept(&self, tails: &mut Tails, names: &[Arc<str>]) -> Result<(), Error> {
-        if !self.cluster.has_kept_streams(self.bucket).await? {
+    /// Enters the soft-deleted streams with these names, and those of the window with an append since their low
+    /// watermark.
+    pub(super) async fn find_soft_deleted(&self, tails: &mut Tails, names: &[Arc<str>]) -> Result<(), Error> {
+        if !self.cluster.has_soft_deleted_streams(self.bucket).await? {
             return Ok(());
         }
         let mut dropped = 0;
@@ -52,7 +53,7 @@ impl Lister<'_> {
             for name in names {
                 lookups.push(async move {
                     let part = Part::name(&**name);
-                    self.cluster.first_stored(self.kept_query(&part, Millis(0))).await
+                    self.cluster.first_stored(self.soft_deleted_query(&part, Millis(0))).await
                 });
             }
             for streams in try_join_all(lookups).await? {
@@ -62,9 +63,10 @@ impl Lister<'_> {
         let Window { from, until } = tails.window().clone();
         let since = self.state.low_watermark_from(&from);
         for part in self.linked.short_selection(self.bucket).parts() {
-            let mut after = StreamName::parse(&from).ok().map(|name| name.kept(StreamId(0)));
+            let mut after = StreamName::parse(&from).ok().map(|name| name.soft_deleted(StreamId(0)));
             loop {
-                let (streams, next) = self.cluster.list_stored(self.kept_query(part, since), after.as_ref()).await?;
+                let (streams, next) =
+                    self.cluster.list_stored(self.soft_deleted_query(part, since), after.as_ref()).await?;
                 dropped += self.keep(tails, streams);
                 after = next.filter(|next| until.as_deref().is_none_or(|until| next.owner() < until));
                 if after.is_none() {
@@ -78,8 +80,8 @@ impl Lister<'_> {
         Ok(())
     }
 
-    fn kept_query<'q>(&'q self, part: &'q Part, since: Millis) -> StoredQuery<'q> {
-        StoredQuery { since, ..StoredQuery::kept(self.bucket, part) }
+    fn soft_deleted_query<'q>(&'q self, part: &'q Part, since: Millis) -> StoredQuery<'q> {
+        StoredQuery { since, ..StoredQuery::soft_deleted(self.bucket, part) }
     }
 
     /// Returns the number of streams for which there was no room.

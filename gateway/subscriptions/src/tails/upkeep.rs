@@ -40,8 +40,8 @@ impl Tails {
         self.tally(Class::Retirable).streams + deleted >= OVERDUE_BATCHES * self.sizes.batch
     }
 
-    /// Begins a look for kept streams. Returns the deleted streams with a cursor that must be looked up.
-    pub fn begin_kept(&mut self, state: &State, now: Millis) -> Vec<Arc<str>> {
+    /// Begins a look for soft-deleted streams. Returns the deleted streams with a cursor that must be looked up.
+    pub fn begin_soft_deleted(&mut self, state: &State, now: Millis) -> Vec<Arc<str>> {
         self.kept.retain(|name, (_, until)| *until > now && state.has_cursor(name));
 
         let unknown = self.deleted(state).filter(|name| !self.kept.contains_key(*name));
@@ -101,7 +101,7 @@ impl Tails {
         self.kept.iter().map(|(name, (tail, _))| (name, tail))
     }
 
-    pub(crate) fn is_kept(&self, name: &str) -> bool {
+    pub(crate) fn is_soft_deleted(&self, name: &str) -> bool {
         self.kept.contains_key(name)
     }
 

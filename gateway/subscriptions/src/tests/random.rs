@@ -214,7 +214,7 @@ impl Model {
             Step::Wait(time) => self.world.now += time,
             Step::Check => self.world.check(),
             Step::Retire => {
-                let deleted = self.world.tails.begin_kept(&self.world.state, Millis(u64::MAX));
+                let deleted = self.world.tails.begin_soft_deleted(&self.world.state, Millis(u64::MAX));
                 for (name, stream) in &self.kept {
                     self.world.tails.keep(&self.world.state, name.as_str().into(), stream.tail.clone(), Millis(now));
                 }

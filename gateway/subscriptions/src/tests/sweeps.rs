@@ -135,7 +135,7 @@ impl Model {
     fn take(&mut self, step: Step) {
         match step {
             Step::Append(stream, is_fork) => self.append(name_of(stream), is_fork),
-            Step::Close(stream) => self.change(stream, |stream| stream.tail.is_closed |= !stream.is_kept),
+            Step::Close(stream) => self.change(stream, |stream| stream.tail.is_closed |= !stream.is_soft_deleted),
             Step::DeleteOrUndelete(stream) => self.delete_or_undelete(stream),
             Step::Trim(stream, reviews) => self.trim(stream, reviews),
             Step::Expire(stream, restarts) => self.expire(name_of(stream), restarts),

@@ -23,14 +23,15 @@ impl<'a> Transition<'a> {
         self.emit_state(Erased::default());
     }
 
-    /// Moves the low watermark if that is due, and removes cursors. The tails have the kept streams; `looked_up` are
-    /// the deleted streams that were looked for among them.
+    /// Moves the low watermark if that is due, and removes cursors. The tails have the soft-deleted streams;
+    /// `looked_up` are the deleted streams that were looked for among them.
     pub fn tidy(&mut self, looked_up: &[Arc<str>]) {
         self.count_missed();
 
         let is_counted = |name: &str| self.state.orphaned_mark(name, None).is_none();
-        let is_ended =
-            |name: &&Arc<str>| self.tails.gone().contains(*name) && !self.tails.is_kept(name) && is_counted(name);
+        let is_ended = |name: &&Arc<str>| {
+            self.tails.gone().contains(*name) && !self.tails.is_soft_deleted(name) && is_counted(name)
+        };
         let streams: Vec<_> = looked_up.iter().filter(is_ended).cloned().collect();
         if !streams.is_empty() {
             self.emit(Event::Forgotten { streams });
@@ -80,7 +81,7 @@ impl<'a> Transition<'a> {
         }
 
         // Open streams keep their cursors anyway, and their number has a limit.
-        let closed = unpinned.iter().filter(|(name, tail)| tail.is_closed && !self.tails.is_kept(name));
+        let closed = unpinned.iter().filter(|(name, tail)| tail.is_closed && !self.tails.is_soft_deleted(name));
         let mut created: Vec<Millis> = closed.map(|(_, tail)| tail.created).collect();
         created.sort_unstable();
 
@@ -88,7 +89,8 @@ impl<'a> Transition<'a> {
         Some(created.get(room).map_or(complete_before, |first_left| complete_before.min(*first_left)))
     }
 
-    /// The live and the kept streams that need a cursor before a low watermark passes them. It would hide their work.
+    /// The live and the soft-deleted streams that need a cursor before a low watermark passes them. It would hide their
+    /// work.
     fn without_cursor(&self) -> impl Iterator<Item = Stream<'a>> {
         let streams = self.tails.iter().chain(self.tails.kept());
         let unpinned = streams.filter(|(name, tail)| self.state.cursor(name, tail).is_none());

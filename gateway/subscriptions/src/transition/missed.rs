@@ -93,9 +93,9 @@ impl Transition<'_> {
         self.set_cursors(cursors);
     }
 
-    /// The cursor that keeps the position of a stream. A kept stream gets no mark, because it was deleted.
+    /// The cursor that keeps the position of a stream. A soft-deleted stream gets no mark, because it was deleted.
     pub(super) fn pin(&self, name: &str, tail: &Tail) -> Cursor {
-        let is_marked = self.tails.sizes().counts_missed && !self.tails.is_kept(name);
+        let is_marked = self.tails.sizes().counts_missed && !self.tails.is_soft_deleted(name);
         if is_marked { self.state.marked(name, tail) } else { self.state.pin(name, tail) }
     }
 

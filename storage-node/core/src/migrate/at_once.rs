@@ -8,7 +8,7 @@ use ursula_common::verb::{ClusterQuota, Reply};
 use ursula_common::{BucketName, Millis, StreamKey, StreamName};
 
 use crate::State;
-use crate::keep::{self, Deletion};
+use crate::soft_delete::{self, Deletion};
 use crate::streams::{Reading, Streams, Walk, present};
 
 /// Streams that are changed in memory before they move to a table.
@@ -26,11 +26,11 @@ pub(crate) fn reschedule_all_streams(state: &mut State, bucket: &BucketName, sec
     let all = Part::prefix("");
     state.change_each(
         bucket,
-        |streams, from| present(streams.walk_kept(bucket, &all, from, Millis(0))),
+        |streams, from| present(streams.walk_soft_deleted(bucket, &all, from, Millis(0))),
         |state, key| {
             let stream = state.stream(key).filter(|stream| stream.is_live(state.now, state.skew));
             if let Some(Deletion { at, .. }) = stream.and_then(|stream| stream.deletion()) {
-                keep::rename(state, key, key, |stream| stream.set_deletion(Some(Deletion::new(at, seconds))));
+                soft_delete::rename(state, key, key, |stream| stream.set_deletion(Some(Deletion::new(at, seconds))));
             }
         },
     );

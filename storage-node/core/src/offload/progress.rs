@@ -43,7 +43,7 @@ impl View<'_> {
                 let changed = stream.offload.as_ref()?.changed;
                 (changed > 0).then_some(OffloadTarget::Stream(stream.id, changed))
             }
-            // A kept stream may wait under a turn that a pack without its deletion takes.
+            // A soft-deleted stream may wait under a turn that a pack without its deletion takes.
             None if self.kept.count > 0 => self.queue_offload_target(),
             None if self.stored.tickets > 0 => Some(OffloadTarget::QueueUpTo(packs.changes)),
             None => packs.queue.iter().next_back().map(|(ticket, _)| OffloadTarget::QueueUpTo(*ticket)),

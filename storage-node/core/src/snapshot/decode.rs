@@ -184,7 +184,8 @@ impl Decoder {
         check(self.state.stream(&key).is_none() && record.id < self.state.next_stream)?;
         let stream = stream_in(record)?;
         check(
-            key.name.is_kept() == stream.deletion().is_some() && (!key.name.is_kept() || key == key.kept(stream.id)),
+            key.name.is_soft_deleted() == stream.deletion().is_some()
+                && (!key.name.is_soft_deleted() || key == key.soft_deleted(stream.id)),
         )?;
         // A skew delays an absolute deadline, and packs do not have it.
         check(stream.life == Life::Until || stream.due_at().is_none_or(|due| stream.indexed <= due))?;

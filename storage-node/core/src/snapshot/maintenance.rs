@@ -4,8 +4,8 @@ use ursula_common::{BucketName, Millis};
 
 use super::record;
 use crate::CodecError;
-use crate::keep::Reschedule;
 use crate::maintenance::{Maintenance, Position};
+use crate::soft_delete::Reschedule;
 
 impl record::Maintenance {
     pub(super) fn of(maintenance: &Maintenance) -> Option<record::Maintenance> {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
-use ursula_common::name::{FIRST_NAME, kept_prefix};
+use ursula_common::name::{FIRST_NAME, soft_deleted_prefix};
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, Millis, StreamKey, StreamName};
 
@@ -49,15 +49,16 @@ impl Streams {
         Box::new(name.map(|name| self.named(bucket, name)).into_iter())
     }
 
-    /// The kept streams whose names were in a part, from a stored name on. `since` is as in [`Streams::walk_since`].
-    pub(crate) fn walk_kept<'a>(
+    /// The soft-deleted streams whose names were in a part, from a stored name on. `since` is as in
+    /// [`Streams::walk_since`].
+    pub(crate) fn walk_soft_deleted<'a>(
         &'a self,
         bucket: &BucketName,
         part: &Part,
         from: Bound<&str>,
         since: Millis,
     ) -> Steps<'a> {
-        self.range(bucket, &kept_prefix(&part.text, part.is_name), from, since)
+        self.range(bucket, &soft_deleted_prefix(&part.text, part.is_name), from, since)
     }
 
     /// The companions of the streams that have or had a name.

@@ -1,4 +1,5 @@
-//! Kept streams, undeletes and erasures: a random walk beside a model that has a list of streams, and knows no stored names.
+//! Soft-deleted streams, undeletes and erasures: a random walk beside a model that has a list of streams, and knows no
+//! stored names.
 
 use std::collections::BTreeMap;
 
@@ -126,7 +127,7 @@ impl Walk {
             // What an undelete under another name does.
             Some(Stream { name: source, id, life: Life::Kept(_), .. }) => {
                 let mut op = fork(name, source);
-                op.fork.iter_mut().for_each(|fork| fork.source = key(source).kept(*id));
+                op.fork.iter_mut().for_each(|fork| fork.source = key(source).soft_deleted(*id));
                 op
             }
             Some(_) => return,

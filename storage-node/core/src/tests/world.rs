@@ -335,7 +335,7 @@ pub(super) fn touch(name: &str) -> Op {
     Op::Touch(key(name))
 }
 
-/// The first page of the kept streams of the default bucket, or of the others.
+/// The first page of the soft-deleted streams of the default bucket, or of the others.
 pub(super) fn stored_query(part: Part, kept: bool) -> StoredQuery {
     StoredQuery {
         bucket: bucket("default"),

@@ -229,7 +229,10 @@ impl Backup {
     /// The source of a fork, which may be kept.
     pub(super) fn source(&self, link: &ForkLink) -> io::Result<Option<(GroupId, StreamMetadata)>> {
         let with_id = |key: &StreamKey| Ok(self.named(key)?.filter(|(_, image)| image.id() == link.source_id));
-        with_id(&link.source).transpose().or_else(|| with_id(&link.source.kept(link.source_id)).transpose()).transpose()
+        with_id(&link.source)
+            .transpose()
+            .or_else(|| with_id(&link.source.soft_deleted(link.source_id)).transpose())
+            .transpose()
     }
 
     /// The complete uploads of the snapshots of a stream, by their numbers.

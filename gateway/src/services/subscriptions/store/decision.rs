@@ -362,7 +362,8 @@ impl Store {
         }
     }
 
-    /// Looks for kept streams before and after a refresh, so that no deletion or undelete in between hides a stream.
+    /// Looks for soft-deleted streams before and after a refresh, so that no deletion or undelete in between hides a
+    /// stream.
     async fn tidy(
         &self,
         key: &SubscriptionKey,
@@ -371,8 +372,8 @@ impl Store {
     ) -> Result<Option<Arc<Known>>, RequestError> {
         let linked = known.state.linked();
         let lister = Lister { cluster: &self.cluster, bucket: &key.bucket, state: &known.state, linked: &linked };
-        let looked_up = guard.tracker.tails.begin_kept(&known.state, self.now());
-        lister.find_kept(&mut guard.tracker.tails, &looked_up).await?;
+        let looked_up = guard.tracker.tails.begin_soft_deleted(&known.state, self.now());
+        lister.find_soft_deleted(&mut guard.tracker.tails, &looked_up).await?;
         lister.advance_time().await?;
         // That took long, so on a busy subscription other gateways have appended. The state is read again.
         guard.refreshed = None;
@@ -383,7 +384,7 @@ impl Store {
         guard.known = Some(current.clone());
         let lister = Lister { state: &current.state, ..lister };
         guard.tracker.refresh(&lister).await?;
-        lister.find_kept(&mut guard.tracker.tails, &[]).await?;
+        lister.find_soft_deleted(&mut guard.tracker.tails, &[]).await?;
         Ok(self.decide_under_lock(key, current, guard, &mut |transition| transition.tidy(&looked_up)).await?)
     }
 

@@ -114,7 +114,7 @@ impl Store {
         }
     }
 
-    /// Those of these names that no live or kept stream has.
+    /// Those of these names that no live or soft-deleted stream has.
     pub(crate) async fn unused(
         &self,
         bucket: &BucketName,
@@ -129,7 +129,8 @@ impl Store {
         let look_up = |name: Arc<str>| async move {
             // A boundary can be the name of an internal stream.
             let Ok(key) = StreamKey::parse(bucket.as_str(), &name) else { return Ok(None) };
-            let is_used = self.cluster.live_id(&key).await?.is_some() || self.cluster.last_kept(&key).await?.is_some();
+            let is_used =
+                self.cluster.live_id(&key).await?.is_some() || self.cluster.last_soft_deleted(&key).await?.is_some();
             Ok::<_, Error>((!is_used).then_some(name))
         };
         let names: Vec<_> = stream::iter(names).map(look_up).buffer_unordered(LOOKUPS_AT_ONCE).try_collect().await?;

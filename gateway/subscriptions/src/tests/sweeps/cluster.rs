@@ -42,7 +42,7 @@ impl Cluster {
     }
 
     pub(super) fn live(&self, name: &str) -> Option<&Stream> {
-        self.streams.get(name).filter(|stream| !stream.is_kept)
+        self.streams.get(name).filter(|stream| !stream.is_soft_deleted)
     }
 
     pub(super) fn note_change(&mut self, name: &Arc<str>) {
@@ -69,9 +69,9 @@ impl Cluster {
             if tails.is_overfull(state) {
                 self.world.decide(|transition| transition.omit_idle());
             } else if tails.must_advance() || std::mem::take(&mut may_tidy) && tails.should_tidy() {
-                let deleted = tails.begin_kept(state, Millis(u64::MAX));
+                let deleted = tails.begin_soft_deleted(state, Millis(u64::MAX));
                 let since = state.low_watermark_from(&tails.window().from);
-                for (name, stream) in self.streams.iter().filter(|(_, stream)| stream.is_kept) {
+                for (name, stream) in self.streams.iter().filter(|(_, stream)| stream.is_soft_deleted) {
                     if deleted.contains(name) || tails.window().contains(name) && stream.tail.appended >= since {
                         assert!(tails.keep(state, name.clone(), stream.tail.clone(), Millis(0)));
                     }
@@ -109,7 +109,7 @@ impl Cluster {
             names = tails.unknown().cloned().collect();
             if tails.take_search() {
                 let (of_open, of_closed) = state.search_times_from(&tails.window().from);
-                for (name, Stream { tail, .. }) in self.streams.iter().filter(|(_, stream)| !stream.is_kept) {
+                for (name, Stream { tail, .. }) in self.streams.iter().filter(|(_, stream)| !stream.is_soft_deleted) {
                     let since = if tail.is_closed { of_closed } else { of_open };
                     if tails.window().contains(name) && tail.appended >= since {
                         names.insert(name.clone());

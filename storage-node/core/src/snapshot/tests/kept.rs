@@ -1,4 +1,4 @@
-//! Kept streams and purges in snapshots. These bytes must never change.
+//! Soft-deleted streams and purges in snapshots. These bytes must never change.
 
 use ursula_common::verb::PurgeStep;
 

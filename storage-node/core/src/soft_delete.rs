@@ -1,5 +1,5 @@
-//! Kept streams: a bucket can keep deleted streams for a time, under names that no client can send. They stay live streams
-//! for packs, quotas, retention and forks. Also the erasure of one stream, which bypasses that.
+//! Soft-deleted streams: a bucket can keep deleted streams for a time, under names that no client can send. They stay
+//! live streams for packs, quotas, retention and forks. Also the erasure of one stream, which bypasses that.
 //!
 //! Links between forks and sources, and the companions of snapshots, always have the names that clients know.
 
@@ -14,7 +14,7 @@ use crate::migrate;
 use crate::stream::{ForkId, Presence, Stream};
 use crate::{Effect, SharedMap, State, StreamEvent, publish, timer};
 
-/// The deletion of a kept stream.
+/// The deletion of a soft-deleted stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Deletion {
     /// When it was deleted.
@@ -29,8 +29,8 @@ impl Deletion {
     }
 }
 
-/// Changes of the setting of a bucket that the records of some kept streams do not have yet. They hold all the same,
-/// and bring back no stream whose time was over.
+/// Changes of the setting of a bucket that the records of some soft-deleted streams do not have yet. They hold all the
+/// same, and bring back no stream whose time was over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Reschedule {
     /// The time of the first change.
@@ -39,23 +39,23 @@ pub(crate) struct Reschedule {
     pub(crate) first_kept: Millis,
 }
 
-/// An index of the kept streams of a group. Derived from the streams.
+/// An index of the soft-deleted streams of a group. Derived from the streams.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct KeptIndex {
+pub(crate) struct SoftDeletedIndex {
     pub(crate) count: usize,
     /// The source of each fork whose source is kept. Only changed sources: see `indexes.rs`.
     pub(crate) sources: SharedMap<ForkId, StreamKey>,
 }
 
-impl KeptIndex {
+impl SoftDeletedIndex {
     pub(crate) fn add_sources(&mut self, key: &StreamKey, stream: &Stream) {
-        if key.name.is_kept() {
+        if key.name.is_soft_deleted() {
             self.sources.extend(stream.forks().map(|fork| (fork.clone(), key.clone())));
         }
     }
 
     pub(crate) fn remove_sources(&mut self, key: &StreamKey, stream: &Stream) {
-        if key.name.is_kept() {
+        if key.name.is_soft_deleted() {
             stream.forks().for_each(|fork| drop(self.sources.remove(fork)));
         }
     }
@@ -68,18 +68,18 @@ pub(crate) fn keep(state: &mut State, key: &StreamKey, seconds: u32, effects: &m
     state.remove_unpublished_uploads(key, effects);
     effects.extend(Effect::event(key, id, StreamEvent::Deleted(tail)));
     let deletion = Deletion::new(state.now, Some(seconds));
-    rename(state, key, &key.kept(id), |stream| stream.set_deletion(Some(deletion)));
+    rename(state, key, &key.soft_deleted(id), |stream| stream.set_deletion(Some(deletion)));
     effects.push(Effect::Renamed { stream: id });
 }
 
-/// Gives a kept stream its name back. Succeeds if it has that name already.
+/// Gives a soft-deleted stream its name back. Succeeds if it has that name already.
 pub(crate) fn undelete(state: &mut State, wanted: &Incarnation, effects: &mut Vec<Effect>) -> Result<Reply, Error> {
     let (Incarnation { key, id }, now) = (wanted, state.now);
     state.expire_if_due(key, effects);
     if let Some(stream) = state.stream(key).filter(|stream| stream.id == *id && stream.presence == Presence::Live) {
         return Ok(Reply::Created(stream.created_reply(false)));
     }
-    let kept = key.kept(*id);
+    let kept = key.soft_deleted(*id);
     let created = match state.live_stream(&kept, effects) {
         Ok(stream) => stream.created_reply(true),
         Err(Error::StreamNotFound | Error::StreamGone) => return Err(Error::NotKept),
@@ -149,7 +149,7 @@ pub(crate) fn reschedule(state: &mut State, bucket: &BucketName, old_seconds: Op
 
 /// Writes a pending [`Reschedule`] into the record of a stream.
 pub(crate) fn catch_up(state: &mut State, key: &StreamKey) {
-    if key.name.is_kept()
+    if key.name.is_soft_deleted()
         && let Some(deletion) = state.stream(key).and_then(|stream| state.rescheduled(&key.bucket, &stream))
     {
         rename(state, key, key, |stream| stream.set_deletion(Some(deletion)));
@@ -166,7 +166,8 @@ pub(crate) fn rename(state: &mut State, from: &StreamKey, to: &StreamKey, change
         bucket.usage.add(&state.maintenance, to, stream);
     }
     state.kept.remove_sources(from, stream);
-    state.kept.count = state.kept.count + usize::from(to.name.is_kept()) - usize::from(from.name.is_kept());
+    state.kept.count =
+        state.kept.count + usize::from(to.name.is_soft_deleted()) - usize::from(from.name.is_soft_deleted());
     state.deadlines.remove(&(stream.indexed, stream.id));
     change(stream);
     stream.indexed = stream.due_at().unwrap_or_default();
@@ -187,7 +188,7 @@ impl State {
         stream
     }
 
-    /// The deletion of a kept stream, if that in its record is outdated.
+    /// The deletion of a soft-deleted stream, if that in its record is outdated.
     fn rescheduled(&self, bucket: &BucketName, stream: &Stream) -> Option<Deletion> {
         let stored = stream.deletion().filter(|_| stream.presence == Presence::Live)?;
         let pending = self.maintenance.reschedules.get(bucket).filter(|pending| stored.kept_until > pending.since)?;
@@ -198,12 +199,12 @@ impl State {
     /// The stream with this id that has or had the name, and the key under which it is stored.
     pub(crate) fn incarnation(&self, key: &StreamKey, id: StreamId) -> Option<(StreamKey, Cow<'_, Stream>)> {
         let at = |key: StreamKey| self.stream(&key).filter(|stream| stream.id == id).map(|stream| (key, stream));
-        at(key.clone()).or_else(|| at(if key.name.is_kept() { key.owner() } else { key.kept(id) }))
+        at(key.clone()).or_else(|| at(if key.name.is_soft_deleted() { key.owner() } else { key.soft_deleted(id) }))
     }
 
     /// Where the source of a fork is stored now, if it holds the reference; otherwise `named`.
     pub(crate) fn source_of(&self, fork: &ForkId, named: &StreamKey) -> StreamKey {
         let undeleted = || Some(named.owner()).filter(|key| self.stream(key).is_some_and(|it| it.has_fork(fork)));
-        self.kept_source(fork).or_else(undeleted).unwrap_or_else(|| named.clone())
+        self.soft_deleted_source(fork).or_else(undeleted).unwrap_or_else(|| named.clone())
     }
 }
