@@ -86,7 +86,7 @@ pub enum Op {
     Touch(StreamKey),
     /// Removes expired streams. Proposed by the leader to its own group.
     Expire,
-    /// Does a piece of the work that concerns any number of streams: at most this many, and at least 1. From then on
+    /// Does a batch of the work that concerns any number of streams: at most this many, and at least 1. From then on
     /// no other op does more. Proposed by the leader to its own group.
     Maintenance(u16),
     /// The time of the clocks, while that of the group is ahead of it. Proposed by the leader to its own group.

@@ -30,7 +30,7 @@ pub struct Sizes {
     /// Memory that the changed streams of a group get, however small `table_cache_bytes` is.
     pub changed_bytes_min: usize,
     /// Streams that an entry of maintenance handles, at least 1. Appends wait for the entry.
-    pub piece_streams: u16,
+    pub batch_streams: u16,
     /// Streams that a page of a list looks at, at least 1.
     pub page_streams: usize,
     /// Whether each replica also keeps all its streams in memory, and asserts that both agree, and that entries and
@@ -47,7 +47,7 @@ impl Default for Sizes {
             section_bytes: 1 << 20,
             block_bytes: 4 << 10,
             changed_bytes_min: 256 << 10,
-            piece_streams: 128,
+            batch_streams: 128,
             page_streams: SEARCHED_STREAMS_MAX,
             has_twin: false,
         }

@@ -8,7 +8,7 @@ use crate::indexes::stored_deadlines;
 use crate::stream::{Life, Presence};
 use crate::{Effect, State, View, soft_delete, trim};
 
-/// Largest number of deadlines that one command handles before the group [works in pieces](State::works_in_pieces).
+/// Largest number of deadlines that one command handles before the group [works in batches](State::works_in_batches).
 pub(crate) const EXPIRE_STREAMS_MAX: usize = 1000;
 
 /// Deletes a stream. A published upload stays: it ends with its snapshot.
@@ -72,7 +72,7 @@ impl State {
 
     /// Largest number of deadlines that one command handles. The rest stays due, and the leader proposes again.
     pub(crate) fn expire_streams_max(&self) -> usize {
-        self.maintenance.piece_streams().unwrap_or(EXPIRE_STREAMS_MAX)
+        self.maintenance.batch_streams().unwrap_or(EXPIRE_STREAMS_MAX)
     }
 }
 

@@ -154,8 +154,8 @@ pub(crate) fn on_source_reply(state: &mut State, id: SagaId, outcome: Result<Rep
     let outcome = point.and_then(|point| complete(state, &saga, point, effects));
     let exists = outcome.is_ok();
     finish(state, id, &saga, outcome, effects);
-    // Entries before the first piece of maintenance let the others wait.
-    if exists && state.works_in_pieces() {
+    // Entries before the first batch of maintenance let the others wait.
+    if exists && state.works_in_batches() {
         finish_waiting(state, &saga.create.key, effects);
     }
 }

@@ -82,7 +82,7 @@ pub use stored_list::{StoredQuery, StoredStream};
 pub use streams::Evicted;
 pub use tables::{Change, Changes, Cursor, Tables};
 pub use timer_order::TimerProgress;
-pub use timer_rotation::{TimerPiece, TimerRotation};
+pub use timer_rotation::{TimerBatch, TimerRotation};
 pub use ursula_common::SharedMap;
 pub use view::View;
 

@@ -1,4 +1,4 @@
-//! Jobs that concern all streams of a bucket or of the group. Each walks over them by name, a piece for each
+//! Jobs that concern all streams of a bucket or of the group. Each walks over them by name, a batch for each
 //! [`Op::Maintenance`](ursula_common::verb::Op::Maintenance), while other commands go on. See
 //! `docs/adr/0067-upkeep-comes-in-pieces.md`.
 
@@ -19,8 +19,8 @@ const BUCKET_STREAMS: usize = 8;
 /// The jobs of a group.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Maintenance {
-    /// The most streams that a command handles without naming them; 0 before the first piece.
-    pub(crate) piece_streams: u16,
+    /// The most streams that a command handles without naming them; 0 before the first batch.
+    pub(crate) batch_streams: u16,
     /// Streams from here on are not in the usage of their buckets.
     pub(crate) count_from: Option<Position>,
     /// Streams from here on may never have been in the queue for packs.
@@ -49,7 +49,7 @@ enum Job {
 const JOBS: [Job; 3] = [Job::Count, Job::Reschedule, Job::Offload];
 
 /// Some streams of a job, all of one bucket.
-struct Piece {
+struct Batch {
     streams: Vec<(StreamKey, Stream)>,
     /// `None` at the end of the job.
     next: Option<Position>,
@@ -66,8 +66,8 @@ impl Position {
 }
 
 impl Maintenance {
-    pub(crate) fn piece_streams(&self) -> Option<usize> {
-        (self.piece_streams > 0).then_some(self.piece_streams.into())
+    pub(crate) fn batch_streams(&self) -> Option<usize> {
+        (self.batch_streams > 0).then_some(self.batch_streams.into())
     }
 
     pub(crate) fn jobs(&self) -> usize {
@@ -76,12 +76,12 @@ impl Maintenance {
 
     /// Whether the usage of its bucket has a stream.
     pub(crate) fn has_counted(&self, key: &StreamKey) -> bool {
-        self.piece_streams > 0 && self.count_from.as_ref().is_none_or(|from| from.has_passed(key))
+        self.batch_streams > 0 && self.count_from.as_ref().is_none_or(|from| from.has_passed(key))
     }
 
     /// Whether the usage of a bucket has all its streams.
     pub(crate) fn has_counted_all(&self, bucket: &BucketName) -> bool {
-        self.piece_streams > 0 && self.count_from.as_ref().is_none_or(|from| *bucket < from.bucket)
+        self.batch_streams > 0 && self.count_from.as_ref().is_none_or(|from| *bucket < from.bucket)
     }
 
     fn position(&self, job: Job) -> Option<Position> {
@@ -99,14 +99,14 @@ impl Maintenance {
     }
 }
 
-/// Does the next piece. The first one starts the count of all streams, after which no quota needs another.
-pub(crate) fn step(state: &mut State, piece_streams: u16) -> Result<Reply, Error> {
-    if !state.works_in_pieces() {
+/// Does the next batch. The first one starts the count of all streams, after which no quota needs another.
+pub(crate) fn step(state: &mut State, batch_streams: u16) -> Result<Reply, Error> {
+    if !state.works_in_batches() {
         migrate::exempt_internal_streams(state);
         state.maintenance.count_from = state.first_position();
     }
-    state.maintenance.piece_streams = piece_streams;
-    let mut left = usize::from(piece_streams);
+    state.maintenance.batch_streams = batch_streams;
+    let mut left = usize::from(batch_streams);
     while left > 0
         && let Some((job, from)) = state.maintenance.next_job()
     {
@@ -127,7 +127,7 @@ pub(crate) fn forget_removed_names(state: &mut State) {
 
 /// Returns the number of streams that it has handled.
 fn advance(state: &mut State, job: Job, from: &Position, streams_max: usize) -> usize {
-    let Piece { streams, next } = state.piece(job, from, streams_max);
+    let Batch { streams, next } = state.batch(job, from, streams_max);
     let count = streams.len();
     match job {
         Job::Count => {
@@ -161,8 +161,8 @@ fn advance(state: &mut State, job: Job, from: &Position, streams_max: usize) -> 
 
 impl State {
     /// Whether an [`Op::Maintenance`](ursula_common::verb::Op::Maintenance) was applied.
-    pub fn works_in_pieces(&self) -> bool {
-        self.maintenance.piece_streams > 0
+    pub fn works_in_batches(&self) -> bool {
+        self.maintenance.batch_streams > 0
     }
 
     /// Where a job for all streams begins; `None` if there are none.
@@ -170,7 +170,7 @@ impl State {
         self.buckets.keys().next().filter(|_| self.stream_count > 0).map(Position::start_of)
     }
 
-    fn piece(&self, job: Job, from: &Position, streams_max: usize) -> Piece {
+    fn batch(&self, job: Job, from: &Position, streams_max: usize) -> Batch {
         let Position { bucket, name } = from;
         let mut walk = match job {
             Job::Reschedule => {
@@ -187,17 +187,17 @@ impl State {
             None if job == Job::Reschedule => None,
             None => self.buckets.iter_from(Excluded(bucket)).next().map(|(next, _)| Position::start_of(next)),
         };
-        Piece { streams, next }
+        Batch { streams, next }
     }
 }
 
 impl View<'_> {
-    /// The streams that the next piece changes, for the leader to load them first. A count changes none, but finds its
+    /// The streams that the next batch changes, for the leader to load them first. A count changes none, but finds its
     /// blocks in the file cache after this.
     pub fn maintenance_streams(&self) -> Vec<StreamKey> {
         let Some((job, from)) = self.maintenance.next_job() else { return Vec::new() };
-        let piece = self.piece(job, &from, self.maintenance.piece_streams.into());
-        let keys = piece.streams.into_iter().map(|(key, _)| key);
+        let batch = self.batch(job, &from, self.maintenance.batch_streams.into());
+        let keys = batch.streams.into_iter().map(|(key, _)| key);
         keys.filter(|key| job != Job::Count && self.streams.in_memory(key).is_none()).collect()
     }
 }

@@ -14,14 +14,14 @@ pub(crate) use at_once::{exempt_internal_streams, queue_all_streams, reschedule_
 
 impl State {
     /// The ops that begin the rules which this group lacks at a feature level. Each is idempotent, and every replica of 0.5.0
-    /// can apply those below level 5. `piece_streams` is the size of a piece of maintenance.
-    pub fn missing_rules(&self, level: FeatureLevel, piece_streams: u16) -> Vec<Op> {
+    /// can apply those below level 5. `batch_streams` is the size of a batch of maintenance.
+    pub fn missing_rules(&self, level: FeatureLevel, batch_streams: u16) -> Vec<Op> {
         let mut ops = Vec::new();
 
         if self.group == GroupId::META {
             ops.extend((!self.bucket_settings_enabled).then_some(Op::EnableBucketSettings));
         } else {
-            ops.extend((!self.works_in_pieces()).then_some(Op::Maintenance(piece_streams)));
+            ops.extend((!self.works_in_batches()).then_some(Op::Maintenance(batch_streams)));
             ops.extend((!self.evicts_producers && !self.is_importing()).then_some(Op::EvictProducers));
             ops.extend((!self.has_level_five && level >= FeatureLevel::FIFTH).then_some(Op::BeginLevelFive));
         }

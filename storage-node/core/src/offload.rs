@@ -257,7 +257,7 @@ pub(crate) fn enable(state: &mut State) -> Result<Reply, Error> {
         return Ok(Reply::Done);
     }
     state.packs = Some(Box::default());
-    if state.works_in_pieces() {
+    if state.works_in_batches() {
         state.maintenance.offload_from = state.first_position();
     } else {
         migrate::queue_all_streams(state);

@@ -59,7 +59,7 @@ pub struct Stats {
     pub sessions: usize,
     /// Running sagas.
     pub sagas: usize,
-    /// Jobs in pieces that are not finished.
+    /// Jobs in batches that are not finished.
     pub maintenance_jobs: usize,
     /// Pending timers.
     pub timers: usize,

@@ -128,7 +128,7 @@ pub(crate) fn erase_unchanged(
 
 /// Applies a new setting of a bucket to the streams that it keeps.
 pub(crate) fn reschedule(state: &mut State, bucket: &BucketName, old_seconds: Option<u32>, seconds: Option<u32>) {
-    if !state.works_in_pieces() {
+    if !state.works_in_batches() {
         return migrate::reschedule_all_streams(state, bucket, seconds);
     }
     if state.kept.count == 0 {

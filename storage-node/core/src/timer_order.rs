@@ -81,7 +81,7 @@ impl State {
         self.timers.first().filter(|_| self.accepts_writes()).map(|(at, _)| at)
     }
 
-    /// Whether [`TimerRotation::next_piece`](crate::TimerRotation::next_piece) would read tables.
+    /// Whether [`TimerRotation::next_batch`](crate::TimerRotation::next_batch) would read tables.
     pub fn needs_timer_scan(&self, now: Millis) -> bool {
         self.timers.first_stored.is_some_and(|(at, _)| at <= now)
     }

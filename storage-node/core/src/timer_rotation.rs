@@ -1,5 +1,5 @@
-//! Chooses the due timers of the next piece, so that buckets take turns. It is the plan of one leader: no command reads it, and
-//! it can be dropped at any time. See `docs/adr/0071-timers.md`.
+//! Chooses the due timers of the next batch, so that buckets take turns. It is the plan of one leader: no command reads
+//! it, and it can be dropped at any time. See `docs/adr/0071-timers.md`.
 //!
 //! The order of timers is by deadline alone. So a **survey** runs ahead of the firing, and sorts the due entries into a short
 //! queue for each bucket. A bucket whose queue is full only notes where its entries continue, and is **refilled** from there.
@@ -13,9 +13,9 @@ use crate::View;
 use crate::indexes::Deadline;
 use crate::timer_order::{FIRST_ENTRY, TimerProgress};
 
-/// For each stream of a piece, the survey passes at most this many entries, and so do the refills together.
+/// For each stream of a batch, the survey passes at most this many entries, and so do the refills together.
 const SCANNED_ENTRIES_PER_STREAM: usize = 32;
-/// The queues of all buckets share the room for this many pieces. Each has room for one stream at least.
+/// The queues of all buckets share the room for this many batches. Each has room for one stream at least.
 const QUEUED_PIECES: usize = 2;
 
 /// The due streams that a leader has found and not yet fired.
@@ -27,13 +27,13 @@ pub struct TimerRotation {
     /// The buckets that were last served, and last refilled.
     last_served: Option<BucketName>,
     last_refill: Option<BucketName>,
-    /// The streams of the last piece. Their next timers may be due, too, at places that the survey has passed.
-    last_piece: Vec<StreamKey>,
+    /// The streams of the last batch. Their next timers may be due, too, at places that the survey has passed.
+    last_batch: Vec<StreamKey>,
 }
 
 /// The streams that a leader looks at next.
 #[derive(Debug)]
-pub struct TimerPiece {
+pub struct TimerBatch {
     /// Their timers may be due.
     pub streams: Vec<StreamKey>,
     /// Whether more timers may be due already.
@@ -58,7 +58,7 @@ struct Scan<'a> {
     refilled: Option<&'a BucketName>,
 }
 
-/// What does not change during the choice of one piece.
+/// What does not change during the choice of one batch.
 #[derive(Clone, Copy)]
 struct Round<'a> {
     view: &'a View<'a>,
@@ -68,37 +68,37 @@ struct Round<'a> {
 
 impl TimerRotation {
     /// Takes up to `limit` streams from the buckets in turn, and the oldest due one. Work and memory are proportional to `limit`.
-    pub fn next_piece(&mut self, view: &View<'_>, now: Millis, limit: usize) -> TimerPiece {
+    pub fn next_batch(&mut self, view: &View<'_>, now: Millis, limit: usize) -> TimerBatch {
         let round = Round { view, now, limit };
         let (oldest, progress) = view.oldest_due(now, round.entries_max());
 
-        self.requeue_last_piece(round);
+        self.requeue_last_batch(round);
         self.refill(round);
         let is_surveyed = self.survey(round);
 
         // The oldest stream always fires, so an entry that the survey has missed is late at worst.
-        let mut piece = BTreeMap::from_iter(oldest);
-        for (entry, key) in &piece {
+        let mut batch = BTreeMap::from_iter(oldest);
+        for (entry, key) in &batch {
             if let Some(backlog) = self.backlogs.get_mut(&key.bucket) {
                 backlog.queue.remove(entry);
             }
         }
-        self.fill_round_robin(&mut piece, limit);
+        self.fill_round_robin(&mut batch, limit);
 
-        let streams: Vec<StreamKey> = piece.into_values().collect();
+        let streams: Vec<StreamKey> = batch.into_values().collect();
         self.backlogs.retain(|_, backlog| !backlog.queue.is_empty() || backlog.skipped.is_some());
         let has_more = !is_surveyed || !self.backlogs.is_empty();
         if has_more {
-            self.last_piece.clone_from(&streams);
+            self.last_batch.clone_from(&streams);
         } else {
             *self = TimerRotation::default();
         }
 
-        TimerPiece { streams, has_more, progress }
+        TimerBatch { streams, has_more, progress }
     }
 
-    fn requeue_last_piece(&mut self, round: Round<'_>) {
-        for key in std::mem::take(&mut self.last_piece) {
+    fn requeue_last_batch(&mut self, round: Round<'_>) {
+        for key in std::mem::take(&mut self.last_batch) {
             let stream = round.view.streams.in_memory(&key).and_then(|slot| slot.as_deref());
             let entry = stream.and_then(|stream| stream.timer_entry());
 
@@ -203,7 +203,7 @@ impl TimerRotation {
     }
 
     /// Adds up to `limit` streams, one from each bucket at a time.
-    fn fill_round_robin(&mut self, piece: &mut BTreeMap<Deadline, StreamKey>, limit: usize) {
+    fn fill_round_robin(&mut self, batch: &mut BTreeMap<Deadline, StreamKey>, limit: usize) {
         let mut waiting = VecDeque::from(self.buckets_after(self.last_served.as_ref()));
         let mut taken = 0;
 
@@ -212,7 +212,7 @@ impl TimerRotation {
             let backlog = self.backlogs.get_mut(&bucket);
             let Some((entry, key)) = backlog.and_then(|backlog| backlog.queue.pop_first()) else { continue };
 
-            piece.insert(entry, key);
+            batch.insert(entry, key);
             taken += 1;
             self.last_served = Some(bucket.clone());
             waiting.push_back(bucket);

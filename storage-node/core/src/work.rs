@@ -92,7 +92,7 @@ impl State {
     /// Those of [`State::apply`].
     ///
     /// # Panics
-    /// If the group works in pieces, and the command touches more than a piece and the streams that it names.
+    /// If the group works in batches, and the command touches more than a batch and the streams that it names.
     pub fn apply_checked(&mut self, command: Command, effects: &mut Vec<Effect>) -> io::Result<Answer> {
         let named = match &command.op {
             Op::CommitPack(commit) => commit.streams.len(),
@@ -100,7 +100,7 @@ impl State {
             Op::Maintenance(streams) => usize::from(*streams),
             _ => 0,
         };
-        let bound = self.maintenance.piece_streams().map(|piece| TOUCHES_MAX * (piece + named + 1));
+        let bound = self.maintenance.batch_streams().map(|batch| TOUCHES_MAX * (batch + named + 1));
         let before = self.streams.reader.touched.records.load(Relaxed);
         let answer = self.apply(command, effects)?;
         let records = self.streams.reader.touched.records.load(Relaxed) - before;

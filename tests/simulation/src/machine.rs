@@ -153,7 +153,7 @@ impl Machine {
         };
         if plan.has_tiny_tables {
             (config.table_cache_bytes, sizes.changed_bytes_min, sizes.block_bytes) = (0, 1500, 100);
-            sizes.piece_streams = 2;
+            sizes.batch_streams = 2;
             sizes.page_streams = 40;
         }
         let is_steady = plan.load.lifetimes > 0 || plan.has_steady_clocks();

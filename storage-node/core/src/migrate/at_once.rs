@@ -1,5 +1,5 @@
 //! Work on all streams within one command, as releases before feature level 3 did it. Old logs have such commands. A group
-//! does the same [in pieces](crate::maintenance) from its first `Maintenance` on.
+//! does the same [in batches](crate::maintenance) from its first `Maintenance` on.
 
 use std::ops::Bound;
 

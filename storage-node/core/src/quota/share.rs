@@ -226,11 +226,11 @@ pub(crate) fn collect(state: &mut State, collect: CollectAllotment, effects: &mu
             return Err(Error::Overloaded);
         }
     }
-    let works_in_pieces = state.works_in_pieces();
+    let works_in_batches = state.works_in_batches();
     let known = state.buckets.get_mut(&bucket).ok_or(Error::BucketNotFound)?;
     let used = match known.shares.get(quota) {
         Some(share) => share.used,
-        None if !works_in_pieces => state.counting.used(quota, &state.streams, &bucket),
+        None if !works_in_batches => state.counting.used(quota, &state.streams, &bucket),
         None if state.maintenance.has_counted_all(&bucket) => *known.usage.used.get(quota),
         None => return Err(Error::Overloaded),
     };
@@ -244,7 +244,7 @@ pub(crate) fn collect(state: &mut State, collect: CollectAllotment, effects: &mu
 /// Whether a collection should wait for the sweep. It does not wait while that is busy with the streams of another tenant.
 fn may_hold_expired(state: &State, bucket: &BucketName) -> bool {
     let due = state.deadlines.first().filter(|((at, _), _)| *at <= state.now);
-    due.is_some_and(|(_, key)| key.bucket == *bucket || !state.works_in_pieces())
+    due.is_some_and(|(_, key)| key.bucket == *bucket || !state.works_in_batches())
         || state.maintenance.reschedules.contains_key(bucket)
 }
 

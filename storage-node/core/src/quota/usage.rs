@@ -1,5 +1,5 @@
 //! What the streams of a bucket use in a group. It is counted with or without a quota, so that the first quota of a big
-//! bucket costs nothing. Streams from before the first piece of maintenance are counted once, by a job of
+//! bucket costs nothing. Streams from before the first batch of maintenance are counted once, by a job of
 //! `maintenance.rs`.
 
 use ursula_common::StreamKey;
@@ -10,7 +10,7 @@ use super::share::Counting;
 use crate::maintenance::Maintenance;
 use crate::stream::Stream;
 
-/// The rule of every group that works in pieces.
+/// The rule of every group that works in batches.
 const COUNTING: Counting = Counting { exempts_internal: true };
 
 /// The sums for the streams that the job [has counted](Maintenance::has_counted). Changes of others are ignored.

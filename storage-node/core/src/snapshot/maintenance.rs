@@ -9,7 +9,7 @@ use crate::soft_delete::Reschedule;
 
 impl record::Maintenance {
     pub(super) fn of(maintenance: &Maintenance) -> Option<record::Maintenance> {
-        maintenance.piece_streams()?;
+        maintenance.batch_streams()?;
         let position = |from: &Position| record::Position { bucket: from.bucket.to_string(), name: from.name.clone() };
         let reschedules = maintenance.reschedules.iter().map(|(bucket, pending)| record::Reschedule {
             bucket: bucket.to_string(),
@@ -17,7 +17,7 @@ impl record::Maintenance {
             first_kept: pending.first_kept.0,
         });
         Some(record::Maintenance {
-            piece_streams: maintenance.piece_streams.into(),
+            batch_streams: maintenance.batch_streams.into(),
             count_from: maintenance.count_from.as_ref().map(position),
             offload_from: maintenance.offload_from.as_ref().map(position),
             reschedules: reschedules.collect(),
@@ -33,7 +33,7 @@ impl record::Maintenance {
             bucket(&record.bucket).map(|bucket| (bucket, pending))
         });
         Ok(Maintenance {
-            piece_streams: self.piece_streams.try_into().map_err(|_| CodecError::Damaged)?,
+            batch_streams: self.batch_streams.try_into().map_err(|_| CodecError::Damaged)?,
             count_from: self.count_from.map(position).transpose()?,
             offload_from: self.offload_from.map(position).transpose()?,
             reschedules: reschedules.collect::<Result<_, _>>()?,

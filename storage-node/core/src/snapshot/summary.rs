@@ -11,7 +11,7 @@ use crate::{CodecError, State};
 impl Summary {
     pub(super) fn of(state: &State) -> Summary {
         let shares = state.buckets.values().flat_map(|bucket| [bucket.shares.streams, bucket.shares.bytes]);
-        let usage = state.buckets.values().filter(|_| state.works_in_pieces()).map(|bucket| &bucket.usage);
+        let usage = state.buckets.values().filter(|_| state.works_in_batches()).map(|bucket| &bucket.usage);
         Summary {
             streams: state.stream_count as u64,
             kept: state.kept.count as u64,
@@ -42,7 +42,7 @@ impl Summary {
         state.timers.pending = timers as usize;
         state.timers.first_stored = (timers > 0).then_some((Millis(0), StreamId(0)));
         state.packs.iter_mut().for_each(|packs| packs.bytes = unoffloaded_bytes);
-        if state.works_in_pieces() && usage.len() != 3 * state.buckets.len() {
+        if state.works_in_batches() && usage.len() != 3 * state.buckets.len() {
             return Err(CodecError::Damaged);
         }
         for (bucket, &[records, streams, bytes]) in state.buckets.values_mut().zip(usage.as_chunks().0) {

@@ -1,4 +1,4 @@
-//! Maintenance in pieces: a random walk beside a group that does all of it at once, and the work of commands and lists
+//! Maintenance in batches: a random walk beside a group that does all of it at once, and the work of commands and lists
 //! among many streams.
 
 mod bounds;
@@ -75,7 +75,7 @@ impl Walk {
             86..88 => self.pack(),
             _ if has_level => {
                 let streams = 1 + self.dice.below(3) as u16;
-                self.world.run(Op::Maintenance(streams)).expect("a piece");
+                self.world.run(Op::Maintenance(streams)).expect("a batch");
             }
             _ => {}
         }
@@ -92,11 +92,11 @@ impl Walk {
         self.world.run(Op::CommitPack(Box::new(plan.commit(pack, &ends)))).expect("committed");
     }
 
-    /// Each piece makes progress, and the result is that of the model.
+    /// Each batch makes progress, and the result is that of the model.
     fn finish(mut self) {
         self.both(Op::EnableOffload);
         for _ in 0..self.world.state(GROUP).stream_count + 3 * BUCKETS.len() {
-            self.world.run(Op::Maintenance(3)).expect("a piece");
+            self.world.run(Op::Maintenance(3)).expect("a batch");
         }
         assert_eq!(self.world.state(GROUP).stats().maintenance_jobs, 0);
         for _ in 0..=self.world.state(GROUP).stream_count / 3 {
@@ -128,7 +128,7 @@ fn deadlines(world: &World) -> BTreeMap<StreamKey, Option<Millis>> {
 
 #[test]
 #[ignore = "slow"]
-fn pieces_have_the_results_of_doing_all_at_once() {
+fn batches_have_the_results_of_doing_all_at_once() {
     run_walks(2000, |seed| {
         let mut walk = Walk {
             world: World::with_tables(seed),
@@ -153,7 +153,7 @@ fn counting() -> World {
     for name in ["a1", "a2-secret", "a3"] {
         world.run(create(name)).expect("created");
     }
-    world.run(Op::Maintenance(1)).expect("a piece");
+    world.run(Op::Maintenance(1)).expect("a batch");
     world
 }
 

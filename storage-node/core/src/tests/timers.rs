@@ -34,9 +34,9 @@ impl World {
         let clock = self.clock(available_since);
         let leader = &mut self.replicas[GROUP.0 as usize].state;
         let copy = leader.clone();
-        let piece = TimerRotation::default().next_piece(&copy.view(), clock.now, 1);
-        leader.finish_timer_scan(&piece.progress);
-        piece.streams.iter().filter_map(|key| copy.view().timer_op(key, clock)).map(|(op, _)| op).collect()
+        let batch = TimerRotation::default().next_batch(&copy.view(), clock.now, 1);
+        leader.finish_timer_scan(&batch.progress);
+        batch.streams.iter().filter_map(|key| copy.view().timer_op(key, clock)).map(|(op, _)| op).collect()
     }
 
     fn has_due_timers(&self) -> bool {

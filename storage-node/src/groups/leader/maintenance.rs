@@ -14,7 +14,7 @@ use super::Leader;
 use crate::groups::proposal::Proposal;
 use crate::groups::replica::Group;
 
-/// After a piece, clients have the group for this many times as long as the piece took.
+/// After a batch, clients have the group for this many times as long as the batch took.
 const PAUSE_FACTOR: u32 = 7;
 /// The longest pause, so that maintenance proceeds under any load.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -32,7 +32,7 @@ impl Leader {
     pub(super) async fn run_maintenance(self: Rc<Self>) {
         loop {
             self.maintenance_due.notified().await;
-            let result = self.propose_pieces().await;
+            let result = self.propose_batches().await;
             self.expiring.set(false);
 
             if result.is_err() {
@@ -41,8 +41,8 @@ impl Leader {
         }
     }
 
-    /// Proposes pieces until none is left, or one is refused.
-    async fn propose_pieces(&self) -> Result<(), Error> {
+    /// Proposes batches until none is left, or one is refused.
+    async fn propose_batches(&self) -> Result<(), Error> {
         loop {
             let began = Instant::now();
             for op in self.group.due_maintenance() {
@@ -56,7 +56,7 @@ impl Leader {
                 return Ok(());
             }
             self.expiring.set(true);
-            sleep(self.group.pause_after_piece(began)).await;
+            sleep(self.group.pause_after_batch(began)).await;
         }
     }
 
@@ -91,9 +91,9 @@ impl Group {
         });
     }
 
-    /// How long clients have the group before the next piece.
-    pub(super) fn pause_after_piece(&self, began: Instant) -> Duration {
-        // Each piece adds to the next pack, and the commit of a large one would make appends wait.
+    /// How long clients have the group before the next batch.
+    pub(super) fn pause_after_batch(&self, began: Instant) -> Duration {
+        // Each batch adds to the next pack, and the commit of a large one would make appends wait.
         let pause = if self.has_many_waiting_streams() { PAUSE_MAX } else { began.elapsed() * PAUSE_FACTOR };
         pause.min(PAUSE_MAX)
     }
@@ -107,7 +107,7 @@ impl Group {
         ops.truncate(1);
 
         if streams.stats().maintenance_jobs > 0 {
-            ops.push(Op::Maintenance(state.tables().store().shared.sizes.piece_streams));
+            ops.push(Op::Maintenance(state.tables().store().shared.sizes.batch_streams));
         }
         if streams.next_expiry().is_some_and(|at| at <= self.now()) || self.is_skew_outdated() {
             ops.push(Op::Expire);

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 use ursula_common::verb::{FireTimer, Op, Reply, TimerClock};
 use ursula_common::{Error, Millis};
-use ursula_stream_core::{TimerPiece, TimerRotation, View};
+use ursula_stream_core::{TimerBatch, TimerRotation, View};
 
 use super::Leader;
 use crate::groups::replica::Group;
@@ -43,7 +43,7 @@ struct Available {
     until: Millis,
 }
 
-/// What is due after a piece.
+/// What is due after a batch.
 enum Left {
     Nothing,
     More,
@@ -82,13 +82,13 @@ impl Leader {
                 let demand = self.group.state.borrow().demand.clone();
                 let mark = demand.mark();
 
-                match self.fire_piece(&mut rotation).await {
+                match self.fire_batch(&mut rotation).await {
                     Ok(Left::Nothing) => sleep(TICK).await,
                     // The offload must catch up, whatever clients do.
                     Ok(Left::More) if self.group.has_many_waiting_streams() => {
-                        sleep(self.group.pause_after_piece(began)).await;
+                        sleep(self.group.pause_after_batch(began)).await;
                     }
-                    Ok(Left::More) => demand.give_way(mark, self.group.pause_after_piece(began)).await,
+                    Ok(Left::More) => demand.give_way(mark, self.group.pause_after_batch(began)).await,
                     Err(_) => {
                         rotation = TimerRotation::default();
                         sleep(FAILED_PAUSE).await;
@@ -100,12 +100,12 @@ impl Leader {
     }
 
     /// Proposes the ops for some due timers.
-    async fn fire_piece(&self, rotation: &mut TimerRotation) -> Result<Left, Error> {
+    async fn fire_batch(&self, rotation: &mut TimerRotation) -> Result<Left, Error> {
         let clock = self.group.timer_clock();
         // Timers also become overdue while their tables cannot be read.
         self.timers.oldest_due.update(|known| known.or(Some(clock.now)));
 
-        let TimerPiece { streams: keys, has_more, .. } = self.group.next_timer_piece(rotation, clock.now).await?;
+        let TimerBatch { streams: keys, has_more, .. } = self.group.next_timer_batch(rotation, clock.now).await?;
         let ops: Vec<(FireTimer, Millis)> =
             self.group.ask(|streams| keys.iter().filter_map(|key| streams.timer_op(key, clock)).collect()).await?;
         self.timers.oldest_due.set(ops.iter().map(|(_, due)| *due).min());
@@ -153,26 +153,26 @@ impl Group {
         self.state.borrow().streams().now().max(self.now())
     }
 
-    async fn next_timer_piece(&self, rotation: &mut TimerRotation, now: Millis) -> Result<TimerPiece, Error> {
-        let limit = self.state.borrow().tables().store().shared.sizes.piece_streams.into();
+    async fn next_timer_batch(&self, rotation: &mut TimerRotation, now: Millis) -> Result<TimerBatch, Error> {
+        let limit = self.state.borrow().tables().store().shared.sizes.batch_streams.into();
         let mut moved = std::mem::take(rotation);
-        let choose = move |streams: &View<'_>| (moved.next_piece(streams, now, limit), moved);
+        let choose = move |streams: &View<'_>| (moved.next_batch(streams, now, limit), moved);
 
         let needs_tables = self.state.borrow().streams().needs_timer_scan(now);
         let chosen = match needs_tables {
             true => self.inspect(choose).await,
             false => self.state.borrow().streams().read(choose),
         };
-        let (piece, moved) = chosen.map_err(|error| self.unreadable(&error))?;
+        let (batch, moved) = chosen.map_err(|error| self.unreadable(&error))?;
         *rotation = moved;
 
         if needs_tables {
-            self.state.borrow_mut().finish_timer_scan(&piece.progress);
+            self.state.borrow_mut().finish_timer_scan(&batch.progress);
         }
-        if needs_tables && !piece.streams.is_empty() {
+        if needs_tables && !batch.streams.is_empty() {
             debug!(situation = "timers_from_tables", group = %self.id, "due timers are loaded");
         }
 
-        Ok(piece)
+        Ok(batch)
     }
 }

@@ -35,8 +35,8 @@ impl Group {
 
     pub(in crate::groups) fn missing_rules(&self) -> Vec<Op> {
         let state = self.state.borrow();
-        let piece_streams = state.tables().store().shared.sizes.piece_streams;
+        let batch_streams = state.tables().store().shared.sizes.batch_streams;
 
-        state.streams().missing_rules(self.feature_level(), piece_streams)
+        state.streams().missing_rules(self.feature_level(), batch_streams)
     }
 }

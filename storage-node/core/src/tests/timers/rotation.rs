@@ -1,4 +1,4 @@
-//! Buckets take turns. These tests count pieces, with the timers in memory, in tables, and on their way there.
+//! Buckets take turns. These tests count batches, with the timers in memory, in tables, and on their way there.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::tests::replica::{ModelTables, flushed};
 use crate::{Command, State};
 
 const LIMIT: usize = 8;
-/// The survey passes this many entries with each piece.
+/// The survey passes this many entries with each batch.
 const SURVEYED: usize = 32 * LIMIT;
 
 /// When the streams go into tables.
@@ -19,10 +19,10 @@ const SURVEYED: usize = 32 * LIMIT;
 enum Flushes {
     Never,
     BeforeTheBurst,
-    AfterEachPiece,
+    AfterEachBatch,
 }
 
-const ALL_FLUSHES: [Flushes; 3] = [Flushes::Never, Flushes::BeforeTheBurst, Flushes::AfterEachPiece];
+const ALL_FLUSHES: [Flushes; 3] = [Flushes::Never, Flushes::BeforeTheBurst, Flushes::AfterEachBatch];
 
 /// The leader of the only group.
 struct Leader {
@@ -79,34 +79,34 @@ impl Leader {
     }
 
     /// Returns the bucket of each timer that has fired.
-    fn fire_piece(&mut self) -> Vec<String> {
-        let piece = self.rotation.next_piece(&self.state.view(), self.now, LIMIT);
-        assert!(piece.streams.len() <= LIMIT + 1);
-        self.state.finish_timer_scan(&piece.progress);
+    fn fire_batch(&mut self) -> Vec<String> {
+        let batch = self.rotation.next_batch(&self.state.view(), self.now, LIMIT);
+        assert!(batch.streams.len() <= LIMIT + 1);
+        self.state.finish_timer_scan(&batch.progress);
 
         let clock = TimerClock { now: self.now, available_since: Millis(0) };
         let mut fired = Vec::new();
-        for key in piece.streams {
+        for key in batch.streams {
             let (op, due) = self.state.view().timer_op(&key, clock).expect("no stream is chosen in vain");
             assert!(due <= self.now);
             self.apply(Op::FireTimer(op));
             fired.push(key.bucket.to_string());
         }
 
-        if self.flushes == Flushes::AfterEachPiece {
+        if self.flushes == Flushes::AfterEachBatch {
             self.state = flushed(&self.state);
         }
         fired
     }
 
-    /// Fires all due timers. Returns for each bucket the number of the piece with its last timer.
+    /// Fires all due timers. Returns for each bucket the number of the batch with its last timer.
     fn fire_all(&mut self) -> BTreeMap<String, usize> {
-        let mut last_pieces = BTreeMap::new();
-        for piece in 1..10_000 {
+        let mut last_batches = BTreeMap::new();
+        for batch in 1..10_000 {
             if self.state.next_timer().is_none_or(|at| at > self.now) {
-                return last_pieces;
+                return last_batches;
             }
-            last_pieces.extend(self.fire_piece().into_iter().map(|bucket| (bucket, piece)));
+            last_batches.extend(self.fire_batch().into_iter().map(|bucket| (bucket, batch)));
         }
         panic!("the timers do not end");
     }
@@ -120,28 +120,28 @@ fn a_few_timers_do_not_wait_for_the_burst_of_another_bucket() {
         leader.add_streams("quiet", 4, 200);
         leader.pass(200);
 
-        let last_pieces = leader.fire_all();
+        let last_batches = leader.fire_all();
 
-        assert!(last_pieces["quiet"] <= 4, "{flushes:?}: {last_pieces:?}");
-        assert!(last_pieces["busy"] <= 2 * SURVEYED / LIMIT + 1, "{flushes:?}: pieces are full");
+        assert!(last_batches["quiet"] <= 4, "{flushes:?}: {last_batches:?}");
+        assert!(last_batches["busy"] <= 2 * SURVEYED / LIMIT + 1, "{flushes:?}: batches are full");
         assert_eq!(leader.state.stats().timers, 0);
     }
 }
 
 #[test]
-fn a_timer_that_is_set_during_a_burst_fires_with_the_next_piece() {
+fn a_timer_that_is_set_during_a_burst_fires_with_the_next_batch() {
     for flushes in ALL_FLUSHES {
         let mut leader = Leader::new(flushes);
         leader.add_streams("busy", 100, 100);
         leader.pass(100);
-        leader.fire_piece();
+        leader.fire_batch();
 
         // The clock of the leader has passed the deadline while the op that sets the timer was in flight.
-        leader.rotation.next_piece(&leader.state.view(), Millis(leader.now.0 + 5), LIMIT);
+        leader.rotation.next_batch(&leader.state.view(), Millis(leader.now.0 + 5), LIMIT);
         leader.add_streams("quiet", 1, 1);
         leader.pass(5);
 
-        assert!(leader.fire_piece().contains(&"quiet".to_owned()), "{flushes:?}");
+        assert!(leader.fire_batch().contains(&"quiet".to_owned()), "{flushes:?}");
     }
 }
 
@@ -159,30 +159,30 @@ fn the_later_timers_of_a_stream_do_not_wait_for_a_burst() {
 }
 
 #[test]
-fn two_bursts_share_each_piece() {
+fn two_bursts_share_each_batch() {
     for flushes in ALL_FLUSHES {
         let mut leader = Leader::new(flushes);
         leader.add_streams("first", 200, 100);
         leader.add_streams("second", 100, 200);
         leader.pass(200);
 
-        let last_pieces = leader.fire_all();
+        let last_batches = leader.fire_all();
 
-        assert!(last_pieces["second"] <= 100 / (LIMIT / 2) + 1, "{flushes:?}: {last_pieces:?}");
+        assert!(last_batches["second"] <= 100 / (LIMIT / 2) + 1, "{flushes:?}: {last_batches:?}");
     }
 }
 
 #[test]
-fn pieces_stay_full_with_more_buckets_than_they_have_room_for() {
+fn batches_stay_full_with_more_buckets_than_they_have_room_for() {
     let mut leader = Leader::new(Flushes::BeforeTheBurst);
     for tenant in 0..3 * LIMIT {
         leader.add_streams(&format!("tenant-{tenant}"), 10, 100);
     }
     leader.pass(100);
 
-    let last_pieces = leader.fire_all();
+    let last_batches = leader.fire_all();
 
-    assert!(last_pieces.values().all(|last| *last <= 31), "{last_pieces:?}");
+    assert!(last_batches.values().all(|last| *last <= 31), "{last_batches:?}");
 }
 
 /// Whatever the order of their deadlines, the bucket with `n` timers waits for at most `n` of each other bucket.
@@ -201,13 +201,13 @@ fn no_bucket_waits_for_more_than_its_turns() {
         }
         leader.pass(200);
 
-        let last_pieces = leader.fire_all();
+        let last_batches = leader.fire_all();
 
-        let survey_pieces = counts.values().sum::<usize>().div_ceil(SURVEYED);
+        let survey_batches = counts.values().sum::<usize>().div_ceil(SURVEYED);
         for (tenant, count) in &counts {
             let rotation: usize = counts.values().map(|other| other.min(count)).sum();
-            let pieces_max = rotation.div_ceil(LIMIT) + 2 * survey_pieces;
-            assert!(last_pieces[tenant] <= pieces_max, "seed {seed}: {counts:?} ended with {last_pieces:?}");
+            let batches_max = rotation.div_ceil(LIMIT) + 2 * survey_batches;
+            assert!(last_batches[tenant] <= batches_max, "seed {seed}: {counts:?} ended with {last_batches:?}");
         }
         assert_eq!(leader.state.stats().timers, 0);
     }

@@ -237,7 +237,7 @@ pub(super) const SIZES: Sizes = Sizes {
     section_bytes: 64 << 10,
     block_bytes: 4 << 10,
     changed_bytes_min: 0,
-    piece_streams: 128,
+    batch_streams: 128,
     page_streams: 1000,
     has_twin: false,
 };
