@@ -13,7 +13,7 @@ use crate::cluster::is_sound;
 use crate::fork::RELEASED_MAX;
 use crate::offload::Queued;
 use crate::quota::usage::Usage;
-use crate::retained::{MARKS_MAX, Retained};
+use crate::retained::{BOUNDARIES_MAX, Retained};
 use crate::saga::{Phase, Saga};
 use crate::skew::Skew;
 use crate::soft_delete::SoftDeletedIndex;
@@ -292,13 +292,13 @@ fn check_stream(stream: &Stream) {
 
 fn check_retained(stream: &Stream, rare: &RareState, retained: &Retained) {
     assert!(stream.tail.first() <= retained.earliest && retained.earliest <= stream.tail, "first <= earliest <= tail");
-    let ends = || retained.marks.iter().map(|mark| mark.at);
+    let ends = || retained.boundaries.iter().map(|boundary| boundary.at);
     assert!(
-        ends().is_sorted_by(|a, b| a < b) && retained.marks.iter().is_sorted_by_key(|mark| mark.time),
-        "marks in order"
+        ends().is_sorted_by(|a, b| a < b) && retained.boundaries.iter().is_sorted_by_key(|boundary| boundary.time),
+        "boundaries in order"
     );
-    assert!(ends().all(|at| retained.earliest < at && at <= stream.tail), "earliest < marks <= tail");
-    assert!(retained.marks.len() <= MARKS_MAX, "the number of marks is limited");
+    assert!(ends().all(|at| retained.earliest < at && at <= stream.tail), "earliest < boundaries <= tail");
+    assert!(retained.boundaries.len() <= BOUNDARIES_MAX, "the number of boundaries is limited");
     let needed = rare.forks.values().filter_map(ForkStart::needs).min();
     assert_eq!(
         retained.floor(),

@@ -65,7 +65,8 @@ pub(crate) fn enable_pack_times(state: &mut State) -> Result<Reply, Error> {
     Ok(Reply::Done)
 }
 
-/// Version 0.1.0 wrote marks of retention whose times go back after a restore. No mark expires before an earlier one.
+/// Version 0.1.0 wrote boundaries of retention whose times go back after a restore. No boundary expires before an
+/// earlier one.
 pub(crate) fn order_mark_times(times: &mut [u64]) {
     for index in 1..times.len() {
         times[index] = times[index].max(times[index - 1]);

@@ -2,9 +2,9 @@
 //! retention trims. Only streams that were trimmed or have a retention have this state. Knows nothing about
 //! commands.
 //!
-//! The state machine knows neither records nor their times. So a stream with a retention keeps marks: offsets
-//! where an append ended, with the time. Appends in quick succession share a mark. Marks are therefore few, and
-//! a stream retains more than its limit by no more than one mark covers.
+//! The state machine knows neither records nor their times. So a stream with a retention keeps boundaries: offsets
+//! where an append ended, with the time. Appends in quick succession share a boundary. Boundaries are therefore few,
+//! and a stream retains more than its limit by no more than one boundary covers.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,10 +13,10 @@ use ursula_common::{Millis, Offset};
 
 use crate::garbage::TrimBound;
 
-/// Each limit is divided into this many parts, and a mark covers one part.
+/// Each limit is divided into this many parts, and a boundary covers one part.
 const PARTS: u64 = 32;
-/// Largest number of marks: for both limits one for each part, and those that have just begun or just expired.
-pub(crate) const MARKS_MAX: usize = 2 * (PARTS as usize + 2);
+/// Largest number of boundaries: for both limits one for each part, and those that have just begun or just expired.
+pub(crate) const BOUNDARIES_MAX: usize = 2 * (PARTS as usize + 2);
 
 /// What a stream retains; see the module.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,9 +25,9 @@ pub(crate) struct Retained {
     pub(crate) earliest: Offset,
     pub(crate) retention: Retention,
     /// Oldest first, all after `earliest`.
-    pub(crate) marks: VecDeque<Mark>,
-    /// Where the first append that shares the last mark began, and when.
-    pub(crate) run: Mark,
+    pub(crate) boundaries: VecDeque<Boundary>,
+    /// Where the first append that shares the last boundary began, and when.
+    pub(crate) run: Boundary,
     /// The floor that the newest metadata of the stream in packs has.
     pub(crate) packed_floor: Offset,
     pub(crate) trim_bound: TrimBound,
@@ -37,7 +37,7 @@ pub(crate) struct Retained {
 
 /// An offset, and when it was the tail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Mark {
+pub(crate) struct Boundary {
     pub(crate) at: Offset,
     pub(crate) time: Millis,
 }
@@ -48,8 +48,8 @@ impl Retained {
         let mut retained = Retained {
             earliest,
             retention,
-            marks: VecDeque::new(),
-            run: Mark::default(),
+            boundaries: VecDeque::new(),
+            run: Boundary::default(),
             packed_floor: Offset::ZERO,
             trim_bound: TrimBound::default(),
             needed: BTreeMap::new(),
@@ -93,45 +93,45 @@ impl Retained {
         if !self.has_limits() {
             return;
         }
-        // The marks of a restored stream have the times of another cluster, whose clock may have been ahead.
-        let now = self.marks.back().map_or(now, |last| now.max(last.time));
+        // The boundaries of a restored stream have the times of another cluster, whose clock may have been ahead.
+        let now = self.boundaries.back().map_or(now, |last| now.max(last.time));
         let Retention { max_age, max_bytes, .. } = self.retention;
-        let Mark { at: began, time } = self.run;
+        let Boundary { at: began, time } = self.run;
         let is_over = max_age.is_some_and(|seconds| now.0.saturating_sub(time.0) >= (seconds * 1000).div_ceil(PARTS))
             || max_bytes.is_some_and(|bytes| at.0 - began.0 >= bytes.div_ceil(PARTS));
-        let mark = Mark { at: tail, time: now };
-        match self.marks.back_mut().filter(|_| !is_over) {
-            Some(last) => *last = mark,
+        let boundary = Boundary { at: tail, time: now };
+        match self.boundaries.back_mut().filter(|_| !is_over) {
+            Some(last) => *last = boundary,
             None => {
-                self.run = Mark { at, time: now };
-                self.marks.push_back(mark);
+                self.run = Boundary { at, time: now };
+                self.boundaries.push_back(boundary);
             }
         }
     }
 
     /// The first readable offset at this time. Records may have expired that were not trimmed yet.
     pub(crate) fn earliest_at(&self, tail: Offset, now: Millis) -> Offset {
-        let is_over = |mark: &Mark| {
-            self.over_at(mark).is_some_and(|at| at <= now)
-                || self.retention.max_bytes.is_some_and(|bytes| tail.0 - mark.at.0 >= bytes)
+        let is_over = |boundary: &Boundary| {
+            self.over_at(boundary).is_some_and(|at| at <= now)
+                || self.retention.max_bytes.is_some_and(|bytes| tail.0 - boundary.at.0 >= bytes)
         };
-        let over = self.marks.partition_point(is_over);
-        over.checked_sub(1).and_then(|last| self.marks.get(last)).map_or(self.earliest, |mark| mark.at)
+        let over = self.boundaries.partition_point(is_over);
+        over.checked_sub(1).and_then(|last| self.boundaries.get(last)).map_or(self.earliest, |boundary| boundary.at)
     }
 
     /// When the next records expire.
     pub(crate) fn due_at(&self) -> Option<Millis> {
-        self.over_at(self.marks.front()?)
+        self.over_at(self.boundaries.front()?)
     }
 
-    fn over_at(&self, mark: &Mark) -> Option<Millis> {
-        self.retention.max_age.map(|seconds| Millis(mark.time.0.saturating_add(seconds * 1000)))
+    fn over_at(&self, boundary: &Boundary) -> Option<Millis> {
+        self.retention.max_age.map(|seconds| Millis(boundary.time.0.saturating_add(seconds * 1000)))
     }
 
     /// Gives all offsets the number of `like`.
     pub(crate) fn renumber(&mut self, like: Offset) {
-        let marks = self.marks.iter_mut().map(|mark| &mut mark.at);
-        for offset in marks.chain([&mut self.earliest, &mut self.run.at, &mut self.packed_floor]) {
+        let boundaries = self.boundaries.iter_mut().map(|boundary| &mut boundary.at);
+        for offset in boundaries.chain([&mut self.earliest, &mut self.run.at, &mut self.packed_floor]) {
             *offset = offset.renumbered(like);
         }
         self.needed = self.needed.iter().map(|(from, forks)| (from.renumbered(like), *forks)).collect();
@@ -140,8 +140,8 @@ impl Retained {
     /// Moves the first readable offset to `to`, unless it is already later.
     pub(crate) fn trim(&mut self, to: Offset) {
         self.earliest = self.earliest.max(to);
-        let gone = self.marks.partition_point(|mark| mark.at <= self.earliest);
-        self.marks.drain(..gone);
+        let gone = self.boundaries.partition_point(|boundary| boundary.at <= self.earliest);
+        self.boundaries.drain(..gone);
     }
 }
 

@@ -18,8 +18,8 @@ impl StreamMetadata {
         }
 
         if let Some(retained) = stream.retained_mut() {
-            for mark in retained.marks.iter_mut().chain([&mut retained.run]) {
-                mark.time = mark.time.min(now);
+            for boundary in retained.boundaries.iter_mut().chain([&mut retained.run]) {
+                boundary.time = boundary.time.min(now);
             }
         }
 

@@ -483,7 +483,7 @@ impl Stream {
             (rare.producers, rare.stream_seq, rare.closed_by, rare.snapshots) = (Vec::new(), None, None, None);
         }
         if let Some(retained) = self.retained_mut() {
-            retained.marks.clear();
+            retained.boundaries.clear();
         }
     }
 }

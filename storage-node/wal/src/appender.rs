@@ -27,7 +27,7 @@ pub struct Appender {
     groups: BTreeMap<GroupId, GroupLog>,
     open: Option<OpenSegment>,
     batch: Batch,
-    /// The position after the last idle mark.
+    /// The position after the last sync proof.
     marked: Option<(SegmentId, u32)>,
 }
 
@@ -160,7 +160,7 @@ impl Appender {
         self.shared.release(group);
     }
 
-    /// Writes idle marks, a batch that proves that the batch before it was synced. Without this proof, damage
+    /// Writes sync proofs, a batch that proves that the batch before it was synced. Without this proof, damage
     /// to the end of an idle log looks like a write that a crash cut off. Returns whether there is anything to
     /// write.
     pub fn mark_idle(&mut self) -> bool {
@@ -168,11 +168,11 @@ impl Appender {
         if !self.batch.bytes.is_empty() || self.marked == Some((open.id, open.at)) {
             return false;
         }
-        // Two marks in two sectors: the loss of one sector at the end of the log must not destroy the proof.
+        // Two proofs in two sectors: the loss of one sector at the end of the log must not destroy the proof.
         let end = (open.at + record::HEADER_BYTES) as usize;
         let rest = end.next_multiple_of(SECTOR_BYTES) - end;
-        self.append_record(Kind::Mark, GroupId::META, 0, 0, &[&[0; SECTOR_BYTES][..rest]]);
-        self.append_record(Kind::Mark, GroupId::META, 0, 0, &[]);
+        self.append_record(Kind::SyncProof, GroupId::META, 0, 0, &[&[0; SECTOR_BYTES][..rest]]);
+        self.append_record(Kind::SyncProof, GroupId::META, 0, 0, &[]);
         self.marked = self.open.as_ref().map(|open| (open.id, open.at));
         true
     }

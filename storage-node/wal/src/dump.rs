@@ -233,7 +233,7 @@ impl RecordInfo {
             Kind::Slice => ("slice", true),
             Kind::Forget => ("forget", true),
             Kind::State => ("state", true),
-            Kind::Mark => ("mark", false),
+            Kind::SyncProof => ("mark", false),
             Kind::Seal => ("seal", false),
         };
         RecordInfo { kind, group: of_group.then_some(header.group), index: header.index, extra: header.extra }

@@ -46,7 +46,7 @@ pub(crate) enum Kind {
     /// earlier records said.
     State = 8,
     /// Has no content. Its position proves that everything before its batch was synced.
-    Mark = 9,
+    SyncProof = 9,
     /// The segment ends here.
     Seal = 10,
 }
@@ -54,7 +54,7 @@ pub(crate) enum Kind {
 impl Kind {
     fn from_wire(byte: u8) -> Option<Kind> {
         use Kind::*;
-        [Entry, Vote, Committed, Purged, Truncate, Slice, Forget, State, Mark, Seal]
+        [Entry, Vote, Committed, Purged, Truncate, Slice, Forget, State, SyncProof, Seal]
             .into_iter()
             .find(|kind| *kind as u8 == byte)
     }

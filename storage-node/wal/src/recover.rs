@@ -135,7 +135,7 @@ impl Replay {
     }
 
     fn record(&mut self, at: u32, header: &Header, payload: Option<&[u8]>) {
-        if matches!(header.kind, Kind::Mark | Kind::Seal) {
+        if matches!(header.kind, Kind::SyncProof | Kind::Seal) {
             return;
         }
         let place = Location { segment: self.segment, at: at + HEADER_BYTES, len: header.len };
@@ -180,7 +180,7 @@ impl Replay {
                     note.purged = note.purged.max(Some(index));
                 }
             }
-            (Kind::Mark | Kind::Seal, _) => {}
+            (Kind::SyncProof | Kind::Seal, _) => {}
         }
     }
 

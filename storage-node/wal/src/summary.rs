@@ -120,7 +120,7 @@ impl Draft {
         };
         let (group, kind) = (header.group, header.kind);
         match kind {
-            Kind::Mark | Kind::Seal => return,
+            Kind::SyncProof | Kind::Seal => return,
             Kind::State | Kind::Forget => {
                 self.latest.retain(|(of, _), _| *of != group);
             }

@@ -7,7 +7,7 @@ use tracing::warn;
 use ursula_common::verb::{ForkLink, StreamInfo};
 use ursula_common::{Error, Offset, StreamKey};
 
-use super::mark::Mark;
+use super::origin::Origin;
 use super::snapshots::{Published, Snapshots, is_trimmed};
 use super::states::{State, StateKey, States};
 use crate::cluster::Cluster;
@@ -27,17 +27,17 @@ pub(super) struct Wanted<'a> {
 
 impl Wanted<'_> {
     /// Whether the stream can be folded on from a state of any program, and that is no worse than a start with nothing.
-    pub(super) fn fits(&self, at: Offset, mark: &Mark) -> bool {
+    pub(super) fn fits(&self, at: Offset, origin: &Origin) -> bool {
         let Wanted { key, info, until } = self;
         let skips_allowed = key.skip_refused || is_trimmed(info);
         (info.earliest..=*until).contains(&at)
-            && mark.start.is_none_or(|start| start <= info.earliest)
-            && (mark.skipped == 0 || skips_allowed)
+            && origin.start.is_none_or(|start| start <= info.earliest)
+            && (origin.skipped == 0 || skips_allowed)
     }
 
     /// The same for a state of the wanted program.
-    pub(super) fn accepts(&self, at: Offset, mark: &Mark) -> bool {
-        mark.digest == self.key.digest && self.fits(at, mark)
+    pub(super) fn accepts(&self, at: Offset, origin: &Origin) -> bool {
+        origin.digest == self.key.digest && self.fits(at, origin)
     }
 }
 
@@ -51,8 +51,8 @@ impl Candidate {
     /// The best candidate has the lowest rank.
     fn rank(&self) -> (Option<Offset>, Reverse<Offset>) {
         match self {
-            Candidate::Cached(state) => (state.mark.start, Reverse(state.at)),
-            Candidate::Snapshot(_, snapshot) => (snapshot.mark.start, Reverse(snapshot.info.at)),
+            Candidate::Cached(state) => (state.origin.start, Reverse(state.at)),
+            Candidate::Snapshot(_, snapshot) => (snapshot.origin.start, Reverse(snapshot.info.at)),
         }
     }
 }
@@ -100,9 +100,9 @@ impl Bases {
 
         if self.takes_others && is_trimmed(info) {
             let own_start = candidates.iter().map(|own| own.rank().0).min();
-            let is_better = |other: &Published| own_start.is_none_or(|start| other.mark.start < start);
+            let is_better = |other: &Published| own_start.is_none_or(|start| other.origin.start < start);
             let others =
-                published.into_iter().filter(|other| wanted.fits(other.info.at, &other.mark)).filter(is_better);
+                published.into_iter().filter(|other| wanted.fits(other.info.at, &other.origin)).filter(is_better);
             candidates.extend(others.map(|other| Candidate::Snapshot(key.stream.clone(), other)));
         }
         self.load_best(candidates, info).await
@@ -148,11 +148,11 @@ impl Bases {
     /// The acceptable states of one stream. The cached ones come first, so that they win a tie.
     fn candidates(&self, wanted: Wanted<'_>, published: &[Published]) -> Vec<Candidate> {
         let cached = self.states.get(&StateKey { at: None, ..wanted.key.clone() });
-        let accepts = |state: &Arc<State>| wanted.accepts(state.at, &state.mark);
+        let accepts = |state: &Arc<State>| wanted.accepts(state.at, &state.origin);
         // A client that steps through a stream continues from its last step.
         let earlier = wanted.key.at.and_then(|_| self.states.earlier(wanted.key, wanted.until).find(accepts));
         let cached = cached.filter(accepts).into_iter().chain(earlier).map(Candidate::Cached);
-        let published = published.iter().filter(|snapshot| wanted.accepts(snapshot.info.at, &snapshot.mark));
+        let published = published.iter().filter(|snapshot| wanted.accepts(snapshot.info.at, &snapshot.origin));
         let published = published.map(|snapshot| Candidate::Snapshot(wanted.key.stream.clone(), snapshot.clone()));
         cached.chain(published).collect()
     }

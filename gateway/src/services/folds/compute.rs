@@ -22,7 +22,7 @@ use ursula_protocol::{Format, ProtocolError};
 
 use super::activity::Activity;
 use super::bases::{Bases, Wanted};
-use super::mark::Mark;
+use super::origin::Origin;
 use super::programs::Programs;
 use super::snapshots::is_trimmed;
 use super::states::{Memory, State, StateCache, StateKey, state_cache};
@@ -96,7 +96,7 @@ struct Run {
     /// The end of the bytes that the instance got.
     reached: Offset,
     /// That of the state which the instance loaded, or of the empty state.
-    mark: Mark,
+    origin: Origin,
 }
 
 /// The run that computed the newest state of a stream.
@@ -106,7 +106,7 @@ struct Kept {
     memory: usize,
     /// That of a module. `memory` does not count it, so the instance goes when the program has left its cache.
     program: Option<Weak<Fold>>,
-    run: Mutex<Option<(Instance, Offset, Mark)>>,
+    run: Mutex<Option<(Instance, Offset, Origin)>>,
 }
 
 impl Memory for Kept {
@@ -234,7 +234,7 @@ impl Computer {
                     (Purpose::Folds(_), None) | (Purpose::Previews, _) => 1,
                 };
                 let (run, problem) = self.fold(job, run, Instant::now() + SLICE_TIME * slices).await?;
-                self.save(job, run, problem, base.filter(|base| base.mark.digest == job.key.digest)).await
+                self.save(job, run, problem, base.filter(|base| base.origin.digest == job.key.digest)).await
             }
             Err(stopped) => Ok(stopped),
         }
@@ -249,10 +249,10 @@ impl Computer {
             FoldRequestError::Refused(_) => Error::StreamNotFound,
             FoldRequestError::Stored(error) => error,
         })?;
-        if let Some((instance, reached, mark)) = base.as_ref().and_then(|base| self.resume(key, base, &program)) {
-            return Ok(Ok(Run { program, instance, reached, mark }));
+        if let Some((instance, reached, origin)) = base.as_ref().and_then(|base| self.resume(key, base, &program)) {
+            return Ok(Ok(Run { program, instance, reached, origin }));
         }
-        if let Some(base) = base.as_ref().filter(|base| base.mark.digest != key.digest && fold.module.is_none()) {
+        if let Some(base) = base.as_ref().filter(|base| base.origin.digest != key.digest && fold.module.is_none()) {
             // A module can load what another version of it saved. The state of another built-in fold means something else.
             self.metrics.fold_failed(Cause::State.name());
             let problem = "the state is that of an earlier fold, and the beginning of the stream was trimmed";
@@ -274,17 +274,19 @@ impl Computer {
         let (instance, loaded) = starting.await?.map_err(|error| self.refusal(&program, &error))?;
         let digest = key.digest.clone();
         Ok(match (base, loaded) {
-            (Some(base), Ok(())) => Ok(Run { program, instance, reached: base.at, mark: Mark { digest, ..base.mark } }),
+            (Some(base), Ok(())) => {
+                Ok(Run { program, instance, reached: base.at, origin: Origin { digest, ..base.origin } })
+            }
             (Some(base), Err(error)) if is_trimmed(info) => Err(base.stopped(self.problem(&error))),
             _ => {
                 let start = is_trimmed(info).then_some(info.earliest);
-                Ok(Run { program, instance, reached: info.earliest, mark: Mark { digest, start, skipped: 0 } })
+                Ok(Run { program, instance, reached: info.earliest, origin: Origin { digest, start, skipped: 0 } })
             }
         })
     }
 
     /// Takes the kept instance of a stream, if it has this state and this program.
-    fn resume(&self, key: &StateKey, base: &State, program: &Arc<Fold>) -> Option<(Instance, Offset, Mark)> {
+    fn resume(&self, key: &StateKey, base: &State, program: &Arc<Fold>) -> Option<(Instance, Offset, Origin)> {
         let (_, kept) = self.instances.remove(key).filter(|(_, kept)| kept.state == (base.at, base.tag))?;
         if kept.program.as_ref().is_some_and(|own| own.as_ptr() != Arc::as_ptr(program)) {
             return None;
@@ -295,7 +297,7 @@ impl Computer {
     /// Folds the stream up to `until`, or to the end of a slice that may end at `slice_end`. Also returns the problem that stopped
     /// the fold before that.
     async fn fold(&self, job: &Job, run: Run, slice_end: Instant) -> Result<(Run, Option<Arc<str>>), Error> {
-        let Run { program, mut instance, mut reached, mark } = run;
+        let Run { program, mut instance, mut reached, origin } = run;
         let (first, slices) = (reached, self.slices.clone());
         let must_end = move || Instant::now() >= slice_end && slices.available_permits() == 0;
         // The next slice gets the pending bytes again, so this one must have completed an event.
@@ -329,13 +331,13 @@ impl Computer {
                 Err(error) if error.cause == Cause::Time && job.key.skip_refused && bytes > 0 => {
                     self.range(job, reached).await?
                 }
-                Err(error) => return Ok((Run { program, instance, reached, mark }, Some(self.problem(&error)))),
+                Err(error) => return Ok((Run { program, instance, reached, origin }, Some(self.problem(&error)))),
             };
             if must_end() && has_advanced(reached, &instance) {
                 break;
             }
         }
-        Ok((Run { program, instance, reached, mark }, None))
+        Ok((Run { program, instance, reached, origin }, None))
     }
 
     /// The state of a run. If the program cannot save it, the result is the base with the problem.
@@ -349,9 +351,10 @@ impl Computer {
         let content_type = ContentType::parse(run.program.content_type());
         let saving = self.run(job, async move {
             let pending = run.instance.pending();
-            let mark = Mark { skipped: run.mark.skipped.saturating_add(run.instance.skipped()), ..run.mark.clone() };
+            let origin =
+                Origin { skipped: run.origin.skipped.saturating_add(run.instance.skipped()), ..run.origin.clone() };
             let saved = run.instance.save_with_pauses().await;
-            let state = |content| State::new(content, content_type, Offset(run.reached.0 - pending), mark);
+            let state = |content| State::new(content, content_type, Offset(run.reached.0 - pending), origin);
             let saved = saved.map(state).map(|state| State { pending, ..state });
             (run, saved)
         });
@@ -368,7 +371,7 @@ impl Computer {
                         state: (state.at, state.tag),
                         memory: run.instance.memory(),
                         program: job.fold.module.as_ref().map(|_| Arc::downgrade(&run.program)),
-                        run: Mutex::new(Some((run.instance, run.reached, run.mark))),
+                        run: Mutex::new(Some((run.instance, run.reached, run.origin))),
                     };
                     self.drop_instances_without_program();
                     self.instances.insert(job.key.clone(), Arc::new(kept));

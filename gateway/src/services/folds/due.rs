@@ -35,7 +35,7 @@ pub(super) fn due(info: &StreamInfo, digest: &str, after_bytes: u64) -> Due {
     }
     // A new version begins again.
     let own =
-        Published::newest(info).filter(|newest| *newest.mark.digest == *digest && newest.info.at >= info.earliest);
+        Published::newest(info).filter(|newest| *newest.origin.digest == *digest && newest.info.at >= info.earliest);
     let (from, snapshot_bytes) = own.map_or((info.earliest, 0), |own| (own.info.at, own.info.bytes));
     let new_bytes = info.tail.0.saturating_sub(from.0);
     let retained_bytes = info.retention.max_bytes.map_or(u64::MAX, |bytes| bytes.div_ceil(RETENTION_PARTS));

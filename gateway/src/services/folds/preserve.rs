@@ -16,7 +16,7 @@ use ursula_protocol::fold::{FoldEntry, chosen};
 
 use super::bases::Wanted;
 use super::due::FORK_COPY_TIME;
-use super::mark::{self, Mark};
+use super::origin::{self, Origin};
 use super::read::fold_of;
 use super::snapshots::{Published, has_client_snapshot, is_trimmed};
 use super::states::{State, StateKey};
@@ -35,11 +35,11 @@ const SNAPSHOT_OF_CLIENT: &str = "the fold cannot publish it, because the stream
 /// # Errors
 /// [`ProtocolError::ReplacesState`].
 pub(crate) fn check_snapshot(stream: &StreamInfo, content_type: &ContentType) -> Result<(), ProtocolError> {
-    let is_of_client = Mark::parse(content_type).is_none();
+    let is_of_client = Origin::parse(content_type).is_none();
     let replaces_base = is_trimmed(stream) && stream.retention.snapshots() == 1;
 
     match Published::newest(stream) {
-        Some(state) if is_of_client && replaces_base && state.mark.start.is_none() => {
+        Some(state) if is_of_client && replaces_base && state.origin.start.is_none() => {
             Err(ProtocolError::ReplacesState(stream.show(state.info.at)))
         }
         Some(_) | None => Ok(()),
@@ -107,7 +107,7 @@ impl Folds {
         let Some(fold) = fold_of(table, key, &info) else { return Ok(()) };
         let to = info.resolve(to);
         let later = Published::newest(&info).filter(|newest| newest.info.at >= to);
-        let is_safe = later.as_ref().is_some_and(|later| later.mark.digest == mark::digest(&fold.version));
+        let is_safe = later.as_ref().is_some_and(|later| later.origin.digest == origin::digest(&fold.version));
         if is_safe || to <= info.earliest || to > info.tail {
             return Ok(());
         }
@@ -132,7 +132,7 @@ impl Folds {
         }
 
         let reason = match self.publish_from(key, ReadFrom::Now, to).await {
-            Ok(Some(short)) if short.mark.start.is_none() => match &short.problem {
+            Ok(Some(short)) if short.origin.start.is_none() => match &short.problem {
                 Some((problem, _)) => format!("the fold stopped at {}: {problem}", info.show(short.at)),
                 None => WITHIN_APPEND.to_owned(),
             },
@@ -253,7 +253,7 @@ impl Folds {
         let mut states = Vec::new();
         for until in beginning.into_iter().chain([until]) {
             let base = self.0.bases.find_in(source, Wanted { key: &key, info: fork, until }).await?;
-            states.extend(base.filter(|base| copy.is_same_fold || base.mark.digest == key.digest));
+            states.extend(base.filter(|base| copy.is_same_fold || base.origin.digest == key.digest));
             states.dedup_by_key(|state| state.at);
         }
         Ok(states)

@@ -21,7 +21,7 @@ use ursula_common::{BucketName, Error, GroupId, Millis, Selection, StreamKey, St
 use super::due::{Due, due};
 use super::read::{bytes_after_snapshot, fold_of};
 use super::tables::CachedTable;
-use super::{FoldRequestError, Folds, Inner, mark};
+use super::{FoldRequestError, Folds, Inner, origin};
 use crate::cluster::{ChangeCursor, ChangeSearch, Changes};
 use crate::services::internal_log::InternalLog;
 use crate::services::lease::{Held, Lease};
@@ -250,7 +250,7 @@ impl Folds {
         }
         let read = self.read(key, ReadFrom::Now, false).await?;
         // After a problem, a later version of the fold may need the whole history.
-        if read.state.problem.is_none() && (due != Due::IfComplete || read.state.mark.start.is_none()) {
+        if read.state.problem.is_none() && (due != Due::IfComplete || read.state.origin.start.is_none()) {
             self.0.snapshots.publish(key, read.info.id, &read.state).await?;
         }
         Ok(())
@@ -259,7 +259,7 @@ impl Folds {
     /// When a stream needs a snapshot. Counts its bytes as lag if that is now.
     fn due(&self, table: &CachedTable, key: &StreamKey, info: &StreamInfo) -> Due {
         let Some(fold) = fold_of(table.possibly_outdated(), key, info) else { return Due::No };
-        let due = due(info, &mark::digest(&fold.version), self.0.snapshot_after_bytes);
+        let due = due(info, &origin::digest(&fold.version), self.0.snapshot_after_bytes);
         match due {
             Due::Now => self.0.activity.waits(key, fold, bytes_after_snapshot(info)),
             // Another gateway may have published what this one found due.

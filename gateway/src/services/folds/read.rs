@@ -1,6 +1,6 @@
 //! Reads the state of a stream at a position: from the cache, or from one computation that concurrent requests share.
 //!
-//! **Invariant:** a state says where it begins. It is the fold of the whole history unless its mark has a start.
+//! **Invariant:** a state says where it begins. It is the fold of the whole history unless its origin has a start.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use ursula_protocol::{Format, ProtocolError};
 use super::compute::Job;
 use super::snapshots::Published;
 use super::states::{State, StateKey};
-use super::{FoldRequestError, Folds, mark};
+use super::{FoldRequestError, Folds, origin};
 use crate::cluster::pages::Extent;
 
 /// A state that ends before a problem is computed again after this time: the problem may be gone.
@@ -43,11 +43,11 @@ impl StreamState {
         StateHead {
             info,
             at: state.at,
-            start: state.mark.start,
-            skipped: state.mark.skipped,
+            start: state.origin.start,
+            skipped: state.origin.skipped,
             content_type: &state.content_type,
             fold: &fold.name,
-            version: (state.mark.digest == mark::digest(&fold.version)).then_some(&*fold.version),
+            version: (state.origin.digest == origin::digest(&fold.version)).then_some(&*fold.version),
             problem: state.problem.as_ref().map(|(problem, _)| &**problem).or(cut_off),
             tag: state.tag,
         }
@@ -217,11 +217,11 @@ impl Folds {
 /// Whether a cached state answers a job.
 pub(super) fn is_current(job: &Job, state: &State) -> bool {
     let is_better = |newest: Published| {
-        let is_more_complete = newest.mark.start < state.mark.start;
-        let is_base = job.wanted().accepts(newest.info.at, &newest.mark);
+        let is_more_complete = newest.origin.start < state.origin.start;
+        let is_base = job.wanted().accepts(newest.info.at, &newest.origin);
         // With a retention by snapshot, the stream also begins with a base, which a fork gets only after its creation.
         is_more_complete && job.info.retention.snapshot
-            || is_base && (is_more_complete || state.mark.digest != job.key.digest)
+            || is_base && (is_more_complete || state.origin.digest != job.key.digest)
     };
     let has_reached = match &state.problem {
         None => state.reached() >= job.until,

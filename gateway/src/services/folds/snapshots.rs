@@ -6,7 +6,7 @@ use tracing::debug;
 use ursula_common::verb::{Op, PublishSnapshot, RemoveSnapshot, Reply, SnapshotCondition, SnapshotInfo, StreamInfo};
 use ursula_common::{Error, StreamId, StreamKey};
 
-use super::mark::{self, Mark};
+use super::origin::{self, Origin};
 use super::states::State;
 use crate::cluster::pages::PageReader;
 use crate::cluster::{Cluster, companions};
@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, companions};
 #[derive(Debug, Clone)]
 pub(super) struct Published {
     pub(super) info: SnapshotInfo,
-    pub(super) mark: Mark,
+    pub(super) origin: Origin,
 }
 
 impl Published {
@@ -25,13 +25,13 @@ impl Published {
     }
 
     fn of(info: &SnapshotInfo) -> Option<Published> {
-        Mark::parse(&info.content_type).map(|mark| Published { info: info.clone(), mark })
+        Origin::parse(&info.content_type).map(|origin| Published { info: info.clone(), origin })
     }
 }
 
 /// Whether clients publish the snapshots of this stream themselves.
 pub(super) fn has_client_snapshot(stream: &StreamInfo) -> bool {
-    stream.snapshot.as_ref().is_some_and(|newest| Mark::parse(&newest.content_type).is_none())
+    stream.snapshot.as_ref().is_some_and(|newest| Origin::parse(&newest.content_type).is_none())
 }
 
 /// Whether the first byte of a stream is gone.
@@ -99,7 +99,12 @@ impl Snapshots {
     /// [`Error::SnapshotNotFound`] if a newer snapshot has replaced it, and those of the group.
     pub(super) async fn load(&self, key: &StreamKey, snapshot: &Published) -> Result<State, Error> {
         let content = companions::download(&self.pages, key, &snapshot.info).await?;
-        Ok(State::new(content, mark::unmarked(&snapshot.info.content_type), snapshot.info.at, snapshot.mark.clone()))
+        Ok(State::new(
+            content,
+            origin::unmarked(&snapshot.info.content_type),
+            snapshot.info.at,
+            snapshot.origin.clone(),
+        ))
     }
 
     /// Publishes a state of the stream `id`, unless the stream has a later snapshot, a more complete one, or one of a client.
@@ -134,19 +139,19 @@ impl Snapshots {
         // An upload ends with its stream. So after this check, the state cannot reach a new stream of the same name.
         let stream = self.cluster.describe(key).await?;
         let is_better = |newest: Published| {
-            let Published { info, mark } = newest;
-            mark.digest == state.mark.digest && info.at >= stream.earliest && mark.start < state.mark.start
+            let Published { info, origin } = newest;
+            origin.digest == state.origin.digest && info.at >= stream.earliest && origin.start < state.origin.start
         };
         if stream.id != id || has_client_snapshot(&stream) || Published::newest(&stream).is_some_and(is_better) {
             return Ok(false);
         }
-        let (content_type, digest) = (state.mark.add_to(&state.content_type), Sha256::digest(&state.content).into());
+        let (content_type, digest) = (state.origin.add_to(&state.content_type), Sha256::digest(&state.content).into());
         // A new version replaces the state of the old one at the same offset.
         let replaced = stream.snapshot.as_deref().filter(|newest| newest.at == state.at);
         let mut condition = replaced.map_or(SnapshotCondition::Any, |newest| SnapshotCondition::Is(newest.digest));
         if replaced.is_some_and(|old| old.digest == digest && old.content_type != content_type) && !is_trimmed(&stream)
         {
-            // The same bytes would keep their old mark.
+            // The same bytes would keep their old origin.
             self.cluster
                 .submit(&Op::RemoveSnapshot(RemoveSnapshot { key: key.clone(), at: state.at, condition }))
                 .await?;

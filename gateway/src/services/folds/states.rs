@@ -13,7 +13,7 @@ use ursula_common::{ContentType, Offset, StreamId, StreamKey};
 use ursula_protocol::fold::FoldEntry;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::mark::{self, Mark};
+use super::origin::{self, Origin};
 use super::patches::Patches;
 
 /// Expected number of cached states.
@@ -41,7 +41,7 @@ pub(super) struct StateKey {
 impl StateKey {
     /// The key of the newest state of a stream.
     pub(super) fn newest(stream: &StreamKey, id: StreamId, fold: &FoldEntry) -> StateKey {
-        let (digest, skip_refused) = (mark::digest(&fold.version), fold.skip_refused);
+        let (digest, skip_refused) = (origin::digest(&fold.version), fold.skip_refused);
         StateKey { stream: stream.clone(), id, digest, skip_refused, at: None }
     }
 }
@@ -54,8 +54,8 @@ pub(crate) struct State {
     pub(super) at: Offset,
     /// Bytes after `at` that the fold has seen, and that are not a whole event yet.
     pub(super) pending: u64,
-    pub(super) mark: Mark,
-    /// A hash of the content and the mark, with 63 bits.
+    pub(super) origin: Origin,
+    /// A hash of the content and the origin, with 63 bits.
     pub(super) tag: u64,
     /// Why the fold stopped at `at`, and when.
     pub(super) problem: Option<(Arc<str>, Instant)>,
@@ -63,9 +63,9 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(super) fn new(content: Bytes, content_type: ContentType, at: Offset, mark: Mark) -> State {
-        let tag = xxh3_64_with_seed(&content, xxh3_64(mark.add_to(&content_type).as_str().as_bytes())) >> 1;
-        State { content, content_type, at, pending: 0, mark, tag, problem: None, patches: Patches::default() }
+    pub(super) fn new(content: Bytes, content_type: ContentType, at: Offset, origin: Origin) -> State {
+        let tag = xxh3_64_with_seed(&content, xxh3_64(origin.add_to(&content_type).as_str().as_bytes())) >> 1;
+        State { content, content_type, at, pending: 0, origin, tag, problem: None, patches: Patches::default() }
     }
 
     /// The same state, after which the fold cannot go on.

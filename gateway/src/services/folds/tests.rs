@@ -93,10 +93,10 @@ async fn the_state_at_an_offset_has_no_later_events() {
 #[tokio::test]
 async fn begins_with_a_snapshot_of_the_same_program() {
     let world = World::new("sum");
-    world.publish(1, 2, format!("application/json; fold={}", mark::digest("sum")), "100");
+    world.publish(1, 2, format!("application/json; fold={}", origin::digest("sum")), "100");
     assert_eq!(world.read(ReadFrom::Now).await, Ok(("105".to_owned(), 6)));
     assert_eq!(world.reads(), [2]);
-    for other in ["application/json".to_owned(), format!("application/json; fold={}", mark::digest("count"))] {
+    for other in ["application/json".to_owned(), format!("application/json; fold={}", origin::digest("count"))] {
         let world = World::new("sum");
         world.publish(2, 2, other, "100");
         assert_eq!(world.read(ReadFrom::Now).await, Ok(("6".to_owned(), 6)), "not the state of another program");
@@ -144,7 +144,7 @@ async fn a_trim_waits_a_while_for_room_for_its_state() {
 #[tokio::test]
 async fn a_trimmed_stream_keeps_the_state_of_an_earlier_fold() {
     let world = World::new("sum");
-    world.publish(1, 2, format!("application/json; fold={}", mark::digest("count")), "100");
+    world.publish(1, 2, format!("application/json; fold={}", origin::digest("count")), "100");
     world.stream.trim(2);
     let read = world.gateway.app().folds.read(&world.key, ReadFrom::Now, false).await.expect("a state");
     let head = read.head();
@@ -175,16 +175,16 @@ async fn a_more_complete_snapshot_replaces_a_cached_state() {
     let world = World::new("sum");
     world.stream.trim(2);
     assert_eq!(world.read_with_start().await, ("5".to_owned(), Some(2)));
-    world.publish(1, 2, format!("application/json; fold={}; fold-start={}", mark::digest("sum"), Offset(1)), "10");
+    world.publish(1, 2, format!("application/json; fold={}; fold-start={}", origin::digest("sum"), Offset(1)), "10");
     assert_eq!(world.read_with_start().await, ("15".to_owned(), Some(1)));
-    world.publish(2, 2, format!("application/json; fold={}", mark::digest("sum")), "100");
+    world.publish(2, 2, format!("application/json; fold={}", origin::digest("sum")), "100");
     assert_eq!(world.read_with_start().await, ("105".to_owned(), None));
 }
 
 #[tokio::test]
 async fn a_replaced_snapshot_is_looked_up_again() {
     let world = World::new("sum");
-    let marked = format!("application/json; fold={}", mark::digest("sum"));
+    let marked = format!("application/json; fold={}", origin::digest("sum"));
     // Its bytes are gone, as if a newer snapshot had replaced it after the stream was described.
     let digest = Bytes::from(vec![0; 32]);
     world.stream.publish(v1::Snapshot { at: 2, upload: 1, content_type: marked.clone(), bytes: 3, digest });
@@ -262,7 +262,7 @@ const LOST: Error =
 async fn a_lost_snapshot_is_computed_again_unless_its_events_are_trimmed() {
     for is_trimmed in [false, true] {
         let world = World::new("sum");
-        world.publish(1, 2, format!("application/json; fold={}", mark::digest("sum")), "100");
+        world.publish(1, 2, format!("application/json; fold={}", origin::digest("sum")), "100");
         let upload = world.node.store(&format!("numbers//{:016x}", 1), "application/octet-stream");
         upload.append(b"100");
         upload.damage(LOST);

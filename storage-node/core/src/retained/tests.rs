@@ -15,7 +15,7 @@ fn fill(retained: &mut Retained, count: u64, len: u64, step: u64) -> Offset {
         retained.trim(retained.earliest_at(at, now));
         retained.appended(at, tail, now);
         retained.trim(retained.earliest_at(tail, now));
-        assert!(retained.marks.len() <= MARKS_MAX, "{} marks", retained.marks.len());
+        assert!(retained.boundaries.len() <= BOUNDARIES_MAX, "{} boundaries", retained.boundaries.len());
     }
     tail
 }
@@ -32,7 +32,7 @@ fn retains_at_most_a_32nd_more_than_the_size_limit() {
 #[test]
 fn age_counts_from_the_last_append_under_a_mark() {
     let mut retained = retained(Some(32), None);
-    // One append a second: each has its own mark.
+    // One append a second: each has its own boundary.
     let tail = fill(&mut retained, 100, 10, 1000);
     assert_eq!(tail, Offset(1000));
     assert_eq!(retained.earliest, Offset(680), "that of second 68 is 32 seconds old");
@@ -41,7 +41,7 @@ fn age_counts_from_the_last_append_under_a_mark() {
     assert_eq!(retained.earliest_at(tail, Millis(101_000)), Offset(690));
     assert_eq!(retained.earliest_at(tail, Millis(132_000)), tail, "an idle stream becomes empty");
     retained.trim(tail);
-    assert_eq!((retained.marks.len(), retained.due_at()), (0, None));
+    assert_eq!((retained.boundaries.len(), retained.due_at()), (0, None));
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn limits_the_number_of_marks() {
     let mut retained = retained(Some(1), Some(1000));
     for (count, len, step) in [(2000, 1, 1), (2000, 200, 1), (2000, 1, 400), (300, 31, 31), (300, 32, 40)] {
         fill(&mut retained, count, len, step);
-        retained = Retained { marks: VecDeque::new(), earliest: Offset(0), run: Mark::default(), ..retained };
+        retained = Retained { boundaries: VecDeque::new(), earliest: Offset(0), run: Boundary::default(), ..retained };
     }
 }
 
@@ -66,5 +66,5 @@ fn counts_what_forks_need() {
     retained.add_need(Offset(10));
     retained.trim(Offset(20));
     assert_eq!((retained.earliest, retained.floor()), (Offset(20), Offset(10)));
-    assert!(retained.marks.is_empty(), "without a limit there are none");
+    assert!(retained.boundaries.is_empty(), "without a limit there are none");
 }

@@ -19,7 +19,7 @@ use crate::garbage::TrimBound;
 use crate::import::Import;
 use crate::migrate;
 use crate::offload::{Packs, Queued, StreamOffload};
-use crate::retained::{MARKS_MAX, Mark, Retained};
+use crate::retained::{BOUNDARIES_MAX, Boundary, Retained};
 use crate::saga::{BucketSaga, ForkSaga, Phase, Saga};
 use crate::session::Session;
 use crate::skew::Skew;
@@ -296,15 +296,15 @@ fn add_retained(stream: &mut Stream, record: record::Retained) -> Result<(), Cod
     let retention: Retention = retention.unwrap_or_default().try_into()?;
     let earliest = offset(earliest)?;
     check(earliest.first() == stream.tail.first() && earliest <= stream.tail)?;
-    check(ends.len() == times.len() && ends.len() <= MARKS_MAX && run_at <= stream.tail.0)?;
+    check(ends.len() == times.len() && ends.len() <= BOUNDARIES_MAX && run_at <= stream.tail.0)?;
     check(ends.is_sorted_by(|a, b| a < b))?;
     migrate::order_mark_times(&mut times);
     check(ends.iter().all(|at| (earliest.0 + 1..=stream.tail.0).contains(at)))?;
     let needed = stream.rare.iter().flat_map(|rare| rare.forks.values()).filter_map(ForkStart::needs);
     let mut retained = Retained::new(earliest, retention, needed);
-    retained.run = Mark { at: Offset(run_at), time: Millis(run_time) };
-    retained.marks =
-        ends.into_iter().zip(times).map(|(at, time)| Mark { at: Offset(at), time: Millis(time) }).collect();
+    retained.run = Boundary { at: Offset(run_at), time: Millis(run_time) };
+    retained.boundaries =
+        ends.into_iter().zip(times).map(|(at, time)| Boundary { at: Offset(at), time: Millis(time) }).collect();
     retained.packed_floor = offset(packed_floor)?;
     retained.trim_bound =
         TrimBound { pack: record.bound_pack, next: (offset(record.next_bound_at)?, record.next_bound_pack) };

@@ -137,7 +137,8 @@ fn only_an_importing_group_continues_a_later_time() {
 fn reads_a_snapshot_whose_marks_go_back_in_time() {
     let mut state = restored_from_the_future(Retention { max_bytes: Some(1000), ..Retention::default() });
     let sorted = state.view().encode();
-    state.stream_mut(&key("a")).expect("the stream exists").retained_mut().expect("marks").marks[1].time = Millis(1);
+    state.stream_mut(&key("a")).expect("the stream exists").retained_mut().expect("boundaries").boundaries[1].time =
+        Millis(1);
     assert_eq!(State::decode(state.view().encode().into()).expect("a snapshot").view().encode(), sorted);
 }
 

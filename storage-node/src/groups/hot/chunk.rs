@@ -23,12 +23,12 @@ pub(super) struct Chunk {
     capacity: usize,
     /// The commit time of the first record.
     time: Millis,
-    marks: Vec<Mark>,
+    record_ends: Vec<RecordEnd>,
 }
 
 /// The end of a record, and its commit time, both relative to the chunk.
 #[derive(Debug, Clone, Copy)]
-struct Mark {
+struct RecordEnd {
     end: u32,
     after_ms: u32,
 }
@@ -43,7 +43,7 @@ impl Chunk {
     /// An empty chunk at `start` with room for a record of `record_len`; the previous chunk had `previous` bytes.
     pub(super) fn after(previous: usize, start: u64, record_len: usize, time: Millis) -> Chunk {
         let capacity = (previous * 2).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX).max(record_len);
-        Chunk { start, data: Data::Open(BytesMut::with_capacity(capacity)), capacity, time, marks: Vec::new() }
+        Chunk { start, data: Data::Open(BytesMut::with_capacity(capacity)), capacity, time, record_ends: Vec::new() }
     }
 
     pub(super) fn start(&self) -> u64 {
@@ -66,7 +66,7 @@ impl Chunk {
 
     pub(super) fn memory_bytes(&self) -> usize {
         let slack = if self.capacity <= CHUNK_BYTES_MAX { self.capacity / CHUNK_SLACK_PART } else { 0 };
-        self.capacity + slack + self.marks.capacity() * size_of::<Mark>() + CHUNK_OVERHEAD_BYTES
+        self.capacity + slack + self.record_ends.capacity() * size_of::<RecordEnd>() + CHUNK_OVERHEAD_BYTES
     }
 
     /// Adds a record that fits; returns the growth of memory.
@@ -77,7 +77,7 @@ impl Chunk {
         let end = u32::try_from(data.len()).expect("invariant: a chunk is shorter than 4 GiB");
         // Times never decrease within a group.
         let after_ms = time.0.saturating_sub(self.time.0) as u32;
-        self.marks.push(Mark { end, after_ms });
+        self.record_ends.push(RecordEnd { end, after_ms });
         self.memory_bytes() - before
     }
 
@@ -90,13 +90,17 @@ impl Chunk {
     }
 
     pub(super) fn boundary_at_or_after(&self, at: u64) -> u64 {
-        let index = self.marks.partition_point(|mark| self.end_of(mark) < at);
-        if at <= self.start { self.start } else { self.marks.get(index).map_or(self.end(), |mark| self.end_of(mark)) }
+        let index = self.record_ends.partition_point(|record_end| self.end_of(record_end) < at);
+        if at <= self.start {
+            self.start
+        } else {
+            self.record_ends.get(index).map_or(self.end(), |record_end| self.end_of(record_end))
+        }
     }
 
     pub(super) fn boundary_at_or_before(&self, at: u64) -> u64 {
-        let index = self.marks.partition_point(|mark| self.end_of(mark) <= at);
-        index.checked_sub(1).map_or(self.start, |last| self.end_of(&self.marks[last]))
+        let index = self.record_ends.partition_point(|record_end| self.end_of(record_end) <= at);
+        index.checked_sub(1).map_or(self.start, |last| self.end_of(&self.record_ends[last]))
     }
 
     /// The part of `[from, to)` in this chunk: shared if sealed, else copied.
@@ -113,32 +117,35 @@ impl Chunk {
     pub(super) fn records(&self, from: u64, to: u64) -> impl Iterator<Item = Record> {
         let mut rest = self.slice(from, to);
         let mut at = from.max(self.start);
-        let first = self.marks.partition_point(|mark| self.end_of(mark) <= at);
-        let marks = self.marks[first..].iter().take_while(move |mark| self.end_of(mark) <= to);
-        marks.map(move |mark| {
-            let data = rest.split_to((self.end_of(mark) - at) as usize);
-            at = self.end_of(mark);
-            Record { time: self.time_of(mark), data }
+        let first = self.record_ends.partition_point(|record_end| self.end_of(record_end) <= at);
+        let record_ends = self.record_ends[first..].iter().take_while(move |record_end| self.end_of(record_end) <= to);
+        record_ends.map(move |record_end| {
+            let data = rest.split_to((self.end_of(record_end) - at) as usize);
+            at = self.end_of(record_end);
+            Record { time: self.time_of(record_end), data }
         })
     }
 
     /// The records that end after `from`, up to the one that contains the byte before `to` and ends there at the latest.
     pub(super) fn ends(&self, from: u64, to: u64) -> impl Iterator<Item = RecordEnd> {
-        let first = self.marks.partition_point(|mark| self.end_of(mark) <= from);
-        let last = self.marks.partition_point(|mark| self.end_of(mark) < to);
-        let marks = self.marks[first..self.marks.len().min(last + 1)].iter();
-        marks.map(move |mark| RecordEnd { end: Offset(self.end_of(mark).min(to)), time: self.time_of(mark) })
+        let first = self.record_ends.partition_point(|record_end| self.end_of(record_end) <= from);
+        let last = self.record_ends.partition_point(|record_end| self.end_of(record_end) < to);
+        let record_ends = self.record_ends[first..self.record_ends.len().min(last + 1)].iter();
+        record_ends.map(move |record_end| RecordEnd {
+            end: Offset(self.end_of(record_end).min(to)),
+            time: self.time_of(record_end),
+        })
     }
 
     /// The commit time of the last record.
     pub(super) fn last_time(&self) -> Millis {
-        self.marks.last().map_or(self.time, |mark| self.time_of(mark))
+        self.record_ends.last().map_or(self.time, |record_end| self.time_of(record_end))
     }
 
     /// The start of the first record at or after a commit time, or the end.
     pub(super) fn first_at(&self, time: Millis) -> u64 {
-        let earlier = self.marks.partition_point(|mark| self.time_of(mark) < time);
-        earlier.checked_sub(1).map_or(self.start, |last| self.end_of(&self.marks[last]))
+        let earlier = self.record_ends.partition_point(|record_end| self.time_of(record_end) < time);
+        earlier.checked_sub(1).map_or(self.start, |last| self.end_of(&self.record_ends[last]))
     }
 
     pub(super) fn bytes(&self) -> &[u8] {
@@ -148,11 +155,11 @@ impl Chunk {
         }
     }
 
-    fn end_of(&self, mark: &Mark) -> u64 {
-        self.start + u64::from(mark.end)
+    fn end_of(&self, record_end: &RecordEnd) -> u64 {
+        self.start + u64::from(record_end.end)
     }
 
-    fn time_of(&self, mark: &Mark) -> Millis {
-        Millis(self.time.0 + u64::from(mark.after_ms))
+    fn time_of(&self, record_end: &RecordEnd) -> Millis {
+        Millis(self.time.0 + u64::from(record_end.after_ms))
     }
 }

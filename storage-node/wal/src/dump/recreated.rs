@@ -50,7 +50,7 @@ impl Recreated {
         let scanned = Scan::new(&*file, &header, len, false).run(&mut |item| {
             let Item::Record { at, header, payload } = item else { return };
             let since = match header.kind {
-                Kind::Mark | Kind::Seal => return,
+                Kind::SyncProof | Kind::Seal => return,
                 Kind::Forget => Some((id, at)),
                 // It remains when the segment with the record above was removed.
                 Kind::State => GroupLog::decode(header.index, header.extra, payload).map(|log| (log.since, 0)),

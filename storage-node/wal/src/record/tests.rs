@@ -40,7 +40,7 @@ fn golden_bytes() {
 #[test]
 fn kinds_keep_their_numbers() {
     use Kind::*;
-    let all = [Entry, Vote, Committed, Purged, Truncate, Slice, Forget, State, Mark, Seal];
+    let all = [Entry, Vote, Committed, Purged, Truncate, Slice, Forget, State, SyncProof, Seal];
     let numbers: Vec<u8> = all.iter().map(|kind| *kind as u8).collect();
     assert_eq!(numbers, (1..=10).collect::<Vec<u8>>());
     assert!(all.iter().all(|kind| Kind::from_wire(*kind as u8) == Some(*kind)));

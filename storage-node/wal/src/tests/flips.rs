@@ -4,7 +4,7 @@
 use super::*;
 use crate::io::fault::SECTOR_BYTES;
 
-/// Two segments of one group with records of every kind, and with a mark at the end.
+/// Two segments of one group with records of every kind, and with a sync proof at the end.
 fn small() -> (FaultIo, Options, RecoveredGroup, Vec<(u64, Bytes)>) {
     let io = FaultIo::new(1 << 30);
     let options =
@@ -180,7 +180,7 @@ fn detects_every_overwritten_sector() {
     }
 }
 
-/// Without a mark, damage to the last batch looks like a write that a crash cut off. Nothing else may be lost.
+/// Without a sync proof, damage to the last batch looks like a write that a crash cut off. Nothing else may be lost.
 #[test]
 fn without_a_mark_a_damaged_last_batch_looks_torn() {
     let io = FaultIo::new(1 << 30);

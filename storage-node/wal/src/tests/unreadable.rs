@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::*;
 
-/// Writes entries, without a mark that proves the sync of the last one.
+/// Writes entries, without a proof of the sync of the last one.
 fn write(log: &LogDir, count: u64) -> Vec<Location> {
     let (mut appender, mut writer) = log.writer(0);
     let mut places = Vec::new();

@@ -4,7 +4,7 @@ use ursula_common::verb::{ForkLink, Lifetime, Retention, SnapshotInfo};
 use ursula_common::{ContentType, Lineage, Millis, Offset, Stamp, StreamId, StreamKey};
 
 use super::*;
-use crate::services::folds::mark::digest;
+use crate::services::folds::origin::digest;
 
 fn stream(earliest: u64, tail: u64, retention: Retention) -> StreamInfo {
     StreamInfo {

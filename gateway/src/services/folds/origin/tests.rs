@@ -1,17 +1,17 @@
-//! The stored form of marks.
+//! The stored form of origins.
 
 use super::*;
 
 #[test]
 fn a_content_type_carries_the_mark() {
     let plain = ContentType::parse("text/plain; charset=utf-8");
-    let complete = Mark { digest: digest("count"), start: None, skipped: 0 };
-    let lacking = Mark { start: Some(Offset(12)), skipped: 3, ..complete.clone() };
+    let complete = Origin { digest: digest("count"), start: None, skipped: 0 };
+    let lacking = Origin { start: Some(Offset(12)), skipped: 3, ..complete.clone() };
     let more = "; fold-start=0000000000000000_0000000000000012; fold-skipped=3";
-    for (mark, more) in [(complete, ""), (lacking, more)] {
-        let marked = mark.add_to(&plain);
+    for (origin, more) in [(complete, ""), (lacking, more)] {
+        let marked = origin.add_to(&plain);
         assert_eq!(marked.as_str(), format!("text/plain; charset=utf-8; fold=6c35493a2b937829c9815c39e23af964{more}"));
-        assert_eq!((Mark::parse(&marked), unmarked(&marked)), (Some(mark), plain.clone()));
+        assert_eq!((Origin::parse(&marked), unmarked(&marked)), (Some(origin), plain.clone()));
     }
 }
 
@@ -26,6 +26,6 @@ fn snapshots_of_clients_have_no_mark() {
         format!("; fold={digest}; fold-start=soon"),
     ];
     for parameters in parameters {
-        assert_eq!(Mark::parse(&ContentType::parse(&format!("application/json{parameters}"))), None, "{parameters}");
+        assert_eq!(Origin::parse(&ContentType::parse(&format!("application/json{parameters}"))), None, "{parameters}");
     }
 }

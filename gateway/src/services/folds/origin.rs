@@ -14,7 +14,7 @@ const DIGEST_DIGITS: usize = 32;
 
 /// The origin of a state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct Origin {
     /// The [`digest`] of the program.
     pub(super) digest: Arc<str>,
     /// Where the state begins, if that is not the first byte of the stream. A lower value is more complete.
@@ -23,16 +23,16 @@ pub(super) struct Mark {
     pub(super) skipped: u64,
 }
 
-impl Mark {
-    /// The mark of a snapshot; `None` for a snapshot of a client. The client libraries have a parameter `fold`, too, with a
-    /// quoted name.
-    pub(super) fn parse(content_type: &ContentType) -> Option<Mark> {
+impl Origin {
+    /// The origin of a snapshot; `None` for a snapshot of a client. The client libraries have a parameter `fold`, too,
+    /// with a quoted name.
+    pub(super) fn parse(content_type: &ContentType) -> Option<Origin> {
         let value = |name| content_type.as_str().split(';').skip(1).find_map(|part| part.trim().strip_prefix(name));
         let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         let digest = value(PROGRAM).filter(|digest| digest.len() == DIGEST_DIGITS && digest.bytes().all(is_digit))?;
         let start = value(START).map(str::parse::<ClientOffset>).transpose().ok()?.map(|start| start.at);
         let skipped = value(SKIPPED).map_or(Ok(0), str::parse).ok()?;
-        Some(Mark { digest: digest.into(), start, skipped })
+        Some(Origin { digest: digest.into(), start, skipped })
     }
 
     /// The content type of a snapshot with a state of this type.
@@ -48,7 +48,7 @@ impl Mark {
     }
 }
 
-/// The content type without the mark.
+/// The content type without the origin.
 pub(super) fn unmarked(content_type: &ContentType) -> ContentType {
     let is_mark = |part: &&str| [PROGRAM, START, SKIPPED].iter().any(|name| part.trim().starts_with(name));
     let parts: Vec<&str> = content_type.as_str().split(';').filter(|part| !is_mark(part)).collect();
