@@ -13,7 +13,6 @@ mod ids;
 mod loss;
 mod new_packs;
 mod patient;
-mod place_map;
 mod plan;
 mod point;
 mod progress;
@@ -22,6 +21,7 @@ mod scan;
 mod scratch;
 mod split;
 mod spool;
+mod stream_map;
 mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -33,7 +33,7 @@ pub(super) struct Trailer {
     pub(super) rewritten: Option<Millis>,
     pub(super) rows: u32,
     pub(super) blocks: u32,
-    /// The position of the encoded state of the streams. The blocks are before it, the tables after it.
+    /// The position of the encoded state of the streams. The blocks are before it, the index after it.
     pub(super) records_at: u32,
     pub(super) records_bytes: u32,
     pub(super) records_crc: u32,

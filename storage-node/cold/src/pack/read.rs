@@ -15,7 +15,7 @@ use super::format::{
 use super::{BLOCK_BYTES, Block, Head, PackId, Row, Version};
 use crate::store::{Body, Name, Store, StoreError};
 
-/// The bytes that are read together with the trailer: all tables of a small pack.
+/// The bytes that are read together with the trailer: the whole index of a small pack.
 const TAIL_BYTES: u64 = 32 << 10;
 
 /// No block is larger: payload that does not end it, the largest record, and for each record at most 13 bytes for its length

@@ -103,7 +103,7 @@ async fn sequential_reads_do_not_search_again() {
         assert_eq!(found.bodies(), [record(number, 1000)]);
         at = Offset(at.0 + 1000);
     }
-    // One to open a pack, which brings the tables of so small a one, and one for the block.
+    // One to open a pack, which brings the index of so small a one, and one for the block.
     let gets = reader.counters().gets.load(Ordering::Relaxed);
     assert!(gets <= 2 * 600, "{gets} GETs for 600 packs");
     // Looks into the cache: each pack is looked into once to find it, and once to read it.

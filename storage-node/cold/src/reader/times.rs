@@ -1,6 +1,6 @@
 //! Finds the first record of a stream at or after a commit time. Must terminate for any content of packs.
 //!
-//! The table of blocks has the time of the last record of each block. So the search needs the tables of a few packs, and
+//! The table of blocks has the time of the last record of each block. So the search needs the index of a few packs, and
 //! one block at the end. It follows the references of rows. Without them it looks into several packs at the same time,
 //! because each costs a round trip to the store.
 

@@ -1,4 +1,4 @@
-//! What the new packs have of each stream, by its place in the old cluster. In temporary files.
+//! What the new packs have of each stream, by its address in the old cluster. In temporary files.
 
 use std::io;
 use std::ops::Range;
@@ -6,8 +6,8 @@ use std::ops::Range;
 use ursula_common::{GroupId, Offset, PackSet};
 use ursula_stream_core::FOOTPRINT_RANGES_MAX;
 
-use super::place_map::PlaceMap;
-use super::scratch::Place;
+use super::scratch::StreamAddress;
+use super::stream_map::StreamMap;
 
 /// The numbers of a [`Copied`] before its footprint, which has one for each range.
 const FIELDS: usize = 4;
@@ -15,7 +15,7 @@ const NUMBERS: usize = FIELDS + FOOTPRINT_RANGES_MAX;
 
 /// The progress of all streams.
 #[derive(Debug, Default)]
-pub(super) struct CopiedStreams(PlaceMap<NUMBERS>);
+pub(super) struct CopiedStreams(StreamMap<NUMBERS>);
 
 /// How far a stream has come. Offsets are those of the new cluster.
 #[derive(Debug, Clone)]
@@ -31,16 +31,21 @@ pub(super) struct Copied {
 }
 
 impl CopiedStreams {
-    pub(super) fn get(&self, old: Place) -> io::Result<Option<Copied>> {
+    pub(super) fn get(&self, old: StreamAddress) -> io::Result<Option<Copied>> {
         Ok(self.0.get(old)?.map(Copied::decode))
     }
 
-    pub(super) fn put(&self, old: Place, copied: &Copied) -> io::Result<()> {
+    pub(super) fn put(&self, old: StreamAddress, copied: &Copied) -> io::Result<()> {
         self.0.put(old, copied.encode())
     }
 
     /// Notes that a pack of a group has a row of a stream.
-    pub(super) fn add_row(&self, old: Place, (group, pack): (GroupId, u64), row: Range<Offset>) -> io::Result<()> {
+    pub(super) fn add_row(
+        &self,
+        old: StreamAddress,
+        (group, pack): (GroupId, u64),
+        row: Range<Offset>,
+    ) -> io::Result<()> {
         let earlier = self.get(old)?;
         let start = earlier.as_ref().map_or(row.start, |earlier| earlier.offsets.start);
 
@@ -49,7 +54,7 @@ impl CopiedStreams {
         self.put(old, &Copied { group, offsets: start..row.end, pack, footprint })
     }
 
-    pub(super) fn all(&self) -> impl Iterator<Item = io::Result<(Place, Copied)>> + use<> {
+    pub(super) fn all(&self) -> impl Iterator<Item = io::Result<(StreamAddress, Copied)>> + use<> {
         self.0.scan(None).map(|entry| entry.map(|(old, numbers)| (old, Copied::decode(numbers))))
     }
 }

@@ -25,7 +25,7 @@ use super::future_times::Rewind;
 use super::new_packs::{ImportTarget, NewPacks, NewRow, Part, Treatment};
 use super::plan::Route;
 use super::resume::{delete_useless, find_leftovers};
-use super::scratch::Place;
+use super::scratch::StreamAddress;
 use super::spool::Spool;
 use super::{BackupError, Plan, Progress, REQUESTS_MAX};
 use crate::history::blocks::StoredBlock;
@@ -138,7 +138,7 @@ impl Copier {
 
     fn note_earlier_rows(&mut self, pack: (GroupId, u64), rows: &[Row]) -> io::Result<()> {
         for row in rows {
-            let Some(old) = self.plan.old_place((pack.0, row.stream))? else { continue };
+            let Some(old) = self.plan.old_address((pack.0, row.stream))? else { continue };
             self.copied.add_row(old, pack, row.start..row.end)?;
 
             if self.plan.is_provisional() && self.plan.must_scrub(old, row.start)? {
@@ -263,12 +263,12 @@ impl Copier {
     }
 
     /// Whether a stream without a route may get one.
-    fn may_return(&self, old: Place) -> io::Result<bool> {
+    fn may_return(&self, old: StreamAddress) -> io::Result<bool> {
         Ok(self.plan.may_return(old)? && self.plan.route(old)?.is_none())
     }
 
     /// `None` also for a stream whose group an earlier attempt has restored.
-    fn route(&self, old: Place) -> io::Result<Option<Route>> {
+    fn route(&self, old: StreamAddress) -> io::Result<Option<Route>> {
         Ok(self.plan.route(old)?.filter(|route| self.groups.contains_key(&route.to.0)))
     }
 
@@ -318,7 +318,7 @@ impl Copier {
     }
 
     /// `row` is for a stream that has no waiting one.
-    async fn add_part(&mut self, (group, stream): Place, row: NewRow, part: Part) -> Result<(), BackupError> {
+    async fn add_part(&mut self, (group, stream): StreamAddress, row: NewRow, part: Part) -> Result<(), BackupError> {
         let new = self.groups.get_mut(&group).expect("invariant: a route leads to a group that imports");
         new.waiting_bytes += part.memory_bytes();
         self.waiting_bytes += part.memory_bytes();
@@ -356,7 +356,7 @@ impl Copier {
     /// After [`Copier::copy`]: the number of streams that lack bytes because the backup is damaged, and the first of them.
     pub(super) fn damaged_streams(&self) -> io::Result<Option<(usize, StreamKey)>> {
         let (mut count, mut first) = (0, None);
-        for old in self.plan.old_places() {
+        for old in self.plan.old_addresses() {
             let old = old?;
             let Some(route) = self.route(old)? else { continue };
 

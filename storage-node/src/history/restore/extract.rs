@@ -12,7 +12,7 @@ use ursula_common::verb::SnapshotInfo;
 use ursula_common::{Offset, StreamKey};
 use ursula_stream_core::StreamMetadata;
 
-use super::scratch::Place;
+use super::scratch::StreamAddress;
 use super::{Backup, BackupError, Piece, Scan};
 
 /// Some streams of a backup.
@@ -21,7 +21,7 @@ pub struct Extraction<'a> {
     backup: &'a Backup,
     streams: Vec<StreamMetadata>,
     /// For each stream, where its bytes are: its own ones first, those of its most distant source last.
-    parts: Vec<Vec<(Place, Range<Offset>)>>,
+    parts: Vec<Vec<(StreamAddress, Range<Offset>)>>,
 }
 
 /// Why streams cannot be read from a backup.
@@ -107,10 +107,10 @@ impl<'a> Extraction<'a> {
     ) -> Result<(), E> {
         // Each round reads the next part of every stream.
         loop {
-            let mut wanted: BTreeMap<Place, Vec<(usize, Range<Offset>)>> = BTreeMap::new();
+            let mut wanted: BTreeMap<StreamAddress, Vec<(usize, Range<Offset>)>> = BTreeMap::new();
             for (index, parts) in self.parts.iter_mut().enumerate() {
-                if let Some((place, range)) = parts.pop() {
-                    wanted.entry(place).or_default().push((index, range));
+                if let Some((address, range)) = parts.pop() {
+                    wanted.entry(address).or_default().push((index, range));
                 }
             }
             if wanted.is_empty() {

@@ -95,9 +95,9 @@ impl Backup {
     /// Hides each stream whose record came from an object that has left the chain, unless another one has given a record since.
     fn hide_dropped_streams(&mut self) -> Result<(), BackupError> {
         for stream in self.summaries() {
-            let (place, summary) = stream?;
-            if !self.has_read(place.0, summary.source) {
-                self.hide(place, &summary)?;
+            let (address, summary) = stream?;
+            if !self.has_read(address.0, summary.source) {
+                self.hide(address, &summary)?;
             }
         }
         Ok(())

@@ -3,7 +3,7 @@
 use ursula_common::{GroupId, StreamId};
 
 use super::Backup;
-use super::scratch::Place;
+use super::scratch::StreamAddress;
 
 /// A stride is a multiple of this, so that a later run of the same copy finds the same one. At least half of it is left for the
 /// streams that are created meanwhile.
@@ -14,7 +14,7 @@ const ID_MAX: u64 = 1 << 61;
 /// How a plan chooses ids.
 #[derive(Debug, Clone)]
 pub(super) enum Ids {
-    /// The streams of each new group are numbered in the order of their old places.
+    /// The streams of each new group are numbered in the order of their old addresses.
     Consecutive,
     /// Each old group has a range of ids, so that the id of a stream does not depend on other streams.
     Fixed {
@@ -35,7 +35,7 @@ impl Ids {
     }
 
     /// The id of a stream, if it is fixed.
-    pub(super) fn of(&self, (group, old): Place) -> Option<StreamId> {
+    pub(super) fn of(&self, (group, old): StreamAddress) -> Option<StreamId> {
         let Ids::Fixed { stride, .. } = self else { return None };
         assert!(old.0 < *stride, "invariant: a group creates fewer than 2^29 streams during a copy");
 
@@ -43,7 +43,7 @@ impl Ids {
     }
 
     /// The reverse of [`Ids::of`].
-    pub(super) fn old_place(&self, id: StreamId) -> Option<Place> {
+    pub(super) fn old_address(&self, id: StreamId) -> Option<StreamAddress> {
         let Ids::Fixed { stride, .. } = self else { return None };
         Some((GroupId((id.0 / stride) as u32), StreamId(id.0 % stride)))
     }

@@ -18,7 +18,7 @@ use ursula_common::{ClusterId, GroupId, Millis, Offset, StreamId};
 
 use super::REQUESTS_MAX;
 use super::resume::Leftovers;
-use super::scratch::Place;
+use super::scratch::StreamAddress;
 use crate::runtime;
 
 /// What a part counts beside its bytes.
@@ -61,8 +61,8 @@ struct Upload {
 
 /// Consecutive records of a stream in a new pack.
 pub(super) struct NewRow {
-    /// The place of the stream in the old cluster.
-    pub(super) old: Place,
+    /// The address of the stream in the old cluster.
+    pub(super) old: StreamAddress,
     /// The previous pack of the stream.
     pub(super) prev: Option<u64>,
     /// At least one.

@@ -16,8 +16,8 @@ use ursula_stream_core::StreamMetadata;
 
 use super::future_times::Rewind;
 use super::ids::Ids;
-use super::place_map::PlaceMap;
-use super::scratch::{Place, Scratch, place_key, place_of};
+use super::scratch::{Scratch, StreamAddress, address_key, address_of};
+use super::stream_map::StreamMap;
 use super::streams::Summary;
 use super::{Backup, BackupError};
 
@@ -27,7 +27,7 @@ const LOST_IDS: u64 = 1 << 20;
 /// The number of incarnation numbers in offsets.
 const ROUND: u64 = Offset::NUMBERS - 1;
 
-/// Kinds of keys, which begin with an old place: whether a fork can be restored; a restored fork, after the place of its source; a source
+/// Kinds of keys, which begin with an old address: whether a fork can be restored; a restored fork, after the address of its source; a source
 /// of such forks; an upload that is a restored snapshot; where a shortened fork begins.
 const IS_RESTORABLE: u8 = 0;
 const FORK: u8 = 1;
@@ -55,12 +55,12 @@ pub struct Plan {
     /// The buckets with restored streams.
     pub(super) buckets: BTreeSet<BucketName>,
     backup: Backup,
-    damaged: BTreeSet<Place>,
+    damaged: BTreeSet<StreamAddress>,
     scratch: Arc<Scratch>,
-    /// For the old place of each restored stream: its new group, its new id, and 1 if it is an upload.
-    new_places: Arc<PlaceMap<3>>,
-    /// For each new place: the old group and id.
-    old_places: Arc<PlaceMap<2>>,
+    /// For the old address of each restored stream: its new group, its new id, and 1 if it is an upload.
+    new_addresses: Arc<StreamMap<3>>,
+    /// For each new address: the old group and id.
+    old_addresses: Arc<StreamMap<2>>,
     /// The random number of [`Plan::renumber`].
     renumbering: Option<u64>,
     ids: Ids,
@@ -82,7 +82,7 @@ pub struct SkippedStream {
 
 /// Where the bytes of a stream go.
 pub(super) struct Route {
-    pub(super) to: Place,
+    pub(super) to: StreamAddress,
     /// The offsets in the new cluster whose bytes packs must have.
     pub(super) offsets: Range<Offset>,
     renumbering: Option<u64>,
@@ -110,7 +110,7 @@ impl Plan {
 
     pub(super) fn with_ids(
         backup: &Backup,
-        damaged: &BTreeSet<Place>,
+        damaged: &BTreeSet<StreamAddress>,
         target: &Cluster,
         ids: Ids,
     ) -> Result<Plan, BackupError> {
@@ -135,8 +135,8 @@ impl Plan {
             backup: backup.clone(),
             damaged: BTreeSet::new(),
             scratch: Arc::default(),
-            new_places: Arc::default(),
-            old_places: Arc::default(),
+            new_addresses: Arc::default(),
+            old_addresses: Arc::default(),
             renumbering: None,
             ids,
             slots: target.slots.clone(),
@@ -168,10 +168,10 @@ impl Plan {
             let newest = cut.history.objects.last().map(|object| object.head.id);
             text += &format!(" {group} {newest:?}");
         }
-        let pair = |(old, [group, id, _]): (Place, [u64; 3])| format!(" {old:?} {:?}", to_place(group, id));
-        let places = self.new_places.scan(None).map(|entry| entry.map(pair));
+        let pair = |(old, [group, id, _]): (StreamAddress, [u64; 3])| format!(" {old:?} {:?}", to_address(group, id));
+        let addresses = self.new_addresses.scan(None).map(|entry| entry.map(pair));
         let end = self.renumbering.map(|_| Ok(" renumbered".to_owned()));
-        Ok(short(hash_pieces([Ok(text)].into_iter().chain(places).chain(end))?))
+        Ok(short(hash_pieces([Ok(text)].into_iter().chain(addresses).chain(end))?))
     }
 
     /// An id of the records that the new packs get. A copy continues only with packs of the same id, so it keeps nothing that
@@ -183,13 +183,13 @@ impl Plan {
             return Ok(short(hash(format!("{options} {stride} {source}").as_bytes())));
         }
 
-        let describe = |(old, new): (Place, [u64; 3])| {
+        let describe = |(old, new): (StreamAddress, [u64; 3])| {
             let image = self.backup.record(&self.summary(old)?)?;
             // Copies of a data directory have the same cluster and the same ids, but not the same times.
             Ok(format!(" {old:?} {new:?} {:?} {:?}", image.start()..image.tail(), image.appended()))
         };
 
-        let streams = self.new_places.scan(None).map(|entry| entry.and_then(describe));
+        let streams = self.new_addresses.scan(None).map(|entry| entry.and_then(describe));
         hash_pieces([Ok(options)].into_iter().chain(streams)).map(short)
     }
 
@@ -199,58 +199,58 @@ impl Plan {
     }
 
     /// The new group and id of a stream of the old cluster; `None` unless it is restored.
-    fn place(&self, old: Place) -> io::Result<Option<Place>> {
-        Ok(self.new_places.get(old)?.map(|[group, id, _]| to_place(group, id)))
+    fn address(&self, old: StreamAddress) -> io::Result<Option<StreamAddress>> {
+        Ok(self.new_addresses.get(old)?.map(|[group, id, _]| to_address(group, id)))
     }
 
     /// Where the bytes of a stream of the old cluster go; `None` unless it is restored.
-    pub(super) fn route(&self, old: Place) -> io::Result<Option<Route>> {
+    pub(super) fn route(&self, old: StreamAddress) -> io::Result<Option<Route>> {
         if let Some(id) = self.ids.of(old).filter(|_| self.is_provisional) {
             let group = |slot: Slot| self.slots.groups()[slot.0 as usize];
             let route = |Summary { slot, offsets, .. }| Route { to: (group(slot), id), offsets, renumbering: None };
             return Ok(self.backup.summary(old)?.map(route));
         }
 
-        let Some([group, id, is_upload]) = self.new_places.get(old)? else { return Ok(None) };
+        let Some([group, id, is_upload]) = self.new_addresses.get(old)? else { return Ok(None) };
         let Summary { offsets, .. } = self.summary(old)?;
 
         let renumbering = self.renumbering.filter(|_| is_upload == 0);
         let offsets = translate(offsets.start, renumbering)..translate(offsets.end, renumbering);
-        Ok(Some(Route { to: to_place(group, id), offsets, renumbering }))
+        Ok(Some(Route { to: to_address(group, id), offsets, renumbering }))
     }
 
     /// Whether a stream without a route may get one in a later pass.
-    pub(super) fn may_return(&self, old: Place) -> io::Result<bool> {
+    pub(super) fn may_return(&self, old: StreamAddress) -> io::Result<bool> {
         Ok(self.is_provisional && !self.backup.is_removed(old)?)
     }
 
     /// Whether a copy of a stream from an offset on has bytes that an erasure may concern.
-    pub(super) fn must_scrub(&self, old: Place, copied_from: Offset) -> io::Result<bool> {
+    pub(super) fn must_scrub(&self, old: StreamAddress, copied_from: Offset) -> io::Result<bool> {
         match self.backup.summary(old)? {
             Some(summary) => Ok(summary.offsets.start > copied_from),
             None => self.backup.is_removed(old),
         }
     }
 
-    /// The place that a stream of the new cluster has in the old one.
-    pub(super) fn old_place(&self, new: Place) -> io::Result<Option<Place>> {
-        match self.ids.old_place(new.1) {
+    /// The address that a stream of the new cluster has in the old one.
+    pub(super) fn old_address(&self, new: StreamAddress) -> io::Result<Option<StreamAddress>> {
+        match self.ids.old_address(new.1) {
             Some(old) => Ok(Some(old)),
-            None => Ok(self.old_places.get(new)?.map(|[group, id]| to_place(group, id))),
+            None => Ok(self.old_addresses.get(new)?.map(|[group, id]| to_address(group, id))),
         }
     }
 
-    /// The old places of all restored streams.
-    pub(super) fn old_places(&self) -> impl Iterator<Item = io::Result<Place>> + use<> {
-        self.new_places.scan(None).map(|entry| entry.map(|(old, _)| old))
+    /// The old addresses of all restored streams.
+    pub(super) fn old_addresses(&self) -> impl Iterator<Item = io::Result<StreamAddress>> + use<> {
+        self.new_addresses.scan(None).map(|entry| entry.map(|(old, _)| old))
     }
 
     /// The name of a restored stream.
-    pub(super) fn key(&self, old: Place) -> io::Result<StreamKey> {
+    pub(super) fn key(&self, old: StreamAddress) -> io::Result<StreamKey> {
         self.backup.key(&self.summary(old)?)
     }
 
-    fn summary(&self, old: Place) -> io::Result<Summary> {
+    fn summary(&self, old: StreamAddress) -> io::Result<Summary> {
         self.backup.summary(old)?.ok_or(io::ErrorKind::InvalidData.into())
     }
 
@@ -263,12 +263,15 @@ impl Plan {
         objects.into_iter().map(|(_, object)| *object).collect()
     }
 
-    /// The streams of a new group by their ids, as packs require, with their old places.
-    pub(super) fn images(&self, group: GroupId) -> impl Iterator<Item = io::Result<(Place, StreamMetadata)>> + use<> {
+    /// The streams of a new group by their ids, as packs require, with their old addresses.
+    pub(super) fn images(
+        &self,
+        group: GroupId,
+    ) -> impl Iterator<Item = io::Result<(StreamAddress, StreamMetadata)>> + use<> {
         let plan = self.clone();
-        self.old_places.scan(Some(group)).map(move |entry| {
+        self.old_addresses.scan(Some(group)).map(move |entry| {
             let ((_, id), [old_group, old_id]) = entry?;
-            let old = to_place(old_group, old_id);
+            let old = to_address(old_group, old_id);
             Ok((old, plan.connected(old, id)?))
         })
     }
@@ -297,8 +300,8 @@ impl Plan {
             let id = self.ids.of(old).unwrap_or(StreamId(first + *count as u64));
             *count += 1;
             next = next.max(id.0 + 1);
-            self.new_places.put(old, [group.0.into(), id.0, key.name.is_companion().into()])?;
-            self.old_places.put((group, id), [old_group.0.into(), old_id.0])?;
+            self.new_addresses.put(old, [group.0.into(), id.0, key.name.is_companion().into()])?;
+            self.old_addresses.put((group, id), [old_group.0.into(), old_id.0])?;
             self.buckets.insert(key.bucket);
         }
         // The new incarnation numbers begin half a round after those of the old cluster, so the first new streams
@@ -309,27 +312,28 @@ impl Plan {
     }
 
     /// A stream with its new id, the new ids of its source and its forks, and its chosen snapshots.
-    fn connected(&self, old: Place, id: StreamId) -> io::Result<StreamMetadata> {
+    fn connected(&self, old: StreamAddress, id: StreamId) -> io::Result<StreamMetadata> {
         let mut image = self.backup.stream(old)?.ok_or(io::ErrorKind::InvalidData)?;
         let source = image.fork().map(|link| self.backup.source(link)).transpose()?.flatten();
-        if let Some((_, source)) = source.map(|(group, source)| self.place((group, source.id()))).transpose()?.flatten()
+        if let Some((_, source)) =
+            source.map(|(group, source)| self.address((group, source.id()))).transpose()?.flatten()
         {
             image.set_source(source);
         }
         let mut forks = Vec::new();
         for fork in self
             .scratch
-            .has(SOURCE, &place_key(old))?
-            .then(|| self.scratch.scan(FORK, &place_key(old)))
+            .has(SOURCE, &address_key(old))?
+            .then(|| self.scratch.scan(FORK, &address_key(old)))
             .into_iter()
             .flatten()
         {
-            let fork = place_of(&fork?.0)?;
-            forks.extend(self.place(fork)?.map(|(_, id)| id).zip(self.backup.stream(fork)?));
+            let fork = address_of(&fork?.0)?;
+            forks.extend(self.address(fork)?.map(|(_, id)| id).zip(self.backup.stream(fork)?));
         }
         image.set_forks(forks.into_iter());
         if image.fork().is_some()
-            && let Some(begin) = self.scratch.get(BEGINNING, &place_key(old))?
+            && let Some(begin) = self.scratch.get(BEGINNING, &address_key(old))?
         {
             let begin = begin.first_chunk().ok_or(io::ErrorKind::InvalidData)?;
             image.trim(Offset(u64::from_be_bytes(*begin)));
@@ -349,7 +353,7 @@ fn translate(offset: Offset, renumbering: Option<u64>) -> Offset {
     renumbering.map_or(offset, |random| StreamMetadata::renumbered_offset(offset, random))
 }
 
-fn to_place(group: u64, id: u64) -> Place {
+fn to_address(group: u64, id: u64) -> StreamAddress {
     (GroupId(group as u32), StreamId(id))
 }
 

@@ -7,7 +7,7 @@ use ursula_cold::history::{History, Object};
 use ursula_cold::store::Store;
 use ursula_common::Millis;
 
-use super::scratch::Place;
+use super::scratch::StreamAddress;
 use super::{Backup, BackupError, READS_MAX, decode, metadata};
 
 impl Backup {
@@ -30,7 +30,7 @@ impl Backup {
     pub(super) async fn next_point(
         &self,
         store: &dyn Store,
-        (group, next_stream): Place,
+        (group, next_stream): StreamAddress,
         history: &History,
         at: Millis,
     ) -> Result<Option<Millis>, BackupError> {

@@ -11,8 +11,8 @@ use ursula_cold::pack::{PackId, hash};
 use ursula_cold::store::{Store, StoreError};
 use ursula_common::{GroupId, Offset, StreamId, StreamKey};
 
-use super::place_map::PlaceMap;
-use super::scratch::Place;
+use super::scratch::StreamAddress;
+use super::stream_map::StreamMap;
 use super::{Backup, BackupError, Damage, damage};
 use crate::history::blocks::{Blocks, Piece};
 
@@ -73,7 +73,7 @@ impl Objects {
     }
 
     /// Skips the blocks of all other streams.
-    pub(super) fn only(self, streams: BTreeSet<Place>) -> Objects {
+    pub(super) fn only(self, streams: BTreeSet<StreamAddress>) -> Objects {
         let fetched = self.fetched.map(move |mut fetched| {
             if let Ok(Cursor { id, blocks: Some(blocks), .. }) = &mut fetched {
                 blocks.retain(|stream| streams.contains(&(id.group, stream)));
@@ -160,7 +160,7 @@ impl Cursor {
 #[derive(Debug, Default)]
 pub struct Tracker {
     /// The end of the last piece of each stream.
-    reached: PlaceMap<1>,
+    reached: StreamMap<1>,
     lost: BTreeMap<(GroupId, StreamId), Vec<Range<Offset>>>,
     /// Ranges whose loss an operator has accepted.
     accepted: BTreeMap<(GroupId, StreamId), Vec<Range<Offset>>>,
@@ -172,12 +172,12 @@ impl Tracker {
     /// # Errors
     /// If a temporary file fails.
     pub fn take(&mut self, backup: &Backup, group: GroupId, mut piece: Piece) -> Result<Option<Piece>, BackupError> {
-        let place = (group, piece.stream);
-        let Some(summary) = backup.summary(place)? else { return Ok(None) };
-        let reached = self.reached.get(place)?.map_or(summary.offsets.start, |[end]| Offset(end));
+        let address = (group, piece.stream);
+        let Some(summary) = backup.summary(address)? else { return Ok(None) };
+        let reached = self.reached.get(address)?.map_or(summary.offsets.start, |[end]| Offset(end));
         let is_accepted_gap = piece.records.is_empty();
         if is_accepted_gap && piece.end > reached {
-            self.accepted.entry(place).or_default().push(piece.start.max(reached)..piece.end);
+            self.accepted.entry(address).or_default().push(piece.start.max(reached)..piece.end);
         }
 
         // A pack can have records after the tail of the newest stream record, and before a trim.
@@ -189,9 +189,9 @@ impl Tracker {
             return Ok(None);
         }
         if piece.start > reached {
-            self.lost.entry(place).or_default().push(reached..piece.start);
+            self.lost.entry(address).or_default().push(reached..piece.start);
         }
-        self.reached.put(place, [piece.end.0])?;
+        self.reached.put(address, [piece.end.0])?;
         Ok(Some(piece))
     }
 
@@ -215,9 +215,9 @@ impl Tracker {
     pub fn finish(mut self, backup: &Backup) -> Result<Vec<MissingBytes>, BackupError> {
         let mut all = Vec::new();
         for stream in backup.summaries() {
-            let (place @ (group, id), summary) = stream?;
-            let reached = self.reached.get(place)?.map_or(summary.offsets.start, |[end]| Offset(end));
-            let mut ranges = self.lost.remove(&place).unwrap_or_default();
+            let (address @ (group, id), summary) = stream?;
+            let reached = self.reached.get(address)?.map_or(summary.offsets.start, |[end]| Offset(end));
+            let mut ranges = self.lost.remove(&address).unwrap_or_default();
             if reached < summary.offsets.end {
                 ranges.push(reached..summary.offsets.end);
             }

@@ -18,7 +18,7 @@ const ENTRY_BYTES: usize = 128;
 const FILTERED: u8 = b'n';
 
 /// A stream of a cluster.
-pub(super) type Place = (GroupId, StreamId);
+pub(super) type StreamAddress = (GroupId, StreamId);
 
 /// The map. Each key has a kind.
 #[derive(Debug)]
@@ -114,13 +114,13 @@ impl Inner {
     }
 }
 
-/// Bytes in the order of places.
-pub(super) fn place_key((group, stream): Place) -> Vec<u8> {
+/// Bytes in the order of addresses.
+pub(super) fn address_key((group, stream): StreamAddress) -> Vec<u8> {
     [&group.0.to_be_bytes()[..], &stream.0.to_be_bytes()].concat()
 }
 
-/// Decodes [`place_key`].
-pub(super) fn place_of(key: &[u8]) -> io::Result<Place> {
+/// Decodes [`address_key`].
+pub(super) fn address_of(key: &[u8]) -> io::Result<StreamAddress> {
     let (group, stream) = key.split_first_chunk().ok_or(io::ErrorKind::InvalidData)?;
     let stream = stream.try_into().map_err(io::Error::other)?;
     Ok((GroupId(u32::from_be_bytes(*group)), StreamId(u64::from_be_bytes(stream))))

@@ -1,4 +1,4 @@
-//! The streams of a backup, each with its newest record, by place and by name. They are collected from packs in any order, but
+//! The streams of a backup, each with its newest record, by address and by name. They are collected from packs in any order, but
 //! most cheaply from the newest first.
 
 use std::collections::BTreeMap;
@@ -13,9 +13,9 @@ use ursula_stream_core::{PackMetadata, StreamMetadata};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Backup;
-use super::place_map::PlaceMap;
-use super::scratch::{Place, Scratch, place_key, place_of};
+use super::scratch::{Scratch, StreamAddress, address_key, address_of};
 use super::spool::Spool;
+use super::stream_map::StreamMap;
 
 /// The only kind of keys.
 const NAME: u8 = 0;
@@ -24,15 +24,15 @@ const NUMBERS: usize = 7;
 /// In the place of the summary of a removed stream.
 const REMOVED: [u64; NUMBERS] = hidden(Source { pack: u64::MAX, nonce: 0 });
 
-/// Gets the places of streams that may have lost erased text: removed ones, and trimmed sources of forks and logs of subscriptions.
-pub(super) type Shrunk<'a> = &'a mut (dyn FnMut(Place) -> io::Result<()> + Send);
+/// Gets the addresses of streams that may have lost erased text: removed ones, and trimmed sources of forks and logs of subscriptions.
+pub(super) type Shrunk<'a> = &'a mut (dyn FnMut(StreamAddress) -> io::Result<()> + Send);
 
 /// The temporary files with the streams of a backup.
 #[derive(Debug, Default)]
 pub(super) struct Catalogue {
-    summaries: PlaceMap<NUMBERS>,
+    summaries: StreamMap<NUMBERS>,
     records: Spool,
-    /// The place of each name.
+    /// The address of each name.
     names: Scratch,
 }
 
@@ -100,20 +100,20 @@ impl Backup {
         shrunk: Shrunk<'_>,
     ) -> io::Result<()> {
         // A stream and its deletion are never in the same pack.
-        for place in images.removed.into_iter().map(|id| (object.group, id)) {
-            if let Some(summary) = self.summary(place)? {
-                self.hide(place, &summary)?;
+        for address in images.removed.into_iter().map(|id| (object.group, id)) {
+            if let Some(summary) = self.summary(address)? {
+                self.hide(address, &summary)?;
             }
-            self.catalogue.summaries.put(place, REMOVED)?;
-            shrunk(place)?;
+            self.catalogue.summaries.put(address, REMOVED)?;
+            shrunk(address)?;
         }
 
         // Later steps read the records in this order.
         images.streams.sort_by_cached_key(StreamMetadata::id);
         let source = Source::of(object);
         for image in images.streams {
-            let place = (object.group, image.id());
-            let known = self.catalogue.summaries.get(place)?;
+            let address = (object.group, image.id());
+            let known = self.catalogue.summaries.get(address)?;
             let is_later =
                 |[pack, nonce, ..]: [u64; NUMBERS]| self.is_later(object.group, Source { pack, nonce }, source);
             if known == Some(REMOVED) || known.is_some_and(is_later) {
@@ -121,13 +121,13 @@ impl Backup {
             }
 
             if let Some(earlier) = known.and_then(Summary::decode) {
-                self.hide(place, &earlier)?;
+                self.hide(address, &earlier)?;
                 let may_be_erased = image.is_subscription_log() || image.has_forks() || earlier.has_forks;
                 if may_be_erased && image.start() > earlier.offsets.start {
-                    shrunk(place)?;
+                    shrunk(address)?;
                 }
             }
-            self.add_stream(place, &image, source)?;
+            self.add_stream(address, &image, source)?;
         }
         Ok(())
     }
@@ -138,10 +138,10 @@ impl Backup {
     }
 
     /// A reused name belongs to the stream in the later pack. The change of the other one is in no known pack yet.
-    fn add_stream(&mut self, place: Place, image: &StreamMetadata, source: Source) -> io::Result<()> {
+    fn add_stream(&mut self, address: StreamAddress, image: &StreamMetadata, source: Source) -> io::Result<()> {
         match self.holder(image.key())? {
-            Some((_, other)) if self.is_later(place.0, other.source, source) => {
-                return self.catalogue.summaries.put(place, hidden(source));
+            Some((_, other)) if self.is_later(address.0, other.source, source) => {
+                return self.catalogue.summaries.put(address, hidden(source));
             }
             Some((other_place, other)) => self.hide(other_place, &other)?,
             None => {}
@@ -156,47 +156,47 @@ impl Backup {
             has_forks: image.has_forks(),
             source,
         };
-        self.catalogue.summaries.put(place, summary.encode())?;
-        self.catalogue.names.put(NAME, &name_key(image.key()), &place_key(place))?;
+        self.catalogue.summaries.put(address, summary.encode())?;
+        self.catalogue.names.put(NAME, &name_key(image.key()), &address_key(address))?;
 
-        self.groups.entry(place.0).or_default().streams += 1;
+        self.groups.entry(address.0).or_default().streams += 1;
         self.has_checks |= image.has_check();
         Ok(())
     }
 
     /// Leaves out a stream, unless a later record of it comes.
-    pub(super) fn hide(&mut self, place: Place, summary: &Summary) -> io::Result<()> {
-        self.groups.entry(place.0).or_default().streams -= 1;
-        self.catalogue.summaries.put(place, hidden(summary.source))
+    pub(super) fn hide(&mut self, address: StreamAddress, summary: &Summary) -> io::Result<()> {
+        self.groups.entry(address.0).or_default().streams -= 1;
+        self.catalogue.summaries.put(address, hidden(summary.source))
     }
 
     /// The stream that has a stored name now.
-    fn holder(&self, key: &StreamKey) -> io::Result<Option<(Place, Summary)>> {
-        let Some(place) = self.catalogue.names.get(NAME, &name_key(key))? else { return Ok(None) };
-        let place = place_of(&place)?;
-        let Some(summary) = self.summary(place)? else { return Ok(None) };
+    fn holder(&self, key: &StreamKey) -> io::Result<Option<(StreamAddress, Summary)>> {
+        let Some(address) = self.catalogue.names.get(NAME, &name_key(key))? else { return Ok(None) };
+        let address = address_of(&address)?;
+        let Some(summary) = self.summary(address)? else { return Ok(None) };
 
-        Ok((self.key(&summary)? == *key).then_some((place, summary)))
+        Ok((self.key(&summary)? == *key).then_some((address, summary)))
     }
 
     /// Whether packs record the removal of a stream.
-    pub(super) fn is_removed(&self, place: Place) -> io::Result<bool> {
-        Ok(self.catalogue.summaries.get(place)? == Some(REMOVED))
+    pub(super) fn is_removed(&self, address: StreamAddress) -> io::Result<bool> {
+        Ok(self.catalogue.summaries.get(address)? == Some(REMOVED))
     }
 
     /// Whether packs have a record or the deletion of a stream.
-    pub(super) fn knows(&self, place: Place) -> io::Result<bool> {
-        Ok(self.catalogue.summaries.get(place)?.is_some())
+    pub(super) fn knows(&self, address: StreamAddress) -> io::Result<bool> {
+        Ok(self.catalogue.summaries.get(address)?.is_some())
     }
 
-    /// The summary of the stream at a place.
-    pub(super) fn summary(&self, place: Place) -> io::Result<Option<Summary>> {
-        Ok(self.catalogue.summaries.get(place)?.and_then(Summary::decode))
+    /// The summary of the stream at an address.
+    pub(super) fn summary(&self, address: StreamAddress) -> io::Result<Option<Summary>> {
+        Ok(self.catalogue.summaries.get(address)?.and_then(Summary::decode))
     }
 
-    /// The summaries of all streams, in the order of their places.
-    pub(super) fn summaries(&self) -> impl Iterator<Item = io::Result<(Place, Summary)>> + use<> {
-        let decode = |(place, numbers)| Some((place, Summary::decode(numbers)?));
+    /// The summaries of all streams, in the order of their addresses.
+    pub(super) fn summaries(&self) -> impl Iterator<Item = io::Result<(StreamAddress, Summary)>> + use<> {
+        let decode = |(address, numbers)| Some((address, Summary::decode(numbers)?));
         self.catalogue.summaries.scan(None).filter_map(move |entry| entry.map(decode).transpose())
     }
 
@@ -212,12 +212,12 @@ impl Backup {
         StreamMetadata::decode_key(&bytes).ok_or(io::ErrorKind::InvalidData.into())
     }
 
-    /// The stream at a place.
+    /// The stream at an address.
     ///
     /// # Errors
     /// If a temporary file fails.
-    pub fn stream(&self, place: Place) -> io::Result<Option<StreamMetadata>> {
-        self.summary(place)?.map(|summary| self.record(&summary)).transpose()
+    pub fn stream(&self, address: StreamAddress) -> io::Result<Option<StreamMetadata>> {
+        self.summary(address)?.map(|summary| self.record(&summary)).transpose()
     }
 
     /// The stream with a stored name, and its group.
@@ -245,7 +245,7 @@ impl Backup {
         Ok(whole)
     }
 
-    /// All streams with their groups, in the order of their places.
+    /// All streams with their groups, in the order of their addresses.
     pub fn all(&self) -> impl Iterator<Item = io::Result<(GroupId, StreamMetadata)>> {
         self.summaries().map(|entry| {
             let ((group, _), summary) = entry?;

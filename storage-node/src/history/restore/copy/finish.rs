@@ -10,7 +10,7 @@ use ursula_stream_core::{GROUP_RANGES_MAX, StreamMetadata, encode_stream_metadat
 
 use super::Copier;
 use crate::history::restore::future_times::Rewind;
-use crate::history::restore::scratch::Place;
+use crate::history::restore::scratch::StreamAddress;
 use crate::history::restore::{BackupError, Plan};
 
 /// The stream records in one step of an import. A node copies most of its memtable for each step, so small steps are
@@ -56,8 +56,10 @@ impl Copier {
 
         loop {
             let pack = self.packs.next(group);
-            let place = |image: io::Result<(Place, StreamMetadata)>| image.and_then(|image| self.placed(image, pack));
-            let some: Vec<StreamMetadata> = images.by_ref().take(PACK_STREAMS).map(place).collect::<Result<_, _>>()?;
+            let address =
+                |image: io::Result<(StreamAddress, StreamMetadata)>| image.and_then(|image| self.placed(image, pack));
+            let some: Vec<StreamMetadata> =
+                images.by_ref().take(PACK_STREAMS).map(address).collect::<Result<_, _>>()?;
             if some.is_empty() {
                 return Ok(());
             }
@@ -74,7 +76,11 @@ impl Copier {
     }
 
     /// A stream with its packs. Its record will be in `record_pack`.
-    fn placed(&mut self, (old, mut image): (Place, StreamMetadata), record_pack: u64) -> io::Result<StreamMetadata> {
+    fn placed(
+        &mut self,
+        (old, mut image): (StreamAddress, StreamMetadata),
+        record_pack: u64,
+    ) -> io::Result<StreamMetadata> {
         let copied = self.copied.get(old)?;
 
         // A stream that was trimmed to its tail needs none of its rows.

@@ -14,13 +14,13 @@ use ursula_stream_core::{FOOTPRINT_RANGES_MAX, GROUP_RANGES_MAX};
 
 use super::Copier;
 use crate::history::compaction::{Floors, Kept, MergeError, without_garbage};
-use crate::history::restore::scratch::Place;
+use crate::history::restore::scratch::StreamAddress;
 use crate::history::restore::{BackupError, REQUESTS_MAX};
 use crate::runtime;
 
 impl Copier {
     /// Notes that the packs of a stream may have bytes that must not stay.
-    pub(in crate::history::restore) fn suspect(&mut self, old: Place) -> io::Result<()> {
+    pub(in crate::history::restore) fn suspect(&mut self, old: StreamAddress) -> io::Result<()> {
         if let Some(copied) = self.copied.get(old)? {
             self.unscrubbed.extend(copied.footprint.ranges().flatten().map(|pack| (copied.group, pack)));
         }
@@ -108,7 +108,7 @@ impl Copier {
         let mut floors = Floors::new();
 
         for row in rows {
-            let Some(old) = self.plan.old_place((group, row.stream))? else { continue };
+            let Some(old) = self.plan.old_address((group, row.stream))? else { continue };
             let floor = match self.plan.route(old)? {
                 Some(route) => Some(route.offsets.start),
                 None => self.plan.may_return(old)?.then_some(Offset::ZERO),
@@ -124,7 +124,7 @@ impl Copier {
         let other_packs = PackSet::from_iter([1..=pack - 1, pack + 1..=PackSet::END]);
 
         for row in rows.iter().filter(|row| floors.get(&row.stream).is_none_or(|floor| *floor >= row.end)) {
-            let Some(old) = self.plan.old_place((group, row.stream))? else { continue };
+            let Some(old) = self.plan.old_address((group, row.stream))? else { continue };
             let Some(mut copied) = self.copied.get(old)? else { continue };
 
             copied.footprint = copied.footprint.intersection(&other_packs).limited(FOOTPRINT_RANGES_MAX);

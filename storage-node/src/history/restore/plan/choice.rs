@@ -7,7 +7,7 @@ use ursula_common::verb::ForkLink;
 use ursula_stream_core::StreamMetadata;
 
 use super::{BEGINNING, FORK, IS_RESTORABLE, Plan, SNAPSHOT, SOURCE, SkippedStream};
-use crate::history::restore::scratch::{Place, place_key};
+use crate::history::restore::scratch::{StreamAddress, address_key};
 use crate::history::restore::streams::Summary;
 
 impl Plan {
@@ -15,8 +15,8 @@ impl Plan {
     pub(super) fn choose(&mut self) -> io::Result<()> {
         let mut skipped = Vec::new();
         for stream in self.backup.summaries() {
-            let (place @ (group, _), summary) = stream?;
-            if summary.is_independent && !self.damaged.contains(&place) {
+            let (address @ (group, _), summary) = stream?;
+            if summary.is_independent && !self.damaged.contains(&address) {
                 continue;
             }
             let image = self.backup.record(&summary)?;
@@ -54,7 +54,7 @@ impl Plan {
 
     /// Remembers the answer for forks, so that a chain is followed once.
     fn is_restorable(&self, group: GroupId, image: &StreamMetadata) -> io::Result<bool> {
-        let key = place_key((group, image.id()));
+        let key = address_key((group, image.id()));
         if image.fork().is_none() {
             return Ok(self.obstacle(group, image)?.is_none());
         }
@@ -83,19 +83,19 @@ impl Plan {
         let why =
             format!("it is a fork, and its sources no longer have its first {} bytes", begin.0 - image.earliest().0);
         self.shortened.push(SkippedStream { group, key: image.key().clone(), why });
-        self.scratch.put(BEGINNING, &place_key((group, image.id())), &begin.0.to_be_bytes())
+        self.scratch.put(BEGINNING, &address_key((group, image.id())), &begin.0.to_be_bytes())
     }
 
     /// Notes the snapshots of a restored stream, and its sources as far as they are not noted yet.
     fn note_needs(&self, (mut group, mut image): (GroupId, StreamMetadata)) -> io::Result<()> {
         for (_, upload) in self.snapshots(&image)? {
-            self.scratch.put(SNAPSHOT, &place_key(upload), &[])?;
+            self.scratch.put(SNAPSHOT, &address_key(upload), &[])?;
         }
         while let Some((source_group, source)) =
             image.fork().map(|link| self.backup.source(link)).transpose()?.flatten()
         {
-            let source_key = place_key((source_group, source.id()));
-            self.scratch.put(FORK, &[&source_key[..], &place_key((group, image.id()))].concat(), &[])?;
+            let source_key = address_key((source_group, source.id()));
+            self.scratch.put(FORK, &[&source_key[..], &address_key((group, image.id()))].concat(), &[])?;
             if self.scratch.has(SOURCE, &source_key)? {
                 break;
             }
@@ -105,8 +105,8 @@ impl Plan {
         Ok(())
     }
 
-    /// The complete snapshots of a stream, with the places of their uploads: both were offloaded at different moments.
-    pub(super) fn snapshots(&self, image: &StreamMetadata) -> io::Result<Vec<(u64, Place)>> {
+    /// The complete snapshots of a stream, with the addresses of their uploads: both were offloaded at different moments.
+    pub(super) fn snapshots(&self, image: &StreamMetadata) -> io::Result<Vec<(u64, StreamAddress)>> {
         let mut whole = self.backup.whole_uploads(image)?;
         whole.retain(|_, (group, upload)| !self.damaged.contains(&(*group, upload.id())));
         let chosen = image.restorable_snapshots(|upload, _| whole.contains_key(&upload));
@@ -114,15 +114,15 @@ impl Plan {
     }
 
     /// Leaves out deleted streams without restored forks, and uploads that are no snapshot.
-    pub(super) fn is_restored(&self, old: Place, summary: &Summary) -> io::Result<bool> {
+    pub(super) fn is_restored(&self, old: StreamAddress, summary: &Summary) -> io::Result<bool> {
         if summary.is_independent {
             return Ok(!self.damaged.contains(&old));
         }
         let image = self.backup.record(summary)?;
         match image.key().name.is_companion() {
-            true => self.scratch.has(SNAPSHOT, &place_key(old)),
+            true => self.scratch.has(SNAPSHOT, &address_key(old)),
             false if image.is_live() => self.is_restorable(old.0, &image),
-            false => self.scratch.has(SOURCE, &place_key(old)),
+            false => self.scratch.has(SOURCE, &address_key(old)),
         }
     }
 }

@@ -43,8 +43,8 @@ impl Walk {
     }
 
     async fn step(&mut self, turn: u64) {
-        let place = self.below(self.streams.len() as u64) as usize;
-        let name = self.streams.keys().nth(place).expect("a stream").clone();
+        let address = self.below(self.streams.len() as u64) as usize;
+        let name = self.streams.keys().nth(address).expect("a stream").clone();
         match self.below(10) {
             0 => {
                 let (fork, source) = (format!("{name}-{turn}"), self.streams[&name].clone());

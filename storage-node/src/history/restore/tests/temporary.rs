@@ -5,28 +5,28 @@ use std::collections::BTreeMap;
 use ursula_common::{GroupId, StreamId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::history::restore::place_map::PlaceMap;
 use crate::history::restore::spool::Spool;
+use crate::history::restore::stream_map::StreamMap;
 
 fn random(step: u64, purpose: &str, limit: u64) -> u64 {
     xxh3_64_with_seed(purpose.as_bytes(), step) % limit
 }
 
 #[test]
-fn a_place_map_behaves_like_a_map() {
-    let map = PlaceMap::<2>::default();
+fn a_stream_map_behaves_like_a_map() {
+    let map = StreamMap::<2>::default();
     let mut model = BTreeMap::new();
     for step in 0..2000 {
         let group = GroupId(random(step, "group", 3) as u32);
-        let place = (group, StreamId(random(step, "id", 40) + (random(step, "far", 2) << 40)));
-        assert_eq!(map.get(place).expect("read"), model.get(&place).copied(), "step {step}");
+        let address = (group, StreamId(random(step, "id", 40) + (random(step, "far", 2) << 40)));
+        assert_eq!(map.get(address).expect("read"), model.get(&address).copied(), "step {step}");
         if random(step, "put", 2) == 0 {
-            map.put(place, [step, u64::MAX - step]).expect("written");
-            model.insert(place, [step, u64::MAX - step]);
+            map.put(address, [step, u64::MAX - step]).expect("written");
+            model.insert(address, [step, u64::MAX - step]);
         }
         if random(step, "scan", 50) == 0 {
             assert!(map.scan(None).flatten().eq(model.clone()), "step {step}");
-            let of_group = model.clone().into_iter().filter(|(place, _)| place.0 == group);
+            let of_group = model.clone().into_iter().filter(|(address, _)| address.0 == group);
             assert!(map.scan(Some(group)).flatten().eq(of_group), "step {step}");
         }
     }

@@ -10,7 +10,7 @@ use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
 use ursula_common::{GroupId, StreamId};
 
-use super::scratch::{Place, Scratch, place_key, place_of};
+use super::scratch::{Scratch, StreamAddress, address_key, address_of};
 
 /// The range of ids in a page.
 const PAGE_IDS: u64 = if cfg!(test) { 3 } else { 64 };
@@ -21,9 +21,9 @@ const PAGE: u8 = 0;
 
 /// The map.
 #[derive(Debug, Default)]
-pub(super) struct PlaceMap<const N: usize> {
-    /// A write-back cache of `stored`, by the first place of each page.
-    cache: Mutex<BTreeMap<Place, Page<N>>>,
+pub(super) struct StreamMap<const N: usize> {
+    /// A write-back cache of `stored`, by the first address of each page.
+    cache: Mutex<BTreeMap<StreamAddress, Page<N>>>,
     stored: Scratch,
 }
 
@@ -34,28 +34,31 @@ struct Page<const N: usize> {
     is_dirty: bool,
 }
 
-impl<const N: usize> PlaceMap<N> {
-    pub(super) fn get(&self, place: Place) -> io::Result<Option<[u64; N]>> {
-        self.with_page(place, |page| page.position(place.1).ok().map(|at| page.entries[at].1))
+impl<const N: usize> StreamMap<N> {
+    pub(super) fn get(&self, address: StreamAddress) -> io::Result<Option<[u64; N]>> {
+        self.with_page(address, |page| page.position(address.1).ok().map(|at| page.entries[at].1))
     }
 
-    pub(super) fn put(&self, place: Place, numbers: [u64; N]) -> io::Result<()> {
-        self.with_page(place, |page| {
+    pub(super) fn put(&self, address: StreamAddress, numbers: [u64; N]) -> io::Result<()> {
+        self.with_page(address, |page| {
             page.is_dirty = true;
-            match page.position(place.1) {
+            match page.position(address.1) {
                 Ok(at) => page.entries[at].1 = numbers,
-                Err(at) => page.entries.insert(at, (place.1, numbers)),
+                Err(at) => page.entries.insert(at, (address.1, numbers)),
             }
         })
     }
 
     /// The entries of one group or of all, in order, as they are now.
-    pub(super) fn scan(&self, group: Option<GroupId>) -> impl Iterator<Item = io::Result<(Place, [u64; N])>> + use<N> {
+    pub(super) fn scan(
+        &self,
+        group: Option<GroupId>,
+    ) -> impl Iterator<Item = io::Result<(StreamAddress, [u64; N])>> + use<N> {
         let failure = self.write_back(&mut self.cache.lock()).err();
         let prefix = group.map_or_else(Vec::new, |group| group.0.to_be_bytes().to_vec());
         let pages = self.stored.scan(PAGE, &prefix);
         let entries = move |(rest, value): (Vec<u8>, Vec<u8>)| -> io::Result<Vec<_>> {
-            let (group, _) = place_of(&[&prefix[..], &rest].concat())?;
+            let (group, _) = address_of(&[&prefix[..], &rest].concat())?;
             let page = Page::<N>::decode(&value);
             Ok(page.entries.into_iter().map(|(id, numbers)| Ok(((group, id), numbers))).collect())
         };
@@ -63,7 +66,7 @@ impl<const N: usize> PlaceMap<N> {
         failure.map(Err).into_iter().chain(all)
     }
 
-    fn with_page<T>(&self, (group, id): Place, visit: impl FnOnce(&mut Page<N>) -> T) -> io::Result<T> {
+    fn with_page<T>(&self, (group, id): StreamAddress, visit: impl FnOnce(&mut Page<N>) -> T) -> io::Result<T> {
         let first = (group, StreamId(id.0 - id.0 % PAGE_IDS));
         let mut cache = self.cache.lock();
         if cache.len() >= PAGES_MAX && !cache.contains_key(&first) {
@@ -73,16 +76,16 @@ impl<const N: usize> PlaceMap<N> {
         let page = match cache.entry(first) {
             Entry::Occupied(cached) => cached.into_mut(),
             Entry::Vacant(slot) => {
-                let bytes = self.stored.get(PAGE, &place_key(first))?.unwrap_or_default();
+                let bytes = self.stored.get(PAGE, &address_key(first))?.unwrap_or_default();
                 slot.insert(Page::decode(&bytes))
             }
         };
         Ok(visit(page))
     }
 
-    fn write_back(&self, cache: &mut BTreeMap<Place, Page<N>>) -> io::Result<()> {
+    fn write_back(&self, cache: &mut BTreeMap<StreamAddress, Page<N>>) -> io::Result<()> {
         for (first, page) in cache.iter_mut().filter(|(_, page)| page.is_dirty) {
-            self.stored.put(PAGE, &place_key(*first), &page.encode())?;
+            self.stored.put(PAGE, &address_key(*first), &page.encode())?;
             page.is_dirty = false;
         }
         self.stored.flush()
