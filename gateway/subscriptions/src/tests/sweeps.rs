@@ -181,9 +181,9 @@ impl Model {
             let times = vec![Millis(0); usize::from(is_fork)];
             let start = Offset(earliest.0 + times.len() as u64);
             let tail = Tail { id: StreamId(self.numbers), is_fork, start, earliest, created: now, ..tail(start.0) };
-            Stream { tail, times, is_kept: false }
+            Stream { tail, times, is_soft_deleted: false }
         });
-        if !stream.tail.is_closed && !stream.is_kept {
+        if !stream.tail.is_closed && !stream.is_soft_deleted {
             self.owed.insert((name.clone(), index(stream.tail.tail)), 0);
             stream.tail.tail.0 += 1;
             stream.tail.appended = now;
@@ -202,7 +202,7 @@ impl Model {
 
     /// A deletion ends the replay of its stream, once no worker holds that.
     fn delete_or_undelete(&mut self, stream: u8) {
-        self.change(stream, |stream| stream.is_kept ^= true);
+        self.change(stream, |stream| stream.is_soft_deleted ^= true);
         let name = name_of(stream);
         self.pauses.retain(|(stream, _), _| *stream != name);
         if self.cluster.world.state.replays.contains(&name) {
@@ -434,7 +434,7 @@ proptest! {
             model.write_missed_letters();
         }
         for stream in 0..STREAMS {
-            model.change(stream, |stream| stream.is_kept = false);
+            model.change(stream, |stream| stream.is_soft_deleted = false);
         }
         model.drain();
         model.compact(1);

@@ -23,12 +23,12 @@ pub(super) struct Chunk {
     capacity: usize,
     /// The commit time of the first record.
     time: Millis,
-    record_ends: Vec<RecordEnd>,
+    record_ends: Vec<RelativeEnd>,
 }
 
 /// The end of a record, and its commit time, both relative to the chunk.
 #[derive(Debug, Clone, Copy)]
-struct RecordEnd {
+struct RelativeEnd {
     end: u32,
     after_ms: u32,
 }
@@ -66,7 +66,7 @@ impl Chunk {
 
     pub(super) fn memory_bytes(&self) -> usize {
         let slack = if self.capacity <= CHUNK_BYTES_MAX { self.capacity / CHUNK_SLACK_PART } else { 0 };
-        self.capacity + slack + self.record_ends.capacity() * size_of::<RecordEnd>() + CHUNK_OVERHEAD_BYTES
+        self.capacity + slack + self.record_ends.capacity() * size_of::<RelativeEnd>() + CHUNK_OVERHEAD_BYTES
     }
 
     /// Adds a record that fits; returns the growth of memory.
@@ -77,7 +77,7 @@ impl Chunk {
         let end = u32::try_from(data.len()).expect("invariant: a chunk is shorter than 4 GiB");
         // Times never decrease within a group.
         let after_ms = time.0.saturating_sub(self.time.0) as u32;
-        self.record_ends.push(RecordEnd { end, after_ms });
+        self.record_ends.push(RelativeEnd { end, after_ms });
         self.memory_bytes() - before
     }
 
@@ -155,11 +155,11 @@ impl Chunk {
         }
     }
 
-    fn end_of(&self, record_end: &RecordEnd) -> u64 {
+    fn end_of(&self, record_end: &RelativeEnd) -> u64 {
         self.start + u64::from(record_end.end)
     }
 
-    fn time_of(&self, record_end: &RecordEnd) -> Millis {
+    fn time_of(&self, record_end: &RelativeEnd) -> Millis {
         Millis(self.time.0 + u64::from(record_end.after_ms))
     }
 }

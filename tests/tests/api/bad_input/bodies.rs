@@ -128,7 +128,12 @@ fn unread() -> Vec<Row> {
         )
         .closes(),
         row("a delete with a body, later", ask("DELETE", MISSING).body(kib).late(), 400, "invalid_header"),
-        row("a trim with a body", ask("DELETE", &format!("{TEXT}?before=-1")).body("x"), 400, "invalid_header"),
+        row(
+            "a trim with a body",
+            ask("DELETE", format!("{TEXT}?before=0000000000000000_0000000000000000")).body("x"),
+            400,
+            "invalid_header",
+        ),
         row("a delete with chunks", ask("DELETE", TEXT).chunked("1\r\nx\r\n0\r\n\r\n"), 400, "invalid_header").closes(),
         row("a delete with no chunk", ask("DELETE", MISSING).chunked("0\r\n\r\n"), 404, "stream_not_found"),
         row(

@@ -22,7 +22,7 @@ pub(super) struct Stream {
     /// The commit time of each message, also of inherited ones.
     pub(super) times: Vec<Millis>,
     /// Whether it is deleted, and can be undeleted.
-    pub(super) is_kept: bool,
+    pub(super) is_soft_deleted: bool,
 }
 
 pub(super) struct Cluster {
