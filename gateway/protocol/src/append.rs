@@ -60,6 +60,13 @@ impl AppendParts {
         self.close
     }
 
+    /// Whether this is the next append of the same producer. The stream then refuses it until it has the other.
+    pub fn continues(&self, other: &AppendParts) -> bool {
+        let (Some(own), Some(before)) = (&self.producer, &other.producer) else { return false };
+
+        self.key == other.key && own.id == before.id && (own.epoch, own.seq) == (before.epoch, before.seq + 1)
+    }
+
     /// An append without a producer or a condition.
     pub(crate) fn plain(key: StreamKey, content_type: Option<ContentType>) -> Self {
         AppendParts {

@@ -51,7 +51,11 @@ impl StoredBody {
 
 /// The `Content-Type` of a request; `None` if it is missing or invalid.
 pub(crate) fn content_type(headers: &HeaderMap) -> Result<Option<ContentType>, ProtocolError> {
-    let Some(text) = headers::single(headers, CONTENT_TYPE)? else { return Ok(None) };
+    headers::single(headers, CONTENT_TYPE)?.map_or(Ok(None), checked_type)
+}
+
+/// A content type; `None` if it is invalid.
+pub(crate) fn checked_type(text: &str) -> Result<Option<ContentType>, ProtocolError> {
     if text.len() > CONTENT_TYPE_BYTES_MAX {
         return Err(headers::invalid(CONTENT_TYPE, "is longer than 256 bytes"));
     }

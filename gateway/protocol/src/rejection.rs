@@ -208,11 +208,16 @@ pub enum ProtocolError {
     /// A line of an append to many streams has not the right members.
     #[error("the line is no valid append: {0}")]
     InvalidLine(String),
+    /// Such a line must follow one that has failed.
+    #[error(
+        "the line was not applied, because an earlier line that it must follow has failed: send it again after that one"
+    )]
+    EarlierLineFailed,
     /// Such a line exceeds [`LINE_BYTES_MAX`].
     #[error("the line is larger than {LINE_BYTES_MAX} bytes: send its messages as a plain append")]
     LineTooLarge,
     /// The body of an append to many streams is blank.
-    #[error("the body is empty: send one JSON object for each stream, each on its own line")]
+    #[error("the body is empty: send one JSON object for each append, each on its own line")]
     NoLines,
     /// It has more than [`LINES_MAX`].
     #[error("the body has more than {LINES_MAX} lines: nothing was applied, split it into several requests")]
@@ -322,6 +327,7 @@ impl ProtocolError {
             ProtocolError::NoSetting => "missing_setting",
             ProtocolError::EmptyBody | ProtocolError::NoLines => "empty_body",
             ProtocolError::InvalidLine(_) => "invalid_line",
+            ProtocolError::EarlierLineFailed => "earlier_line_failed",
             ProtocolError::LineTooLarge | ProtocolError::TooManyLines | ProtocolError::OtlpTooLarge => "body_too_large",
             ProtocolError::OtlpContentType => "unsupported_content_type",
             ProtocolError::InvalidOtlp(_) => "invalid_otlp",

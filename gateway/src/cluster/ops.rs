@@ -31,7 +31,7 @@ impl Cluster {
         self.submit_until(op, Instant::now() + self.0.op_timeout).await
     }
 
-    /// Submits appends to different streams of one bucket, in a batch for each group. Calls `on_result` with the index and the
+    /// Submits appends to streams of one bucket, in a batch for each group. Calls `on_result` with the index and the
     /// result of each as soon as it has one, which is the same as from [`Cluster::submit`].
     pub(crate) async fn submit_appends<'a>(
         &self,

@@ -167,21 +167,25 @@ pub(crate) const LINES: Target = Target {
     examples: &[
         b"{\"stream\":\"a\",\"data\":[1,\"\\n\"],\"producer\":{\"id\":\"p\",\"epoch\":1,\"seq\":0}}\r\n\n{\"stream\":\"b\",\"close\":true}",
         br#"{"stream":"a/\u00fc","data":null,"if_match":"0000000000000000_0000000000000000","stream_seq":"a","create":{}}"#,
+        b"{\"stream\":\"a\",\"base64\":\"/wA=\"}\n{\"stream\":\"a\",\"content_type\":\"text/plain\",\"data\":\"x\"}",
         br#"{"stream":"~ds/folds/table/bootstra","data":{},"create":{"ttl":60,"fold":"f","attributes":{"a":[1]}}}"#,
         b"\xef\xbb\xbf{\"stream\":\"a\",\"data\":1,\"create\":{\"expires_at\":\"2040-01-01T00:00:00Z\",\"retention_snapshot\":true}}",
     ],
 };
 
-/// Valid lines name different streams of clients, and store whole messages.
+/// Valid lines name streams of clients, and store whole messages of JSON.
 fn lines(input: &[u8]) -> bool {
     let parsed = protocol::parse(&Method::POST, &Uri::from_static("/shop/__ds/append"), &HeaderMap::new());
     let Ok(Request::MultiAppend(parts)) = parsed else { panic!("an append to many streams") };
     let mut names = HashSet::new();
     for line in parts.lines(input).unwrap_or_default().into_iter().filter_map(|(_, line)| line.ok()) {
         let key = line.append.key.clone();
-        assert!(key.name.kind().is_visible() && names.insert(key.name.clone()), "{key}");
+        assert!(key.name.kind().is_visible(), "{key}");
+        assert!(names.insert(key.name.clone()) || line.sequence.is_some(), "{key}");
         assert!(line.create.is_none_or(|create| create.key == key && create.source().is_none()), "{key}");
-        if let Op::Append(append) = line.append.into_op(line.data).op {
+        if let Op::Append(append) = line.append.into_op(line.data).op
+            && append.content_type.is_some_and(|content_type| content_type.is_json())
+        {
             assert!(json::messages(&append.body).all(|message| serde_json::from_slice::<&RawValue>(message).is_ok()));
         }
     }

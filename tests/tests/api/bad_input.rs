@@ -37,7 +37,7 @@ const TIMEOUTS: &str = "header_timeout_ms = 2000\nbody_timeout_ms = 2000\n";
 /// Codes that no row can cause: they need 10 PB in a stream, 100 folds, retention, an object store, a fault between the tiers, a
 /// concurrent request, a node of an older version, the token of a claim, a setting, or an operator. The codes of tokens have their own
 /// table in `gateway/src/http/access/tests.rs`.
-const OUT_OF_REACH: [&str; 31] = [
+const OUT_OF_REACH: [&str; 32] = [
     // It needs an erasure that has failed: see `subscriptions/dead_letters.rs`.
     "ERASURE_UNFINISHED",
     "FENCED",
@@ -46,6 +46,8 @@ const OUT_OF_REACH: [&str; 31] = [
     "bucket_exists",
     "cluster_refused",
     "disk_full",
+    // Like `invalid_line`.
+    "earlier_line_failed",
     "history_damaged",
     "https_required",
     // Only a line has it, in a response with the status 200: see `many_appends.rs`.

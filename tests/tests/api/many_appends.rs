@@ -41,7 +41,8 @@ fn each_line_has_its_own_result_and_a_refused_one_changes_nothing() {
     let (lines, expected): (Vec<Value>, Vec<&str>) = [
         (json!("{not json"), "400 invalid_json"),
         (json!({ "stream": "good", "data": [1, [2]] }), "204 ok"),
-        (json!({ "stream": "good", "data": 3 }), "400 invalid_line"),
+        (json!({ "stream": "good", "date": 3 }), "400 invalid_line"),
+        (json!({ "stream": "good", "data": 4 }), "409 earlier_line_failed"),
         (producer("repeat", 2, 0), "204 ok"),
         (producer("gap", 2, 5), "409 producer_gap"),
         (producer("fenced", 1, 1), "403 producer_epoch_stale"),
@@ -56,14 +57,14 @@ fn each_line_has_its_own_result_and_a_refused_one_changes_nothing() {
     let results = send(&mut http, "/v1/stream/__ds/append", &lines);
     assert_eq!(outcomes(&results), expected);
     assert!((1..).zip(&results).all(|(line, result)| result["line"] == line));
-    let details = [&results[4]["producer_expected_seq"], &results[5]["producer_epoch"], &results[9]["closed"]];
+    let details = [&results[5]["producer_expected_seq"], &results[6]["producer_epoch"], &results[10]["closed"]];
     assert_eq!(details, [&json!(1), &json!(2), &json!(true)]);
     for (name, text) in [("good", "[1,[2]]"), ("repeat", "[0]"), ("gap", "[0]"), ("moved", "[0]"), ("large", "[]")] {
         assert_eq!(http.request("GET", &format!("/default/{name}"), &[], "").text(), text);
     }
     assert_eq!(
         http.request("HEAD", "/default/moved", &[], "").header("stream-next-offset"),
-        results[6]["next_offset"].as_str()
+        results[7]["next_offset"].as_str()
     );
 }
 
@@ -78,6 +79,46 @@ fn a_line_that_creates_and_closes_its_stream_can_be_repeated() {
     assert_eq!(http.request("GET", "/default/run", &[], "").text(), "[0]");
     assert_eq!(http.request("HEAD", "/default/run", &[], "").header("stream-ttl"), Some("600"));
     assert!(http.request("GET", "/default/__ds/attributes/run", &[], "").text().contains("user"));
+}
+
+#[test]
+fn the_lines_of_a_stream_are_records_in_their_order_until_one_fails() {
+    let server = Server::dev();
+    let mut http = server.connect();
+    let text = |data: &str| json!({ "stream": "log", "content_type": "text/plain", "data": data });
+    let frame =
+        |seq: u32| json!({ "stream": "audio", "base64": "AAEC", "producer": { "id": "p", "epoch": 0, "seq": seq } });
+    let mut lines =
+        vec![text("a\n"), frame(0), text("b\n"), frame(1), text("c\n"), frame(2), text("d\n"), frame(4), frame(5)];
+    (lines[0]["create"], lines[1]["create"]) = (json!({}), json!({}));
+    lines[4]["if_match"] = format!("{0:016}_{0:016}", 0).into();
+
+    let results = send(&mut http, "/default/__ds/append", &lines);
+
+    let of_log = [0, 2, 4, 6].map(|at| results[at].clone());
+    assert_eq!(outcomes(&of_log), ["204 ok", "204 ok", "412 offset_mismatch", "409 earlier_line_failed"]);
+    assert_eq!(http.request("GET", "/default/log", &[], "").text(), "a\nb\n");
+
+    let of_audio = [1, 3, 5, 7, 8].map(|at| results[at].clone());
+    assert_eq!(outcomes(&of_audio), ["200 ok", "200 ok", "200 ok", "409 producer_gap", "409 earlier_line_failed"]);
+    let repeated = send(&mut http, "/default/__ds/append", &[frame(1), frame(2), frame(3)]);
+    assert_eq!(outcomes(&repeated), ["204 ok", "204 ok", "200 ok"]);
+    assert_eq!(http.request("GET", "/default/audio?format=records", &[], "").text().lines().count(), 4);
+}
+
+#[test]
+fn ordered_lines_give_their_streams_that_order_of_activity() {
+    let server = Server::tiers();
+    let mut http = server.connect();
+    let names: Vec<String> = (0..40).map(|number| format!("runs/{}", number * 7 % 40)).collect();
+    let lines: Vec<Value> = names.iter().map(|name| json!({ "stream": name, "create": {}, "data": 1 })).collect();
+
+    send(&mut http, "/default/__ds/append?order=lines", &lines);
+
+    let list: Value = serde_json::from_slice(&http.request("GET", "/default?list&order=recent", &[], "").body).unwrap();
+    let listed =
+        list["streams"].as_array().expect("a list").iter().rev().map(|stream| stream["name"].as_str().unwrap());
+    assert_eq!(listed.collect::<Vec<_>>(), names);
 }
 
 #[test]

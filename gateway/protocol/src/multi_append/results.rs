@@ -22,6 +22,11 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// The outcome of a line that has created nothing.
+    pub fn of(result: Result<Stored, Refusal>) -> Outcome {
+        Outcome { result, is_created: false }
+    }
+
     /// The status in its result.
     pub fn status(&self) -> StatusCode {
         self.result.as_ref().map_or_else(Refusal::status, Stored::status)

@@ -62,7 +62,14 @@ fn an_invalid_line_names_its_cause() {
         (r#"["a",1]"#, "invalid_line", "an object"),
         ("7", "invalid_line", "an object"),
         (r#"{"data":1}"#, "invalid_line", "stream"),
-        (r#"{"stream":"a"}"#, "invalid_line", "data, or close"),
+        (r#"{"stream":"a"}"#, "invalid_line", "base64, or close"),
+        (r#"{"stream":"a","data":1,"base64":"AA=="}"#, "invalid_line", "both"),
+        (r#"{"stream":"a","base64":"A"}"#, "invalid_line", "base64"),
+        (r#"{"stream":"a","base64":""}"#, "empty_body", ""),
+        (r#"{"stream":"a","content_type":"text/plain","data":1}"#, "invalid_line", "a string"),
+        (r#"{"stream":"a","content_type":"text/plain","data":"\ud83d"}"#, "invalid_line", "whole characters"),
+        (r#"{"stream":"a","content_type":"text","data":"x"}"#, "missing_content_type", ""),
+        (r#"{"stream":"a","content_type":"application/json","base64":"ew=="}"#, "invalid_json", "EOF"),
         (r#"{"stream":"a","data":1,"closed":true}"#, "invalid_line", "closed"),
         (r#"{"stream":"a","data":1,"data":2}"#, "invalid_line", "duplicate"),
         (r#"{"stream":"a","data":1,"producer":{"id":"p"}}"#, "invalid_line", "epoch"),
@@ -85,11 +92,37 @@ fn an_invalid_line_names_its_cause() {
 }
 
 #[test]
-fn a_stream_has_one_line() {
-    let all =
-        lines("{\"stream\":\"a\",\"data\":1}\n{\"stream\":\"\\u0061\",\"data\":2}\n{\"stream\":\"b\",\"data\":3}");
-    let valid: Vec<bool> = all.expect("a body").iter().map(|(_, line)| line.is_ok()).collect();
-    assert_eq!(valid, [true, false, true]);
+fn a_line_has_text_or_bytes_of_any_type() {
+    for (members, content_type, body) in [
+        (r#""base64":"/wA=""#, "application/octet-stream", &b"\xff\0"[..]),
+        (r#""content_type":"audio/ogg","base64":"/wA=""#, "audio/ogg", b"\xff\0"),
+        (r#""content_type":"text/plain","data":"ü\n""#, "text/plain", "ü\n".as_bytes()),
+        (r#""content_type":"application/json","base64":"WzEsIDJd""#, "application/json", b"1,2,"),
+    ] {
+        let Op::Append(append) = op(line(&format!(r#"{{"stream":"a",{members}}}"#)).expect(members)) else { panic!() };
+        assert_eq!((append.content_type, &append.body[..]), (Some(ContentType::parse(content_type)), body));
+    }
+}
+
+#[test]
+fn the_lines_of_a_stream_are_a_sequence_that_ends_at_an_invalid_one() {
+    let body = [
+        r#"{"stream":"b","data":1}"#,
+        r#"{"stream":"a","data":1}"#,
+        r#"{"stream":"\u0061","data":2}"#,
+        r#"{"stream":"a","date":3}"#,
+        r#"{"stream":"a","data":4}"#,
+        r#"{"stream":"c","data":1}"#,
+    ];
+    let sequences = |query: &str| -> Vec<_> {
+        let head = head(&format!("/shop/__ds/append{query}"), &[]).expect("a head");
+        let lines = head.lines(body.join("\n").as_bytes()).expect("a body");
+        lines.into_iter().map(|(_, line)| line.map(|line| line.sequence).map_err(|error| error.code())).collect()
+    };
+    let (invalid, later) = (Err("invalid_line"), Err("earlier_line_failed"));
+
+    assert_eq!(sequences(""), [Ok(None), Ok(Some(1)), Ok(Some(1)), invalid, later, Ok(None)]);
+    assert_eq!(sequences("?order=lines"), [Ok(Some(0)), Ok(Some(0)), Ok(Some(0)), invalid, later, later]);
 }
 
 #[test]

@@ -238,7 +238,16 @@ impl<'a> Collected<'a> {
             create.iter_mut().for_each(|create| create.key = labels.key.clone());
             let line = |(bytes, count): (Vec<u8>, u64)| {
                 let append = AppendParts::plain(labels.key.clone(), Some(json.clone()));
-                (Line { append, data: StoredBody::of_messages(bytes), create: create.take(), envelope_bytes: 0 }, count)
+                (
+                    Line {
+                        append,
+                        data: StoredBody::of_messages(bytes),
+                        create: create.take(),
+                        envelope_bytes: 0,
+                        sequence: None,
+                    },
+                    count,
+                )
             };
             Trace { lines: appends.into_iter().map(line).collect(), labels }
         };

@@ -27,7 +27,7 @@ pub(super) struct Appender<'a> {
 /// How the appends of a producer arrive.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arrival {
-    /// A writer has one line in flight.
+    /// A writer has one request with lines in flight.
     InOrder,
     /// An earlier append may be on its way over another connection.
     AnyOrder,
@@ -66,7 +66,7 @@ impl Appender<'_> {
         };
         match created {
             Ok(is_created) => Outcome { result: self.append(append, data).await, is_created },
-            Err(refusal) => Outcome { result: Err(refusal), is_created: false },
+            Err(refusal) => Outcome::of(Err(refusal)),
         }
     }
 

@@ -1,11 +1,14 @@
 //! The handler of a request that appends to many streams. Each line has the permissions, the quotas, the audit and the metrics of a
 //! plain append.
 
+mod sequence;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
 use bytes::Bytes;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use http::Response;
 use http::request::Parts;
 use parking_lot::Mutex;
@@ -21,6 +24,7 @@ use super::upload::read_body;
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::requests::Operation;
+use sequence::Sequence;
 
 /// The number of a line, and its outcome once it has one.
 type LineOutcome = (usize, Option<Outcome>);
@@ -43,34 +47,38 @@ pub(super) async fn serve(
     }
 
     let mut slots: Vec<LineOutcome> = Vec::with_capacity(lines.len());
-    // Both have the index of each line.
+    // All have the index of each line.
     let mut appends: Vec<(usize, AppendOp)> = Vec::with_capacity(lines.len());
     let mut audited: Vec<(usize, Line)> = Vec::new();
+    let mut sequences: BTreeMap<usize, Sequence> = BTreeMap::new();
 
     for (index, (number, line)) in lines.into_iter().enumerate() {
-        slots.push((number, None));
+        let admit = |line: &Line| appender.admit(line, index == 0);
+        let admitted = line.and_then(|line| match line.sequence {
+            Some(sequence) => sequences.entry(sequence).or_default().add(index, line, admit),
+            None if is_audited(&line) => admit(&line).map(|()| audited.push((index, line))),
+            None => admit(&line).map(|()| appends.push((index, line.append.into_op(line.data)))),
+        });
 
-        match line.and_then(|line| appender.admit(&line, index == 0).map(|()| line)) {
-            Ok(line) if is_audited(&line) => audited.push((index, line)),
-            Ok(line) => appends.push((index, line.append.into_op(line.data))),
-            Err(rejection) => slots[index].1 = Some(Outcome { result: Err(rejection.into()), is_created: false }),
-        }
+        slots.push((number, admitted.err().map(|rejection| Outcome::of(Err(rejection.into())))));
     }
 
     let slots = Mutex::new(slots);
     let finish = |index: usize, outcome| slots.lock()[index].1 = Some(outcome);
     let on_result = |number: usize, answer| {
         let (index, append) = &appends[number];
-        finish(*index, Outcome { result: conclude(gateway, append, answer), is_created: false });
+        finish(*index, Outcome::of(conclude(gateway, append, answer)));
     };
     let apply_alone = |(index, line)| {
         let (appender, finish) = (&appender, &finish);
         Box::pin(async move { finish(index, appender.apply(line).await) })
     };
+    let apply_in_order = |sequence: Sequence| Box::pin(sequence.apply(&appender, &parts.bucket, &finish));
 
     // All ops are submitted in one poll, so those of a group share a frame and an entry.
     let batches = gateway.cluster.submit_appends(&parts.bucket, appends.iter().map(op_of), &on_result);
-    let all = join(batches, join_all(audited.into_iter().map(apply_alone)));
+    let alone = join_all(audited.into_iter().map(apply_alone));
+    let all = join3(batches, alone, join_all(sequences.into_values().map(apply_in_order)));
     match parts.wait {
         // The ops of the other lines go on.
         Some(wait) => drop(timeout(wait, all).await),
