@@ -247,7 +247,7 @@ fn reports_what_the_models_have_checked() {
 #[test]
 #[ignore = "slow"]
 fn checks_lines_and_the_leases_of_single_streams() {
-    reach("--load features,parallel", &["lines", "late_lines", "stream_leases"]);
+    reach("--load features,parallel", &["lines", "late_lines", "sequences", "stream_leases"]);
 }
 
 #[test]

@@ -21,6 +21,7 @@ mod options;
 mod probe;
 mod publish;
 mod read;
+mod sequences;
 mod timers;
 mod write;
 
@@ -416,6 +417,9 @@ async fn start_tasks(shared: &Arc<Shared>, listener: Listener) -> (JoinSet<()>, 
     }
     for index in 0..shared.options.seekers {
         writers.spawn(shared.clone().run_finding(index));
+    }
+    if shared.options.parallel {
+        writers.spawn(shared.clone().run_sequences());
     }
     if shared.options.times {
         writers.spawn(shared.clone().run_times());

@@ -11,6 +11,7 @@ mod history;
 mod lease;
 mod quota;
 mod selection;
+pub(crate) mod sequence;
 mod state;
 mod subscription;
 pub(crate) mod timer;

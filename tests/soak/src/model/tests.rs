@@ -5,6 +5,7 @@ mod finding;
 mod fork;
 mod quota;
 mod selection;
+mod sequence;
 mod state;
 mod subscription;
 mod timer;
