@@ -216,6 +216,10 @@ paths:
           in: query
           description: Returns each message or record as a JSON object with its positions and its time.
           schema: { type: string, enum: [records] }
+        - name: bytes
+          in: query
+          description: With `format=records`, lets the bytes of each binary record follow its line.
+          schema: { type: string, enum: [raw] }
         - $ref: "#/components/parameters/heartbeat"
         - name: live
           in: query
@@ -265,6 +269,8 @@ paths:
               schema: { type: array, items: {}, description: The messages of a JSON stream. }
             application/x-ndjson:
               schema: { type: string, description: "With `format=records`: on each line an object with `offset`, `next`, `time`, and `data` or `base64`." }
+            application/vnd.ursula.records:
+              schema: { type: string, format: binary, description: "With `bytes=raw`: each line has `bytes`, and that many bytes follow it." }
             text/event-stream:
               schema: { type: string, description: "Events `data`, `control` and `error`." }
             "*/*": { schema: { type: string, format: binary } }
@@ -897,13 +903,17 @@ paths:
     post:
       operationId: appendToMany
       tags: [Streams]
-      summary: Append to many JSON streams
-      description: Each line is an append to another stream, and gets a line in the response. Nothing is atomic across lines.
+      summary: Append to many streams
+      description: Each line is an append, and gets a line in the response. The lines of one stream are applied in order. Nothing is atomic across lines.
       parameters:
         - name: wait
           in: query
           description: After so many milliseconds, the response has the results that there are. A line without one has an unknown outcome.
           schema: { type: integer, minimum: 1, maximum: 60000 }
+        - name: order
+          in: query
+          description: Applies all lines in order, like those of one stream.
+          schema: { type: string, enum: [lines] }
       requestBody:
         required: true
         content:
@@ -911,8 +921,8 @@ paths:
             schema:
               type: string
               description: >-
-                Up to 1,000 lines of up to 1 MiB. Each is an object with `stream`, and any of `data`, `producer` (`id`, `epoch`, `seq`),
-                `close`, `if_match`, `stream_seq` and `create` (`ttl`, `expires_at`, `retention_max_age`, `retention_max_bytes`,
+                Up to 1,000 lines of up to 1 MiB. Each is an object with `stream`, and any of `data`, `base64`, `content_type`,
+                `producer` (`id`, `epoch`, `seq`), `close`, `if_match`, `stream_seq` and `create` (`ttl`, `expires_at`, `retention_max_age`, `retention_max_bytes`,
                 `retention_max_snapshots`, `retention_snapshot`, `fold`, `attributes`).
       responses:
         "200":

@@ -31,6 +31,8 @@ pub struct ReadParts {
     pub live: Live,
     /// The form of the response.
     pub format: Format,
+    /// Whether the client takes the bytes of a record after its line, instead of base64 within it.
+    pub takes_raw_bytes: bool,
     /// The most messages of a JSON stream, objects of [`Format::Records`], or bytes of any other stream to return.
     pub limit: Option<u64>,
     /// Whether the client reconnects to an event stream.
@@ -89,7 +91,7 @@ impl ReadParts {
         let mut live = Live::No;
         let mut client_cursor = None;
         let (mut last_event, mut limit, mut waits_for_stream) = (None, None, false);
-        let mut format = Format::Content;
+        let (mut format, mut takes_raw_bytes) = (Format::Content, false);
         for (name, value) in query::pairs(text) {
             match name {
                 "offset" if from.is_some() => return Err(invalid("offset", "must be given only once, and without at")),
@@ -118,6 +120,8 @@ impl ReadParts {
                 }
                 "format" if value == "records" => format = Format::Records,
                 "format" => return Err(invalid("format", "must be records or omitted")),
+                "bytes" if value == "raw" => takes_raw_bytes = true,
+                "bytes" => return Err(invalid("bytes", "must be raw or omitted")),
                 "missing" if value == "wait" => waits_for_stream = true,
                 "missing" => return Err(invalid("missing", "must be wait, or omitted")),
                 query::LAST_EVENT_ID if !value.is_empty() => last_event = Some(value.into_owned()),
@@ -174,6 +178,7 @@ impl ReadParts {
             filter,
             live,
             format,
+            takes_raw_bytes,
             limit,
             reconnect,
             heartbeat: if live == Live::Sse { sse::Heartbeat::parse(text)? } else { None },

@@ -4,6 +4,8 @@
 //!
 //! `data` is the message, or a string. Bytes that are not text have `base64` instead. An object has no line feed. Large
 //! records are converted piece by piece, because escapes can make them six times as long.
+//!
+//! With raw bytes, an object has their number in `bytes`, and they follow its line.
 
 use std::fmt::Write;
 use std::iter::Peekable;
@@ -131,12 +133,42 @@ pub struct Lines {
     items: Items,
     /// The rest of the current item.
     value: Option<Value>,
+    has_raw_bytes: bool,
 }
 
 impl Lines {
     /// One line for each item.
     pub fn new(kind: DataKind, items: Items) -> Lines {
-        Lines { kind, items, value: None }
+        Lines { kind, items, value: None, has_raw_bytes: false }
+    }
+
+    /// One line for each item, and then its bytes.
+    pub fn with_raw_bytes(items: Items) -> Lines {
+        Lines { has_raw_bytes: true, ..Lines::new(DataKind::Base64, items) }
+    }
+
+    fn next_raw(&mut self) -> Option<Bytes> {
+        if let Some(large) = self.value.take() {
+            return Some(large.rest);
+        }
+
+        let (mut chunk, mut line) = (Vec::new(), String::new());
+        while chunk.len() < CHUNK_BYTES
+            && let Some(item) = self.items.next()
+        {
+            line.clear();
+            push_place(&item, None, &mut line);
+            writeln!(line, ",\"bytes\":{}}}", item.data.len()).expect("a string takes all");
+            chunk.extend_from_slice(line.as_bytes());
+
+            // A large record is not copied.
+            if item.data.len() >= CHUNK_BYTES {
+                self.value = Some(Value::new(self.kind, item.data));
+                break;
+            }
+            chunk.extend_from_slice(&item.data);
+        }
+        (!chunk.is_empty()).then(|| chunk.into())
     }
 
     /// Whether nothing is left.
@@ -149,6 +181,10 @@ impl Iterator for Lines {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
+        if self.has_raw_bytes {
+            return self.next_raw();
+        }
+
         let mut chunk = String::new();
         while chunk.len() < CHUNK_BYTES {
             match &mut self.value {
@@ -203,19 +239,26 @@ pub fn separate_events(kind: DataKind, format: Format, items: impl Iterator<Item
     events
 }
 
-/// Writes an object up to its value.
-fn begin(kind: DataKind, item: Item, stream: Option<&str>, object: &mut String) -> Value {
-    let Item { offset, next, time, data, joined } = item;
+/// Begins an object with the stream, the offsets and the time of an item.
+fn push_place(item: &Item, stream: Option<&str>, object: &mut String) {
     object.push('{');
     if let Some(stream) = stream {
         object.push_str("\"stream\":\"");
         push_escaped(object, stream);
         object.push_str("\",");
     }
-    write!(object, "\"offset\":\"{offset}\",\"next\":\"{next}\"").expect("a string takes all");
-    if let Some(time) = at::in_millis(time) {
+
+    write!(object, "\"offset\":\"{}\",\"next\":\"{}\"", item.offset, item.next).expect("a string takes all");
+    if let Some(time) = at::in_millis(item.time) {
         write!(object, ",\"time\":\"{time}\"").expect("a string takes all");
     }
+}
+
+/// Writes an object up to its value.
+fn begin(kind: DataKind, item: Item, stream: Option<&str>, object: &mut String) -> Value {
+    push_place(&item, stream, object);
+
+    let Item { data, joined, .. } = item;
     if let Some(joined) = joined {
         write!(object, ",\"joined\":{}", quoted(&joined)).expect("a string takes all");
     }

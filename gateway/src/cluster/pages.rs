@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use ursula_common::budget::{Budget, Reservation};
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{ForkLink, ReadFrom};
-use ursula_common::{BucketName, Error, GroupId, Millis, Offset, RecordEnd, StreamKey, pieces};
+use ursula_common::{BucketName, Error, GroupId, Millis, Offset, RecordEnd, StreamKey, compression, pieces};
 use ursula_protocol::Format;
 use ursula_protocol::records::{Items, Lines};
 use ursula_protocol::respond::PageHead;
@@ -30,6 +30,8 @@ pub(crate) const LISTED_BYTES_MAX: usize = 256 << 10;
 
 /// The size of a page for the slowest clients, and when memory is shortest.
 const SMALL_PAGE_BYTES: usize = 64 << 10;
+/// The bytes that show whether a page can be compressed.
+const SAMPLE_BYTES: usize = 8 << 10;
 
 /// A range of a stream. It begins and ends at record boundaries or between messages, except that text can begin anywhere.
 #[derive(Debug)]
@@ -40,6 +42,8 @@ pub(crate) struct Page {
     pub(crate) next: Offset,
     pub(crate) pieces: Vec<Bytes>,
     pub(crate) format: Format,
+    /// Whether its records are sent with [raw bytes](Lines::with_raw_bytes).
+    pub(crate) has_raw_bytes: bool,
     /// The records that end in the page, for [`Format::Records`].
     pub(crate) records: Vec<RecordEnd>,
     /// How much of the limit the page has used.
@@ -73,6 +77,7 @@ impl Page {
             lineage: self.info.lineage().clone(),
             content_type: self.info.content_type().clone(),
             format: self.format,
+            has_raw_bytes: self.has_raw_bytes,
             from,
             start: self.start,
             next: self.next,
@@ -111,7 +116,18 @@ impl Page {
 
     /// Takes its messages or records as lines.
     pub(crate) fn take_lines(&mut self) -> Lines {
-        Lines::new(self.kind(), self.take_items())
+        let items = self.take_items();
+        if self.has_raw_bytes { Lines::with_raw_bytes(items) } else { Lines::new(self.kind(), items) }
+    }
+
+    /// Whether a compressor would gain little, as with media or encrypted data. Judges by the first bytes.
+    pub(crate) fn is_incompressible(&self) -> bool {
+        if self.kind() != DataKind::Base64 || self.bytes() < SAMPLE_BYTES {
+            return false;
+        }
+
+        let sample: Vec<u8> = self.pieces.iter().flatten().copied().take(SAMPLE_BYTES).collect();
+        compression::compress(&sample).is_none_or(|compressed| compressed.len() > SAMPLE_BYTES / 10 * 9)
     }
 
     fn bytes(&self) -> usize {
@@ -300,7 +316,18 @@ async fn assemble_records(
     loop {
         let (group, ReadRange { info, start, next, pieces, records }) =
             first_range(cluster, key, from, touch, extent).await?;
-        let mut page = Page { group, info, start, next, pieces, format: extent.format, records, used: 0, reserved };
+        let mut page = Page {
+            group,
+            info,
+            start,
+            next,
+            pieces,
+            format: extent.format,
+            has_raw_bytes: false,
+            records,
+            used: 0,
+            reserved,
+        };
         match continue_fork(cluster, key, &mut page, extent).await {
             Err(Error::OffsetGone { earliest, .. }) if follows_trims && gone_before < Some(earliest.at) => {
                 (gone_before, reserved) = (Some(earliest.at), page.reserved);

@@ -35,6 +35,7 @@ fn head_of_stream(content_type: &str) -> PageHead {
         stream: StreamId(2),
         content_type: ContentType::parse(content_type),
         format: Format::Content,
+        has_raw_bytes: false,
         from: ReadFrom::Start,
         start: Offset(4),
         next: Offset(42),

@@ -6,7 +6,7 @@ use ursula_common::verb::{Lifetime, ReadFrom, Retention};
 use ursula_common::{ClientOffset, ContentType, GroupId, Lineage, Millis, Offset, StreamId};
 
 use crate::headers::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_TYPE, ETAG, STREAM_CURSOR, STREAM_UP_TO_DATE, VARY};
-use crate::response::{self, NDJSON, NO_CACHE, NO_STORE, TRUE, beginning, content_type, position};
+use crate::response::{self, NDJSON, NO_CACHE, NO_STORE, RAW_RECORDS, TRUE, beginning, content_type, position};
 use crate::{Format, IfNoneMatch, body, etag, status};
 
 /// How long caches may serve a deleted stream.
@@ -25,6 +25,8 @@ pub struct PageHead {
     pub content_type: ContentType,
     /// The form of the response.
     pub format: Format,
+    /// Whether records have their bytes after their lines.
+    pub has_raw_bytes: bool,
     /// Where the request begins.
     pub from: ReadFrom,
     /// The offset of the first byte.
@@ -88,6 +90,7 @@ pub fn no_new_data(tail: ClientOffset, cursor: u64, closed: bool) -> Response<By
 pub(crate) fn place(headers: &mut HeaderMap, head: &PageHead) {
     let content_type = match head.format {
         Format::Content => content_type(&head.content_type),
+        Format::Records if head.has_raw_bytes => RAW_RECORDS,
         Format::Records => NDJSON,
     };
     headers.insert(CONTENT_TYPE, content_type);

@@ -43,6 +43,7 @@ pub(crate) fn head_of_page() -> PageHead {
         stream: StreamId(2),
         content_type: ContentType::parse("text/plain"),
         format: Format::Content,
+        has_raw_bytes: false,
         from: ReadFrom::Start,
         start: Offset(0),
         next: Offset(42),

@@ -209,6 +209,7 @@ impl PageReader {
             next: span.start,
             pieces: Vec::new(),
             format,
+            has_raw_bytes: false,
             records: Vec::new(),
             used: 0,
             reserved: self.reservation(&span.key.bucket),

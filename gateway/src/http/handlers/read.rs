@@ -14,8 +14,8 @@ use futures_util::future;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, ETAG};
 use http::{HeaderValue, Request, Response};
 use tower::{ServiceExt, service_fn};
-use tower_http::compression::Compression;
 use tower_http::compression::predicate::{NotForContentType, Predicate, SizeAbove};
+use tower_http::compression::{Compression, CompressionLevel};
 use ursula_common::budget::Budget;
 use ursula_protocol::{Live, ReadParts};
 
@@ -31,6 +31,12 @@ const COMPRESSED_BYTES_MIN: u64 = 1024;
 /// The memory of a compressor with its window, until its client has received the whole body.
 const ZSTD_BYTES: usize = 4 << 20;
 const GZIP_BYTES: usize = 512 << 10;
+/// For gzip and zstd. Higher levels take several times as long, and gain little on events.
+const LEVEL: CompressionLevel = CompressionLevel::Precise(2);
+
+/// Marks a response whose body would hardly get shorter.
+#[derive(Debug, Clone, Copy)]
+struct Incompressible;
 
 /// Serves every kind of read. Bodies are compressed if the client accepts that, but not events, which a compressor
 /// would delay.
@@ -48,13 +54,15 @@ pub(super) async fn serve(
             events::serve(session, gateway.access.admission(caller, gateway.clock.system_time()), outlet).await,
         );
     }
-    if !head.headers.contains_key(ACCEPT_ENCODING) {
-        return respond_with(single::serve(ReadSession::new(gateway, parts, quotas), caller).await);
-    }
 
-    let share = gateway.compressors.share(&parts.key.bucket);
-    let response = respond_with(single::serve(ReadSession::new(gateway, parts, quotas), caller).await)?;
-    Ok(compress(response, Request::from_parts(head, ()), share).await)
+    let share = head.headers.contains_key(ACCEPT_ENCODING).then(|| gateway.compressors.share(&parts.key.bucket));
+    let response = single::serve(ReadSession::new(gateway, parts, quotas), caller, share.is_some()).await;
+    let response = respond_with(response)?;
+
+    match share.filter(|_| response.extensions().get::<Incompressible>().is_none()) {
+        Some(share) => Ok(compress(response, Request::from_parts(head, ()), share).await),
+        None => Ok(response),
+    }
 }
 
 /// Compresses a body as the request accepts it, if the bucket has memory for a compressor. Every client also takes a
@@ -67,7 +75,7 @@ async fn compress(response: Response<Body>, request: Request<()>, share: Budget)
 
     let mut response = Some(response);
     let plain = service_fn(|_| future::ok::<_, Infallible>(response.take().expect("invariant: one request")));
-    let compressing = Compression::new(plain).zstd(has_zstd).gzip(has_gzip).compress_when(worth_it);
+    let compressing = Compression::new(plain).zstd(has_zstd).gzip(has_gzip).quality(LEVEL).compress_when(worth_it);
     let Ok(mut response) = compressing.oneshot(request).await;
 
     match response.headers().get(CONTENT_ENCODING) {

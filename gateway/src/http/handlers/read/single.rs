@@ -5,10 +5,11 @@ use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Response};
 use tokio::time::{Instant, sleep_until};
 use ursula_protocol::respond::{self, PageHead};
+use ursula_protocol::sse::DataKind;
 use ursula_protocol::{Format, Live};
 
 use super::session::{Batch, ReadSession};
-use super::whole;
+use super::{Incompressible, whole};
 use crate::cluster::pages::{self, Page, Span};
 use crate::http::access::Caller;
 use crate::http::handlers::answer::Answer;
@@ -17,12 +18,12 @@ use crate::live::hub::Content;
 use crate::services::scan::Matches;
 
 /// Responds with the first batch. A long poll waits until a batch or a frame has something, the stream ends, or its time is over.
-pub(super) async fn serve(mut session: ReadSession, caller: &Caller) -> Answer<Body> {
+pub(super) async fn serve(mut session: ReadSession, caller: &Caller, may_compress: bool) -> Answer<Body> {
     if session.parts.live == Live::LongPoll && session.parts.until.is_none() {
         return long_poll(&mut session, caller).await;
     }
     let mut response = match session.read().await? {
-        Batch::Page(page, _) => pages_to_end(&session, page),
+        Batch::Page(page, _) => pages_to_end(&session, page, may_compress),
         Batch::Matches(span, matches) => scanned(&session, &span, matches),
     };
 
@@ -100,8 +101,11 @@ fn polled(session: &ReadSession, up_to_date: bool, closed: bool, page: Page) -> 
 }
 
 /// The response that begins with a page. Without a limit it continues to the end of the read.
-fn pages_to_end(session: &ReadSession, page: Page) -> Response<Body> {
+fn pages_to_end(session: &ReadSession, mut page: Page, may_compress: bool) -> Response<Body> {
     let ReadSession { gateway, parts, end: until, .. } = session;
+    page.has_raw_bytes = parts.takes_raw_bytes && page.kind() == DataKind::Base64;
+    let is_incompressible = may_compress && page.is_incompressible();
+
     let end = until.unwrap_or(page.tail_at_least());
     let (is_limited, is_short) = (parts.limit.is_some(), page.next < end);
     let mut response = if is_short && !is_limited {
@@ -117,6 +121,9 @@ fn pages_to_end(session: &ReadSession, page: Page) -> Response<Body> {
     };
     if until.is_some() {
         respond::has_more(response.headers_mut(), is_short && is_limited);
+    }
+    if is_incompressible {
+        response.extensions_mut().insert(Incompressible);
     }
     response
 }

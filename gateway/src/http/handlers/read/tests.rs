@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use http_body_util::BodyExt;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 use ursula_common::Offset;
 use ursula_common::clock::ManualClock;
@@ -216,6 +218,33 @@ async fn records_are_compressed_and_cached_like_content() {
     let known = world.get_with("format=records", &[("if-none-match", &tag)]).await;
     assert_eq!((known.status, known.body.len()), (304, 0));
     assert_eq!(world.get_with("", &[("if-none-match", &tag)]).await.status, 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn raw_bytes_follow_the_lines_of_binary_records_and_are_compressed_if_that_pays() {
+    let world = World::new("application/octet-stream", &["a\nb", "c".repeat(100_000).as_str(), "d"]);
+    let raw = world.get("format=records&bytes=raw").await;
+    assert_eq!(raw.header("content-type"), Some("application/vnd.ursula.records"));
+
+    let mut rest = raw.text();
+    for (object, record) in world.get("format=records").await.objects().iter().zip([3, 100_000, 1]) {
+        let (line, after) = rest.split_once('\n').expect("a line");
+        let line: Value = serde_json::from_str(line).expect("JSON");
+        assert_eq!((&line["next"], &line["time"], &line["bytes"]), (&object["next"], &object["time"], &record.into()));
+        rest = &after[record..];
+    }
+    assert_eq!(rest, "");
+
+    let gzip = [("accept-encoding", "gzip")];
+    assert_eq!(world.get_with("format=records&bytes=raw", &gzip).await.header("content-encoding"), Some("gzip"));
+
+    let noise = World::new("application/octet-stream", &[]);
+    let mut random = StdRng::seed_from_u64(1);
+    noise.stored.append(&(0..20_000).map(|_| random.random()).collect::<Vec<u8>>());
+    assert_eq!(noise.get_with("", &gzip).await.header("content-encoding"), None);
+
+    let json = World::new(JSON, &["1,"]).get("format=records&bytes=raw").await;
+    assert_eq!(json.data(), [1]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -35,6 +35,7 @@ struct RemainingPages {
     stream: StreamId,
     content_type: ContentType,
     format: Format,
+    has_raw_bytes: bool,
     /// Whether each page counts as an access.
     touch: bool,
     page: Box<dyn Iterator<Item = Bytes> + Send>,
@@ -89,6 +90,7 @@ impl RemainingPages {
             stream: page.info.id(),
             content_type: page.info.content_type().clone(),
             format: page.format,
+            has_raw_bytes: page.has_raw_bytes,
             touch,
             page: Box::new(iter::empty()),
             reserved: None,
@@ -104,6 +106,7 @@ impl RemainingPages {
     }
 
     fn take(&mut self, mut page: Page, is_first: bool) {
+        page.has_raw_bytes = self.has_raw_bytes;
         self.next = page.next;
         self.pace = Pace::of(&page);
         self.page = match self.format {
