@@ -1,10 +1,13 @@
 //! Requests for what this library has no method for. [`Client::send`](crate::Client::send) adds the token and retries them.
 
+mod lines;
+
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::{Error, Offset};
+pub use lines::{LINE_BYTES_MAX, LINES_MAX, Line, LineProducer, StoredLines};
 
 /// The characters that are encoded in a query or a segment of a path, and in a whole path.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');

@@ -199,6 +199,10 @@ impl Stream {
         Ok(format!("{}/__ds/{resource}/{}", self.client.bucket_path().await?, segments.join("/")))
     }
 
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
     pub(crate) fn transport(&self) -> &Transport {
         self.client.transport()
     }

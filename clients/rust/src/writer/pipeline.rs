@@ -1,5 +1,5 @@
-//! Sends the batches of a queue. Over HTTP/2 many appends are in flight. Producer numbers keep them in order, so the stored messages
-//! are always the first ones.
+//! Sends the batches of a queue. Small records share a request, and over HTTP/2 many other appends are in flight. Producer
+//! numbers keep them in order, so the stored messages are always the first ones.
 
 use std::collections::VecDeque;
 
@@ -8,6 +8,7 @@ use futures_util::stream::{FuturesOrdered, StreamExt};
 
 use super::queue::{Batch, Next, Queue};
 use crate::error::code;
+use crate::request::{LINES_MAX, StoredLines};
 use crate::{Error, Offset};
 
 /// The largest number of appends in flight.
@@ -21,6 +22,9 @@ const PROOF: u32 = 8;
 pub(super) trait Target: Send + 'static {
     /// Appends a batch with a number, which is counted from 0 in each epoch.
     fn append(&self, number: u64, batch: &Batch) -> BoxFuture<'static, Result<Offset, Error>>;
+
+    /// Tries once to append batches with consecutive numbers in one request.
+    fn append_lines<'a>(&'a self, number: u64, batches: &'a [Batch]) -> BoxFuture<'a, StoredLines>;
 
     /// Begins an epoch after `refusal`, or the first one. Returns the refusal if the producer must not continue.
     fn begin(&mut self, refusal: Option<Error>) -> BoxFuture<'_, Result<(), Error>>;
@@ -39,7 +43,23 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
     let (mut has_begun, mut is_proved) = (false, false);
     // How many of the first batches may be stored although their last attempt was refused.
     let mut uncertain = 0_usize;
+    let mut can_share = true;
     loop {
+        let is_sharing = can_share && is_proved;
+        if is_sharing && in_flight.is_empty() && gather_lines(queue, &mut sent) {
+            let stored = target.append_lines(number, sent.make_contiguous()).await;
+            let count = stored.offsets.len();
+            sent.drain(..count).zip(stored.offsets).for_each(|(batch, next)| queue.stored(&batch, next));
+
+            number += count as u64;
+            uncertain = if stored.is_uncertain { sent.len() } else { uncertain.saturating_sub(count) };
+            can_share = !stored.is_unsupported;
+            // Otherwise a plain append follows, which has retries and an error.
+            if count > 0 {
+                continue;
+            }
+        }
+
         while in_flight.len() < window.size {
             let place = in_flight.len();
             if place == sent.len() {
@@ -48,6 +68,10 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
                     Next::End if sent.is_empty() => return Ok(()),
                     Next::Later | Next::End => break,
                 }
+            }
+            // A line waits for others while a request is in flight.
+            if is_sharing && place > 0 && sent[place].is_line {
+                break;
             }
             if !has_begun {
                 target.begin(None).await?;
@@ -88,6 +112,7 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
             }
             Err(error) => {
                 uncertain = uncertain.max(usize::from(error.had_unknown_outcome()));
+                let error = error.uncertain_if(uncertain > 0);
                 target.begin(Some(error)).await.map_err(|error| error.uncertain_if(uncertain > 0))?;
                 // What is still in flight belongs to the earlier epoch, and was refused, too.
                 while in_flight.next().await.is_some() {}
@@ -95,6 +120,18 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
             }
         }
     }
+}
+
+/// Adds waiting batches for as long as they can be lines. Returns whether the first two are.
+fn gather_lines(queue: &Queue, sent: &mut VecDeque<Batch>) -> bool {
+    while sent.len() < LINES_MAX
+        && sent.back().is_none_or(|last| last.is_line)
+        && let Next::Batch(batch) = queue.next(true, sent.is_empty())
+    {
+        sent.push_back(batch);
+    }
+
+    sent.len() > 1 && sent[0].is_line && sent[1].is_line
 }
 
 /// The number of appends that may be in flight. It is halved when appends arrive out of order.

@@ -11,7 +11,7 @@ use super::liveness::Liveness;
 use super::pipeline::{IN_FLIGHT_MAX, Target};
 use super::queue::Batch;
 use crate::error::code;
-use crate::request::{Repeat, Request};
+use crate::request::{Line, LineProducer, Repeat, Request, StoredLines};
 use crate::timer::ProducerEpoch;
 use crate::transport::Transport;
 use crate::{ContentKind, Error, Offset, Stream};
@@ -227,6 +227,19 @@ impl Target for Producer {
             }
         }
         .boxed()
+    }
+
+    fn append_lines<'a>(&'a self, number: u64, batches: &'a [Batch]) -> BoxFuture<'a, StoredLines> {
+        let line = |(seq, batch): (u64, &Batch)| Line {
+            stream: self.stream.name(),
+            content_type: &self.content_type,
+            body: batch.body.clone(),
+            producer: LineProducer { id: &self.name, epoch: self.epoch, seq },
+            if_match: None,
+        };
+        let lines: Vec<Line<'_>> = (number..).zip(batches).take_while(|(_, batch)| batch.is_line).map(line).collect();
+
+        self.stream.client().append_lines(lines).boxed()
     }
 
     fn begin(&mut self, refusal: Option<Error>) -> BoxFuture<'_, Result<(), Error>> {

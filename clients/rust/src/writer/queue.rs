@@ -17,6 +17,7 @@ use super::pipeline::Target;
 use super::{Progress, task};
 use crate::error::warn;
 use crate::message::Encoded;
+use crate::request::LINE_BYTES_MAX;
 use crate::{Error, Offset};
 
 /// A batch of this size gets no more messages.
@@ -66,6 +67,8 @@ pub(super) struct Batch {
     pub(super) messages: u64,
     /// Whether the append closes the stream.
     pub(super) closes: bool,
+    /// Whether it is a small record that must stay one, and so gains by sharing a request with others.
+    pub(super) is_line: bool,
 }
 
 /// A batch that still gets messages.
@@ -323,7 +326,8 @@ impl Queue {
                 if self.form.is_json() && messages > 0 {
                     body.extend_from_slice(b"]");
                 }
-                Next::Batch(Batch { body: body.freeze(), messages, closes })
+                let is_line = !self.form.joins() && !closes && body.len() <= LINE_BYTES_MAX;
+                Next::Batch(Batch { body: body.freeze(), messages, closes, is_line })
             }
             None if is_ended && state.waiting.is_empty() => Next::End,
             None => {

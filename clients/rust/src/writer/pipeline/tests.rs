@@ -28,6 +28,10 @@ struct Server {
     window: usize,
     in_flight: usize,
     in_flight_max: usize,
+    /// How many lines of a request it stores; without a number, it knows no lines.
+    lines_max: Option<usize>,
+    /// Every response to lines with this number is lost.
+    loses: u64,
 }
 
 #[derive(Clone, Default)]
@@ -90,6 +94,21 @@ impl Target for Shared {
         .boxed()
     }
 
+    fn append_lines<'a>(&'a self, number: u64, batches: &'a [Batch]) -> BoxFuture<'a, StoredLines> {
+        let mut server = self.0.lock().expect("a lock");
+        let Some(lines_max) = server.lines_max else { return unsupported() };
+        server.requests += 1;
+
+        let count = batches.len().min(lines_max);
+        let known = (server.next - number) as usize;
+        server.stored.extend(batches[..count].iter().skip(known).map(|batch| batch.body.clone()));
+        server.next = server.next.max(number + count as u64);
+
+        let is_lost = server.requests.is_multiple_of(server.loses);
+        let offsets = vec![Offset::from("7"); if is_lost { 0 } else { count }];
+        ready(StoredLines { offsets, is_uncertain: is_lost, is_unsupported: false }).boxed()
+    }
+
     fn begin(&mut self, refusal: Option<Error>) -> BoxFuture<'_, Result<(), Error>> {
         let mut server = self.0.lock().expect("a lock");
         (server.epochs, server.next) = (server.epochs + 1, 0);
@@ -101,6 +120,10 @@ impl Target for Shared {
         let window = self.0.lock().expect("a lock").window;
         async move { window }.boxed()
     }
+}
+
+fn unsupported() -> BoxFuture<'static, StoredLines> {
+    ready(StoredLines { is_unsupported: true, ..StoredLines::default() }).boxed()
 }
 
 fn one(message: impl Into<Bytes>) -> Encoded {
@@ -134,6 +157,18 @@ async fn stores_appends_in_order_that_arrive_out_of_order() {
         assert_eq!(server.stored, records(2000));
         assert!(server.requests <= requests_max, "{} requests with every {slow}th late", server.requests);
         assert!(server.in_flight_max > 1);
+    }
+}
+
+#[tokio::test]
+async fn records_share_requests_and_are_stored_once_if_responses_are_lost() {
+    for (lines_max, loses, window) in [(1000, 0, 1), (1000, 0, IN_FLIGHT_MAX), (50, 3, 1), (50, 5, IN_FLIGHT_MAX)] {
+        let server = Server { lines_max: Some(lines_max), loses, window, ..Server::default() };
+        let (stored, server) = append(Form::Records, 2000, server).await;
+
+        assert_eq!(stored.expect("all of them"), 2000);
+        assert_eq!(server.stored, records(2000));
+        assert!(server.requests < 200, "{} requests", server.requests);
     }
 }
 
@@ -186,6 +221,10 @@ impl Target for Scripted {
         ready(self.0.lock().expect("a lock").pop_front().expect("a response")).boxed()
     }
 
+    fn append_lines<'a>(&'a self, _: u64, _: &'a [Batch]) -> BoxFuture<'a, StoredLines> {
+        unsupported()
+    }
+
     fn begin(&mut self, refusal: Option<Error>) -> BoxFuture<'_, Result<(), Error>> {
         ready(refusal.map_or(Ok(()), Err)).boxed()
     }
@@ -220,6 +259,10 @@ async fn a_batch_that_is_sent_again_stays_uncertain_until_it_is_stored() {
 struct Silent;
 
 impl Target for Silent {
+    fn append_lines<'a>(&'a self, _: u64, _: &'a [Batch]) -> BoxFuture<'a, StoredLines> {
+        unsupported()
+    }
+
     fn append(&self, _: u64, _: &Batch) -> BoxFuture<'static, Result<Offset, Error>> {
         pending().boxed()
     }
