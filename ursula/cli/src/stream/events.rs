@@ -56,11 +56,11 @@ impl Lines {
     ///
     /// # Errors
     /// Those of the events and of the output.
-    pub(super) async fn next_of(
+    pub(super) async fn next_of<T>(
         &mut self,
-        events: &mut (impl Stream<Item = Result<Event, Error>> + Unpin),
+        events: &mut (impl Stream<Item = Result<T, Error>> + Unpin),
         progress: impl Fn() -> Option<String>,
-    ) -> Result<Option<Event>, Failure> {
+    ) -> Result<Option<T>, Failure> {
         let ready = events.next().now_or_never();
         if !matches!(ready, Some(Some(Ok(_)))) || self.buffer.len() >= BUFFER_BYTES {
             self.flush().await?;

@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use ursula_client::{Client, List, Offset, StreamDetails};
 use ursula_common::Millis;
 
+use super::events::Lines;
 use super::filter::filter_of;
 use super::http::ServerFlags;
 use super::sink::{Sink, json_line};
@@ -109,7 +110,6 @@ async fn print_streams(client: &Client, flags: &ListFlags, format: Format) -> Re
     let list = flags.at.into_iter().fold(list, |list, at| list.at(date_of(at).into()));
     let list = flags.until.into_iter().fold(list, |list, until| list.until(date_of(until).into()));
     let list = flags.limit.into_iter().fold(if flags.recent { list.recent() } else { list }, List::limit);
-    let sink = Sink::new();
     if flags.folders {
         let found = client.folders(list).await?;
         let folders = found.folders.iter().map(|folder| (folder, folder_line(folder, flags.long, format)));
@@ -117,13 +117,14 @@ async fn print_streams(client: &Client, flags: &ListFlags, format: Format) -> Re
         let mut lines: Vec<(&String, String)> = folders.chain(streams).collect();
         lines.sort();
         let text: String = lines.into_iter().map(|(_, line)| line).collect();
-        sink.write(text.as_bytes()).await?;
+        Sink::new().write(text.as_bytes()).await?;
         return Ok(!text.is_empty());
     }
-    let mut streams = client.streams(list);
+
+    let (mut streams, mut lines) = (client.streams(list), Lines::new());
     let mut has_printed = false;
-    while let Some(stream) = streams.next().await {
-        sink.write(line(&stream?, flags.long, format).as_bytes()).await?;
+    while let Some(stream) = lines.next_of(&mut streams, || None).await? {
+        lines.push(&line(&stream, flags.long, format));
         has_printed = true;
     }
     Ok(has_printed)
