@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
-use ursula_client::request::{Repeat, Request, Response};
+use ursula_client::request::{Line, LineProducer, Repeat, Request, Response};
 use ursula_client::{Client, CreateOptions, Error, SnapshotInfo, Stream};
 use ursula_common::{ClientOffset, ContentType, Offset};
 
@@ -38,7 +38,9 @@ pub struct Copier<'a> {
     /// The positions at which the source begins, and at which the copy has the same record.
     source_start: u64,
     start: u64,
+    /// The offset after the last append, and whether the stream had more when that was acknowledged.
     tail: ClientOffset,
+    has_more: bool,
     /// The producer of the appends, and the number of the next one.
     producer: String,
     sequence: u64,
@@ -63,7 +65,7 @@ impl<'a> Copier<'a> {
         };
         let producer = format!("ursula-stream-copy-{:032x}", rand::random::<u128>());
         let (stream, tail) = (client.stream(name), ClientOffset::default());
-        Copier { client, stream, content_type, source_start, start, tail, producer, sequence: 0 }
+        Copier { client, stream, content_type, source_start, start, tail, has_more: false, producer, sequence: 0 }
     }
 
     /// The copy.
@@ -100,8 +102,13 @@ impl<'a> Copier<'a> {
     }
 
     /// Appends one record, or several messages, in their stored form.
-    pub async fn append(&mut self, stored: Vec<u8>) -> Result<(), Failure> {
-        let expected = self.end() + stored.len() as u64;
+    pub async fn append(&mut self, stored: Bytes) -> Result<(), Failure> {
+        self.append_plain(&stored).await?;
+        self.check_end()
+    }
+
+    /// The same without the check of the tail, which an earlier request with lines may have moved.
+    pub(super) async fn append_plain(&mut self, stored: &Bytes) -> Result<(), Failure> {
         let mut request = Request::new(Method::POST, self.stream.path(), Repeat::Idempotent);
         request.headers.extend([
             ("content-type", self.content_type.to_string()),
@@ -110,11 +117,40 @@ impl<'a> Copier<'a> {
             ("producer-epoch", "0".to_owned()),
             ("producer-seq", self.sequence.to_string()),
         ]);
-        request.body = if self.content_type.is_json() { json_body(stored) } else { stored.into() };
-        self.tail = parsed(&self.client.send(&request).await.map_err(changed)?.next_offset()?)?;
+        request.body = self.body_of(stored);
+
+        let tail = self.client.send(&request).await.map_err(changed)?.next_offset()?;
+        self.note_stored(stored, &tail)
+    }
+
+    /// The next appends as lines. The numbers of the producer extend the condition of the first one to the others.
+    pub(super) fn lines<'s>(&'s self, appends: impl Iterator<Item = &'s Bytes>) -> impl Iterator<Item = Line<'s>> {
+        (self.sequence..).zip(appends).map(|(seq, stored)| Line {
+            stream: self.stream.name(),
+            content_type: self.content_type.as_str(),
+            body: self.body_of(stored),
+            producer: LineProducer { id: &self.producer, epoch: 0, seq },
+            if_match: (seq == self.sequence).then(|| self.tail.to_string()),
+        })
+    }
+
+    /// Notes that the next append is stored, and that the stream has had this tail since.
+    pub(super) fn note_stored(&mut self, stored: &Bytes, tail: &ursula_client::Offset) -> Result<(), Failure> {
+        let (tail, end) = (parsed(tail)?, self.end() + stored.len() as u64);
+
+        self.tail = ClientOffset { at: Offset(tail.at.first().0 + end), ..tail };
+        self.has_more = tail != self.tail;
         self.sequence += 1;
-        // The response to a retry has the current tail, which may lie after appends of others.
-        if self.end() == expected { Ok(()) } else { Err(Failure::refused(CHANGED)) }
+        Ok(())
+    }
+
+    /// The response to a retry has the current tail, which may lie after appends of others.
+    pub(super) fn check_end(&self) -> Result<(), Failure> {
+        if self.has_more { Err(Failure::refused(CHANGED)) } else { Ok(()) }
+    }
+
+    fn body_of(&self, stored: &Bytes) -> Bytes {
+        if self.content_type.is_json() { json_body(stored) } else { stored.clone() }
     }
 
     /// Checks that a snapshot at the position `at` fits to those that the copy has.
@@ -204,10 +240,10 @@ pub(super) async fn state(client: &Client, stream: &Stream, offset: &str) -> Res
 }
 
 /// The body of an append with these stored messages.
-fn json_body(mut stored: Vec<u8>) -> Bytes {
-    stored.pop();
+fn json_body(stored: &Bytes) -> Bytes {
+    let messages = stored.slice(..stored.len() - 1);
     // This is one message, which is too large for brackets around it.
-    if stored.len() > MESSAGE_BYTES_MAX { stored.into() } else { [b"[", &*stored, b"]"].concat().into() }
+    if messages.len() > MESSAGE_BYTES_MAX { messages } else { [b"[", &*messages, b"]"].concat().into() }
 }
 
 fn parsed(offset: &ursula_client::Offset) -> Result<ClientOffset, Failure> {

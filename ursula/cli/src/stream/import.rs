@@ -1,21 +1,23 @@
-//! `ursula stream import`: creates the streams of an export. Reads its input twice: the first pass checks everything and changes
-//! nothing, the second one stores what the server lacks, the least recent stream first. So an import can be repeated, and never
-//! replaces content.
+//! `ursula stream import`: creates the streams of an export. It checks the whole input, and then compares it with the server. Only
+//! then does it store what the server lacks, the least recent stream first. So an import can be repeated, and never replaces content.
 
 mod parse;
+mod pass;
 mod present;
 mod source;
 mod target;
 
+use std::cell::RefCell;
 use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::{Value, json};
 use ursula_client::Client;
 
-use self::parse::{Activity, Item, Parser};
-use self::source::{LinePosition, Source};
-use self::target::{Pass, Target};
+use self::parse::{Item, Parser};
+use self::pass::{Entry, Run};
+use self::source::Source;
+use self::target::Pass;
 use super::archive::Totals;
 use super::copy::timers_not_set;
 use super::http::ServerFlags;
@@ -38,26 +40,13 @@ pub(super) struct ImportFlags {
     no_settings: bool,
 }
 
-/// One pass over an export.
-struct Run<'a> {
-    client: &'a Client,
-    parser: &'a mut Parser,
-    meter: &'a mut Meter,
-    /// What the first pass has found; `None` during that pass.
-    total: Option<Totals>,
-    counts: Counts,
-}
-
-/// The result of a pass.
+/// What an export contains.
 #[derive(Default)]
-struct Counts {
-    read: Totals,
-    /// Streams and records that the server lacked.
-    new: Totals,
+struct Contents {
+    streams: Vec<Entry>,
+    total: Totals,
     trimmed: u64,
     timers: u64,
-    /// The lines of the streams, from the first pass.
-    streams: Vec<(Activity, LinePosition)>,
 }
 
 /// Imports an export. Returns the result as text and as JSON.
@@ -68,30 +57,26 @@ pub(super) async fn import(
 ) -> Result<(String, Value), Failure> {
     // The comparison with existing copies is no use of them.
     let client = &client.without_renewal();
-    let meter = &mut Meter::new(true);
+    let meter = &RefCell::new(Meter::new(true));
     let unchanged = |failure| ending(failure, "nothing was imported");
+    let incomplete = |failure| ending(failure, "the import is incomplete: run it again to continue");
+
     let source = Source::open(flags.file.as_deref()).await.map_err(unchanged)?;
     let parser = &mut Parser::new(source, flags.new_prefix.clone(), !flags.no_settings);
-    let mut run = Run { client, parser, meter, total: None, counts: Counts::default() };
-    run.items(Pass::Check).await.map_err(unchanged)?;
-    let Counts { read: total, trimmed, timers, mut streams, .. } = std::mem::take(&mut run.counts);
-    if trimmed > 0 && !run.parser.has_snapshots() {
-        run.meter.say(&format!(
+    let Contents { mut streams, total: read, trimmed, timers } = contents(parser, meter).await.map_err(unchanged)?;
+
+    Run::new(client, meter, Pass::Check, read).all(parser, &mut streams).await.map_err(unchanged)?;
+    if trimmed > 0 && !parser.has_snapshots() {
+        meter.borrow_mut().say(&format!(
             "an export of version 1 has no snapshots, so the documents and states of {} lack their beginning: export again if \
              you need them",
             counted(trimmed, "trimmed stream")
         ));
     }
-    run.total = Some(total);
-    streams.sort_unstable();
-    for (_, place) in streams {
-        let stored = async {
-            run.parser.repeat(place)?;
-            run.items(Pass::Store).await
-        };
-        stored.await.map_err(|failure| ending(failure, "the import is incomplete: run it again to continue"))?;
-    }
-    let Counts { read, new, .. } = run.counts;
+
+    streams.sort_unstable_by_key(|stream| (stream.activity, stream.place));
+    let new = Run::new(client, meter, Pass::Store, read).all(parser, &mut streams).await.map_err(incomplete)?;
+
     let mut text = format!("imported {}", read.text());
     let (streams, records) = (read.streams - new.streams, read.records - new.records);
     if (streams, records) != (0, 0) {
@@ -102,61 +87,42 @@ pub(super) async fn import(
         "streams": read.streams, "records": read.records, "new_streams": new.streams, "new_records": new.records,
     });
     if timers > 0 {
-        run.meter.say(&timers_not_set("the export", timers, server));
+        meter.borrow_mut().say(&timers_not_set("the export", timers, server));
         value["timers_not_set"] = timers.into();
     }
     Ok((text, value))
 }
 
-impl Run<'_> {
-    /// Handles all items of the parser.
-    async fn items(&mut self, pass: Pass) -> Result<(), Failure> {
-        let (counts, mut current) = (&mut self.counts, None::<Target<'_>>);
-        loop {
-            let item = self.parser.next().await?;
-            if let Some(target) = current.take_if(|_| matches!(item, None | Some(Item::Stream(_)))) {
-                let name = target.name().to_owned();
-                target.finish().await.map_err(|failure| about(&name, failure))?;
-            }
-            let place = self.parser.place();
-            let within = |name: &str, failure| about(&format!("line {}: {name}", place.line), failure);
-            match item {
-                None => return Ok(()),
-                Some(Item::Stream(wanted)) => {
-                    counts.streams.extend((pass == Pass::Check).then_some((wanted.activity, place)));
-                    counts.trimmed += u64::from(wanted.positions.start > 0);
-                    counts.timers += wanted.timers;
-                    let name = wanted.name.clone();
-                    let opened = Target::open(self.client, *wanted, pass, self.meter).await;
-                    let target = current.insert(opened.map_err(|failure| within(&name, failure))?);
-                    counts.read.streams += 1;
-                    counts.new.streams += u64::from(target.is_new());
-                }
-                Some(Item::Record(stored)) => {
-                    let target = current.as_mut().expect("the parser returns a stream before its records");
-                    let is_new = target.add(stored).await.map_err(|failure| within(target.name(), failure))?;
-                    counts.read.records += 1;
-                    counts.new.records += u64::from(is_new);
-                    if counts.read.records.is_multiple_of(YIELD_RECORDS) {
-                        tokio::task::yield_now().await;
-                    }
-                }
-                Some(Item::Snapshot(snapshot)) => {
-                    let target = current.as_mut().expect("the parser returns a stream before its snapshots");
-                    target.add_snapshot(&snapshot).await.map_err(|failure| within(target.name(), failure))?;
-                    counts.read.snapshots += 1;
-                }
-            }
-            self.meter.show(|| match self.total {
-                None => format!("checking: {}", counted(counts.read.records, "record")),
-                Some(total) => format!("importing: {} of {}", counts.read.records, counted(total.records, "record")),
-            });
-        }
-    }
-}
+/// Reads and checks the whole input.
+async fn contents(parser: &mut Parser, meter: &RefCell<Meter>) -> Result<Contents, Failure> {
+    let mut found = Contents::default();
 
-fn about(place: &str, failure: Failure) -> Failure {
-    Failure { text: format!("{place}: {}", failure.text), ..failure }
+    while let Some(item) = parser.next().await? {
+        let bytes = match item {
+            Item::Stream(wanted) => {
+                found.streams.push(Entry::of(&wanted, parser.place()));
+                found.total.streams += 1;
+                found.trimmed += u64::from(wanted.positions.start > 0);
+                found.timers += wanted.timers;
+                continue;
+            }
+            Item::Record(stored) => {
+                found.total.records += 1;
+                stored.bytes.len()
+            }
+            Item::Snapshot(snapshot) => {
+                found.total.snapshots += 1;
+                snapshot.data.len()
+            }
+        };
+        found.streams.last_mut().expect("the parser returns a stream before its content").add(bytes);
+
+        if found.total.records.is_multiple_of(YIELD_RECORDS) {
+            tokio::task::yield_now().await;
+        }
+        meter.borrow_mut().show(|| format!("checking: {}", counted(found.total.records, "record")));
+    }
+    Ok(found)
 }
 
 /// Adds the state of the import to a failure. A repetition finds out what became of a request with an unknown outcome.

@@ -146,7 +146,7 @@ impl<'a> Target<'a> {
             self.create(spool).await?;
         }
         self.missing.start += record.len() as u64;
-        self.copier.append(record.into()).await?;
+        self.copier.append(record).await?;
         self.records += 1;
         self.publish(spool).await
     }

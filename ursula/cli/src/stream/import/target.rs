@@ -1,8 +1,12 @@
 //! One stream of an import: creates it or compares it with the export, and stores the records and snapshots that it lacks.
 
+use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::mem::take;
 
-use ursula_client::{Client, CreateOptions, Info, SnapshotInfo};
+use bytes::Bytes;
+use ursula_client::request::{LINE_BYTES_MAX, LINES_MAX, Line};
+use ursula_client::{Client, CreateOptions, Info, Offset, SnapshotInfo};
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::{Attributes, ContentType};
 
@@ -10,11 +14,11 @@ use super::parse::{Stored, Wanted};
 use super::present::{Present, TRIMMED};
 use crate::failure::Failure;
 use crate::stream::archive::{beginning, other_charset};
-use crate::stream::copy::{self, Copier, Snapshot, changed, conflict};
+use crate::stream::copy::{Copier, Snapshot, changed, conflict};
 use crate::stream::http::reworded;
 use crate::stream::terminal::Meter;
 
-/// Messages of a JSON stream share an append up to this size.
+/// Messages of a JSON stream share an append up to this size, and other records a request.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// What a pass over an export does.
@@ -37,18 +41,23 @@ pub(super) struct Target<'a> {
     is_closed: bool,
     /// The position in the copy after the last record.
     at: u64,
-    /// Records in their stored form that are not appended yet.
+    /// Messages in their stored form that become one append.
     batch: Vec<u8>,
-    /// Whether the stream was created or appended to, and so has moved in the order by activity.
-    has_moved: bool,
+    /// The appends that are not stored yet, and their size.
+    pending: VecDeque<Bytes>,
+    pending_bytes: usize,
+    /// The snapshot after the last record, which must wait for that.
+    last_snapshot: Option<Snapshot>,
 }
 
 impl<'a> Target<'a> {
+    /// `may_exist` is false if the pass before has not found the stream.
     pub(super) async fn open(
         client: &'a Client,
         wanted: Wanted,
         pass: Pass,
-        meter: &mut Meter,
+        may_exist: bool,
+        meter: &RefCell<Meter>,
     ) -> Result<Target<'a>, Failure> {
         let mut target = Target {
             client,
@@ -60,14 +69,18 @@ impl<'a> Target<'a> {
             is_closed: false,
             at: 0,
             batch: Vec::new(),
-            has_moved: false,
+            pending: VecDeque::new(),
+            pending_bytes: 0,
+            last_snapshot: None,
         };
-        match target.copier.stream().info().await {
-            Ok(info) => target.adopt(&info, meter).await?,
-            Err(error) if error.code() != Some("stream_not_found") => return Err(error.into()),
-            Err(_) if pass == Pass::Store => target.create().await?,
-            Err(_) => {}
+
+        let found = if may_exist { target.find().await? } else { None };
+        match found {
+            Some(info) => target.adopt(&info, meter).await?,
+            None if pass == Pass::Store => target.create().await?,
+            None => {}
         }
+
         target.at = target.copier.start();
         Ok(target)
     }
@@ -91,48 +104,125 @@ impl<'a> Target<'a> {
         if self.is_closed {
             return Err(conflict("it is closed before this record"));
         }
-        if self.pass == Pass::Store {
+        if self.pass == Pass::Check {
+            return Ok(true);
+        }
+
+        if self.wanted.content_type.is_json() {
             // A retention by size removes whole appends, so it would keep less of one that is split.
             let stays_whole = has_last_time && self.wanted.settings.max_bytes.is_some();
             let bytes_max = if stays_whole { APPEND_BYTES_MAX - 1 } else { BATCH_BYTES };
-            // Records of other types keep their boundaries.
-            if !self.wanted.content_type.is_json() || self.batch.len() + bytes.len() > bytes_max {
+            if self.batch.len() + bytes.len() > bytes_max {
                 self.flush().await?;
             }
-            self.batch.extend(bytes);
+        } else {
+            // Records of other types keep their boundaries.
+            self.end_batch();
+            if self.pending.len() == LINES_MAX || self.pending_bytes + bytes.len() > BATCH_BYTES {
+                self.flush().await?;
+            }
         }
+        self.batch.extend(bytes);
         Ok(true)
     }
 
     /// Adds a snapshot after the last record.
-    pub(super) async fn add_snapshot(&mut self, snapshot: &Snapshot) -> Result<(), Failure> {
+    pub(super) async fn add_snapshot(&mut self, snapshot: Snapshot) -> Result<(), Failure> {
         if self.present.as_ref().is_some_and(|present| self.at < present.earliest()) {
             return Ok(());
         }
-        self.flush().await?;
-        match self.pass {
-            Pass::Check => self.copier.check(self.at, snapshot, &self.snapshots),
-            Pass::Store => self.copier.publish(self.at, snapshot, &self.snapshots).await,
+        if self.pass == Pass::Check {
+            return self.copier.check(self.at, &snapshot, &self.snapshots);
         }
+        if self.at - self.copier.start() == self.wanted.positions.end - self.wanted.positions.start {
+            self.last_snapshot = Some(snapshot);
+            return Ok(());
+        }
+
+        self.flush().await?;
+        self.copier.publish(self.at, &snapshot, &self.snapshots).await
+    }
+
+    /// Notes that all records were added. The last ones are then [pending](Target::lines).
+    pub(super) fn end_records(&mut self) -> Result<(), Failure> {
+        self.end_batch();
+        self.present.as_ref().map_or(Ok(()), |present| present.check_end(self.wanted.is_closed))
+    }
+
+    /// The pending appends.
+    pub(super) fn lines(&self) -> impl Iterator<Item = Line<'_>> {
+        self.copier.lines(self.pending.iter())
+    }
+
+    pub(super) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// Notes that the first pending appends are stored. Takes an offset for each.
+    pub(super) fn note_stored(&mut self, offsets: &mut impl Iterator<Item = Offset>) -> Result<(), Failure> {
+        while self.has_pending()
+            && let Some(tail) = offsets.next()
+        {
+            let stored = self.take_pending();
+            self.copier.note_stored(&stored, &tail)?;
+        }
+        Ok(())
+    }
+
+    /// Stores all records so far.
+    pub(super) async fn flush(&mut self) -> Result<(), Failure> {
+        self.end_batch();
+        let mut can_share = true;
+
+        while self.has_pending() {
+            let small = self.pending.iter().take_while(|stored| stored.len() <= LINE_BYTES_MAX).count();
+            let mut offsets = Vec::new();
+            if can_share && small > 1 {
+                let stored = self.client.append_lines(self.lines().take(small)).await;
+                (offsets, can_share) = (stored.offsets, !stored.is_unsupported);
+            }
+
+            if offsets.is_empty() {
+                let stored = self.take_pending();
+                self.copier.append_plain(&stored).await?;
+            }
+            self.note_stored(&mut offsets.into_iter())?;
+        }
+        self.copier.check_end()
     }
 
     /// Completes the stream after its last record.
-    pub(super) async fn finish(mut self) -> Result<(), Failure> {
-        if let Some(present) = &self.present {
-            present.check_end(self.wanted.is_closed)?;
-        }
-        if self.pass == Pass::Check {
-            return Ok(());
-        }
+    pub(super) async fn finish(&mut self) -> Result<(), Failure> {
         self.flush().await?;
+        if let Some(snapshot) = self.last_snapshot.take() {
+            self.copier.publish(self.at, &snapshot, &self.snapshots).await?;
+        }
+
         self.check_retention().await?;
         if self.wanted.is_closed && !self.is_closed {
             self.copier.stream().close().await.map_err(changed)?;
         }
-        if self.has_moved {
-            copy::next_millisecond().await;
-        }
         Ok(())
+    }
+
+    fn end_batch(&mut self) {
+        if !self.batch.is_empty() {
+            self.pending_bytes += self.batch.len();
+            self.pending.push_back(take(&mut self.batch).into());
+        }
+    }
+
+    fn take_pending(&mut self) -> Bytes {
+        let stored = self.pending.pop_front().expect("an append is pending");
+        self.pending_bytes -= stored.len();
+        stored
+    }
+
+    async fn find(&self) -> Result<Option<Info>, Failure> {
+        match self.copier.stream().info().await {
+            Err(error) if error.code() == Some("stream_not_found") => Ok(None),
+            found => Ok(Some(found?)),
+        }
     }
 
     async fn create(&mut self) -> Result<(), Failure> {
@@ -140,21 +230,17 @@ impl<'a> Target<'a> {
         if self.wanted.attributes.get() != Attributes::NONE {
             options = options.attributes(&self.wanted.attributes)?;
         }
-        self.has_moved = self.copier.create(&options).await.map_err(|error| match error.code() {
+        let is_new = self.copier.create(&options).await.map_err(|error| match error.code() {
             Some("fold_not_found") => {
                 reworded(&error, format!("{}; push the fold, or use --no-settings", error.message()))
             }
             _ => error.into(),
         })?;
-        if self.has_moved {
-            Ok(())
-        } else {
-            Err(Failure::refused("another client has created the stream during the import"))
-        }
+        if is_new { Ok(()) } else { Err(Failure::refused("another client has created the stream during the import")) }
     }
 
     /// Continues a stream that exists. Its settings stay, and so do attributes that it has.
-    async fn adopt(&mut self, info: &Info, meter: &mut Meter) -> Result<(), Failure> {
+    async fn adopt(&mut self, info: &Info, meter: &RefCell<Meter>) -> Result<(), Failure> {
         let content_type = ContentType::parse(info.settings.content_type.as_deref().unwrap_or_default());
         let [found, wanted] = [&content_type, &self.wanted.content_type].map(|it| other_charset(it.as_str()));
         if !content_type.same_media_type(&self.wanted.content_type) || found != wanted {
@@ -174,7 +260,7 @@ impl<'a> Target<'a> {
         }
         if start > 0 && earliest > start {
             let name = self.name();
-            meter.say(&format!(
+            meter.borrow_mut().say(&format!(
                 "{name} exists, and was trimmed further than the export: if its records are from another export, new ones with \
                  the same content are left out"
             ));
@@ -185,7 +271,9 @@ impl<'a> Target<'a> {
             Attributes::NONE => {
                 stream.update_attributes_if_match(&self.wanted.attributes, &found.etag).await.map_err(changed)?;
             }
-            _ => meter.say(&format!("{} keeps its attributes, which differ from those of the export", self.name())),
+            _ => meter
+                .borrow_mut()
+                .say(&format!("{} keeps its attributes, which differ from those of the export", self.name())),
         }
         Ok(())
     }
@@ -220,13 +308,5 @@ impl<'a> Target<'a> {
             )),
             false => Ok(()),
         }
-    }
-
-    async fn flush(&mut self) -> Result<(), Failure> {
-        if self.batch.is_empty() {
-            return Ok(());
-        }
-        self.has_moved = true;
-        self.copier.append(take(&mut self.batch)).await
     }
 }
