@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from collections import OrderedDict
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import aclosing, suppress
@@ -34,7 +35,7 @@ class Appends:
     def _reset(self) -> None:
         self._generation = generation.current
         self._lock = threading.Lock()
-        self._outboxes: dict[Target, Outbox] = {}
+        self._outboxes: OrderedDict[Target, Outbox] = OrderedDict()
         self._idle_ids: list[tuple[str, int]] = []
         """Each with its next epoch."""
         self._conditional: dict[Future[None], Target] = {}
@@ -54,12 +55,21 @@ class Appends:
             outbox = self._outboxes.pop(target, None)
             if outbox is None or outbox.has_failed:
                 outbox = Outbox(target, None, BUFFER_BYTES, is_writer=False)
-            # A busy outbox stays, because the next call must not overtake its messages.
-            if len(self._outboxes) >= OUTBOXES_MAX and (oldest := next((t for t, box in self._outboxes.items() if box not in busy), None)):
-                del self._outboxes[oldest]
+            self._drop_idle()
             self._outboxes[target] = outbox
             outbox.write(entry)
         return outbox, stored
+
+    def _drop_idle(self) -> None:
+        """Looks at two outboxes, so that their number falls again after a burst."""
+        for _ in range(2):
+            if len(self._outboxes) < OUTBOXES_MAX:
+                return
+
+            target, oldest = self._outboxes.popitem(last=False)
+            # A busy outbox stays, because the next call must not overtake its messages.
+            if oldest in busy:
+                self._outboxes[target] = oldest
 
     async def wait_for_earlier(self, session: Session, bucket: str, selects: Callable[[str], bool]) -> None:
         """Waits for the appends and writers of some streams. After a removal, their messages would create the streams again."""
