@@ -22,6 +22,8 @@ else:
     T = TypeVar("T")
 
 RECORDS = "application/x-ndjson"
+# Each line is followed by the bytes of its record.
+RAW_RECORDS = "application/vnd.ursula.records"
 START = "-1"
 NOW = "now"
 # Where every stream begins, also if its beginning was trimmed.
@@ -191,3 +193,32 @@ def from_lines(lines: bytes, stream: str) -> list[Event]:
         raise ValueError("each line must have one record")
 
     return [from_record(record, stream) for record in records]
+
+
+def take_lines(received: bytearray, new: int, stream: str) -> list[Event]:
+    """Removes the whole lines from the beginning of a body, of which only the last `new` bytes can have a line feed."""
+    end = received.rfind(b"\n", len(received) - new)
+    if end < 0:
+        return []
+
+    lines = bytes(received[:end])
+    del received[: end + 1]
+    return from_lines(lines, stream)
+
+
+def take_raw(received: bytearray, stream: str) -> list[Event]:
+    """Removes the whole records from the beginning of a body with raw bytes."""
+    batch: list[Event] = []
+    start = 0
+    while (line_end := received.find(b"\n", start)) >= 0:
+        record = json.loads(received[start:line_end])
+        end = line_end + 1 + record["bytes"]
+        if not line_end < end <= len(received):
+            break
+
+        record["data"] = bytes(memoryview(received)[line_end + 1 : end])
+        batch.append(from_record(record, stream))
+        start = end
+
+    del received[:start]
+    return batch

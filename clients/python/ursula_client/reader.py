@@ -13,7 +13,7 @@ from urllib.parse import quote
 from . import events, retries
 from .bucket_hint import BucketHint
 from .errors import NotFoundError, TrimmedError, foreign, malformed, parsing
-from .events import NOW, RECORDS, START, ZERO, Event
+from .events import NOW, RAW_RECORDS, RECORDS, START, ZERO, Event
 from .filters import has_more
 from .hedging.heartbeats import SILENCE_SECONDS
 from .http import Lost, Response
@@ -69,7 +69,7 @@ class Reader:
             size = PAGE if limit is None else min(limit, PAGE)
             # Without matches, nothing in the response would show that the scan has passed the end.
             until = f"&until={quote(end, safe='')}" if self._filter and end else ""
-            target = f"{self._path}?format=records&limit={size}&offset={quote(self._position, safe='')}{until}{self._filter}"
+            target = f"{self._path}?format=records&bytes=raw&limit={size}&offset={quote(self._position, safe='')}{until}{self._filter}"
             seconds = self._attempts.read_timeout(SILENCE_SECONDS)
             response = await self._session.attempt("GET", target, {}, seconds=seconds)
             if not isinstance(response, Response):
@@ -204,15 +204,16 @@ class Reader:
 
     async def _records(self, response: Response) -> AsyncGenerator[list[Event], None]:
         """The events of a response, as they arrive."""
-        rest = b""
+        is_raw = events.media_type(response.headers["content-type"]) == RAW_RECORDS
+        rest = bytearray()
         async for piece in response.pieces():
-            lines, line_feed, rest = (rest + piece).rpartition(b"\n")
+            rest += piece
+            with parsing("record"):
+                batch = events.take_raw(rest, self._name) if is_raw else events.take_lines(rest, len(piece), self._name)
+
             if len(rest) > EVENT_BYTES_MAX:
                 raise malformed("a record has no end")
-
-            if line_feed:
-                with parsing("record"):
-                    batch = events.from_lines(lines, self._name)
+            if batch:
                 yield batch
 
         if rest:
@@ -220,7 +221,7 @@ class Reader:
 
 
 def has_records(headers: Mapping[str, str]) -> bool:
-    return events.media_type(headers.get("content-type", "")) == RECORDS
+    return events.media_type(headers.get("content-type", "")) in (RECORDS, RAW_RECORDS)
 
 
 async def read_snapshot(session: Session, path: str, name: str, before: str | None = None) -> Event | None:
