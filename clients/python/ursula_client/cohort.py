@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Protocol
 
-from .sender import LINES_MAX, Exchange, Outcome, Sender
+from .sender import LINES_MAX, Exchange, Outcome, Sender, outcome_of
 from .wire import REQUEST_BYTES, Result
 
 
@@ -20,8 +20,8 @@ class Member(Protocol):
 
     stream: str
 
-    def begin_line(self, bytes_max: int) -> bytes | None:
-        """Begins an attempt, unless the next append cannot be a line of this size."""
+    def begin_lines(self, lines_max: int, bytes_max: int) -> list[bytes] | None:
+        """Begins an attempt, unless the next append cannot be lines within these limits."""
 
     def send_plain(self) -> Awaitable[Result]:
         """Sends the same append without a line."""
@@ -78,14 +78,16 @@ class Cohort:
         streams = self._sender.streams
         senders: list[Member] = []
         lines: list[bytes] = []
+        ends: list[int] = []
         room = REQUEST_BYTES
         try:
             for member in list(self._members):
-                if member.stream not in streams and (line := member.begin_line(room)):
+                if member.stream not in streams and (own := member.begin_lines(LINES_MAX - len(lines), room)):
                     senders.append(member)
                     streams.add(member.stream)
-                    lines.append(line)
-                    room -= len(line)
+                    lines += own
+                    ends.append(len(lines))
+                    room -= sum(map(len, own))
                 else:
                     del self._members[member]
                     member.continue_alone()
@@ -95,9 +97,9 @@ class Cohort:
         finally:
             streams.difference_update([member.stream for member in senders])
         members = self._release()
-        for member, outcome in zip(senders, outcomes, strict=True):
+        for member, start, end in zip(senders, [0, *ends], ends, strict=False):
             if member in members:
-                member.conclude(outcome)
+                member.conclude(outcome_of(outcomes[start:end]))
 
 
 def start_sender(work: Callable[[bool], Awaitable[None]]) -> asyncio.Task[None]:

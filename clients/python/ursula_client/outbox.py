@@ -14,7 +14,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from . import generation
 from .cohort import Cohort, start_sender, uncancel
@@ -23,7 +23,7 @@ from .errors import UnavailableError, UrsulaError, log, result_of
 from .events import is_json, is_text
 from .losses import Loss
 from .producer import Fence, Producer, Target
-from .sender import Outcome
+from .sender import LINE_BYTES, LINES_MAX, Outcome
 from .session import Attempts
 from .wire import REQUEST_BYTES, Append, Result, Stored
 
@@ -62,6 +62,10 @@ class Entry:
     closes: bool = False
     stored: Future[str] | None = None
     """Gets an offset after the entry, if its caller waits for that."""
+
+
+def is_line(entry: Entry) -> bool:
+    return not entry.closes and len(entry.body) <= LINE_BYTES
 
 
 @dataclass(slots=True)
@@ -284,13 +288,13 @@ class Outbox:
 
     # As a member of a cohort
 
-    def begin_line(self, bytes_max: int) -> bytes | None:
+    def begin_lines(self, lines_max: int, bytes_max: int) -> list[bytes] | None:
         append = self._take()
-        line = self.producer.line_of(append) if append else None
-        if line is None or len(line) > bytes_max:
+        lines = self.producer.lines_of(append) if append else None
+        if lines is None or len(lines) > lines_max or sum(map(len, lines)) > bytes_max:
             return None
         self._attempts.begin()
-        return line
+        return lines
 
     async def send_plain(self) -> Result:
         if self._append is None:
@@ -300,8 +304,8 @@ class Outbox:
     def conclude(self, outcome: Outcome | Exception) -> None:
         self._cohort = None
         if isinstance(outcome, Stored):
-            self.producer.note_stored()
-            if self._settle(outcome.tail):
+            self.producer.note_stored(outcome)
+            if self._settle(outcome):
                 self._start()
         elif isinstance(outcome, Exception):
             self._fail(outcome)
@@ -344,7 +348,7 @@ class Outbox:
             outcome = None
         while append := self._take():
             try:
-                offset = await self.producer.store(append, self._attempts, outcome)
+                stored = await self.producer.store(append, self._attempts, outcome)
             except asyncio.CancelledError:
                 # `asyncio.run` cancels all tasks at its end, and waits for them. The sender goes on while the server takes messages.
                 uncancel()
@@ -352,12 +356,12 @@ class Outbox:
             except Exception as error:
                 self._fail(error)
             else:
-                if not self._settle(offset):
+                if not self._settle(stored):
                     break
                 if deadline:
                     deadline.cancel()
                     deadline = loop.call_later(LAST_ATTEMPT_SECONDS, self.abandon)
-                elif self._is_json and not self.session.has_own_loop:
+                elif not self.session.has_own_loop:
                     self._start()
                     break
             outcome = None
@@ -372,51 +376,86 @@ class Outbox:
                 return None
             if self._append:
                 return self._append
-            waiting = self._waiting
-            first = last = waiting.popleft()
-            self._in_flight = [first]
-            parts = [first.body] if first.body else []
-            size = len(first.body)
-            while waiting and not last.closes:
-                if body := waiting[0].body:
-                    size += len(body) + 1
-                    if size > BATCH_BYTES or not self._joins:
-                        break
-                    parts.append(body)
-                last = waiting.popleft()
-                self._in_flight.append(last)
             self._attempts.reset()
-            self._append = Append(body_of(self._is_json, parts), first.settings, last.closes)
+            self._append = self._take_records() if self._has_small_records() else self._take_batch()
             return self._append
 
-    def _settle(self, offset: str) -> bool:
+    def _take_batch(self) -> Append:
+        """Takes the entries of one record."""
+        waiting = self._waiting
+        first = last = waiting.popleft()
+        self._in_flight = [first]
+        parts = [first.body] if first.body else []
+        size = len(first.body)
+        while waiting and not last.closes:
+            if body := waiting[0].body:
+                size += len(body) + 1
+                if size > BATCH_BYTES or not self._joins:
+                    break
+                parts.append(body)
+            last = waiting.popleft()
+            self._in_flight.append(last)
+        return Append(body_of(self._is_json, parts), first.settings, last.closes)
+
+    def _has_small_records(self) -> bool:
+        return not self._joins and len(self._waiting) > 1 and is_line(self._waiting[0]) and is_line(self._waiting[1])
+
+    def _take_records(self) -> Append:
+        """Takes the entries for one request, of which each stays a record."""
+        waiting, room = self._waiting, REQUEST_BYTES
+        self._in_flight = []
+        while waiting and is_line(waiting[0]) and len(self._in_flight) < LINES_MAX:
+            room -= self.producer.encoder.size_of(waiting[0].body)
+            if room < 0:
+                break
+            self._in_flight.append(waiting.popleft())
+
+        first, *others = self._in_flight
+        return Append(first.body, first.settings, more=[entry.body for entry in others])
+
+    def _take_stored(self, stored: Stored) -> list[tuple[Entry, str]]:
+        """Takes the entries in flight that are stored, each with an offset after it."""
+        append, entries = self._append, self._in_flight
+        self._in_flight, self._append = [], None
+        if not (append and append.more):
+            return [(entry, stored.tail) for entry in entries]
+
+        tails = [stored.tail, *stored.more]
+        if rest := entries[len(tails) :]:
+            self._in_flight = rest
+            self._append = replace(append, body=rest[0].body, more=append.more[len(tails) :])
+            self._attempts.continue_with_rest(stored.is_rest_unknown)
+        return list(zip(entries, tails, strict=False))
+
+    def _settle(self, stored: Stored) -> bool:
         """Returns whether the sender must go on. Otherwise the next message starts another one."""
         with self._lock:
             if self._error:
                 return False
-            entries, self._in_flight, self._append = self._in_flight, [], None
+            entries = self._take_stored(stored)
+            offset = entries[-1][1]
             self.offset = offset or self.offset
             self._stored += len(entries)
             due = []
-            for entry in entries:
+            for entry, tail in entries:
                 self._bytes -= len(entry.body)
                 if entry.stored:
-                    due.append(entry.stored)
+                    due.append((entry.stored, tail))
             if self._waiters:
-                due += [waiter.future for waiter in self._waiters if waiter.entries <= self._stored]
+                due += [(waiter.future, offset) for waiter in self._waiters if waiter.entries <= self._stored]
                 self._waiters = [waiter for waiter in self._waiters if waiter.entries > self._stored]
             while self._blocked and (self._blocked[0][1].cancelled() or self._has_room(self._blocked[0][0])):
                 entry, future = self._blocked.popleft()
                 if not future.cancelled():
                     self._admit(entry)
-                    due += [] if entry.stored else [future]
-            has_more = bool(self._waiting)
+                    due += [] if entry.stored else [(future, offset)]
+            has_more = bool(self._waiting or self._append)
             if not has_more:
                 self._sender = None
                 busy.discard(self)
-        for future in due:
+        for future, tail in due:
             if future.set_running_or_notify_cancel():
-                future.set_result(offset)
+                future.set_result(tail)
         return has_more
 
     @reporting()

@@ -8,15 +8,14 @@ import re
 import secrets
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from urllib.parse import quote
 
 from . import wire
 from .errors import FencedError, UrsulaError
-from .events import is_json
 from .retries import Failure
-from .sender import LINE_BYTES, Next, Outcome
+from .sender import LINE_BYTES, Next, Outcome, outcome_of
 from .session import Attempts, Session
 from .wire import Append, Refused, Result, Stamp, Stored
 
@@ -46,10 +45,6 @@ class Target:
     """The path of the bucket."""
     name: str
     content_type: str
-    is_json: bool = field(init=False, compare=False)
-
-    def __post_init__(self) -> None:
-        object.__setattr__(self, "is_json", is_json(self.content_type))
 
     @property
     def path(self) -> str:
@@ -85,7 +80,7 @@ class Producer:
         self._fence = fence
         self._stamp = Stamp(name or random_id(), fence.epoch if fence else 0)
         """That of the next append."""
-        self._line_start = wire.line_start(target.name, self._stamp.producer)
+        self.encoder = wire.LineEncoder(target.name, target.content_type, self._stamp.producer)
         self._needs_epoch = self._is_shared and not fence
         self._has_stored = False
         self.precondition: Future[None] | None = None
@@ -95,26 +90,26 @@ class Producer:
         """The headers with which a successor fences other requests. The epoch is certain only after an append."""
         return identity(self._stamp.producer, self._stamp.epoch) if self._has_stored else {}
 
-    def line_of(self, append: Append) -> bytes | None:
-        """The line for a first attempt, unless the append needs `store`."""
-        if self._needs_epoch or self.precondition or not fits_line(self._target, append):
+    def lines_of(self, append: Append) -> list[bytes] | None:
+        """The lines for a first attempt, unless the append needs `store`."""
+        if self._needs_epoch or self.precondition or not fits_line(append):
             return None
         if self._fence:
             try:
                 self._fence.check()
             except FencedError:
                 return None
-        return wire.line_of(self._line_start, append, self._stamp)
+        return self.encoder.lines_of(append, self._stamp)
 
     def send_plain(self, append: Append) -> Awaitable[Result]:
         return send_plain(self._target, append, self._stamp)
 
-    def note_stored(self) -> None:
-        self._stamp.seq += 1
+    def note_stored(self, stored: Stored) -> None:
+        self._stamp.seq += 1 + len(stored.more)
         self._has_stored = True
 
-    async def store(self, append: Append, attempts: Attempts, outcome: Outcome | None) -> str:
-        """Returns an offset after the append. `outcome` is that of its line, if a cohort has sent one."""
+    async def store(self, append: Append, attempts: Attempts, outcome: Outcome | None) -> Stored:
+        """Stores at least the first record of an append. `outcome` is that of its lines, if a cohort has sent them."""
         if self._fence:
             self._fence.check()
         if self.precondition:
@@ -131,10 +126,10 @@ class Producer:
                 result = await send(self._target, append, self._stamp, attempts, creates, outcome)
                 outcome = None
             if isinstance(result, Stored):
-                self.note_stored()
-                return result.tail
+                self.note_stored(result)
+                return result
             if result.failure.code == "stream_closed" and not append.body:
-                return result.tail
+                return Stored(result.tail, is_repeat=True)
             if claims == CLAIMS_MAX or not self._can_begin_again(result, attempts, creates):
                 raise self._stop(result, attempts, creates)
             claims += 1
@@ -228,7 +223,7 @@ def line_can_create(target: Target, missing: Refused) -> bool:
 
 
 async def attempt(target: Target, append: Append, stamp: Stamp, attempts: Attempts, outcome: Outcome | None) -> Result:
-    """Sends an append as a line, if it is short JSON and the first one for its stream. Otherwise it is plain."""
+    """Sends an append as lines, if it is short and the first one for its stream. Otherwise it is plain."""
     sender = target.session.sender(target.bucket)
     plain = partial(send_plain, target, append, stamp)
     level = 0
@@ -238,19 +233,19 @@ async def attempt(target: Target, append: Append, stamp: Stamp, attempts: Attemp
         if outcome is Next.LATE:
             level += 1
         attempts.begin()
-        if not fits_line(target, append) or target.name in sender.streams:
+        if not fits_line(append) or target.name in sender.streams:
             return await plain()
-        line = wire.line_of(wire.line_start(target.name, stamp.producer), append, stamp)
+        lines = wire.LineEncoder(target.name, target.content_type, stamp.producer).lines_of(append, stamp)
         sender.streams.add(target.name)
         try:
-            [outcome] = await sender.queues[level].send([line], target.session.exchange, None if append.creates else plain)
+            outcome = outcome_of(await sender.queues[level].send(lines, target.session.exchange, None if append.creates else plain))
         finally:
             sender.streams.discard(target.name)
     return outcome
 
 
-def fits_line(target: Target, append: Append) -> bool:
-    return target.is_json and len(append.body) <= LINE_BYTES and (append.closes or bool(append.body))
+def fits_line(append: Append) -> bool:
+    return len(append.body) <= LINE_BYTES and (append.closes or bool(append.body))
 
 
 async def send_plain(target: Target, append: Append, stamp: Stamp) -> Result:

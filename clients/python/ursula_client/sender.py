@@ -1,4 +1,4 @@
-"""Sends the appends of all writers of a client. Those that are due together share a request, with one line for each stream.
+"""Sends the appends of all writers of a client. Those that are due together share a request, with one append for each stream.
 
 The server answers within a time limit, and leaves out the lines that are not finished. These are sent again in a queue with a longer
 limit, so a slow stream does not hold up the others. Each line has a producer, so a second copy has no effect.
@@ -16,7 +16,7 @@ from enum import Enum
 
 from . import generation, retries
 from .retries import Answer, Failure
-from .wire import REQUEST_BYTES, Refused, Result, result_of_line
+from .wire import REQUEST_BYTES, Refused, Result, Stored, result_of_line
 
 # How long a line waits for the end of the request before it.
 LINGER_SECONDS = 0.005
@@ -41,6 +41,27 @@ class Next(Enum):
 
 
 Outcome = Result | Next
+
+
+def outcome_of(outcomes: list[Outcome]) -> Outcome:
+    """The outcome of an append, from those of its lines. The server stores no line after one that has failed."""
+    first = outcomes[0]
+    if len(outcomes) == 1 or not isinstance(first, Stored):
+        return first
+
+    more: list[str] = []
+    for outcome in outcomes[1:]:
+        if not isinstance(outcome, Stored):
+            break
+        more.append(outcome.tail)
+
+    is_rest_unknown = not all(map(is_final_refusal, outcomes[1 + len(more) :]))
+    return Stored(first.tail, first.is_repeat, more, is_rest_unknown)
+
+
+def is_final_refusal(outcome: Outcome) -> bool:
+    failure = outcome.failure if isinstance(outcome, Refused) else outcome
+    return isinstance(failure, Failure) and failure.retry == "no" and not failure.has_copy
 
 
 @dataclass(slots=True)
@@ -71,7 +92,7 @@ class Sender:
 
 
 class Queue:
-    """The lines with the same time limit. A stream has one line at most, so the writers limit its length."""
+    """The lines with the same time limit. A stream has one append at most, so the writers limit its length."""
 
     def __init__(self, target: str, in_flight_max: int) -> None:
         self._target, self._in_flight_max = target, in_flight_max

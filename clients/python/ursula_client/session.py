@@ -108,6 +108,12 @@ class Attempts:
         if self._backoff or self._is_new_token:
             self.succeeded()
 
+    def continue_with_rest(self, is_unknown: bool) -> None:
+        """The first records of an append are stored, and the next attempts are for the others."""
+        self._may_be_applied |= is_unknown
+        self._is_in_flight = False
+        self.succeeded()
+
     def end(self, failure: Failure) -> None:
         """An attempt has ended without success."""
         self._may_be_applied |= (failure.may_be_applied or failure.has_copy) and self._changes

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from base64 import b64encode
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from json.encoder import encode_basestring_ascii as quoted
 from typing import Any
 
 from . import retries
+from .events import is_json
 from .retries import Answer, Failure
 
 # For batches and shared requests. Proxies often limit a body to 1 MB.
 REQUEST_BYTES = 512 << 10
+# The numbers, the names of members and the padding of a line.
+ENVELOPE_BYTES = 80
 # The errors that describe the stream or the producer.
 REFUSALS = ("offset_mismatch", "producer_epoch_stale", "producer_epoch_start", "producer_gap", "stream_closed", "stream_not_found")
 # Programs find these members of a result in `UrsulaError.headers`, whichever way their append was sent.
@@ -37,6 +41,8 @@ class Append:
     condition: str | None = None
     creates: bool = False
     """Whether its line creates a missing stream. A plain request never does."""
+    more: Sequence[bytes] = ()
+    """Further records, with the next numbers of the producer. Each has a line, and a plain request leaves them out."""
 
 
 @dataclass(slots=True)
@@ -55,6 +61,10 @@ class Stored:
     tail: str
     is_repeat: bool
     """An earlier copy was stored, so the tail may lie after appends of others."""
+    more: Sequence[str] = ()
+    """The tails after its further records, as far as they are stored."""
+    is_rest_unknown: bool = False
+    """Whether the other ones may be stored."""
 
 
 @dataclass(slots=True)
@@ -113,20 +123,37 @@ def result_of_response(response: Answer | Failure) -> Result:
     )
 
 
-def line_start(stream: str, producer: str) -> bytes:
-    """What all lines of a producer begin with."""
-    return f'{{"stream":{quoted(stream)},"producer":{{"id":{quoted(producer)}'.encode()
+class LineEncoder:
+    """Writes the lines of one producer."""
 
+    __slots__ = ("_is_json", "_start")
 
-def line_of(start: bytes, append: Append, stamp: Stamp) -> bytes:
-    """The encoder writes no line breaks."""
-    options = b',"close":true' if append.closes else b""
-    if append.condition is not None:
-        options += b',"if_match":' + quoted(append.condition).encode()
-    if append.creates:
-        options += b',"create":' + creation_of(append.settings)
-    label = b',"data":' if append.body else b""
-    return b'%b,"epoch":%d,"seq":%d}%b%b%b}\n' % (start, stamp.epoch, stamp.seq, options, label, append.body)
+    def __init__(self, stream: str, content_type: str, producer: str) -> None:
+        self._is_json = is_json(content_type)
+        typed = "" if self._is_json else f',"content_type":{quoted(content_type)}'
+        self._start = f'{{"stream":{quoted(stream)}{typed},"producer":{{"id":{quoted(producer)}'.encode()
+
+    def size_of(self, record: bytes) -> int:
+        """An upper bound for the line of a record that is not JSON."""
+        return len(self._start) + ENVELOPE_BYTES + len(record) * 4 // 3
+
+    def lines_of(self, append: Append, stamp: Stamp) -> list[bytes]:
+        options = b',"close":true' if append.closes else b""
+        if append.condition is not None:
+            options += b',"if_match":' + quoted(append.condition).encode()
+        if append.creates:
+            options += b',"create":' + creation_of(append.settings)
+
+        lines = [self._line(stamp.epoch, stamp.seq, options, append.body)]
+        if append.more:
+            lines += (self._line(stamp.epoch, seq, b"", record) for seq, record in enumerate(append.more, stamp.seq + 1))
+        return lines
+
+    def _line(self, epoch: int, seq: int, options: bytes, body: bytes) -> bytes:
+        """The encoder of JSON writes no line breaks."""
+        if body:
+            body = b',"data":' + body if self._is_json else b',"base64":"%b"' % b64encode(body)
+        return b'%b,"epoch":%d,"seq":%d}%b%b}\n' % (self._start, epoch, seq, options, body)
 
 
 def creation_of(settings: Mapping[str, str]) -> bytes:

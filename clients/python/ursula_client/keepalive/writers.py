@@ -18,6 +18,7 @@ from typing import Any
 from .. import attributes, producer, timers
 from ..encoding import Encoder
 from ..errors import NotFoundError, UrsulaError
+from ..events import is_json
 from ..outbox import Outbox
 from ..portal import portal
 from ..producer import Target
@@ -50,7 +51,7 @@ class WriterKeepalive(Keepalive):
         if idle_ms < IDLE_MS_MIN:
             raise ValueError(f"abandon_after is at least {IDLE_MS_MIN / 1000} seconds, not {idle!r}")
         options: timers.TimerOptions = {"idle": idle, "attributes": ABANDONED}
-        if target.is_json:
+        if is_json(target.content_type):
             options["data"] = {"type": "abandoned"}
 
         name = secrets.token_hex(8)
