@@ -40,6 +40,8 @@ export interface RecordJson {
   time?: string
   data?: unknown
   base64?: string
+  /** The number of raw bytes after its line. */
+  bytes?: number
 }
 
 /** Parses a message. Returns nothing if the server does not know `format=records`, and has sent something else. */

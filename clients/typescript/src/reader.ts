@@ -11,6 +11,7 @@ import { parseObject } from "./json.js"
 import { EventParser, Lines } from "./lines.js"
 import { START, begin, end, place, query, text, withoutCheck } from "./position.js"
 import type { Place, Position } from "./position.js"
+import { RAW_RECORDS, RawRecords } from "./raw-records.js"
 import { readSnapshot } from "./snapshots.js"
 import { BUFFERED } from "./streaming.js"
 
@@ -118,7 +119,7 @@ export async function* read<T, S>(
     const connection = retries.connect()
     let isTranslating = false
     try {
-      const target = `${path}?${query(cursor.at)}&format=records&limit=${Math.min(left, PAGE)}`
+      const target = `${path}?${query(cursor.at)}&format=records&bytes=raw&limit=${Math.min(left, PAGE)}`
       const response = await http.open(target, {}, connection)
       const { headers } = response
       const next = checkPage(response, cursor)
@@ -173,7 +174,7 @@ async function translate({ http, path }: Source, until: Place, signal?: AbortSig
 function checkPage(response: Response, cursor: Cursor): string {
   const { headers } = response
   const next = checkStream(response)
-  if (!headers.get("content-type")?.startsWith("application/x-ndjson")) throw foreign(response.status, headers)
+  if (!headers.get("content-type")?.startsWith("application/x-ndjson") && !isRaw(response)) throw foreign(response.status, headers)
 
   // The server begins with the earliest message, and a snapshot may replace those before it.
   if (cursor.isAt("-1") && (headers.get("stream-earliest-offset") ?? START) !== START) {
@@ -216,9 +217,14 @@ function isBefore(record: RecordJson, until: Place): boolean {
 
 async function* records(connection: Connection, response: Response, bigInts?: boolean): AsyncGenerator<RecordJson[], void> {
   const lines = new Lines()
+  const raw = isRaw(response) ? new RawRecords() : undefined
   for await (const chunk of connection.body(response)) {
-    yield lines.push(chunk).map((line) => recordOf(line, bigInts))
+    yield raw ? raw.push(chunk) : lines.push(chunk).map((line) => recordOf(line, bigInts))
   }
+}
+
+function isRaw({ headers }: Response): boolean {
+  return headers.get("content-type") === RAW_RECORDS
 }
 
 /**
