@@ -2,6 +2,7 @@
 
 import { UrsulaError, amended, foreign, refusalOf } from "./errors.js"
 import type { ErrorBody } from "./errors.js"
+import { toBase64 } from "./events.js"
 import type { Post, Reply } from "./http.js"
 import { defined } from "./settings.js"
 
@@ -25,8 +26,10 @@ export class Author {
     readonly id: string,
   ) {
     // Other text is not the same in a header and in JSON, or is refused with a better error.
-    if (!stream.encoder.isJson || !/^[ -~]+$/.test(id)) return
-    this.lineStart = `{"stream":${JSON.stringify(stream.name)},"producer":{"id":${JSON.stringify(id)}`
+    if (!/^[ -~]+$/.test(id)) return
+
+    const typed = stream.encoder.isJson ? "" : `,"content_type":${JSON.stringify(stream.encoder.type)}`
+    this.lineStart = `{"stream":${JSON.stringify(stream.name)}${typed},"producer":{"id":${JSON.stringify(id)}`
   }
 }
 
@@ -37,6 +40,8 @@ export interface Append {
   seq: number
   /** Nothing if the append only closes the stream. */
   body: string | Uint8Array | undefined
+  /** Further records, with the next numbers. Each has a line, and a plain request leaves them out. */
+  more?: (string | Uint8Array)[] | undefined
   closes?: boolean
   /** The offset at which the stream must end. */
   ifMatch?: string
@@ -50,6 +55,10 @@ export interface Appended {
   tail: string
   /** Whether an earlier copy was stored. Then appends of others may lie before the tail. */
   isDuplicate: boolean
+  /** The tails after its further records, as far as they are stored. */
+  more?: string[]
+  /** Whether the other ones may be stored. */
+  isRestUncertain?: boolean
 }
 
 /** What the server says about a line. */
@@ -67,7 +76,8 @@ export interface LineResult {
 }
 
 /** A longer append gains nothing from sharing a request. */
-const LINE_LENGTH_MAX = 64 << 10
+export const LINE_LENGTH_MAX = 64 << 10
+export const LINES_MAX = 1000
 /** The server advises a greater epoch, which would fence the successor. */
 const FENCED = "another writer has taken over, so this one must stop"
 
@@ -94,13 +104,32 @@ export function isShareable({ author, body }: Append): boolean {
   return author.lineStart !== undefined && (body?.length ?? 0) <= LINE_LENGTH_MAX
 }
 
-export function lineOf({ author, epoch, seq, body, closes, ifMatch, creation }: Append): string {
+export function linesOf({ author, epoch, seq, body, more, closes, ifMatch, creation }: Append): string {
   let line = `${author.lineStart},"epoch":${epoch},"seq":${seq}}`
-  if (body !== undefined) line += `,"data":${body}`
+  if (body !== undefined) line += contentOf(author, body)
   if (closes) line += ',"close":true'
   if (ifMatch) line += `,"if_match":"${ifMatch}"`
   if (creation) line += `,"create":${creation}`
+
+  more?.forEach((record, index) => {
+    line += `}\n${author.lineStart},"epoch":${epoch},"seq":${seq + 1 + index}}${contentOf(author, record)}`
+  })
   return `${line}}\n`
+}
+
+function contentOf({ stream }: Author, body: string | Uint8Array): string {
+  if (typeof body !== "string") return `,"base64":"${toBase64(body)}"`
+  return `,"data":${stream.encoder.isJson ? body : JSON.stringify(body)}`
+}
+
+/** The tails of the first results, as far as their lines are stored. */
+export function tailsOf(results: (LineResult | undefined)[]): string[] {
+  const tails: string[] = []
+  for (const result of results) {
+    if (result?.next_offset === undefined || result.error) break
+    tails.push(result.next_offset)
+  }
+  return tails
 }
 
 /** The `creation` of an append, from the headers that would create its stream. Nothing if a line cannot do the same. */

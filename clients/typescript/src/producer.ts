@@ -3,7 +3,7 @@
 // Batches are numbered without gaps, so the server stores a batch only after all earlier ones. A number belongs to an epoch,
 // which fences earlier writers of the same name.
 
-import { Author } from "./append.js"
+import { Author, LINES_MAX, LINE_LENGTH_MAX } from "./append.js"
 import type { Append, Appended } from "./append.js"
 import { REQUEST_BYTES_MAX, byteLength } from "./encode.js"
 import type { Encoder, Part } from "./encode.js"
@@ -14,6 +14,8 @@ import { Watched, acknowledge, hold, release, report } from "./unstored.js"
 const IN_FLIGHT_MAX = 4
 /** How long a message waits for others while a batch is in flight. */
 const LINGER_MS = 5
+/** The numbers, the names of members and the padding of a line. */
+const ENVELOPE_BYTES = 80
 /** The greatest epoch and sequence number. */
 const NUMBER_MAX = Number.MAX_SAFE_INTEGER
 /** A writer draws its epoch from so many, so that two that start together have different ones. */
@@ -86,7 +88,7 @@ class Deferred<R> {
   }
 }
 
-/** What one request contains. */
+/** What one append contains. */
 class Batch extends Deferred<string> {
   readonly parts: (string | Uint8Array)[] = []
   length = 0
@@ -103,6 +105,8 @@ class Batch extends Deferred<string> {
   isUncertain = false
   timer: unknown
   next: Batch | undefined
+  /** The following batches that are sent in the same request. */
+  riders: Batch[] | undefined
 
   constructor(
     /** Counts all batches of the writer. */
@@ -310,7 +314,8 @@ export class Producer {
       // The first append of an epoch decides whether another writer has taken over, and a closed stream refuses also the
       // copy of an earlier batch. In a new stream, the late copy of a batch could overtake those after it.
       const isAlone = !this.#isConfirmed || this.#isOutOfOrder || batch.closes || this.#recreates
-      if (this.#inFlight >= (isAlone ? 1 : IN_FLIGHT_MAX)) return
+      const isLine = this.#isLine(batch)
+      if (this.#inFlight >= (isAlone || isLine ? 1 : IN_FLIGHT_MAX)) return
       if (this.#inFlight > 0 && !batch.isDue) {
         if (this.target.http.sender.isSharing(this.target.path)) return
         batch.timer ??= setTimeout(() => {
@@ -321,9 +326,33 @@ export class Producer {
       }
       batch.isSent = true
       this.#unsent = batch.next
+      if (isLine) batch.riders = this.#takeRiders(batch)
       this.#inFlight += 1
       this.#attempt(batch)
     }
+  }
+
+  /** Whether a batch is a small record that must stay one, and so gains by waiting for others. */
+  #isLine({ closes, length }: Batch): boolean {
+    const { encoder, http } = this.target
+    return !encoder.joins && !closes && length <= LINE_LENGTH_MAX && http.sender.hasLines && this.#author.lineStart !== undefined
+  }
+
+  /** Takes the unsent batches that fit into one request with this one. */
+  #takeRiders(first: Batch): Batch[] | undefined {
+    const envelope = byteLength(this.#author.lineStart ?? "") + ENVELOPE_BYTES
+    const sizeOf = ({ length }: Batch) => envelope + (length * 4) / 3
+    const riders: Batch[] = []
+    let room = REQUEST_BYTES_MAX - sizeOf(first)
+
+    for (let batch = this.#unsent; batch && this.#isLine(batch) && riders.length + 1 < LINES_MAX; batch = batch.next) {
+      room -= sizeOf(batch)
+      if (room < 0) break
+      batch.isSent = true
+      riders.push(batch)
+      this.#unsent = batch.next
+    }
+    return riders.length > 0 ? riders : undefined
   }
 
   /** Sends a batch in the current epoch. Each token takes this path, so all that is rare is in `#recover`. */
@@ -336,20 +365,35 @@ export class Producer {
       this.#starting.then(() => this.#attempt(batch), onError)
       return
     }
-    const onStored = ({ tail }: Appended) => {
+    const onStored = (appended: Appended) => {
       this.#isConfirmed ||= epoch === this.#epoch
       this.#creation = undefined
-      this.#settle(batch, tail)
-      this.#endFlight()
+      this.#settle(batch, appended.tail)
+
+      const rest = batch.riders && this.#settleRiders(batch, batch.riders, appended)
+      if (rest) this.#attempt(rest)
+      else this.#endFlight()
     }
     const { http, encoder } = this.target
     try {
       this.#fence?.check()
       const append = this.#appendOf(epoch, batch.index - this.#base, encoder.body(batch.parts), batch.closes)
+      append.more = batch.riders?.map(({ parts }) => parts[0]!)
       http.sender.submit(append, onStored, onError)
     } catch (error) {
       onError(error)
     }
+  }
+
+  /** Returns the first rider that is not stored, which then has the others. */
+  #settleRiders(batch: Batch, riders: Batch[], { more = [], isRestUncertain = false }: Appended): Batch | undefined {
+    more.forEach((tail, index) => this.#settle(riders[index]!, tail))
+
+    const [rest, ...others] = riders.filter(({ index }) => index > this.#stored)
+    if (!rest) return undefined
+    rest.riders = others.length > 0 ? others : undefined
+    rest.isUncertain = batch.isUncertain || isRestUncertain
+    return rest
   }
 
   async #retry(batch: Batch, failed: FailedAttempt): Promise<void> {
@@ -398,7 +442,8 @@ export class Producer {
   #fail(error: unknown, batch?: Batch): void {
     this.#failure ??= { error }
     // A later batch can fail first, and its error says nothing about the outcome of this one.
-    batch?.reject(error instanceof UrsulaError && !error.mayBeApplied ? this.#failure.error : error)
+    const reason = error instanceof UrsulaError && !error.mayBeApplied ? this.#failure.error : error
+    for (const sent of [batch, ...(batch?.riders ?? [])]) sent?.reject(reason)
     for (let unsent = this.#unsent; unsent; unsent = unsent.next) unsent.reject(this.#failure.error)
     this.#unsent = undefined
     this.#room?.resolve()
@@ -425,7 +470,7 @@ export class Producer {
       })
     } else if (epoch >= 0 && epoch !== this.#epoch && (isReplaced || code === "producer_epoch_stale")) {
       // It was sent before the writer began a new epoch.
-    } else if (code === "producer_epoch_stale" && reported.epoch === epoch && !error.mayBeApplied) {
+    } else if (code === "producer_epoch_stale" && reported.epoch === epoch && !batch.isUncertain) {
       // The server has forgotten the writer. A higher epoch would fence it for good.
       this.#restart()
     } else if (code === "stream_not_found" && (isFirstAnswer || this.#creation)) {
@@ -459,7 +504,7 @@ export class Producer {
   #appendOf(epoch: number, seq: number, body: Append["body"], closes: boolean): Append {
     const { signal, patienceMs } = this.#options
     const creation = seq === 0 ? this.#creation : undefined
-    return { author: this.#author, epoch, seq, body, closes, creation, signal, patienceMs }
+    return { author: this.#author, epoch, seq, body, more: undefined, closes, creation, signal, patienceMs }
   }
 
   /** Draws an epoch after the one that the server knows. */

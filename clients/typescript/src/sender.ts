@@ -1,9 +1,20 @@
-// Sends and repeats the appends of a client. Those that are due together share a request, with a line for each stream.
+// Sends and repeats the appends of a client. Those that are due together share a request, with one append for each stream.
 //
 // The server answers within a time limit, and leaves out the lines that are not finished. These are sent again in a
 // queue with a longer limit, so a slow stream does not hold up the others.
 
-import { isShareable, lineError, lineOf, lineResults, mayFollowCopy, outcomeOf, plainRequest, plainResult } from "./append.js"
+import {
+  LINES_MAX,
+  isShareable,
+  lineError,
+  lineResults,
+  linesOf,
+  mayFollowCopy,
+  outcomeOf,
+  plainRequest,
+  plainResult,
+  tailsOf,
+} from "./append.js"
 import type { Append, Appended, LineResult } from "./append.js"
 import { REQUEST_BYTES_MAX, byteLength } from "./encode.js"
 import { amended, located, lost } from "./errors.js"
@@ -12,7 +23,6 @@ import { afterReadyEvents, isolatesRequests } from "./runtime.js"
 
 /** How long a line waits for the end of the request before it. */
 const LINGER_MS = 5
-const LINES_MAX = 1000
 /** The time until the next try, after a proxy has refused a shared request. */
 const REFUSED_MS = 60_000
 
@@ -30,6 +40,11 @@ export class Sender {
     const unlimited = new Queue(http, undefined, 1)
     const slow = new Queue(http, 1000, 1, unlimited)
     this.#queue = new Queue(http, 100, 2, slow)
+  }
+
+  /** Whether an append can be lines. */
+  get hasLines(): boolean {
+    return this.#queue?.isRefused === false
   }
 
   /** Whether this stream shares requests now. Then its writer gains more by waiting than by a request of its own. */
@@ -86,15 +101,26 @@ class Delivery {
     }
   }
 
-  /** Takes what a shared request says about this append. */
-  onResult(result: LineResult | undefined): void {
+  /** The number of its lines. */
+  get lines(): number {
+    return 1 + (this.append.more?.length ?? 0)
+  }
+
+  /** Takes what a shared request says about this append, whose first line has this index. */
+  onResult(results: (LineResult | undefined)[], index: number): void {
+    const result = results[index]
     this.append.author.wasLine = true
     if (!result) {
       this.#onLate()
     } else if (result.error || result.next_offset === undefined) {
       void this.retry(located(lineError(result), this.append.author.stream.path))
-    } else {
+    } else if (!this.append.more) {
       this.#succeed({ tail: result.next_offset, isDuplicate: result.status === 204 })
+    } else {
+      const others = this.append.more.map((_, later) => results[index + 1 + later])
+      const more = tailsOf(others)
+      this.isUncertain ||= others.slice(more.length).some((other) => other?.error?.retry !== "no")
+      this.#succeed({ tail: result.next_offset, isDuplicate: result.status === 204, more })
     }
   }
 
@@ -139,6 +165,8 @@ class Delivery {
   #succeed(appended: Appended): void {
     if (this.isSettled) return
     this.#settle()
+
+    if (this.append.more) appended.isRestUncertain = this.isUncertain || this.#retries !== undefined
     this.resolve(appended)
   }
 
@@ -171,8 +199,12 @@ class Queue {
     readonly slower?: Queue,
   ) {}
 
+  get isRefused(): boolean {
+    return this.#refusedUntil > 0 && Date.now() < this.#refusedUntil
+  }
+
   add(delivery: Delivery): void {
-    if (this.#refusedUntil > 0 && Date.now() < this.#refusedUntil) {
+    if (this.isRefused) {
       void delivery.attemptPlain()
       return
     }
@@ -198,7 +230,7 @@ class Queue {
     this.#isScheduled = false
     this.#inFlight += 1
     this.#pump()
-    const isAlone = deliveries.length === 1 && !deliveries[0]!.append.creation
+    const isAlone = deliveries.length === 1 && deliveries[0]!.lines === 1 && !deliveries[0]!.append.creation
     // A plain append has no time limit, so it must leave room for another request.
     if (isAlone && this.#inFlight < this.inFlightMax) await deliveries[0]!.attemptPlain()
     else if (deliveries.length > 0) await this.#post(deliveries, body)
@@ -212,14 +244,15 @@ class Queue {
     let body = ""
     // A character has up to three bytes, so most requests need no count.
     let bytes: number | undefined
-    let taken = 0
+    let [taken, lines] = [0, 0]
     for (const delivery of this.#waiting) {
       if (!delivery.isSettled) {
-        const line = lineOf(delivery.append)
+        const line = linesOf(delivery.append)
+        lines += delivery.lines
         if (bytes === undefined && (body.length + line.length) * 3 > REQUEST_BYTES_MAX) bytes = byteLength(body)
         if (bytes !== undefined) bytes += byteLength(line)
         const isTooLarge = bytes !== undefined && bytes > REQUEST_BYTES_MAX
-        if (deliveries.length === LINES_MAX || (deliveries.length > 0 && isTooLarge)) break
+        if (deliveries.length > 0 && (isTooLarge || lines > LINES_MAX)) break
         deliveries.push(delivery)
         body += line
       }
@@ -245,7 +278,12 @@ class Queue {
       this.#onFailure(deliveries, error)
       return
     }
-    deliveries.forEach((delivery, index) => delivery.onResult(results[index]))
+
+    let index = 0
+    for (const delivery of deliveries) {
+      delivery.onResult(results, index)
+      index += delivery.lines
+    }
   }
 
   #onFailure(deliveries: Delivery[], thrown: unknown): void {
