@@ -91,7 +91,7 @@ impl Request {
             // The query of these belongs to another request or to a page. Our clients send `/health?offset=now`, which reads a stream
             // if their URL is that of a bucket.
             Request::Preflight | Request::Console(_) | Request::Health | Request::Ready => return None,
-            Request::MultiAppend(_) => only!("wait"),
+            Request::MultiAppend(_) => only!("wait", "order"),
             Request::Otlp(_) => NONE,
             Request::Trim(..) => only!("before", "lose-state"),
             Request::ListBuckets(_) | Request::ListDeleted(_) => only!("prefix", "after", "limit"),

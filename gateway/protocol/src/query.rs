@@ -8,7 +8,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use crate::{ProtocolError, headers, query};
 
 /// The query parameters that the server reads. It ignores all others, except in a request that removes data.
-pub const PARAMETERS: [&str; 41] = [
+pub const PARAMETERS: [&str; 42] = [
     ACCESS_TOKEN,
     "after",
     "all",
@@ -16,6 +16,7 @@ pub const PARAMETERS: [&str; 41] = [
     "at",
     "attributes",
     "before",
+    "bytes",
     "contains",
     "cursor",
     "delimiter",

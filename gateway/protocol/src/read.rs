@@ -121,7 +121,6 @@ impl ReadParts {
                 "format" if value == "records" => format = Format::Records,
                 "format" => return Err(invalid("format", "must be records or omitted")),
                 "bytes" if value == "raw" => takes_raw_bytes = true,
-                "bytes" => return Err(invalid("bytes", "must be raw or omitted")),
                 "missing" if value == "wait" => waits_for_stream = true,
                 "missing" => return Err(invalid("missing", "must be wait, or omitted")),
                 query::LAST_EVENT_ID if !value.is_empty() => last_event = Some(value.into_owned()),
