@@ -242,6 +242,28 @@ fn an_import_that_fails_at_any_request_can_be_repeated() {
 }
 
 #[test]
+fn an_import_puts_many_streams_and_records_into_a_request_and_keeps_the_order_of_activity() {
+    let server = Server::dev();
+    let runs = (0..120).map(|number| format!(r#"{{"stream":"old/{}","create":{{}},"data":1}}"#, number * 7 % 120));
+    let log = (0..100).map(|_| r#"{"stream":"old/log","create":{},"content_type":"text/plain","data":"x"}"#.to_owned());
+    server.request("POST", "/v1/stream/__ds/append?order=lines", &[], runs.chain(log).collect::<Vec<_>>().join("\n"));
+    let export = done(&server.base_url, &["export", "--prefix", "old/"]);
+
+    let (code, _, err) = import(&server.base_url, &["--as", "new/"], &export);
+
+    assert_eq!(code, 0, "{err}");
+    let [old, new] =
+        ["old/", "new/"].map(|prefix| done(&server.base_url, &["ls", "--recent", prefix]).replace(prefix, ""));
+    assert_eq!(new, old);
+    assert_eq!(server.request("GET", "/v1/stream/new/log?format=records", &[], "").text().lines().count(), 100);
+
+    // The first has written the sources. A request that is slow may get a copy.
+    let shared =
+        server.gateway_metrics().value(r#"ursula_gateway_requests_total{operation="multi_append",status="200"}"#);
+    assert!((3.0..10.0).contains(&shared), "{shared} requests with lines");
+}
+
+#[test]
 #[ignore = "needs Python"]
 fn a_failed_export_has_no_last_line() {
     let server = Server::dev();

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use std::mem::take;
 
 use bytes::Bytes;
-use ursula_client::request::{LINE_BYTES_MAX, LINES_MAX, Line};
+use http::Method;
+use ursula_client::request::{LINE_BYTES_MAX, LINES_MAX, Line, Repeat, Request};
 use ursula_client::{Client, CreateOptions, Info, Offset, SnapshotInfo};
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::{Attributes, ContentType};
@@ -219,7 +220,14 @@ impl<'a> Target<'a> {
     }
 
     async fn find(&self) -> Result<Option<Info>, Failure> {
-        match self.copier.stream().info().await {
+        // Most streams are missing, and the error of a `HEAD` needs a second request for its reason.
+        let stream = self.copier.stream();
+        let found = async {
+            self.client.send(&Request::new(Method::GET, format!("{}?offset=now", stream.path()), Repeat::Read)).await?;
+            stream.info().await
+        };
+
+        match found.await {
             Err(error) if error.code() == Some("stream_not_found") => Ok(None),
             found => Ok(Some(found?)),
         }
