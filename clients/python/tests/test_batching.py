@@ -187,6 +187,40 @@ class Batching(ServerTest):
             self.connect(proxy.url).stream(self.name()).append("x" * 100)
         self.assertEqual((raised.exception.status, raised.exception.may_be_applied), (413, False))
 
+    def test_binary_messages_share_requests_and_each_stays_a_record_with_its_offset(self) -> None:
+        proxy, name = self.proxy(), self.name()
+        messages = [b"\n%d\xff" % number for number in range(1500)]
+
+        async def run() -> list[str]:
+            async with AsyncUrsula(proxy.url) as client:
+                stream = client.stream(name, "audio/ogg")
+                await stream.create()
+                return await asyncio.gather(*map(stream.append, messages))
+
+        offsets = asyncio.run(run())
+
+        stored = [(event.data, event.next) for event in self.client.stream(name).read()]
+        self.assertEqual([data for data, _ in stored], messages)
+        self.assertTrue(all(offset >= after for offset, (_, after) in zip(offsets, stored, strict=True)))
+        self.assertLess(len(posts(proxy)), 10)
+
+    def test_binary_messages_are_stored_once_and_in_order_whatever_a_proxy_does(self) -> None:
+        proxy = self.proxy()
+        transient = [fault for fault in FAULTS if fault.get("status") != 401]
+
+        for seed in seeds(6):
+            chance, name = random.Random(seed), self.name()
+            faults = [{**chance.choice(transient), "method": "POST", "skip": chance.randrange(2)} for _ in range(5)]
+            proxy.script(*faults, *([{**REFUSALS[0], "path": LINES, "skip": 3}] if seed % 3 == 2 else []))
+            messages = [b"%d" % number * chance.choice([1] * 50 + [15_000, 70_000]) for number in range(150)]
+
+            with self.subTest(URSULA_SEED=seed), mock.patch.object(retries, "PAUSE_MIN_MS", 10):
+                with self.connect(proxy.url).stream(name, "application/octet-stream").writer() as writer:
+                    for message in messages:
+                        writer.append(message)
+
+                self.assertTrue(data_of(self.client.stream(name).read()) == messages)
+
     def test_hundreds_of_writers_lose_nothing_without_saying_so(self) -> None:
         proxy, exchange, requests = self.proxy(), Session.exchange, itertools.count()
 

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { UrsulaError } from "ursula-client"
 import type { Stream, Ursula } from "ursula-client"
 
-import { FAULTS, generator, seedsOf } from "./lib/chance.js"
+import { FAULTS, TRANSIENT, generator, seedsOf } from "./lib/chance.js"
 import { Proxy, Server, clientOf, freshName, suiteOwner } from "./lib/processes.js"
 import type { Fault } from "./lib/processes.js"
 
@@ -58,6 +58,36 @@ suite("batching", () => {
     await streams[0]!.append(-2)
     assert.deepEqual(posts.map(({ url }) => url.includes(LINES)), [true, true, false])
     assert.deepEqual(await dataOf(streams[29]!), [29, -1])
+  })
+
+  test("binary messages share requests, and each stays a record with its offset", async () => {
+    const { u, posts } = watched()
+    const stream = u.stream<Uint8Array>(freshName(), { type: "audio/ogg" })
+    const messages = range(1500).map((n) => Uint8Array.of(10, n >> 8, n & 255))
+    await stream.create()
+
+    const offsets = await Promise.all(messages.map((message) => stream.append(message)))
+
+    const stored = await stream.read()
+    assert.deepEqual(stored.map(({ data }) => data), messages)
+    assert.ok(stored.every(({ next }, n) => offsets[n]! >= next))
+    assert.ok(posts.length < 10, `${posts.length} requests`)
+  })
+
+  test("binary messages are stored once and in order, whatever a proxy does", async () => {
+    for (const seed of seedsOf(6)) {
+      const random = generator(seed)
+      const faults = range(5).map(() => ({ ...TRANSIENT[random(TRANSIENT.length)]!, method: "POST", skip: random(2) }))
+      await proxy.fail(...faults, ...(seed % 3 === 2 ? [{ ...REFUSALS[0]!, skip: 3 }] : []))
+      const messages = range(150).map((n) => new Uint8Array([3, 50_000, 70_000][Math.max(0, random(50) - 47)]!).fill(n))
+      const stream = clientOf(proxy).stream<Uint8Array>(freshName(), { type: "application/octet-stream" })
+
+      const writer = stream.writer()
+      await Promise.all(messages.map((message) => writer.append(message)))
+
+      await proxy.fail()
+      assert.deepEqual(await dataOf(stream), messages, `URSULA_SEED=${seed}`)
+    }
   })
 
   test("a line has the error of a plain append, and the others are stored", async () => {
@@ -236,7 +266,7 @@ suite("batching", () => {
 
   const alone: Record<string, [string, (u: Ursula) => Promise<unknown>]> = {
     "runs with timers": ["PUT", (u) => u.stream(freshName()).writer({ abandonAfterMs: 60_000 }).finish(1)],
-    "writers of text": ["POST", (u) => u.stream(freshName(), { type: "text/plain" }).writer().finish("a")],
+    "writers of long texts": ["POST", (u) => u.stream(freshName(), { type: "text/plain" }).writer().finish("a".repeat(70_000))],
   }
   for (const [what, [method, run]] of Object.entries(alone)) {
     test(`${what} that begin together take turns, also if the first requests hang`, async () => {

@@ -220,14 +220,16 @@ suite("writer", () => {
 
   test("has room again when messages are stored, also if an answer is late", async () => {
     const stop = new AbortController()
-    const options = { bufferBytes: 4, signal: stop.signal }
+    // Only large messages are in flight together.
+    const large = 70_000
+    const options = { bufferBytes: 2 * large, signal: stop.signal }
     const writer = u.stream<Uint8Array>(freshName(), { type: "image/png" }).writer(undefined, options)
     await writer.append(Uint8Array.of(1))
     await proxy.fail({ fault: "hang", method: "POST" })
-    const unanswered = writer.append(Uint8Array.of(2, 3))
+    const unanswered = writer.append(new Uint8Array(large))
     await eventually(async () => (await proxy.report()).left.length === 0, "the request")
-    const next = await writer.append(Uint8Array.of(4, 5))
-    const last = writer.append(Uint8Array.of(6, 7, 8, 9))
+    const next = await writer.append(new Uint8Array(large))
+    const last = writer.append(new Uint8Array(2 * large))
     assert.equal(await unanswered, next)
     await last
     stop.abort()
