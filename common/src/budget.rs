@@ -6,9 +6,10 @@
 
 mod ledger;
 
-use std::hash::{BuildHasher, Hash, RandomState};
+use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 
+use foldhash::quality::RandomState;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -80,7 +81,7 @@ impl Budget {
 
     /// A budget with any limits. The returned handle belongs to no bucket, so only [`Limits::all`] applies to it.
     pub fn with_limits(limits: Limits) -> Budget {
-        let shared = Shared { ledger: Mutex::new(Ledger::new(limits)), hasher: RandomState::new() };
+        let shared = Shared { ledger: Mutex::new(Ledger::new(limits)), hasher: RandomState::default() };
         Budget { shared: Arc::new(shared), owner: Owner::NONE }
     }
 

@@ -1,8 +1,10 @@
 //! The accounts of a budget: what each bucket holds, and which waiter is next. Pure: it neither locks nor wakes.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Excluded, Unbounded};
+
+use foldhash::fast::FixedState;
 
 use super::{Limits, Share};
 
@@ -45,7 +47,7 @@ pub(super) struct Ledger<G> {
     used: usize,
     reservations: usize,
     /// Accounts without units are not stored.
-    held: BTreeMap<Account, usize>,
+    held: HashMap<Account, usize, FixedState>,
     /// The units that each waiter wants. Callers limit the number of waiters.
     waiting: BTreeMap<Ticket, (usize, G)>,
     tickets: u64,
@@ -53,7 +55,7 @@ pub(super) struct Ledger<G> {
 
 impl<G> Ledger<G> {
     pub(super) fn new(limits: Limits) -> Ledger<G> {
-        Ledger { limits, used: 0, reservations: 0, held: BTreeMap::new(), waiting: BTreeMap::new(), tickets: 0 }
+        Ledger { limits, used: 0, reservations: 0, held: HashMap::default(), waiting: BTreeMap::new(), tickets: 0 }
     }
 
     pub(super) fn used(&self) -> usize {
@@ -124,6 +126,10 @@ impl<G> Ledger<G> {
     /// If they are not, no bucket that holds more overtakes it. Otherwise a stream of small reservations could starve a
     /// large one.
     pub(super) fn grant_next(&mut self) -> Option<G> {
+        if self.waiting.is_empty() {
+            return None;
+        }
+
         let (ticket, units) = self.next_waiter()?;
         if self.used > 0 && !self.has_room(ticket.owner, units) {
             return None;

@@ -235,7 +235,7 @@ impl Core {
 
         let core = self.clone();
         match request {
-            Request::Propose(proposals) => proposals.into_iter().for_each(|each| self.propose(each)),
+            Request::Propose(proposals) => self.propose_all(proposals),
             Request::Peers(questions) => questions.into_iter().for_each(|question| self.answer(question)),
             Request::Link(start) => start(Box::new(move |question| core.answer(question))),
             Request::Install(snapshot) => self.install(snapshot),
@@ -268,6 +268,21 @@ impl Core {
         match self.group(snapshot.group) {
             Some(group) => group.replica.install(snapshot),
             None => drop(snapshot.reply.send(Err(not_here(snapshot.group)))),
+        }
+    }
+
+    /// Consecutive appends for one group are queued together.
+    fn propose_all(&self, proposals: Vec<Proposal>) {
+        let mut proposals = proposals.into_iter();
+
+        while let [first, ..] = proposals.as_slice() {
+            let joins = |other: &&Proposal| other.group == first.group && matches!(other.op, Op::Append(_));
+            let appends = proposals.as_slice().iter().take_while(joins).count();
+
+            match self.group(first.group).filter(|_| appends > 1) {
+                Some(group) => group.enqueue_all(&mut proposals, appends),
+                None => proposals.by_ref().take(appends.max(1)).for_each(|proposal| self.propose(proposal)),
+            }
         }
     }
 

@@ -8,6 +8,7 @@ mod chunk;
 use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
+use foldhash::fast::FixedState;
 use ursula_common::{GroupId, Millis, Offset, Record, RecordEnd, StreamId};
 
 use crate::disk::record_index::TimeHit;
@@ -22,7 +23,7 @@ const STALE_CHUNKS_MAX: usize = 1024;
 /// The newest bytes of all streams of a core, within a budget.
 #[derive(Debug)]
 pub(crate) struct HotBuffer {
-    streams: HashMap<(GroupId, StreamId), StreamLog>,
+    streams: HashMap<(GroupId, StreamId), StreamLog, FixedState>,
     used_bytes: usize,
     /// Bytes of admitted ops that are not applied yet.
     reserved_bytes: usize,
@@ -59,7 +60,7 @@ pub(crate) enum Ends {
 impl HotBuffer {
     /// An empty buffer without eviction: beyond the budget, reservations fail.
     pub(crate) fn new(budget_bytes: usize) -> HotBuffer {
-        HotBuffer { streams: HashMap::new(), used_bytes: 0, reserved_bytes: 0, budget_bytes, evictable: None }
+        HotBuffer { streams: HashMap::default(), used_bytes: 0, reserved_bytes: 0, budget_bytes, evictable: None }
     }
 
     /// An empty buffer that evicts the oldest bytes beyond the budget; they can be read from disk.

@@ -16,6 +16,7 @@ mod time;
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::vec::IntoIter;
 
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -38,7 +39,7 @@ use crate::replication::raft::Replica;
 use lookups::TableReadPermits;
 use outdated::StoreComparison;
 pub(crate) use queue::memory_for_bodies;
-use queue::{Batch, Queue};
+use queue::{Batch, Queue, Room};
 use state::GroupState;
 use tables::TableWork;
 use time::{Anchor, Times};
@@ -146,7 +147,23 @@ impl Group {
         }
     }
 
+    /// The same for the next `count` of some ops that have arrived together.
+    pub(crate) fn enqueue_all(&self, proposals: &mut IntoIter<Proposal>, count: usize) {
+        let room = self.queue.borrow().reserve_shared(&proposals.as_slice()[..count]);
+
+        for proposal in proposals.take(count) {
+            if let Err((reply, error)) = self.admit_into(proposal, room.as_ref()) {
+                reply.send(Err(error));
+            }
+        }
+    }
+
     pub(super) fn admit(&self, proposal: Proposal) -> Result<(), (ReplyTo, Error)> {
+        self.admit_into(proposal, None)
+    }
+
+    /// Without a `shared` room, the op reserves its own.
+    fn admit_into(&self, proposal: Proposal, shared: Option<&Room>) -> Result<(), (ReplyTo, Error)> {
         if self.closed.get() {
             return Err((proposal.reply, Error::NOT_HERE));
         }
@@ -168,7 +185,8 @@ impl Group {
         }
         let bytes = proposal.op.body_bytes();
         let mut queue = self.queue.borrow_mut();
-        let Some(room) = queue.reserve(&proposal.op).filter(|_| !self.outruns_offload(&proposal.op)) else {
+        let room = shared.cloned().or_else(|| queue.reserve(&proposal.op));
+        let Some(room) = room.filter(|_| !self.outruns_offload(&proposal.op)) else {
             self.metrics.refused_overloaded.increment(1);
             return Err((proposal.reply, Error::Overloaded));
         };

@@ -2,10 +2,11 @@
 //! state of the group.
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 
-use ursula_common::GroupId;
 use ursula_common::budget::{Budget, Limits, Reservation};
 use ursula_common::verb::Op;
+use ursula_common::{BucketName, GroupId};
 
 use crate::groups::proposal::Proposal;
 
@@ -13,6 +14,8 @@ use crate::groups::proposal::Proposal;
 pub(super) const QUEUE_OPS_MAX: usize = 16 << 10;
 /// The bytes of their bodies, and of those that are being committed.
 pub(super) const QUEUE_BYTES_MAX: usize = 64 << 20;
+/// Ops with more bytes reserve their room one by one, so that the limits stay exact.
+const SHARED_ROOM_BYTES_MAX: usize = 256 << 10;
 
 /// See the documentation of the module.
 pub(super) struct Queue {
@@ -23,10 +26,11 @@ pub(super) struct Queue {
     bodies: Budget,
 }
 
-/// What an op takes of the limits.
+/// What an op takes of the limits. Small ops that arrive together share it, and return it with the last of them.
+#[derive(Clone)]
 pub(super) struct Room {
-    place: Reservation,
-    memory: Option<Reservation>,
+    places: Rc<Reservation>,
+    memory: Option<Rc<Reservation>>,
 }
 
 struct Queued {
@@ -38,7 +42,7 @@ struct Queued {
 pub(super) struct Batch {
     pub(super) proposals: Vec<Proposal>,
     /// The memory of their bodies.
-    pub(super) memory: Vec<Reservation>,
+    pub(super) memory: Vec<Rc<Reservation>>,
 }
 
 /// The memory for the bodies of ops in the queues of a core. A part is a group, so a stalled group does not stop the others.
@@ -62,14 +66,27 @@ impl Queue {
 
     /// Reserves room for an op; `None` if the queue, or the share of its bucket, is full.
     pub(in crate::groups) fn reserve(&self, op: &Op) -> Option<Room> {
-        let bucket = op.stream_key().map(|key| &key.bucket);
-        let place = self.places.share_if_any(bucket).try_reserve(1)?;
-        if op.body_bytes() == 0 {
-            return Some(Room { place, memory: None });
+        self.reserve_for(bucket_of(op), 1, op.body_bytes())
+    }
+
+    /// Reserves one room for all ops, if they are small and of one bucket.
+    pub(super) fn reserve_shared(&self, proposals: &[Proposal]) -> Option<Room> {
+        let bucket = bucket_of(&proposals.first()?.op);
+        let ops = || proposals.iter().map(|proposal| &proposal.op);
+        let bytes = ops().map(Op::body_bytes).sum();
+
+        let can_share = bytes <= SHARED_ROOM_BYTES_MAX && ops().all(|op| bucket_of(op) == bucket);
+        can_share.then(|| self.reserve_for(bucket, proposals.len(), bytes))?
+    }
+
+    fn reserve_for(&self, bucket: Option<&BucketName>, ops: usize, bytes: usize) -> Option<Room> {
+        let places = Rc::new(self.places.share_if_any(bucket).try_reserve(ops)?);
+        if bytes == 0 {
+            return Some(Room { places, memory: None });
         }
 
-        let memory = self.bodies.share_if_any(bucket).part(self.group).try_reserve(op.body_bytes())?;
-        Some(Room { place, memory: Some(memory) })
+        let memory = self.bodies.share_if_any(bucket).part(self.group).try_reserve(bytes)?;
+        Some(Room { places, memory: Some(Rc::new(memory)) })
     }
 
     pub(in crate::groups) fn push(&mut self, proposal: Proposal, room: Room) {
@@ -89,8 +106,12 @@ impl Queue {
             bytes += proposal.op.body_bytes();
             batch.proposals.push(proposal);
             batch.memory.extend(room.memory);
-            drop(room.place);
+            drop(room.places);
         }
         batch
     }
+}
+
+fn bucket_of(op: &Op) -> Option<&BucketName> {
+    op.stream_key().map(|key| &key.bucket)
 }
