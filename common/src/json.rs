@@ -1,15 +1,17 @@
 //! JSON as text: the messages in their stored form, `m1,m2,`, the values within a message, strings and pointers. A tree would lose
 //! digits, repeated keys and halves of surrogate pairs.
 //!
-//! The bytes were validated before they were stored, so this module only looks at commas, brackets and quotes. No input
-//! can panic.
+//! A [`Copier`] validates the bytes before they are stored, so the rest of this module only looks at commas, brackets and
+//! quotes. No input can panic.
 
+mod copy;
 mod pointer;
 mod scanner;
 mod string;
 
+pub use copy::{Copier, compact};
 pub use pointer::{InvalidPointer, Pointer, index, member, steps};
-pub use scanner::{Scanner, compact, nesting, outside_strings, type_of};
+pub use scanner::{Scanner, nesting, outside_strings, type_of};
 pub use string::{leading_half, unescaped_until, write_escaped, write_wtf8, wtf8};
 pub(crate) use string::{string_end, unescaped_beyond};
 

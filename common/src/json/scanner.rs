@@ -1,7 +1,6 @@
 //! Parts of valid JSON as text, so that numbers keep all their digits. Other input gives other parts, but never a panic.
 
 use super::string::string_end;
-use crate::limits::JSON_DEPTH_MAX;
 
 /// The bytes from a position on that are not part of a string, with their positions.
 #[inline]
@@ -22,24 +21,6 @@ pub fn outside_strings(json: &[u8], mut at: usize) -> impl Iterator<Item = (usiz
 #[inline]
 pub fn nesting(byte: u8) -> isize {
     isize::from(matches!(byte, b'[' | b'{')) - isize::from(matches!(byte, b']' | b'}'))
-}
-
-/// Valid JSON without white space between its tokens, and with room for the comma of a stored message. `None` if it is nested deeper
-/// than [`JSON_DEPTH_MAX`].
-pub fn compact(json: &[u8]) -> Option<Vec<u8>> {
-    let (mut stored, mut copied, mut depth) = (Vec::with_capacity(json.len() + 1), 0, 0);
-    for (at, byte) in outside_strings(json, 0) {
-        if byte <= b' ' {
-            stored.extend_from_slice(&json[copied..at]);
-            copied = at + 1;
-        }
-        depth += nesting(byte);
-        if depth > JSON_DEPTH_MAX as isize {
-            return None;
-        }
-    }
-    stored.extend_from_slice(&json[copied..]);
-    Some(stored)
 }
 
 /// A position in valid JSON.

@@ -17,22 +17,35 @@ pub(crate) fn string_end(json: &[u8], mut at: usize) -> usize {
     }
 }
 
-/// The position of the next quote or backslash, or the end. Looks at eight bytes at a time: most strings are too short for a call
-/// of `memchr` to pay.
-fn quote_or_backslash(json: &[u8], mut at: usize) -> usize {
+/// The position of the next quote or backslash, or the end.
+fn quote_or_backslash(json: &[u8], at: usize) -> usize {
+    next_of::<0>(json, at)
+}
+
+/// The same, but also of a control character, which no string may contain.
+#[inline]
+pub(super) fn special_byte(json: &[u8], at: usize) -> usize {
+    next_of::<b' '>(json, at)
+}
+
+/// The position of the next quote, backslash or byte below `LEAST`. Looks at eight bytes at a time: most strings are too short for
+/// a call of `memchr` to pay.
+#[inline]
+fn next_of<const LEAST: u8>(json: &[u8], mut at: usize) -> usize {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
-    while let Some(word) = json[at..].first_chunk() {
-        // The lowest bit that is set belongs to the first such byte.
-        let flags = |byte: u8| {
-            let differences = u64::from_le_bytes(*word) ^ (ONES * u64::from(byte));
-            differences.wrapping_sub(ONES) & !differences & (ONES << 7)
-        };
-        match flags(b'"') | flags(b'\\') {
+    // The lowest bit that is set belongs to the first such byte.
+    let below = |word: u64, least: u8| word.wrapping_sub(ONES * u64::from(least)) & !word & (ONES << 7);
+    let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+
+    while let Some(word) = json[at..].first_chunk().copied().map(u64::from_le_bytes) {
+        match equal(word, b'"') | equal(word, b'\\') | below(word, LEAST) {
             0 => at += 8,
             found => return at + found.trailing_zeros() as usize / 8,
         }
     }
-    json[at..].iter().position(|byte| matches!(byte, b'"' | b'\\')).map_or(json.len(), |found| at + found)
+
+    let is_next = |byte: &u8| matches!(byte, b'"' | b'\\') || *byte < LEAST;
+    json[at..].iter().position(is_next).map_or(json.len(), |found| at + found)
 }
 
 /// The text with its escapes decoded, or a beginning of that with more than `length` bytes.

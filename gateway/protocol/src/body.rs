@@ -3,11 +3,12 @@
 //! The text of a message is kept, with its numbers, duplicate keys and order of keys. Only white space between tokens
 //! is removed, so that a message is one line.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 use serde_json::value::RawValue;
+use ursula_common::ContentType;
+use ursula_common::json::Copier;
 use ursula_common::limits::{APPEND_BYTES_MAX, CONTENT_TYPE_BYTES_MAX, JSON_DEPTH_MAX};
-use ursula_common::{ContentType, json};
 
 use crate::ProtocolError;
 use crate::headers::{self, CONTENT_TYPE};
@@ -25,9 +26,16 @@ impl StoredBody {
         if stored.len() > APPEND_BYTES_MAX { Err(ProtocolError::BodyTooLarge) } else { Ok(StoredBody(stored)) }
     }
 
-    /// The messages in valid JSON that is far below the limit of an append.
+    /// The messages in JSON that is far below the limit of an append.
     pub(crate) fn of_json(text: &str) -> Result<Self, ProtocolError> {
-        messages(text).map(StoredBody)
+        flatten(text.as_bytes()).map(StoredBody)
+    }
+
+    /// The same for the next value of a text. Many bodies share the `buffer`.
+    pub(crate) fn of_next(json: &mut Copier<'_>, buffer: &mut BytesMut) -> Option<Self> {
+        buffer.clear();
+        json.messages(buffer)?;
+        Some(StoredBody(buffer.split().freeze()))
     }
 
     /// Messages that the server has written in their stored form, within the limits.
@@ -65,19 +73,15 @@ pub(crate) fn checked_type(text: &str) -> Result<Option<ContentType>, ProtocolEr
 
 /// Converts one message, or an array of messages.
 fn flatten(body: &[u8]) -> Result<Bytes, ProtocolError> {
-    let value: &RawValue =
-        serde_json::from_slice(body).map_err(|error| ProtocolError::InvalidJson(error.to_string()))?;
-    messages(value.get())
-}
-
-fn messages(text: &str) -> Result<Bytes, ProtocolError> {
-    let inner = text.strip_prefix('[').and_then(|text| text.strip_suffix(']'));
-    let too_deep = || ProtocolError::InvalidJson(format!("nested deeper than {JSON_DEPTH_MAX} levels"));
-    let mut stored = json::compact(inner.unwrap_or(text).as_bytes()).ok_or_else(too_deep)?;
-    if !stored.is_empty() {
-        stored.push(b',');
+    let (mut json, mut stored) = (Copier::new(body), BytesMut::with_capacity(body.len() + 1));
+    if json.messages(&mut stored).is_some() && json.is_at_end() && str::from_utf8(body).is_ok() {
+        return Ok(stored.freeze());
     }
-    Ok(stored.into())
+
+    Err(ProtocolError::InvalidJson(match serde_json::from_slice::<&RawValue>(body) {
+        Ok(_) => format!("nested deeper than {JSON_DEPTH_MAX} levels"),
+        Err(error) => error.to_string(),
+    }))
 }
 
 /// The response body for stored bytes that begin and end between messages. The pieces are shared, not copied.

@@ -2,24 +2,23 @@
 //!
 //! A line has the rules and the errors of the headers that it stands for.
 
+mod members;
 mod results;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
+use bytes::BytesMut;
 use encoding_rs::Encoding;
+use foldhash::fast::RandomState;
 use http::{HeaderMap, HeaderValue};
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use ursula_common::limits::{LINE_BYTES_MAX, LINES_MAX};
-use ursula_common::{BucketName, ClientOffset, ContentType, Offset, StreamKey, StreamName};
+use ursula_common::{BucketName, ClientOffset, ContentType, Offset, StreamName};
 
-use crate::append::{checked_producer, checked_stream_seq};
-use crate::body::{self, StoredBody};
+use crate::body::StoredBody;
 use crate::headers::{self, CONTENT_TYPE, IF_MATCH, PRODUCER_ID, STREAM_CLOSED, STREAM_EXPECTED_OFFSET, STREAM_SEQ};
 use crate::{AppendParts, CreateParts, ProtocolError, attributes, path, query, response};
 pub use results::{Outcome, Results};
@@ -60,33 +59,6 @@ pub struct Line {
 /// A line or the reason for its refusal, with its number from 1.
 pub type NumberedLine = (usize, Result<Line, ProtocolError>);
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object")]
-struct Members<'a> {
-    #[serde(borrow)]
-    stream: Cow<'a, str>,
-    #[serde(borrow, default, deserialize_with = "also_null")]
-    data: Option<&'a RawValue>,
-    base64: Option<String>,
-    content_type: Option<String>,
-    #[serde(borrow)]
-    producer: Option<ProducerMembers<'a>>,
-    close: Option<bool>,
-    if_match: Option<String>,
-    stream_seq: Option<String>,
-    #[serde(borrow)]
-    create: Option<&'a RawValue>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object with id, epoch and seq")]
-struct ProducerMembers<'a> {
-    #[serde(borrow)]
-    id: Cow<'a, str>,
-    epoch: u64,
-    seq: u64,
-}
-
 /// The members of `create` that stand for a header.
 #[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "snake_case")]
@@ -99,11 +71,6 @@ enum Setting {
     RetentionMaxSnapshots,
     RetentionSnapshot,
     Ttl,
-}
-
-/// `null` is a message.
-fn also_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<&'de RawValue>, D::Error> {
-    Deserialize::deserialize(from).map(Some)
 }
 
 impl MultiAppendParts {
@@ -137,13 +104,14 @@ impl MultiAppendParts {
             return Err(ProtocolError::TooManyLines);
         }
         let json = ContentType::parse("application/json");
-        let mut sequences = Sequences(HashMap::with_capacity(texts.len()));
+        let mut sequences = Sequences(HashMap::with_capacity_and_hasher(texts.len(), RandomState::default()));
+        let mut buffer = BytesMut::with_capacity(body.len());
 
         // Lines are large, so their vector must not grow.
         let mut lines = Vec::with_capacity(texts.len());
         for (number, text) in (1..).zip(texts).filter(|(_, text)| !text.trim_ascii().is_empty()) {
             let mut name = None;
-            let line = self.line(text, &json, &mut name);
+            let line = self.line(text, &json, &mut buffer, &mut name);
             lines.push((number, line));
 
             match (self.is_ordered, name) {
@@ -156,31 +124,37 @@ impl MultiAppendParts {
     }
 
     /// Sets `name` as soon as it is known, so that an invalid line belongs to its stream, too.
-    fn line(&self, text: &[u8], json: &ContentType, name: &mut Option<StreamName>) -> Result<Line, ProtocolError> {
+    fn line(
+        &self,
+        text: &[u8],
+        json: &ContentType,
+        buffer: &mut BytesMut,
+        name: &mut Option<StreamName>,
+    ) -> Result<Line, ProtocolError> {
         if text.len() > LINE_BYTES_MAX {
-            *name = name_in(text);
+            *name = members::name_in(text);
             return Err(ProtocolError::LineTooLarge);
         }
 
-        let members = members(text).inspect_err(|_| *name = name_in(text))?;
+        let mut members = members::parse(text, buffer).inspect_err(|_| *name = members::name_in(text))?;
         let key = path::stream_key(&self.bucket, &members.stream)?;
         *name = Some(key.name.clone());
 
         let append = members.append(key, json)?;
-        let data = members.body(&append)?;
+        let envelope_bytes = (text.len() + 1 - members.content_bytes()).min(ENVELOPE_BYTES_MAX);
+        let data = members.take_body(&append)?;
 
         // A stream that is new would refuse the others, and stay empty.
         let can_be_first = append.producer.as_ref().is_none_or(|producer| producer.seq == 0)
             && append.expected_offset.is_none_or(|offset| offset == ClientOffset::from(Offset::ZERO));
         let create = members.create.map(|settings| creation(&append, settings)).transpose()?;
 
-        let envelope_bytes = (text.len() + 1 - members.content_bytes()).min(ENVELOPE_BYTES_MAX);
         Ok(Line { append, data, create: create.filter(|_| can_be_first), envelope_bytes, sequence: None })
     }
 }
 
 /// The index of the last line so far of each stream, or of all streams together.
-struct Sequences(HashMap<Option<StreamName>, usize>);
+struct Sequences(HashMap<Option<StreamName>, usize, RandomState>);
 
 impl Sequences {
     /// Joins the last line to the one before it in its sequence. After an invalid line, it is refused.
@@ -194,74 +168,6 @@ impl Sequences {
             (line @ Ok(_), None) => *line = Err(ProtocolError::EarlierLineFailed),
             (Err(_), _) => {}
         }
-    }
-}
-
-fn members(text: &[u8]) -> Result<Members<'_>, ProtocolError> {
-    let text = str::from_utf8(text).map_err(|_| ProtocolError::InvalidJson("it is not UTF-8".to_owned()))?;
-    // The library would also take a list of the values.
-    if text.trim_ascii_start().starts_with('[') {
-        return Err(invalid("it must be an object"));
-    }
-
-    serde_json::from_str(text).map_err(unparsed)
-}
-
-/// The stream of a line whose other members are not valid.
-fn name_in(text: &[u8]) -> Option<StreamName> {
-    #[derive(Deserialize)]
-    struct Named {
-        stream: String,
-    }
-
-    StreamName::parse(&serde_json::from_slice::<Named>(text).ok()?.stream).ok()
-}
-
-impl Members<'_> {
-    fn append(&self, key: StreamKey, json: &ContentType) -> Result<AppendParts, ProtocolError> {
-        let content_type = match (&self.content_type, &self.base64) {
-            (Some(text), _) => body::checked_type(text)?.ok_or(ProtocolError::MissingContentType)?,
-            (None, Some(_)) => ContentType::parse("application/octet-stream"),
-            (None, None) => json.clone(),
-        };
-        let producer = |it: &ProducerMembers<'_>| checked_producer(it.id.trim_ascii(), Some(it.epoch), Some(it.seq));
-        let offset = |text: &str| {
-            text.parse().map_err(|_| headers::invalid(IF_MATCH, "must be an offset that this stream returned"))
-        };
-
-        Ok(AppendParts {
-            key,
-            content_type: Some(content_type),
-            close: self.close.unwrap_or_default(),
-            expected_offset: self.if_match.as_deref().map(offset).transpose()?,
-            producer: self.producer.as_ref().map(producer).transpose()?,
-            stream_seq: self.stream_seq.as_ref().map(|text| checked_stream_seq(text.trim_ascii())).transpose()?,
-            if_match: true,
-        })
-    }
-
-    fn body(&self, append: &AppendParts) -> Result<StoredBody, ProtocolError> {
-        let is_json = self.content_type.is_none() || append.content_type.as_ref().is_some_and(ContentType::is_json);
-
-        let bytes: Bytes = match (self.data, &self.base64) {
-            (Some(data), None) if is_json => {
-                let messages = StoredBody::of_json(data.get())?;
-                return if messages.is_empty() { Err(ProtocolError::EmptyArray) } else { Ok(messages) };
-            }
-            (Some(data), None) => {
-                let text = serde_json::from_str::<String>(data.get());
-                text.map_err(|_| invalid("with this content_type, data must be a string of whole characters"))?.into()
-            }
-            (None, Some(text)) => STANDARD.decode(text).map_err(|error| invalid(&format!("base64: {error}")))?.into(),
-            (Some(_), Some(_)) => return Err(invalid("it has both data and base64")),
-            (None, None) if append.close => Bytes::new(),
-            (None, None) => return Err(invalid("it needs data or base64, or close")),
-        };
-        append.store(bytes)
-    }
-
-    fn content_bytes(&self) -> usize {
-        self.data.map_or(0, |data| data.get().len()) + self.base64.as_ref().map_or(0, String::len)
     }
 }
 
@@ -314,10 +220,6 @@ fn split(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
         rest = end.strip_prefix(b"\r\n").or(end.get(1..)).unwrap_or_default();
         Some(line)
     })
-}
-
-fn unparsed(error: serde_json::Error) -> ProtocolError {
-    if error.is_data() { invalid(&error.to_string()) } else { ProtocolError::InvalidJson(error.to_string()) }
 }
 
 fn invalid(problem: &str) -> ProtocolError {
