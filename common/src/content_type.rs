@@ -3,6 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
+/// The type of most appends, which is therefore recognised without parsing.
+const JSON: &str = "application/json";
+
 /// The content type of a stream, verbatim as the client sent it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct ContentType(Arc<str>);
@@ -14,6 +17,10 @@ impl ContentType {
     /// Parses the value of a header. A value without `type/subtype` becomes [`ContentType::DEFAULT`], as in the
     /// reference server.
     pub fn parse(text: &str) -> ContentType {
+        if text == JSON {
+            return ContentType(text.into());
+        }
+
         let text = text.trim();
         let word = |part: &str| !part.is_empty() && part.bytes().all(is_token);
         let valid = media_type(text).split_once('/').is_some_and(|(kind, sub)| word(kind) && word(sub));
@@ -32,7 +39,7 @@ impl ContentType {
 
     /// Whether a stream of this type stores JSON messages.
     pub fn is_json(&self) -> bool {
-        media_type(&self.0).eq_ignore_ascii_case("application/json")
+        &*self.0 == JSON || media_type(&self.0).eq_ignore_ascii_case(JSON)
     }
 
     /// Whether SSE sends a stream of this type as text (`text/*` and JSON), not as base64.

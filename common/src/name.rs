@@ -119,19 +119,8 @@ impl StreamName {
         if name.len() > STREAM_NAME_BYTES_MAX {
             return Err(InvalidName::LongStream);
         }
-        let has_control = match name.is_ascii() {
-            true => name.bytes().any(|byte| byte.is_ascii_control()),
-            false => name.chars().any(char::is_control),
-        };
-        if has_control {
-            return Err(InvalidName::ControlCharacter);
-        }
-        let mut segments = name.as_bytes().split(|byte| *byte == b'/');
-        if segments.clone().any(|segment| matches!(segment, b"" | b"." | b"..")) {
-            return Err(InvalidName::Segment);
-        }
-        if segments.next() == Some(RESERVED_SEGMENT.as_bytes()) {
-            return Err(InvalidName::ReservedStream);
+        if !is_usual(name) {
+            check_segments(name)?;
         }
         Ok(StreamName(name.into()))
     }
@@ -141,6 +130,10 @@ impl StreamName {
     /// # Errors
     /// The rule that the name breaks.
     pub fn parse_any(name: &str) -> Result<Self, InvalidName> {
+        if name.len() <= STREAM_NAME_BYTES_MAX && is_usual(name) {
+            return Ok(StreamName(name.into()));
+        }
+
         let companion = split_companion(name).and_then(|(owner, upload)| {
             let companion = Self::parse_plain(owner).ok()?.companion(u64::from_str_radix(upload, 16).ok()?);
             (companion.as_str() == name).then_some(companion)
@@ -186,6 +179,30 @@ impl StreamName {
     pub fn as_str(&self) -> &str {
         &self.0
     }
+}
+
+/// Whether a name is valid at first sight: printable ASCII in segments that begin with neither a dot nor an underscore.
+fn is_usual(name: &str) -> bool {
+    let mut before = b'/';
+    for byte in name.bytes() {
+        if !matches!(byte, b' '..=b'~') || before == b'/' && matches!(byte, b'/' | b'.' | b'_') {
+            return false;
+        }
+        before = byte;
+    }
+    before != b'/'
+}
+
+fn check_segments(name: &str) -> Result<(), InvalidName> {
+    if name.chars().any(char::is_control) {
+        return Err(InvalidName::ControlCharacter);
+    }
+
+    let mut segments = name.split('/');
+    if segments.clone().any(|segment| matches!(segment, "" | "." | "..")) {
+        return Err(InvalidName::Segment);
+    }
+    if segments.next() == Some(RESERVED_SEGMENT) { Err(InvalidName::ReservedStream) } else { Ok(()) }
 }
 
 /// Splits the name of a companion into stream and upload. Called several times for each append, usually without a
