@@ -231,8 +231,11 @@ impl State {
         let waits = |answer: &Answer| matches!(answer, Answer::Pending(id) if !self.sagas.running.contains_key(id));
         for session in self.sessions.known.values() {
             assert!(session.results.len() <= SESSION_RESULTS_MAX, "too many results");
-            assert!(session.results.keys().all(|seq| *seq >= session.floor), "a result below the floor");
-            assert!(!session.results.values().any(waits), "a result waits for a saga that has ended");
+            assert!(session.results.iter().all(|(seq, _)| *seq >= session.floor), "a result below the floor");
+            assert!(
+                !session.results.iter().any(|(_, answer)| waits(answer)),
+                "a result waits for a saga that has ended"
+            );
         }
     }
 

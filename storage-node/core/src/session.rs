@@ -1,5 +1,7 @@
 //! Sessions: a retried op gets its first answer. Knows nothing about the meaning of ops.
 
+mod answers;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -9,6 +11,7 @@ use ursula_common::verb::Reply;
 use ursula_common::{Error, Millis, SagaId, SessionId};
 
 use crate::{Answer, Origin, State};
+use answers::Answers;
 
 /// The most that the time between two commands adds to the idle time of sessions. Clocks that leap forward,
 /// even repeatedly, must not make a group forget a session whose ops are still retried. A group with few
@@ -31,14 +34,14 @@ pub(crate) struct Session {
     /// Time of its last op.
     pub(crate) last: Millis,
     /// Answers to ops from `floor` on. Missing numbers are ops that have not arrived yet.
-    pub(crate) results: BTreeMap<u64, Answer>,
+    pub(crate) results: Answers,
 }
 
 impl State {
     /// Whether an op was decided before and its answer is kept.
     pub fn has_result(&self, origin: &Origin) -> bool {
         let session = self.sessions.known.get(&origin.session);
-        session.is_some_and(|session| session.results.contains_key(&origin.seq))
+        session.is_some_and(|session| session.results.get(origin.seq).is_some())
     }
 }
 
@@ -48,18 +51,18 @@ impl Sessions {
     pub(crate) fn admit(&mut self, origin: &Origin, now: Millis) -> Option<Answer> {
         if !self.known.contains_key(&origin.session) {
             self.make_room();
-            self.insert(origin.session, Session { floor: 0, last: now, results: BTreeMap::new() });
+            self.insert(origin.session, Session { floor: 0, last: now, results: Answers::default() });
         }
         let session = self.known.get_mut(&origin.session)?;
         session.last = now;
         if origin.acked > session.floor {
             session.floor = origin.acked;
-            session.results = session.results.split_off(&origin.acked);
+            session.results.remove_before(origin.acked);
         }
         if origin.seq < session.floor {
             return Some(Answer::Done(Err(Error::ResultForgotten)));
         }
-        if let Some(known) = session.results.get(&origin.seq) {
+        if let Some(known) = session.results.get(origin.seq) {
             return Some(known.clone());
         }
         (session.results.len() >= SESSION_RESULTS_MAX).then_some(Answer::Done(Err(Error::Overloaded)))
@@ -77,12 +80,13 @@ impl Sessions {
     /// asks for a later retry is not kept either.
     pub(crate) fn resolve(&mut self, (session, seq): (SessionId, u64), saga: SagaId, outcome: &Result<Reply, Error>) {
         let Some(session) = self.known.get_mut(&session) else { return };
-        let Some(answer) = session.results.get_mut(&seq).filter(|answer| **answer == Answer::Pending(saga)) else {
+        if session.results.get(seq) != Some(&Answer::Pending(saga)) {
             return;
-        };
-        *answer = Answer::Done(outcome.clone());
-        if asks_for_retry(answer) {
-            session.results.remove(&seq);
+        }
+
+        match Answer::Done(outcome.clone()) {
+            answer if asks_for_retry(&answer) => session.results.remove(seq),
+            answer => session.results.insert(seq, answer),
         }
     }
 
