@@ -78,7 +78,9 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 
     /// Sets the value of a key, and returns the earlier one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let (number, place) = self.locate(&key);
+        // The order of recent appends gets each key at its beginning.
+        let is_least = self.chunks.first().is_some_and(|chunk| key < chunk.first);
+        let (number, place) = if is_least { (0, Err(0)) } else { self.locate(&key) };
         let place = match place {
             Ok(place) => return Some(std::mem::replace(self.value_mut(number, place), value)),
             Err(place) => place,
@@ -240,6 +242,10 @@ impl<K: Ord + Clone + Borrow<str>, V: Clone> SharedMap<K, V> {
     }
 
     fn locate_by_hint(&self, key: &K) -> Option<(usize, usize)> {
+        if self.len == 1 {
+            return (self.chunks[0].first == *key).then_some((0, 0));
+        }
+
         let hint = self.hints.of(key.borrow());
 
         if let Some((chunk, place)) = hint.map(|hint| hint.get())

@@ -30,11 +30,11 @@ pub(super) struct Hint(AtomicU32);
 impl Hints {
     /// Begins again with more hints if the map has outgrown them.
     pub(super) fn fit(&mut self, entries: usize) {
-        let wanted = (entries * HINTS_PER_ENTRY).next_power_of_two().min(HINTS_MAX);
+        let wanted = (entries * HINTS_PER_ENTRY).min(HINTS_MAX);
         let present = self.0.as_deref().unwrap_or_default().len();
 
         if entries >= ENTRIES_MIN && present < wanted {
-            self.0 = Some(std::iter::repeat_with(Hint::default).take(wanted).collect());
+            self.0 = Some(std::iter::repeat_with(Hint::default).take(wanted.next_power_of_two()).collect());
         }
     }
 
