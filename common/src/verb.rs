@@ -406,6 +406,9 @@ pub struct SagaStep {
 /// The reply to an [`Op`].
 pub type OpResult = Result<Reply, Error>;
 
+// A result is moved about ten times on its way to the client, so a large variant belongs in a box.
+const _: () = assert!(size_of::<OpResult>() <= 96);
+
 /// The result of an accepted [`Op`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
@@ -422,7 +425,7 @@ pub enum Reply {
     /// The append is stored.
     Appended(Appended),
     /// The reference was taken.
-    ForkAcquired(ForkPoint),
+    ForkAcquired(Box<ForkPoint>),
     /// The new beginning of the stream.
     Trimmed(Offset),
     /// The snapshot exists.

@@ -83,7 +83,7 @@ impl OpDecoder {
         fields.end()?;
 
         let append = Append { key, content_type, body, close, producer, stream_seq, expected_offset, expected_check };
-        Some(append).filter(is_valid_append)
+        is_valid_append(&append).then_some(append)
     }
 
     fn key(&mut self, mut fields: Reader<'_>) -> Option<StreamKey> {
@@ -132,6 +132,7 @@ fn reuse<T: Clone>(
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
+    #[inline]
     fn bytes(&mut self, field: u8) -> Option<&'a [u8]> {
         let mut rest = self.0.strip_prefix(&[tag(field, WireType::LengthDelimited)])?;
         let len = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;

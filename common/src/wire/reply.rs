@@ -62,7 +62,7 @@ impl From<Result<Reply, Error>> for Outcome {
                 producer_seq: appended.producer.map_or(0, |(_, seq)| seq),
                 check: appended.check.0,
             }),
-            Ok(Reply::ForkAcquired(point)) => Kind::ForkAcquired(point.into_wire()),
+            Ok(Reply::ForkAcquired(point)) => Kind::ForkAcquired((*point).into_wire()),
             Ok(Reply::Trimmed(earliest)) => Kind::Trimmed(earliest.0),
             Ok(Reply::SnapshotPublished { new, at }) => Kind::SnapshotPublished(SnapshotPublished { new, at: at.0 }),
             Ok(Reply::PurgeRequested(number)) => Kind::PurgeRequested(number.0),
@@ -96,7 +96,7 @@ impl TryFrom<Outcome> for Result<Reply, Error> {
                 duplicate: appended.duplicate,
                 producer: appended.producer_epoch.map(|epoch| (epoch, appended.producer_seq)),
             })),
-            Kind::ForkAcquired(point) => Ok(Reply::ForkAcquired(Field::from_wire(point)?)),
+            Kind::ForkAcquired(point) => Ok(Reply::ForkAcquired(Box::new(Field::from_wire(point)?))),
             Kind::Trimmed(earliest) => Ok(Reply::Trimmed(Offset(earliest))),
             Kind::SnapshotPublished(SnapshotPublished { new, at }) => {
                 Ok(Reply::SnapshotPublished { new, at: Offset(at) })

@@ -234,12 +234,12 @@ fn replies() -> Vec<Result<Reply, Error>> {
         })),
         Ok(Reply::Appended(appended)),
         Ok(Reply::Appended(Appended { producer: None, closed: false, duplicate: false, ..appended })),
-        Ok(Reply::ForkAcquired(point.clone())),
-        Ok(Reply::ForkAcquired(ForkPoint {
+        Ok(Reply::ForkAcquired(point.clone().into())),
+        Ok(Reply::ForkAcquired(Box::new(ForkPoint {
             retention: Retention { max_age: Some(5), ..Retention::default() },
             earliest: Offset(6),
             ..point
-        })),
+        }))),
         Ok(Reply::Trimmed(Offset(300))),
         Ok(Reply::Done),
         Ok(Reply::SnapshotPublished { new: true, at: Offset(300) }),

@@ -42,7 +42,7 @@ pub(crate) fn acquire(state: &mut State, acquire: AcquireFork, effects: &mut Vec
     let (released, now) = (was_released(state, &id), state.now);
     let stream = state.stream_mut(source).ok_or(Error::ForkSourceNotFound)?;
     if let Some(start) = stream.rare.as_ref().and_then(|rare| rare.forks.get(&id)) {
-        return Ok(Reply::ForkAcquired(point(stream, *start)));
+        return Ok(Reply::ForkAcquired(Box::new(point(stream, *start))));
     }
     match stream.presence {
         Presence::Live if !released => {}
@@ -63,7 +63,7 @@ pub(crate) fn acquire(state: &mut State, acquire: AcquireFork, effects: &mut Vec
         state.kept.sources.insert(id, source.clone());
     }
     state.mark_changed(source);
-    Ok(Reply::ForkAcquired(point))
+    Ok(Reply::ForkAcquired(Box::new(point)))
 }
 
 /// Where the fork begins.
@@ -146,7 +146,7 @@ pub(crate) fn anonymous((key, id): &ForkId) -> ForkId {
 /// Handles the answer of the source: creates the fork, or releases the reference.
 pub(crate) fn on_source_reply(state: &mut State, id: SagaId, outcome: Result<Reply, Error>, effects: &mut Vec<Effect>) {
     let point = match outcome {
-        Ok(Reply::ForkAcquired(point)) => Ok(point),
+        Ok(Reply::ForkAcquired(point)) => Ok(*point),
         Ok(_) => return,
         Err(error) => Err(error),
     };

@@ -105,7 +105,7 @@ fn a_sub_offset_needs_a_cut_by_the_leader() {
         former: Vec::new(),
         inherited: Vec::new(),
     };
-    let granted = Answer::Done(Ok(Reply::ForkAcquired(point)));
+    let granted = Answer::Done(Ok(Reply::ForkAcquired(point.into())));
     assert_eq!(ask(Some(4), 1, Some((source_id, 6))), granted);
     // A repeated request gets the same answer, even if it asks for something else now.
     assert_eq!(ask(Some(4), 0, None), granted);

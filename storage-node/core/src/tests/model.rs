@@ -381,7 +381,7 @@ impl Model {
             stream.forks.insert(fork.clone(), (anchor.0, at, stream.earliest));
         }
         let (anchor, at, earliest) = stream.forks[&fork];
-        Ok(Reply::ForkAcquired(ForkPoint {
+        Ok(Reply::ForkAcquired(Box::new(ForkPoint {
             source_id: StreamId(0),
             anchor: Offset(anchor),
             at: Offset(at),
@@ -392,7 +392,7 @@ impl Model {
             depth: stream.fork.as_ref().map_or(1, |fork| fork.4 + 1),
             former: Vec::new(),
             inherited: Vec::new(),
-        }))
+        })))
     }
 
     pub(super) fn release(&mut self, fork_ref: &ForkRef) {

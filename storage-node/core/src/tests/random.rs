@@ -338,7 +338,7 @@ impl Walk {
             None => None,
             Some(Followed::Fork { create, id }) => {
                 let point: Result<ForkPoint, Error> = step.outcome.clone().map(|reply| match reply {
-                    Reply::ForkAcquired(point) => point,
+                    Reply::ForkAcquired(point) => *point,
                     other => panic!("{other:?}"),
                 });
                 Some(self.model.forked(create, *id, point))

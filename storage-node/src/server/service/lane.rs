@@ -171,7 +171,7 @@ struct Outgoing {
 
 async fn next_frame(mut outgoing: Outgoing) -> Option<(Result<v1::ReplyBatch, Status>, Outgoing)> {
     let Outgoing { ready, failure, in_flight, .. } = &mut outgoing;
-    let mut answered = Vec::new();
+    let mut answered = Vec::with_capacity(ready.len().min(FRAME_OPS_MAX));
     let status = tokio::select! {
         biased;
         count = ready.recv_many(&mut answered, FRAME_OPS_MAX) => if count == 0 { failure.recv().await } else { None },
