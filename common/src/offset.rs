@@ -3,6 +3,7 @@
 mod former;
 mod lineage;
 
+use core::fmt::NumBuffer;
 use std::fmt;
 use std::str::FromStr;
 
@@ -130,15 +131,12 @@ impl FromStr for ClientOffset {
     }
 }
 
-fn write_digits(text: &mut [u8], mut value: u64) {
+fn write_digits(text: &mut [u8], value: u64) {
+    let mut buffer = NumBuffer::new();
+    let digits = value.format_into(&mut buffer).as_bytes();
+
     text.fill(b'0');
-    for digit in text.iter_mut().rev() {
-        if value == 0 {
-            break;
-        }
-        *digit = b'0' + (value % 10) as u8;
-        value /= 10;
-    }
+    text[DIGITS - digits.len()..].copy_from_slice(digits);
 }
 
 fn digits(text: &[u8]) -> Result<u64, InvalidOffset> {

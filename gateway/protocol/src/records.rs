@@ -7,6 +7,7 @@
 //!
 //! With raw bytes, an object has their number in `bytes`, and they follow its line.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 use std::iter::Peekable;
 use std::vec;
@@ -134,12 +135,13 @@ pub struct Lines {
     /// The rest of the current item.
     value: Option<Value>,
     has_raw_bytes: bool,
+    time: TimeMember,
 }
 
 impl Lines {
     /// One line for each item.
     pub fn new(kind: DataKind, items: Items) -> Lines {
-        Lines { kind, items, value: None, has_raw_bytes: false }
+        Lines { kind, items, value: None, has_raw_bytes: false, time: TimeMember::default() }
     }
 
     /// One line for each item, and then its bytes.
@@ -157,7 +159,7 @@ impl Lines {
             && let Some(item) = self.items.next()
         {
             line.clear();
-            push_place(&item, None, &mut line);
+            push_place(&item, None, &mut self.time, &mut line);
             writeln!(line, ",\"bytes\":{}}}", item.data.len()).expect("a string takes all");
             chunk.extend_from_slice(line.as_bytes());
 
@@ -196,7 +198,7 @@ impl Iterator for Lines {
                 }
                 None => {
                     let Some(item) = self.items.next() else { break };
-                    self.value = Some(begin(self.kind, item, None, &mut chunk));
+                    self.value = Some(begin(self.kind, item, None, &mut self.time, &mut chunk));
                 }
             }
         }
@@ -207,7 +209,7 @@ impl Iterator for Lines {
 /// The object for an item. `stream` becomes its first field, for responses with several streams.
 pub fn object(kind: DataKind, item: Item, stream: Option<&str>) -> String {
     let mut object = String::with_capacity(OBJECT_BYTES + item.data.len() / 3 * 4);
-    let mut value = begin(kind, item, stream, &mut object);
+    let mut value = begin(kind, item, stream, &mut TimeMember::default(), &mut object);
     while !value.push_piece(&mut object) {}
     object
 }
@@ -240,7 +242,7 @@ pub fn separate_events(kind: DataKind, format: Format, items: impl Iterator<Item
 }
 
 /// Begins an object with the stream, the offsets and the time of an item.
-fn push_place(item: &Item, stream: Option<&str>, object: &mut String) {
+fn push_place(item: &Item, stream: Option<&str>, time: &mut TimeMember, object: &mut String) {
     object.push('{');
     if let Some(stream) = stream {
         object.push_str("\"stream\":\"");
@@ -248,15 +250,34 @@ fn push_place(item: &Item, stream: Option<&str>, object: &mut String) {
         object.push_str("\",");
     }
 
-    write!(object, "\"offset\":\"{}\",\"next\":\"{}\"", item.offset, item.next).expect("a string takes all");
-    if let Some(time) = at::in_millis(item.time) {
-        write!(object, ",\"time\":\"{time}\"").expect("a string takes all");
+    for (member, offset) in [("\"offset\":\"", item.offset), ("\",\"next\":\"", item.next)] {
+        object.push_str(member);
+        object.push_str(str::from_utf8(&offset.text()).expect("an offset is ASCII"));
+    }
+    object.push('"');
+    object.push_str(time.member(item.time));
+}
+
+/// The member with the last time. Neighbours often have the same.
+#[derive(Debug, Default)]
+struct TimeMember(Millis, String);
+
+impl TimeMember {
+    /// Empty if the time is not known.
+    fn member(&mut self, time: Millis) -> &str {
+        if time != self.0 {
+            *self = TimeMember(
+                time,
+                at::in_millis(time).map(|text| [",\"time\":\"", &text, "\""].concat()).unwrap_or_default(),
+            );
+        }
+        &self.1
     }
 }
 
 /// Writes an object up to its value.
-fn begin(kind: DataKind, item: Item, stream: Option<&str>, object: &mut String) -> Value {
-    push_place(&item, stream, object);
+fn begin(kind: DataKind, item: Item, stream: Option<&str>, time: &mut TimeMember, object: &mut String) -> Value {
+    push_place(&item, stream, time, object);
 
     let Item { data, joined, .. } = item;
     if let Some(joined) = joined {
@@ -311,8 +332,8 @@ impl Value {
         };
         let piece = self.rest.split_to(piece);
         match self.form {
-            Form::Json => object.push_str(&sse::escape_separators(String::from_utf8_lossy(&piece))),
-            Form::Text => push_escaped(object, &String::from_utf8_lossy(&piece)),
+            Form::Json => object.push_str(&sse::escape_separators(text_of(&piece))),
+            Form::Text => push_escaped(object, &text_of(&piece)),
             Form::Base64 => STANDARD.encode_string(&piece, object),
         }
         let is_last = self.rest.is_empty();
@@ -321,6 +342,11 @@ impl Value {
         }
         is_last
     }
+}
+
+/// The strict check is several times faster, and nearly all text passes it.
+fn text_of(bytes: &[u8]) -> Cow<'_, str> {
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 /// Text as a JSON string.

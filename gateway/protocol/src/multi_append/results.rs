@@ -103,10 +103,12 @@ impl Results {
         self.value(&number);
     }
 
+    #[inline(always)]
     fn member(&mut self, name: &str, value: &[u8]) {
-        for part in [b",\"", name.as_bytes(), b"\":", value] {
-            self.0.extend_from_slice(part);
-        }
+        self.0.extend_from_slice(b",\"");
+        self.0.extend_from_slice(name.as_bytes());
+        self.0.extend_from_slice(b"\":");
+        self.0.extend_from_slice(value);
     }
 
     fn value(&mut self, value: &impl Serialize) {
