@@ -48,7 +48,7 @@ impl Default for Cors {
 }
 
 /// What a request says about its origin. The response headers depend on it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RequestOrigin {
     origin: Option<HeaderValue>,
     is_named: bool,
@@ -107,6 +107,10 @@ impl Cors {
     pub fn origin(&self, request: &HeaderMap) -> Option<RequestOrigin> {
         if self.is_open && self.named.is_empty() {
             return None;
+        }
+
+        if crate::headers::are_common(request) {
+            return Some(RequestOrigin::default());
         }
 
         let text = |name: HeaderName| request.get(name)?.to_str().ok();

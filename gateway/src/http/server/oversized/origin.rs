@@ -7,10 +7,14 @@ use http::{HeaderMap, HeaderValue};
 const SEARCHED_BYTES_MAX: usize = 4 << 20;
 /// Longer lines are no origin: a host has at most 253 bytes.
 const LINE_BYTES_MAX: usize = 512;
+/// The search begins only after this many bytes. Most requests are answered before.
+const DEFERRED_BYTES_MAX: usize = 2048;
 
 /// A search in the bytes of one request, as they arrive.
 #[derive(Debug, Default)]
 pub(super) struct OriginSearch {
+    /// The first bytes, until the search begins.
+    deferred: Vec<u8>,
     /// The beginning of the current line.
     line: Vec<u8>,
     searched: usize,
@@ -26,6 +30,16 @@ impl OriginSearch {
 
     /// Takes the next bytes.
     pub(super) fn read(&mut self, bytes: &[u8]) {
+        if self.searched == 0 && self.deferred.len() + bytes.len() <= DEFERRED_BYTES_MAX {
+            return self.deferred.extend_from_slice(bytes);
+        }
+
+        let deferred = std::mem::take(&mut self.deferred);
+        self.search(&deferred);
+        self.search(bytes);
+    }
+
+    fn search(&mut self, bytes: &[u8]) {
         let mut pieces = bytes.split_inclusive(|byte| *byte == b'\n');
         while !self.is_over()
             && let Some(piece) = pieces.next()
