@@ -27,6 +27,8 @@ export class Author {
   ) {
     // Other text is not the same in a header and in JSON, or is refused with a better error.
     if (!/^[ -~]+$/.test(id)) return
+    // The text of a line is UTF-8.
+    if (!stream.encoder.isJson && /charset(?!="?utf-8)/i.test(stream.encoder.type)) return
 
     const typed = stream.encoder.isJson ? "" : `,"content_type":${JSON.stringify(stream.encoder.type)}`
     this.lineStart = `{"stream":${JSON.stringify(stream.name)}${typed},"producer":{"id":${JSON.stringify(id)}`

@@ -60,6 +60,11 @@ impl AppendParts {
         self.close
     }
 
+    /// Its producer.
+    pub fn producer(&self) -> Option<&Producer> {
+        self.producer.as_ref()
+    }
+
     /// Whether this is the next append of the same producer. The stream then refuses it until it has the other.
     pub fn continues(&self, other: &AppendParts) -> bool {
         let (Some(own), Some(before)) = (&self.producer, &other.producer) else { return false };

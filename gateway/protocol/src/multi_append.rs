@@ -104,7 +104,8 @@ impl MultiAppendParts {
             return Err(ProtocolError::TooManyLines);
         }
         let json = ContentType::parse("application/json");
-        let mut sequences = Sequences(HashMap::with_capacity_and_hasher(texts.len(), RandomState::default()));
+        let last_lines = HashMap::with_capacity_and_hasher(texts.len(), RandomState::default());
+        let mut sequences = Sequences { last_lines, last_unnamed: 0 };
         let mut buffer = BytesMut::with_capacity(body.len());
 
         // Lines are large, so their vector must not grow.
@@ -117,7 +118,7 @@ impl MultiAppendParts {
             match (self.is_ordered, name) {
                 (true, _) => sequences.add_last(None, &mut lines),
                 (false, Some(name)) => sequences.add_last(Some(name), &mut lines),
-                (false, None) => {}
+                (false, None) => sequences.last_unnamed = lines.len() - 1,
             }
         }
         if lines.is_empty() { Err(ProtocolError::NoLines) } else { Ok(lines) }
@@ -153,16 +154,22 @@ impl MultiAppendParts {
     }
 }
 
-/// The index of the last line so far of each stream, or of all streams together.
-struct Sequences(HashMap<Option<StreamName>, usize, RandomState>);
+/// The sequences of the lines so far, by their indexes.
+struct Sequences {
+    /// The last line of each stream, or of all streams together.
+    last_lines: HashMap<Option<StreamName>, usize, RandomState>,
+    /// The last line whose stream is not known. It may belong to any sequence around it.
+    last_unnamed: usize,
+}
 
 impl Sequences {
     /// Joins the last line to the one before it in its sequence. After an invalid line, it is refused.
     fn add_last(&mut self, name: Option<StreamName>, lines: &mut [NumberedLine]) {
         let index = lines.len() - 1;
-        let Some(before) = self.0.insert(name, index) else { return };
+        let Some(before) = self.last_lines.insert(name, index) else { return };
 
-        let sequence = lines[before].1.as_mut().ok().map(|line| *line.sequence.get_or_insert(before));
+        let valid = lines[before].1.as_mut().ok().filter(|_| before >= self.last_unnamed);
+        let sequence = valid.map(|line| *line.sequence.get_or_insert(before));
         match (&mut lines[index].1, sequence) {
             (Ok(line), Some(_)) => line.sequence = sequence,
             (line @ Ok(_), None) => *line = Err(ProtocolError::EarlierLineFailed),

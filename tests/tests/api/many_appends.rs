@@ -107,6 +107,19 @@ fn the_lines_of_a_stream_are_records_in_their_order_until_one_fails() {
 }
 
 #[test]
+fn repeated_lines_that_close_their_stream_say_that_they_are_stored() {
+    let server = Server::dev();
+    let (mut http, mut lines) = (server.connect(), [0, 1, 2].map(|seq| producer("run", 0, seq)));
+    (lines[0]["create"], lines[2]["close"]) = (json!({}), true.into());
+    send(&mut http, "/default/__ds/append", &lines);
+
+    let repeated = send(&mut http, "/default/__ds/append", &lines);
+
+    assert_eq!(outcomes(&repeated), ["409 stream_closed", "409 stream_closed", "204 ok"]);
+    assert!(repeated.iter().all(|result| result["producer_seq"] == 2));
+}
+
+#[test]
 fn ordered_lines_give_their_streams_that_order_of_activity() {
     let server = Server::tiers();
     let mut http = server.connect();

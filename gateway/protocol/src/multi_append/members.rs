@@ -13,6 +13,7 @@ use ursula_common::{ContentType, StreamKey, StreamName};
 use super::invalid;
 use crate::append::{checked_producer, checked_stream_seq};
 use crate::body::{self, StoredBody};
+use crate::content::DataKind;
 use crate::headers::{self, IF_MATCH};
 use crate::{AppendParts, ProtocolError};
 
@@ -54,7 +55,7 @@ fn also_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<&'de RawValue>
 /// Parses a line. Its messages may be stored in `buffer`.
 pub(super) fn parse<'a>(text: &'a [u8], buffer: &mut BytesMut) -> Result<Members<'a>, ProtocolError> {
     let text = str::from_utf8(text).map_err(|_| ProtocolError::InvalidJson("it is not UTF-8".to_owned()))?;
-    parse_usual(text, buffer).map_or_else(|| parse_any(text), Ok)
+    parse_usual(text, buffer).map_or_else(|| parse_other(text), Ok)
 }
 
 /// Parses a valid line with only `stream`, `data` and `producer` in one pass. Each token takes this path.
@@ -113,7 +114,7 @@ fn each_member(
     }
 }
 
-fn parse_any(text: &str) -> Result<Members<'_>, ProtocolError> {
+fn parse_other(text: &str) -> Result<Members<'_>, ProtocolError> {
     // The library would also take a list of the values.
     if text.trim_ascii_start().starts_with('[') {
         return Err(invalid("it must be an object"));
@@ -166,6 +167,9 @@ impl Members<'_> {
         let is_json = append.content_type.as_ref().is_some_and(ContentType::is_json);
         let bytes: Bytes = match (self.data, &self.base64) {
             (Some(data), None) if is_json => return not_empty(StoredBody::of_json(data.get())?),
+            (Some(_), None) if has_other_charset(append) => {
+                return Err(invalid("data is stored as UTF-8: send text with another charset as base64"));
+            }
             (Some(data), None) => {
                 let text = serde_json::from_str::<String>(data.get());
                 text.map_err(|_| invalid("with this content_type, data must be a string of whole characters"))?.into()
@@ -183,6 +187,10 @@ impl Members<'_> {
         let data = self.messages.as_ref().map(|(_, bytes)| *bytes).or(self.data.map(|data| data.get().len()));
         data.unwrap_or(0) + self.base64.as_ref().map_or(0, String::len)
     }
+}
+
+fn has_other_charset(append: &AppendParts) -> bool {
+    matches!(append.content_type.as_ref().map(DataKind::of), Some(DataKind::Converted(_)))
 }
 
 fn unparsed(error: serde_json::Error) -> ProtocolError {

@@ -68,6 +68,7 @@ fn an_invalid_line_names_its_cause() {
         (r#"{"stream":"a","base64":""}"#, "empty_body", ""),
         (r#"{"stream":"a","content_type":"text/plain","data":1}"#, "invalid_line", "a string"),
         (r#"{"stream":"a","content_type":"text/plain","data":"\ud83d"}"#, "invalid_line", "whole characters"),
+        (r#"{"stream":"a","content_type":"text/plain; charset=latin1","data":"ü"}"#, "invalid_line", "base64"),
         (r#"{"stream":"a","content_type":"text","data":"x"}"#, "missing_content_type", ""),
         (r#"{"stream":"a","content_type":"application/json","base64":"ew=="}"#, "invalid_json", "EOF"),
         (r#"{"stream":"a","data":1,"closed":true}"#, "invalid_line", "closed"),
@@ -112,6 +113,8 @@ fn the_lines_of_a_stream_are_a_sequence_that_ends_at_an_invalid_one() {
         r#"{"stream":"\u0061","data":2}"#,
         r#"{"stream":"a","date":3}"#,
         r#"{"stream":"a","data":4}"#,
+        r#"{"stream":"b","data":2"#,
+        r#"{"stream":"b","data":3}"#,
         r#"{"stream":"c","data":1}"#,
     ];
     let sequences = |query: &str| -> Vec<_> {
@@ -119,10 +122,13 @@ fn the_lines_of_a_stream_are_a_sequence_that_ends_at_an_invalid_one() {
         let lines = head.lines(body.join("\n").as_bytes()).expect("a body");
         lines.into_iter().map(|(_, line)| line.map(|line| line.sequence).map_err(|error| error.code())).collect()
     };
-    let (invalid, later) = (Err("invalid_line"), Err("earlier_line_failed"));
+    let (invalid, broken, later) = (Err("invalid_line"), Err("invalid_json"), Err("earlier_line_failed"));
 
-    assert_eq!(sequences(""), [Ok(None), Ok(Some(1)), Ok(Some(1)), invalid, later, Ok(None)]);
-    assert_eq!(sequences("?order=lines"), [Ok(Some(0)), Ok(Some(0)), Ok(Some(0)), invalid, later, later]);
+    assert_eq!(sequences(""), [Ok(None), Ok(Some(1)), Ok(Some(1)), invalid, later, broken, later, Ok(None)]);
+    assert_eq!(
+        sequences("?order=lines"),
+        [Ok(Some(0)), Ok(Some(0)), Ok(Some(0)), invalid, later, broken, later, later]
+    );
 }
 
 #[test]

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use http::request::Parts;
-use ursula_common::Error;
-use ursula_common::verb::{OpResult, Reply};
+use ursula_common::verb::{Op, OpResult, Reply};
+use ursula_common::{BucketName, Error};
 use ursula_protocol::multi_append::{Line, Outcome};
 use ursula_protocol::{AppendOp, AppendParts, CreateParts, ProtocolError, Refusal, Request, Stored, StoredBody};
 use ursula_tokens::Permission;
@@ -122,6 +122,25 @@ pub(super) async fn submit(gateway: &App, append: &AppendOp, arrival: Arrival) -
         answer = Box::pin(producers::retry(gateway, &append.op, answer)).await;
     }
     conclude(gateway, append, answer)
+}
+
+/// Whether a line does more than to append.
+pub(super) fn is_audited(line: &Line) -> bool {
+    line.create.is_some() || line.append.closes()
+}
+
+/// Submits the appends of some lines together. `on_result` gets the position of each among them.
+pub(super) async fn submit_all(
+    gateway: &App,
+    bucket: &BucketName,
+    appends: &[(usize, AppendOp)],
+    on_result: &(impl Fn(usize, OpResult) + Sync),
+) {
+    fn op_of((_, append): &(usize, AppendOp)) -> &Op {
+        &append.op
+    }
+
+    gateway.cluster.submit_appends(bucket, appends.iter().map(op_of), on_result).await;
 }
 
 /// Counts an append that has its answer.

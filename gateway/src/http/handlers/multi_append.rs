@@ -14,12 +14,11 @@ use http::request::Parts;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use ursula_common::Error;
-use ursula_common::verb::Op;
 use ursula_protocol::AppendOp;
 use ursula_protocol::multi_append::{Line, MultiAppendParts, Outcome, Results};
 
 use super::answer::Answer;
-use super::appender::{Appender, conclude};
+use super::appender::{Appender, conclude, is_audited, submit_all};
 use super::upload::read_body;
 use crate::app::App;
 use crate::http::access::Caller;
@@ -76,7 +75,7 @@ pub(super) async fn serve(
     let apply_in_order = |sequence: Sequence| Box::pin(sequence.apply(&appender, &parts.bucket, &finish));
 
     // All ops are submitted in one poll, so those of a group share a frame and an entry.
-    let batches = gateway.cluster.submit_appends(&parts.bucket, appends.iter().map(op_of), &on_result);
+    let batches = submit_all(gateway, &parts.bucket, &appends, &on_result);
     let alone = join_all(audited.into_iter().map(apply_alone));
     let all = join3(batches, alone, join_all(sequences.into_values().map(apply_in_order)));
     match parts.wait {
@@ -85,15 +84,6 @@ pub(super) async fn serve(
         None => drop(all.await),
     }
     Ok(respond(&appender, &slots.into_inner(), since))
-}
-
-/// Whether a line does more than to append.
-fn is_audited(line: &Line) -> bool {
-    line.create.is_some() || line.append.closes()
-}
-
-fn op_of((_, append): &(usize, AppendOp)) -> &Op {
-    &append.op
 }
 
 /// The memory that a line needs until it has its result. For a token that is far more than its text.

@@ -25,7 +25,7 @@ fn a_usual_line_with_any_change_has_the_same_result_or_is_left_to_the_parser() {
             let text = [&line[..at], change, &line[at + length..]].concat();
             let Some(members) = parse_usual(&text, &mut BytesMut::new()) else { continue };
 
-            assert_eq!(Ok(result(members)), parse_any(&text).map(result), "{text}");
+            assert_eq!(Ok(result(members)), parse_other(&text).map(result), "{text}");
             usual += 1;
         }
     }

@@ -8,14 +8,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::debug;
-use ursula_common::verb::OpResult;
+use ursula_common::verb::{Op, OpResult, Producer};
 use ursula_common::{BucketName, Error};
 use ursula_protocol::multi_append::{Line, Outcome};
 use ursula_protocol::{AppendOp, ProtocolError};
 
-use super::{is_audited, op_of};
 use crate::app::App;
-use crate::http::handlers::appender::{Appender, conclude};
+use crate::http::handlers::appender::{Appender, conclude, is_audited, submit_all};
 
 /// Groups stamp their appends on their own, so only the commit time orders those of different streams.
 const BETWEEN_STREAMS: Duration = Duration::from_millis(1);
@@ -54,8 +53,12 @@ impl Sequence {
             let name = line.append.key.name.clone();
 
             let is_stored = if is_audited(&line) {
+                let producer = line.append.producer().cloned();
                 let outcome = appender.apply(line).await;
-                let is_stored = outcome.result.is_ok();
+                let is_stored = match &outcome.result {
+                    Ok(_) => true,
+                    Err(refusal) => refusal.error().is_some_and(|error| confirms(error, producer.as_ref())),
+                };
                 finish(index, outcome);
                 is_stored
             } else {
@@ -90,7 +93,7 @@ async fn apply_run(gateway: &App, bucket: &BucketName, mut run: &[(usize, Append
 
     while !run.is_empty() {
         let mut results = submit(gateway, bucket, &run[..width.min(run.len())]).await;
-        let stored = results.iter().take_while(|result| result.is_ok()).count();
+        let stored = results.iter().zip(run).take_while(|(result, (_, append))| is_stored(append, result)).count();
 
         // The refusal of a second attempt would hide that the outcome of the first one is unknown.
         let is_certain = !results.contains(&Err(Error::OutcomeUnknown));
@@ -123,8 +126,21 @@ async fn submit(gateway: &App, bucket: &BucketName, appends: &[(usize, AppendOp)
     let results = Mutex::new(vec![Err(Error::OutcomeUnknown); appends.len()]);
     let on_result = |position: usize, result| results.lock()[position] = result;
 
-    gateway.cluster.submit_appends(bucket, appends.iter().map(op_of), &on_result).await;
+    submit_all(gateway, bucket, appends, &on_result).await;
     results.into_inner()
+}
+
+fn is_stored(append: &AppendOp, result: &OpResult) -> bool {
+    let Op::Append(append) = &append.op else { return false };
+    result.as_ref().err().is_none_or(|error| confirms(error, append.producer.as_ref()))
+}
+
+/// Whether a refusal says that an earlier copy of the append was stored before its stream was closed.
+fn confirms(error: &Error, producer: Option<&Producer>) -> bool {
+    let (Error::StreamClosed { producer: Some((epoch, last)), .. }, Some(own)) = (error, producer) else {
+        return false;
+    };
+    *epoch == own.epoch && *last >= own.seq
 }
 
 /// Whether this is what a stream says to an append while it lacks the one before it.
