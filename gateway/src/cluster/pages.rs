@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use ursula_common::budget::{Budget, Reservation};
 use ursula_common::limits::PAGE_BYTES_MAX;
 use ursula_common::verb::{ForkLink, ReadFrom};
-use ursula_common::{BucketName, Error, GroupId, Millis, Offset, RecordEnd, StreamKey, compression, pieces};
+use ursula_common::{BucketName, Error, GroupId, Millis, Offset, RecordEnd, StreamKey, pieces};
 use ursula_protocol::Format;
 use ursula_protocol::records::{Items, Lines};
 use ursula_protocol::respond::PageHead;
@@ -30,8 +30,6 @@ pub(crate) const LISTED_BYTES_MAX: usize = 256 << 10;
 
 /// The size of a page for the slowest clients, and when memory is shortest.
 const SMALL_PAGE_BYTES: usize = 64 << 10;
-/// The bytes that show whether a page can be compressed.
-const SAMPLE_BYTES: usize = 8 << 10;
 
 /// A range of a stream. It begins and ends at record boundaries or between messages, except that text can begin anywhere.
 #[derive(Debug)]
@@ -118,16 +116,6 @@ impl Page {
     pub(crate) fn take_lines(&mut self) -> Lines {
         let items = self.take_items();
         if self.has_raw_bytes { Lines::with_raw_bytes(items) } else { Lines::new(self.kind(), items) }
-    }
-
-    /// Whether a compressor would gain little, as with media or encrypted data. Judges by the first bytes.
-    pub(crate) fn is_incompressible(&self) -> bool {
-        if self.kind() != DataKind::Base64 || self.bytes() < SAMPLE_BYTES {
-            return false;
-        }
-
-        let sample: Vec<u8> = self.pieces.iter().flatten().copied().take(SAMPLE_BYTES).collect();
-        compression::compress(&sample).is_none_or(|compressed| compressed.len() > SAMPLE_BYTES / 10 * 9)
     }
 
     fn bytes(&self) -> usize {

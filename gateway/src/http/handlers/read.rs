@@ -25,6 +25,7 @@ use crate::http::access::Caller;
 use crate::http::quotas::RequestQuotas;
 use crate::http::server::response_body::hold_until_sent;
 use session::ReadSession;
+use single::Incompressible;
 
 /// Smaller bodies are sent uncompressed.
 const COMPRESSED_BYTES_MIN: u64 = 1024;
@@ -33,10 +34,6 @@ const ZSTD_BYTES: usize = 4 << 20;
 const GZIP_BYTES: usize = 512 << 10;
 /// For gzip and zstd. Higher levels take several times as long, and gain little on events.
 const LEVEL: CompressionLevel = CompressionLevel::Precise(2);
-
-/// Marks a response whose body would hardly get shorter.
-#[derive(Debug, Clone, Copy)]
-struct Incompressible;
 
 /// Serves every kind of read. Bodies are compressed if the client accepts that, but not events, which a compressor
 /// would delay.

@@ -4,18 +4,26 @@ use axum::body::Body;
 use http::header::CACHE_CONTROL;
 use http::{HeaderValue, Response};
 use tokio::time::{Instant, sleep_until};
+use ursula_common::compression::compress;
 use ursula_protocol::respond::{self, PageHead};
 use ursula_protocol::sse::DataKind;
 use ursula_protocol::{Format, Live};
 
 use super::session::{Batch, ReadSession};
-use super::{Incompressible, whole};
+use super::whole;
 use crate::cluster::pages::{self, Page, Span};
 use crate::http::access::Caller;
 use crate::http::handlers::answer::Answer;
 use crate::http::server::response_body::hold_until_sent;
 use crate::live::hub::Content;
 use crate::services::scan::Matches;
+
+/// The bytes that show whether a page can be compressed.
+const SAMPLE_BYTES: usize = 8 << 10;
+
+/// Marks a response whose body would hardly get shorter.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Incompressible;
 
 /// Responds with the first batch. A long poll waits until a batch or a frame has something, the stream ends, or its time is over.
 pub(super) async fn serve(mut session: ReadSession, caller: &Caller, may_compress: bool) -> Answer<Body> {
@@ -104,7 +112,7 @@ fn polled(session: &ReadSession, up_to_date: bool, closed: bool, page: Page) -> 
 fn pages_to_end(session: &ReadSession, mut page: Page, may_compress: bool) -> Response<Body> {
     let ReadSession { gateway, parts, end: until, .. } = session;
     page.has_raw_bytes = parts.takes_raw_bytes && page.kind() == DataKind::Base64;
-    let is_incompressible = may_compress && page.is_incompressible();
+    let is_incompressible = may_compress && is_incompressible(&page);
 
     let end = until.unwrap_or(page.tail_at_least());
     let (is_limited, is_short) = (parts.limit.is_some(), page.next < end);
@@ -126,6 +134,16 @@ fn pages_to_end(session: &ReadSession, mut page: Page, may_compress: bool) -> Re
         response.extensions_mut().insert(Incompressible);
     }
     response
+}
+
+/// Whether a compressor would gain little, as with media or encrypted data. Judges by the first bytes.
+fn is_incompressible(page: &Page) -> bool {
+    if page.kind() != DataKind::Base64 {
+        return false;
+    }
+
+    let sample: Vec<u8> = page.pieces.iter().flatten().copied().take(SAMPLE_BYTES).collect();
+    sample.len() == SAMPLE_BYTES && compress(&sample).is_none_or(|frame| frame.len() > SAMPLE_BYTES / 10 * 9)
 }
 
 /// The response with a single page.
