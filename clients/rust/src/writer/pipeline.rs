@@ -55,7 +55,7 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
             uncertain = if stored.is_uncertain { sent.len() } else { uncertain.saturating_sub(count) };
             can_share = !stored.is_unsupported;
             // Otherwise a plain append follows, which has retries and an error.
-            if count > 0 {
+            if count > 0 || !can_share {
                 continue;
             }
         }
@@ -106,7 +106,7 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
                 let later: Vec<_> = in_flight.by_ref().collect().await;
                 let may_be_stored = |result: &Result<_, Error>| result.as_ref().err().is_none_or(Error::may_be_applied);
                 if error.may_be_applied() || later.iter().any(may_be_stored) {
-                    uncertain = sent.len();
+                    uncertain = uncertain.max(1 + later.len());
                 }
                 window = window.halved();
             }
