@@ -197,7 +197,7 @@ async def send(
             continue
         attempts.end(result.failure)
         if result.confirms(stamp):
-            return Stored(result.tail, is_repeat=True)
+            return Stored(result.tail, is_repeat=True, is_rest_unknown=True)
         if result.failure.code != "stream_not_found":
             return result
         if not creates:
