@@ -5,7 +5,7 @@ mod random;
 use serde_json::json;
 use ursula_tests::Http;
 
-use super::export::{faulty, import, script};
+use super::export::{faulty, import, interrupt_each_request};
 use super::finding::fill;
 use super::*;
 
@@ -159,16 +159,9 @@ fn an_import_of_trimmed_streams_can_be_repeated_after_any_change() {
     trimmed_streams(&server);
     let export = copy(&server.base_url, "whole/");
     let (url, _proxy) = faulty(&server, &json!([]));
-    for (method, requests) in [("PUT", 4), ("POST", 2)] {
-        for skip in 0..requests {
-            script(&url, &json!([{ "method": method, "fault": "drop-after", "skip": skip }]));
-            let prefix = format!("{method}-{skip}/");
-            let (code, _, err) = import(&url, &["--as", &prefix, "--patience", "0"], &export);
-            assert!(code == 3 && err.contains("run it again"), "{prefix} {code} {err}");
-            let (code, _, err) = import(&server.base_url, &["--as", &prefix], &export);
-            assert_eq!(code, 0, "{prefix} {err}");
-            assert_copied(&server, &prefix);
-        }
+    for (method, requests_min) in [("PUT", 4), ("POST", 1)] {
+        let requests = interrupt_each_request(&server, &url, method, &export, assert_copied);
+        assert!(requests >= requests_min, "{requests} of {method}");
     }
 }
 

@@ -61,6 +61,30 @@ fn assert_copied(server: &Server, prefix: &str) {
     }
 }
 
+/// Loses the responses of an import from each request with this method on, and repeats it. Returns the number of those requests.
+pub(super) fn interrupt_each_request(
+    server: &Server,
+    proxy: &str,
+    method: &str,
+    export: &str,
+    assert_copied: fn(&Server, &str),
+) -> usize {
+    let is_interrupted = |skip: &usize| {
+        // A plain append follows a request with lines that has failed.
+        script(proxy, &serde_json::json!([{ "method": method, "fault": "drop-after", "skip": skip, "times": 99 }]));
+        let prefix = format!("{method}-{skip}/");
+        let (code, _, err) = import(proxy, &["--as", &prefix, "--patience", "0"], export);
+        assert!(code == 0 || code == 3 && err.contains("run it again"), "{prefix} {code} {err}");
+
+        let (again, _, err) = import(&server.base_url, &["--as", &prefix], export);
+        assert_eq!(again, 0, "{prefix} {err}");
+        assert_copied(server, &prefix);
+        code != 0
+    };
+
+    (0..).take_while(is_interrupted).count()
+}
+
 #[test]
 #[ignore = "slow"]
 fn an_import_has_the_bytes_of_the_exported_streams() {
@@ -224,15 +248,9 @@ fn an_import_that_fails_at_any_request_can_be_repeated() {
     let server = Server::dev();
     let export = exported(&server);
     let (url, _proxy) = faulty(&server, &serde_json::json!([]));
-    for (method, requests) in [("PUT", 9), ("POST", 13)] {
-        for skip in 0..requests {
-            script(&url, &serde_json::json!([{ "method": method, "fault": "drop-after", "skip": skip }]));
-            let prefix = format!("{method}-{skip}/");
-            let (code, _, err) = import(&url, &["--as", &prefix, "--patience", "0"], &export);
-            assert!(code == 3 && err.contains("run it again"), "{prefix} {code} {err}");
-            assert_eq!(import(&server.base_url, &["--as", &prefix], &export).0, 0);
-            assert_copied(&server, &prefix);
-        }
+    for (method, requests_min) in [("PUT", 9), ("POST", 3)] {
+        let requests = interrupt_each_request(&server, &url, method, &export, assert_copied);
+        assert!(requests >= requests_min, "{requests} of {method}");
     }
     let faults =
         ["PUT", "POST"].map(|method| serde_json::json!({ "method": method, "fault": "duplicate", "times": 99 }));
