@@ -155,8 +155,10 @@ fn a_state_before_the_newest_snapshot_begins_with_the_replaced_one() {
     assert_eq!((&*old.text(), old.header("stream-fold-start")), ("6", None));
     push(&server, "sum", "", "sum");
 
-    // The forks do not depend on their source.
+    // The forks depend neither on their source, nor on its cached states.
     assert_eq!(server.request("DELETE", path, &[], "").status, 204);
+    server.gateway().kill();
+    let server = start(3_600_000);
     assert_eq!(["early", "late"].map(|name| read(&server, name, "")), ["8", "32"].map(complete));
     assert_eq!(read(&server, "late", &at_between), complete("8"));
 }

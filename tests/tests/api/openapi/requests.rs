@@ -195,7 +195,8 @@ fn appends() -> Vec<Request> {
         request("append", "/shop/closed", 409).with(TEXT).body("+"),
         request("append", "/shop/kept", 204).with(JSON).body("[1,2]"),
         request("append", "/shop/old", 204).with("Stream-Closed: true"),
-        request("appendToMany", "/shop/__ds/append?wait=60000&order=lines", 200).body("{\"stream\":\"missing\",\"data\":1}"),
+        request("appendToMany", "/shop/__ds/append?wait=60000&order=lines", 200)
+            .body("{\"stream\":\"missing\",\"data\":1}"),
         request("appendToMany", "/shop/__ds/append", 400),
         request("exportTelemetry", "/shop/__ds/otlp/v1/traces", 200).with(JSON).with("Stream-TTL: 60").body("{}"),
         request("exportTelemetry", "/shop/__ds/otlp/v1/logs", 400).with(JSON),
