@@ -96,6 +96,9 @@ measure script *flags:
     cargo build --release -p ursula
     python3 -B bench/{{ script }}.py {{ flags }}
 
+# Count the instructions for a token: `just instructions --top 20 --loads line`, or with `--cluster`; needs valgrind
+instructions *flags: (measure "instructions" flags)
+
 # Load on a cluster of processes that are killed, frozen and cut off; checks every response: `just soak --minutes 60`
 soak *flags:
     cargo build --release --workspace --bins
