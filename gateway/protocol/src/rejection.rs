@@ -208,12 +208,10 @@ pub enum ProtocolError {
     /// A line of an append to many streams has not the right members.
     #[error("the line is no valid append: {0}")]
     InvalidLine(String),
-    /// Such a line must follow one that has failed.
-    #[error(
-        "the line was not applied, because an earlier line that it must follow has failed: send it again after that one"
-    )]
+    /// An earlier line for the same stream has failed; with `order=lines`, any earlier line.
+    #[error("the server skipped this line, because an earlier line failed: resolve that line, then resend this line")]
     EarlierLineFailed,
-    /// Such a line exceeds [`LINE_BYTES_MAX`].
+    /// A line of an append to many streams exceeds [`LINE_BYTES_MAX`].
     #[error("the line is larger than {LINE_BYTES_MAX} bytes: send its messages as a plain append")]
     LineTooLarge,
     /// The body of an append to many streams is blank.
