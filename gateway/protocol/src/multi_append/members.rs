@@ -137,7 +137,7 @@ impl Members<'_> {
     pub(super) fn append(&self, key: StreamKey, json: &ContentType) -> Result<AppendParts, ProtocolError> {
         let content_type = match (&self.content_type, &self.base64) {
             (Some(text), _) => body::checked_type(text)?.ok_or(ProtocolError::MissingContentType)?,
-            (None, Some(_)) => ContentType::parse("application/octet-stream"),
+            (None, Some(_)) => ContentType::default(),
             (None, None) => json.clone(),
         };
         let producer = |it: &ProducerMembers<'_>| checked_producer(it.id.trim_ascii(), Some(it.epoch), Some(it.seq));
