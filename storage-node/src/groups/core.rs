@@ -279,9 +279,12 @@ impl Core {
             let joins = |other: &&Proposal| other.group == first.group && matches!(other.op, Op::Append(_));
             let appends = proposals.as_slice().iter().take_while(joins).count();
 
-            match self.group(first.group).filter(|_| appends > 1) {
-                Some(group) => group.enqueue_all(&mut proposals, appends),
-                None => proposals.by_ref().take(appends.max(1)).for_each(|proposal| self.propose(proposal)),
+            if appends > 1
+                && let Some(group) = self.group(first.group)
+            {
+                group.enqueue_all(&mut proposals, appends);
+            } else {
+                proposals.by_ref().take(appends.max(1)).for_each(|proposal| self.propose(proposal));
             }
         }
     }

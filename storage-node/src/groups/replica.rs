@@ -142,9 +142,7 @@ impl Group {
 
     /// Queues an op for the next entry, or refuses it because of load. Apply decides everything else.
     pub(crate) fn enqueue(&self, proposal: Proposal) {
-        if let Err((reply, error)) = self.admit(proposal) {
-            reply.send(Err(error));
-        }
+        self.enqueue_into(proposal, None);
     }
 
     /// The same for the next `count` of some ops that have arrived together.
@@ -152,9 +150,13 @@ impl Group {
         let room = self.queue.borrow().reserve_shared(&proposals.as_slice()[..count]);
 
         for proposal in proposals.take(count) {
-            if let Err((reply, error)) = self.admit_into(proposal, room.as_ref()) {
-                reply.send(Err(error));
-            }
+            self.enqueue_into(proposal, room.as_ref());
+        }
+    }
+
+    fn enqueue_into(&self, proposal: Proposal, shared: Option<&Room>) {
+        if let Err((reply, error)) = self.admit_into(proposal, shared) {
+            reply.send(Err(error));
         }
     }
 
