@@ -16,7 +16,7 @@ export const REQUEST_BYTES_MAX = 512 << 10
 /** The deepest nesting of a message. */
 const LEVELS_MAX = 126
 /** The largest append of the server. */
-const APPEND_BYTES_MAX = 16 << 20
+export const APPEND_BYTES_MAX = 16 << 20
 
 /** The encoder for a type of stream. */
 export class Encoder {

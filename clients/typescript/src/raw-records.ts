@@ -1,5 +1,6 @@
 // The records of a binary stream as `bytes=raw` sends them: each is a line, and then its bytes.
 
+import { APPEND_BYTES_MAX } from "./encode.js"
 import { malformed } from "./errors.js"
 import { recordOf } from "./events.js"
 import type { RecordJson } from "./events.js"
@@ -8,7 +9,6 @@ export const RAW_RECORDS = "application/vnd.ursula.records"
 
 const LINE_FEED = 0x0a
 const LINE_LENGTH_MAX = 1024
-const RECORD_BYTES_MAX = 16 << 20
 
 /** Splits a body into records. */
 export class RawRecords {
@@ -43,7 +43,7 @@ export class RawRecords {
 
     const record = recordOf(this.#line)
     const { bytes = -1 } = record
-    if (!(bytes >= 0 && bytes <= RECORD_BYTES_MAX)) throw malformed("a record without a valid size")
+    if (!(bytes >= 0 && bytes <= APPEND_BYTES_MAX)) throw malformed("a record without a valid size")
 
     record.data = this.#missing = new Uint8Array(bytes)
     this.#record = record
