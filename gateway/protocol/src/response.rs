@@ -15,8 +15,9 @@ use crate::status;
 
 pub(crate) const TRUE: HeaderValue = HeaderValue::from_static("true");
 pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
-/// One object on each line.
+/// A line of JSON for each record, followed by the bytes of the record.
 pub(crate) const RAW_RECORDS: HeaderValue = HeaderValue::from_static("application/vnd.ursula.records");
+/// One object on each line.
 pub(crate) const NDJSON: HeaderValue = HeaderValue::from_static("application/x-ndjson");
 pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 /// Caches must revalidate the response, because streams grow and snapshots can be replaced.

@@ -8,7 +8,7 @@ use crate::indexes::stored_deadlines;
 use crate::stream::{Life, Presence};
 use crate::{Effect, State, View, soft_delete, trim};
 
-/// Largest number of deadlines that one command handles before the group [works in batches](State::works_in_batches).
+/// The batch size of `Op::Expire`, in deadlines, until an `Op::Maintenance` sets the batch size of the group.
 pub(crate) const EXPIRE_STREAMS_MAX: usize = 1000;
 
 /// Deletes a stream. A published upload stays: it ends with its snapshot.

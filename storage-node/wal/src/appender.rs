@@ -160,7 +160,7 @@ impl Appender {
         self.shared.release(group);
     }
 
-    /// Writes sync proofs, a batch that proves that the batch before it was synced. Without this proof, damage
+    /// Writes a batch of sync proofs, which show that the previous batch was synced. Without a proof, damage
     /// to the end of an idle log looks like a write that a crash cut off. Returns whether there is anything to
     /// write.
     pub fn mark_idle(&mut self) -> bool {

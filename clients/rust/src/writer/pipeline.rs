@@ -54,7 +54,7 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
             number += count as u64;
             uncertain = if stored.is_uncertain { sent.len() } else { uncertain.saturating_sub(count) };
             can_share = !stored.is_unsupported;
-            // Otherwise a plain append follows, which has retries and an error.
+            // If the request stored no line, a plain append follows. Only that path retries and reports the error.
             if count > 0 || !can_share {
                 continue;
             }

@@ -311,7 +311,7 @@ pub(super) fn trim(name: &str, to: u64) -> Op {
     Op::Trim(Trim { key: key(name), to: Offset(to), cut: None })
 }
 
-/// An upload for a stream, in one batch.
+/// An upload for a stream, in one piece.
 pub(super) fn upload(name: &str, upload: u64, body: &'static str) -> Create {
     let body = Bytes::from_static(body.as_bytes());
     Create { key: key(name).companion(upload), lifetime: Lifetime::Ttl(900), body, ..create(name) }
