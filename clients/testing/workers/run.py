@@ -37,7 +37,7 @@ async def passes(scenario: Scenario, world: World, permits: asyncio.Semaphore) -
 
 async def run(launcher: Launcher, chosen: list[tuple[Scenario, str]], jobs: int) -> list[bool]:
     # Otherwise each start of a Python program may compile the library again.
-    compileall.compile_dir(ROOT / "clients/python/ursula_client", maxlevels=0, quiet=1)
+    compileall.compile_dir(ROOT / "clients/python/ursula_client", quiet=1)
     without_tokens = launcher.single(name="open")
     with_tokens = launcher.single("--token-keys", write_keys(launcher.folder), name="tokens")
 

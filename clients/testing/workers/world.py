@@ -24,6 +24,7 @@ SUBSCRIPTION = "/__ds/subscriptions/jobs"
 # A lease that is neither renewed nor lost while a scenario waits, so that neither hides a fault.
 LONG_LEASE_MS = 300_000
 SHORT_LEASE_MS = 6000
+LEASE_MS_MIN = 1000
 HOUR_MS = 3_600_000
 TRACE_LINES_MAX = 60
 
@@ -135,13 +136,19 @@ class World(contextlib.AsyncExitStack):
         return next((link.get(field) for link in description["streams"] if link["path"] == stream), None)
 
     async def drained(self, *dead: Any) -> None:
-        """Waits until no stream has work, and compares the dead letters."""
+        """Waits until no stream has work, and compares the dead letters. Each progress renews the patience."""
+        known: object = None
 
-        async def is_drained() -> bool:
+        async def has_changed() -> bool:
+            nonlocal known
+            before = known
             description = await self.description()
-            return not description["streams"] and not description.get("has_backlog")
+            known = {link["path"]: link["acked_offset"] for link in description["streams"]}, bool(description.get("has_backlog"))
+            return known != before
 
-        await until("all events to be acknowledged", is_drained)
+        while known != ({}, False):
+            await until("all events to be acknowledged", has_changed)
+
         letters = [letter["data"] for letter in await self.read("dead")]
         same("dead letters", sorted(letters, key=str), sorted(dead, key=str))
 
@@ -165,6 +172,16 @@ class World(contextlib.AsyncExitStack):
         self.workers.append(worker)
         self.push_async_callback(worker.kill)
         return worker
+
+    async def crash(self, worker: Worker, stream: str) -> None:
+        """Kills a worker, and lets a short lease expire in place of its long one. A starved worker would lose a short lease too early."""
+        await worker.kill()
+        await self.revoke(stream)
+
+        await self.request("PATCH", SUBSCRIPTION, {"lease_ttl_ms": LEASE_MS_MIN})
+        await self.request("POST", f"{SUBSCRIPTION}/claim", {"worker": "crashed", "pending_only": True})
+        # A lease keeps the time with which it began.
+        await self.request("PATCH", SUBSCRIPTION, {"lease_ttl_ms": self.settings["lease_ttl_ms"]})
 
     async def rest(self, *dead: Any) -> list[Any]:
         """Lets a new worker handle what is left, and returns its events."""

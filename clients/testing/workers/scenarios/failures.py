@@ -5,7 +5,7 @@ import time
 from ..program import Call
 from ..relay import ALWAYS
 from ..waiting import mentions, same, until
-from ..world import HOUR_MS, SHORT_LEASE_MS, World, scenario
+from ..world import HOUR_MS, World, scenario
 
 
 @scenario()
@@ -15,7 +15,8 @@ async def a_failure_does_not_blame_streams_that_are_still_read(world: World) -> 
     reads = world.relay.hold("GET .*/jobs/[1-7]")
     worker = await world.worker(concurrency=8)
     (await worker.expect(0)).fail()
-    await until("the report of the failure", lambda: world.relay.seen("/renew$"))
+    # The worker also renews an empty list of leases if its claim is slow.
+    await until("the report of the failure", lambda: any(each.body["leases"] for each in world.relay.seen("/renew$")))
     worker.succeed_from_now_on()
     reads.open()
     mentions(await worker.error(), "scenario failure")
@@ -149,15 +150,15 @@ async def with_retry_a_failed_read_blames_no_event(world: World) -> None:
 
 @scenario()
 async def only_the_event_that_crashes_workers_becomes_a_dead_letter(world: World) -> None:
-    await world.subscribe(SHORT_LEASE_MS // 2, max_attempts=2)
+    await world.subscribe(max_attempts=2)
     await world.append("jobs/a", "first", "second", "fatal", "last")
-    # The lease that acknowledges the healthy events ends with progress, and is no attempt.
-    for _ in range(5):
+
+    # The first crash is blamed on the first event, so the next worker acknowledges each event before it goes on.
+    for healthy in (["first", "second"], ["first", "second"], []):
         worker = await world.worker()
-        while (call := await worker.next()).data in ("first", "second"):
-            call.succeed()
-        if call.data == "last":
-            call.succeed()
-            break
-        await worker.kill()
-    await world.drained("fatal")
+        for data in healthy:
+            (await worker.expect(data)).succeed()
+        await worker.expect("fatal")
+        await world.crash(worker, "jobs/a")
+
+    same("later events", await world.rest("fatal"), ["last"])
