@@ -18,7 +18,7 @@ from .outbox import BUFFER_BYTES, Entry, Outbox, busy
 from .producer import Target, error_of, random_id, send
 from .reader import Reader
 from .session import Attempts, Session
-from .wire import Append, Refused, Stamp
+from .wire import Append, LineEncoder, Refused, Stamp
 
 # Idle outboxes that a client keeps, so that `append` needs no new producer for each message.
 OUTBOXES_MAX = 1000
@@ -99,11 +99,12 @@ class Appends:
             name, epoch = self._idle_ids.pop() if self._idle_ids else (random_id(), 0)
         append = Append(body_of(is_json(target.content_type), [entry.body]), entry.settings, condition=offset)
         stamp = Stamp(name, epoch)
+        encoder = LineEncoder(target.name, target.content_type, name)
         attempts = Attempts(target.session, "POST")
         try:
             if outbox and (earlier := outbox.settled()):
                 await outbox.wait(earlier)
-            result = await send(target, append, stamp, attempts, creates=offset == ZERO)
+            result = await send(target, encoder, append, stamp, attempts, creates=offset == ZERO)
         finally:
             ended.set_result(None)
             with self._locked():

@@ -17,7 +17,7 @@ from .errors import FencedError, UrsulaError
 from .retries import Failure
 from .sender import LINE_BYTES, Next, Outcome, outcome_of
 from .session import Attempts, Session
-from .wire import Append, Refused, Result, Stamp, Stored
+from .wire import Append, LineEncoder, Refused, Result, Stamp, Stored
 
 NAME_MAX = 256
 NUMBER_MAX = (1 << 53) - 1
@@ -80,7 +80,7 @@ class Producer:
         self._fence = fence
         self._stamp = Stamp(name or random_id(), fence.epoch if fence else 0)
         """That of the next append."""
-        self.encoder = wire.LineEncoder(target.name, target.content_type, self._stamp.producer)
+        self.encoder = LineEncoder(target.name, target.content_type, self._stamp.producer)
         self._needs_epoch = self._is_shared and not fence
         self._has_stored = False
         self.precondition: Future[None] | None = None
@@ -123,7 +123,7 @@ class Producer:
             if self._needs_epoch:
                 result = await self._claim(append, creates, attempts)
             if result is None:
-                result = await send(self._target, append, self._stamp, attempts, creates, outcome)
+                result = await send(self._target, self.encoder, append, self._stamp, attempts, creates, outcome)
                 outcome = None
             if isinstance(result, Stored):
                 self.note_stored(result)
@@ -161,7 +161,7 @@ class Producer:
         # This number is never the next one, so the server refuses the append and returns the state of the producer.
         stamp = Stamp(self._stamp.producer, 0, NUMBER_MAX)
         probes = Attempts(self._target.session, is_of_run=attempts.is_of_run)
-        result = await send(self._target, Append(b"0", append.settings), stamp, probes, creates)
+        result = await send(self._target, self.encoder, Append(b"0", append.settings), stamp, probes, creates)
         first = 1
         if isinstance(result, Refused):
             is_new = creates and result.failure.code == "stream_not_found" and line_can_create(self._target, result)
@@ -179,6 +179,7 @@ class Producer:
 
 async def send(
     target: Target,
+    encoder: LineEncoder,
     append: Append,
     stamp: Stamp,
     attempts: Attempts,
@@ -188,7 +189,7 @@ async def send(
     """Sends an append until its stream stores or refuses it. Continues after an `outcome` of its line."""
     creations = 0
     while True:
-        result = await attempt(target, append, stamp, attempts, outcome)
+        result = await attempt(target, encoder, append, stamp, attempts, outcome)
         outcome = None
         if isinstance(result, Stored):
             return result
@@ -222,7 +223,9 @@ def line_can_create(target: Target, missing: Refused) -> bool:
     return missing.is_of_line and target.content_type == "application/json"
 
 
-async def attempt(target: Target, append: Append, stamp: Stamp, attempts: Attempts, outcome: Outcome | None) -> Result:
+async def attempt(
+    target: Target, encoder: LineEncoder, append: Append, stamp: Stamp, attempts: Attempts, outcome: Outcome | None
+) -> Result:
     """Sends an append as lines, if it is short and the first one for its stream. Otherwise it is plain."""
     sender = target.session.sender(target.bucket)
     plain = partial(send_plain, target, append, stamp)
@@ -235,7 +238,7 @@ async def attempt(target: Target, append: Append, stamp: Stamp, attempts: Attemp
         attempts.begin()
         if not fits_line(append) or target.name in sender.streams:
             return await plain()
-        lines = wire.LineEncoder(target.name, target.content_type, stamp.producer).lines_of(append, stamp)
+        lines = encoder.lines_of(append, stamp)
         sender.streams.add(target.name)
         try:
             outcome = outcome_of(await sender.queues[level].send(lines, target.session.exchange, None if append.creates else plain))
