@@ -175,21 +175,20 @@ def decode(content_type: str, body: bytes) -> Any:
 def from_record(record: dict[str, Any], stream: str) -> Event:
     """An object of the format `records`."""
     data = base64.b64decode(record["base64"]) if "base64" in record else record.get("data")
-    time = record.get("time")
-    return Event(
-        data,
-        record["offset"],
-        record["next"],
-        datetime.fromisoformat(time.replace("Z", "+00:00")) if time else None,
-        record.get("stream", stream),
-    )
+    return Event(data, record["offset"], record["next"], time_of_record(record.get("time")), record.get("stream", stream))
 
 
-def from_lines(lines: bytes, stream: str) -> list[Event]:
-    """Objects of the format `records`, with line feeds between them."""
+@lru_cache(maxsize=1)
+def time_of_record(text: str | None) -> datetime | None:
+    """The messages of an append have the same time."""
+    return datetime.fromisoformat(text.replace("Z", "+00:00")) if text else None
+
+
+def from_lines(lines: list[str], stream: str) -> list[Event]:
+    """Objects of the format `records`."""
     # One call of the parser for all lines is several times faster than one for each.
-    records = json.loads(b"[" + lines.replace(b"\n", b",") + b"]")
-    if len(records) != lines.count(b"\n") + 1:
+    records = json.loads(f"[{','.join(lines)}]")
+    if len(records) != len(lines):
         raise ValueError("each line must have one record")
 
     return [from_record(record, stream) for record in records]
@@ -201,7 +200,7 @@ def take_lines(received: bytearray, new: int, stream: str) -> list[Event]:
     if end < 0:
         return []
 
-    lines = bytes(received[:end])
+    lines = received[:end].decode().split("\n")
     del received[: end + 1]
     return from_lines(lines, stream)
 

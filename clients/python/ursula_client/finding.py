@@ -76,7 +76,7 @@ async def last(session: Session, path: str, name: str, count: int, end: Position
             raise malformed(f"the offset does not go back from {start}")
         start, reached, bound = earlier, reached or answer.header("stream-next-offset"), before(earlier)
         with parsing("record"):
-            newest_first += [events.from_record(json.loads(line), name) for line in reversed(answer.body.splitlines())]
+            newest_first += reversed(events.from_lines([line.decode() for line in answer.body.splitlines()], name))
     if 0 < len(newest_first) < count:
         newest_first[-1].after_trim = not is_start(start)
     return newest_first[::-1], reached

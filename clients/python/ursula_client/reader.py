@@ -8,6 +8,8 @@ from collections.abc import AsyncGenerator, Awaitable, Mapping
 from contextlib import aclosing, closing
 from dataclasses import dataclass
 from datetime import datetime
+from itertools import groupby
+from operator import attrgetter
 from urllib.parse import quote
 
 from . import events, retries
@@ -20,7 +22,7 @@ from .http import Lost, Response
 from .live import connections
 from .offsets import are_comparable, have_same_check, without_check
 from .session import Attempts, Session
-from .sse import EVENT_BYTES_MAX
+from .sse import EVENT_BYTES_MAX, ServerEvent
 
 # The most messages of a response.
 PAGE = 1_000_000
@@ -145,17 +147,7 @@ class Reader:
                         if received:
                             hint.close()
 
-                        batch: list[Event] = []
-                        is_closed = False
-                        for event in received:
-                            if event.event == "control":
-                                with parsing("event"):
-                                    control = json.loads(event.data)
-                                    self._position, is_closed = str(control["streamNextOffset"]), "streamClosed" in control
-                            elif event.event == "data":
-                                with parsing("record"):
-                                    record = events.from_record(json.loads(event.data), self._name)
-                                batch += self._advance([record])
+                        batch, is_closed = self._accept(received)
                         if batch:
                             yield batch
                         if is_closed:
@@ -171,6 +163,22 @@ class Reader:
                     await asyncio.sleep(POLL_SECONDS)
                 else:
                     raise
+
+    def _accept(self, received: list[ServerEvent]) -> tuple[list[Event], bool]:
+        """Moves behind a part of an event stream. Returns its messages, and whether the stream is closed."""
+        batch: list[Event] = []
+        is_closed = False
+        for kind, group in groupby(received, attrgetter("event")):
+            lines = [event.data for event in group]
+            if kind == "data":
+                with parsing("record"):
+                    batch += self._advance(events.from_lines(lines, self._name))
+            elif kind == "control":
+                with parsing("event"):
+                    control = json.loads(lines[-1])
+                    self._position, is_closed = str(control["streamNextOffset"]), "streamClosed" in control
+
+        return batch, is_closed
 
     def _live_target(self) -> str:
         # Only a stream that exists has a "now". After any other offset a missing stream was deleted, which the reader must learn at once.
