@@ -16,8 +16,9 @@ from unittest import mock
 
 from ursula_client import AsyncUrsula, Event, Subscription, UrsulaError
 from ursula_client.work.lease import Lease, Report
+from ursula_client.work.threads import ThreadRunner
 
-from .support import PATIENCE_SECONDS, Proxy, ServerTest, eventually, in_background, subscribe
+from .support import PATIENCE_SECONDS, Proxy, ServerTest, eventually, in_background, set_hedge_delay, subscribe
 
 ROOT = Path(__file__).parents[3]
 
@@ -66,6 +67,37 @@ class Workers(ServerTest):
 
         subscription.work(handle, until_idle=True)
         self.assertEqual(seen, ["first", 2, 3])
+
+    def test_jobs_use_the_same_connections(self) -> None:
+        set_hedge_delay(self, PATIENCE_SECONDS)
+        proxy = self.proxy()
+        subscription = self.prepare(proxy, leases="stream")
+        for number in range(20):
+            self.client.stream(f"{subscription.name}/{number}").append(number)
+
+        subscription.work(lambda _: None, until_idle=True)
+
+        reads = [request for request in proxy.report()["requests"] if "format=records" in request["path"]]
+        self.assertEqual(len(reads), 20)
+        self.assertLess(len({read["connection"] for read in reads}), 10)
+
+    def test_a_thread_handles_plain_events_in_a_row_until_a_stop(self) -> None:
+        subscription = self.prepare()
+        self.client.stream(f"{subscription.name}/a").append_many(range(6))
+        stop = threading.Event()
+        seen: list[int] = []
+
+        def handle(event: Event) -> None:
+            seen.append(event.data)
+            if event.data == 3:
+                stop.set()
+
+        with mock.patch.object(ThreadRunner, "call", autospec=True, side_effect=ThreadRunner.call) as switch:
+            subscription.work(handle, stop=stop)
+        self.assertEqual((seen, switch.call_count), ([0, 1, 2, 3], 1))
+
+        subscription.work(handle, until_idle=True)
+        self.assertEqual(seen, list(range(6)))
 
     def test_a_worker_handles_as_many_streams_at_a_time_as_it_may(self) -> None:
         for leases in ("stream", "subscription"):

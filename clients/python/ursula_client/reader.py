@@ -97,7 +97,8 @@ class Reader:
                     if batch := self._advance(batch)[:limit]:
                         limit = None if limit is None else limit - len(batch)
                         yield batch
-                    if is_last:
+                    # A response that is read to its end leaves its connection to the next request.
+                    if is_last and end != response.headers["stream-next-offset"]:
                         return
             except Lost as error:
                 await self._attempts.failed(retries.lost(f"the response broke off ({error})"))

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 values_of = attrgetter(*(field.name for field in fields(Event)))
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True)
 class Delivery:
     """What an event knows about its lease."""
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable
+import inspect
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
@@ -58,6 +60,7 @@ class Runner(Protocol):
     """Runs the functions of the program."""
 
     event_type: type[LeasedEvent]
+    has_threads: bool
 
     async def call(self, function: Callable[[], object]) -> Outcome:
         """Also awaits the result. Passes a cancellation on, and returns only when the function has ended."""
@@ -84,11 +87,17 @@ class Owner(Protocol):
 class Job:
     """Takes one slot of the worker until its `task` ends."""
 
+    _event: Event
+    _steps: Steps
+    """Those of `_event`, which is the current one."""
+
     def __init__(self, worker: Owner, lease: Lease, link: Link) -> None:
         self.lease = lease
         self._link = link
         self._worker = worker
+        self._stream = worker.source.open_stream(link.stream)
         self._writers = Writers(lease, link, worker.reporter.wake)
+        self._queued: deque[Event] = deque()
         self._attempt = link.attempt
         """That of the current event."""
         self._must_acknowledge = False
@@ -138,20 +147,28 @@ class Job:
 
     async def _serve_all(self) -> None:
         link = self._link
-        async with aclosing(pending(self._worker.source, link)) as events:
-            async for event in events:
-                if not await self._serve(event):
-                    return
-                link.done = event.next
-                self._attempt = 1
+        async with aclosing(pending(self._worker.source, link)) as batches:
+            async for batch in batches:
+                self._queued.extend(batch)
+                while self._queued:
+                    self._event = self._queued.popleft()
+                    if not await self._serve(self._event):
+                        return
+                    self._note_done()
+
                 if link.done < link.tail and not self._may_go_on:
                     return
+
         # The last claimed events can be trimmed.
         link.done = max(link.done, link.tail)
         link.is_finished = True
 
+    def _note_done(self) -> None:
+        self._link.done = self._event.next
+        self._attempt = 1
+
     async def _serve(self, event: Event) -> bool:
-        """Returns whether the event is done."""
+        """Returns whether the current event is done. That can be a later one than `event`."""
         if not self._may_go_on:
             return False
         selection = await self._select(event)
@@ -170,27 +187,23 @@ class Job:
         self._must_acknowledge = False
         self._has_skipped_gap = False
 
-        stream = self._worker.source.open_stream(event.stream)
         if self._worker.interrupts is None:
-            return await self._handle(stream, event)
+            return await self._handle()
 
-        with self._worker.interrupts.watch(stream, event, self.lease.loss) as self._watch:
+        with self._worker.interrupts.watch(self._stream, event, self.lease.loss) as self._watch:
             await self._watch.scan()
-            return self._may_go_on and await self._handle(stream, event)
+            return self._may_go_on and await self._handle()
 
     async def _select(self, event: Event) -> Outcome:
         where = self._worker.options.where
-        if where is None:
-            return Outcome(subscription_of_record(event.data) is None)
         if callable(where):
             return await self._worker.runner.call(partial(call_predicate, where, event))
-        return Outcome(has_fields(event.data, where))
+        return Outcome(is_selected(event, where))
 
     async def _move_cursor(self) -> None:
         """A crash counts against the event at the cursor, which must be neither skipped nor near its last attempt."""
         link = self._link
-        is_repeated = link.attempt is not None and link.attempt > 1
-        if link.has_progress and (self._must_acknowledge or is_repeated):
+        if link.has_progress and (self._must_acknowledge or link.attempt > 1):
             link.acknowledged = asyncio.get_running_loop().create_future()
             self._worker.reporter.wake()
             await link.acknowledged
@@ -198,40 +211,65 @@ class Job:
             # A handler that never awaits must leave time for renewals.
             await asyncio.sleep(0)
 
-    async def _handle(self, stream: AsyncStream, event: Event) -> bool:
-        key = event_key(self._worker.source.name, event)
-        steps = Steps(stream, event, key, self._writers, self._watch)
-
+    async def _handle(self) -> bool:
+        self._steps = self._new_steps()
         self._is_handling = True
         try:
             if self._watch:
-                error = await self._call_watched(event, steps, self._watch)
+                error = await self._call_watched(self._watch)
             else:
-                error = await self._call(self._worker.options.handler, event, steps)
+                error = await self._error_of(self._call_for_queued)
 
             # A stream remembers few keys of timers, so a crash must not repeat a long row of such events.
-            self._must_acknowledge = steps.has_read
-            return await self._conclude(event, error)
+            self._must_acknowledge = self._steps.has_read
+            return await self._conclude(error)
         finally:
             self._is_handling = False
 
-    async def _call(self, handler: Callable[[Any], Any], event: Event, steps: Steps, watch: Watch | None = None) -> BaseException | None:
-        worker = self._worker
-        keys = TimerKeys(steps.key)
-        loss = watch.ending if watch else self.lease.loss
-        delivery = Delivery(self._attempt, loss, self._writers, worker.source.open_stream, keys, steps, watch)
+    def _new_steps(self) -> Steps:
+        key = event_key(self._worker.source.name, self._event)
+        return Steps(self._stream, self._event, key, self._writers, self._watch)
 
-        leased = worker.runner.event_type._of(event, delivery)
-        outcome = await worker.runner.call(partial(call_handler, handler, leased))
+    async def _error_of(self, function: Callable[[], object]) -> BaseException | None:
+        outcome = await self._worker.runner.call(function)
         return outcome.result if isinstance(outcome.result, Retry) else outcome.error
 
-    async def _call_watched(self, event: Event, steps: Steps, watch: Watch) -> BaseException | None:
+    def _call(self, handler: Callable[[Any], Any], watch: Watch | None = None) -> object:
+        worker = self._worker
+        keys = TimerKeys(self._steps.key)
+        loss = watch.ending if watch else self.lease.loss
+        delivery = Delivery(self._attempt, loss, self._writers, worker.source.open_stream, keys, self._steps, watch)
+
+        return call_handler(handler, worker.runner.event_type._of(self._event, delivery))
+
+    def _call_for_queued(self) -> object:
+        """Calls the handler. A thread goes on with the next events, because a switch to the event loop costs more than an event."""
+        while True:
+            result = self._call(self._worker.options.handler)
+            if not self._worker.runner.has_threads or self._needs_event_loop(result):
+                return result
+
+            self._note_done()
+            self._event = self._queued.popleft()
+            self._steps = self._new_steps()
+
+    def _needs_event_loop(self, result: object) -> bool:
+        """Whether anything must happen between a handler that has returned this result and the next one."""
+        is_done = not (isinstance(result, Retry) or inspect.isawaitable(result) or self._writers.has_unflushed)
+        must_acknowledge = self._steps.has_read or self._link.attempt > 1
+        if not is_done or must_acknowledge or self._is_cancelled or not self._may_go_on:
+            return True
+
+        where = self._worker.options.where
+        return not self._queued or callable(where) or not is_selected(self._queued[0], where)
+
+    async def _call_watched(self, watch: Watch) -> BaseException | None:
         """Calls the handler unless it is interrupted already, and `on_interrupt` after an interruption."""
         options = self._worker.options
         error: BaseException | None = None
         if not watch.is_interrupted:
             watch.cancel_handler = self.task.cancel
-            error = await self._call(options.handler, event, steps, watch)
+            error = await self._error_of(partial(self._call, options.handler, watch))
             if watch.cancel_handler is None:
                 uncancel()
             watch.cancel_handler = None
@@ -242,20 +280,20 @@ class Job:
         if self._is_cancelled or self._worker.error is not None:
             return asyncio.CancelledError()
         if isinstance(error, Exception) and not isinstance(error, FencedError):
-            log.warning("the interrupted handler of a message of %s has ended with %r", event.stream, error)
+            log.warning("the interrupted handler of a message of %s has ended with %r", self._link.stream, error)
 
         try:
-            await steps.finish_interrupted()
+            await self._steps.finish_interrupted()
         except (UrsulaError, asyncio.CancelledError) as failure:
             return failure
-        return await self._call(options.on_interrupt, event, steps) if options.on_interrupt else None
+        return await self._error_of(partial(self._call, options.on_interrupt)) if options.on_interrupt else None
 
-    async def _conclude(self, event: Event, error: BaseException | None) -> bool:
+    async def _conclude(self, error: BaseException | None) -> bool:
         if error is None:
             error = await self._flush()
         is_lost = self.lease.loss.is_set()
         if is_lost:
-            log.warning(LOST, event.stream, self.lease.seconds)
+            log.warning(LOST, self._link.stream, self.lease.seconds)
         if error is None:
             return not is_lost
         await self._note_error(error)
@@ -300,6 +338,10 @@ class Job:
             self._worker.fail(error)
 
 
+def is_selected(event: Event, fields: Mapping[str, Any] | None) -> bool:
+    return subscription_of_record(event.data) is None if fields is None else has_fields(event.data, fields)
+
+
 def is_fatal(error: BaseException | None) -> bool:
     """Whether it ends the worker, and is no attempt."""
     if error is None or isinstance(error, asyncio.CancelledError):
@@ -307,8 +349,8 @@ def is_fatal(error: BaseException | None) -> bool:
     return isinstance(error, UnusableFunctionError) or not isinstance(error, Exception)
 
 
-async def pending(source: Source, link: Link) -> AsyncGenerator[Event, None]:
-    """The claimed events of a stream. After a trim they continue with the earliest one.
+async def pending(source: Source, link: Link) -> AsyncGenerator[list[Event], None]:
+    """The claimed events of a stream, in parts. After a trim they continue with the earliest one.
 
     They also continue after events whose loss an operator has accepted.
     """
@@ -322,8 +364,7 @@ async def pending(source: Source, link: Link) -> AsyncGenerator[Event, None]:
                 async for batch in batches:
                     batch[0].after_trim |= after_trim
                     after_trim = False
-                    for event in batch:
-                        yield event
+                    yield batch
             return
         except TrimmedError as trimmed:
             if not trimmed.earliest or trimmed.earliest <= start:

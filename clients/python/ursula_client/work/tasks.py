@@ -32,6 +32,7 @@ async def work(source: Source, options: Options) -> None:
 
 class TaskRunner:
     event_type: type[LeasedEvent] = AsyncWorkEvent
+    has_threads = False
 
     async def call(self, function: Callable[[], object]) -> Outcome:
         try:

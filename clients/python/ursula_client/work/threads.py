@@ -72,6 +72,7 @@ def work(source: Source, options: Options) -> None:
 
 class ThreadRunner:
     event_type: type[LeasedEvent] = WorkEvent
+    has_threads = True
 
     def __init__(self, slots: list[Slot]) -> None:
         self._idle = slots[::-1]

@@ -38,6 +38,10 @@ class Writers:
             raise ValueError(f"the writer of this lease for {stream.name} has the type {writer.stream.content_type}")
         return writer
 
+    @property
+    def has_unflushed(self) -> bool:
+        return bool(self._unflushed)
+
     async def flush(self) -> None:
         """Raises the error of a writer, also if the handler has caught it."""
         while self._unflushed:
