@@ -63,6 +63,11 @@ pub enum EventData {
 }
 
 impl Event {
+    /// Parses a line of a response to a read of this stream with `format=records`. `None` if it is no record.
+    pub fn from_record(line: &Bytes, stream: &Arc<str>) -> Option<Event> {
+        record(line, stream)
+    }
+
     /// The message.
     ///
     /// # Errors

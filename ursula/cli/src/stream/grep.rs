@@ -1,16 +1,20 @@
 //! `ursula stream grep`: prints the messages of one stream or of many that have a text or match conditions.
 
+mod context;
+
 use std::cell::RefCell;
 use std::io::{IsTerminal, stdout};
+use std::pin::{Pin, pin};
 
 use clap::Args;
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use ursula_client::{Client, Event, EventData, Filter, LastOptions, Position, Search, SearchProgress};
+use ursula_client::{Client, Event, EventData, Filter, Position, Search, SearchProgress};
 use ursula_common::Millis;
 
+use self::context::Gap;
 use super::events::{self, Lines, PROGRESS_INTERVAL};
 use super::excerpt::Wanted;
 use super::filter::filter_of;
@@ -21,6 +25,9 @@ use crate::advice::shell_flag;
 use crate::failure::{End, Failure};
 use crate::format::Format;
 use crate::time_flag::{self, date_of, rfc3339};
+
+/// The most matches whose context is read together.
+const BATCH_MATCHES: usize = 4096;
 
 /// Flags of `ursula stream grep`.
 #[derive(Debug, Args)]
@@ -118,7 +125,7 @@ async fn print_matches(
     let report = move |progress: &SearchProgress| {
         sender.send_replace(progress.clone());
     };
-    let mut matches = match &flags.stream {
+    let matches = match &flags.stream {
         Some(name) => {
             let end = flags.until.map_or(Position::Now, |until| position(Millis(until.0.saturating_sub(1))));
             let events = client.stream(name).read(position(flags.at.unwrap_or(Millis(0)))).to(end);
@@ -136,11 +143,21 @@ async fn print_matches(
         let line = format!("searching for {} s, {found} found{}", time.as_secs(), extent(&printed.borrow()));
         (time >= PROGRESS_INTERVAL).then_some(line)
     };
-    while let Some(event) = printer.lines.next_of(&mut matches, || progress(found)).await? {
-        found += 1;
-        printer.print(event).await?;
+
+    let mut matches = matches.peekable();
+    while let Some(first) = printer.lines.next_of(&mut matches, || progress(found)).await? {
+        let mut batch = vec![first];
+        while batch.len() < BATCH_MATCHES
+            && let Some(Some(Ok(event))) = Pin::new(&mut matches).next_if(Result::is_ok).now_or_never()
+        {
+            batch.push(event);
+        }
+
+        found += batch.len() as u64;
+        printer.print_all(&batch).await?;
     }
-    printer.end_before(None).await?;
+
+    printer.end().await?;
     if found == 0 {
         say("nothing matches");
     }
@@ -148,24 +165,51 @@ async fn print_matches(
 }
 
 impl Printer<'_> {
-    async fn print(&mut self, event: Event) -> Result<(), Failure> {
-        let before = self.end_before(Some(&event)).await?;
+    /// Prints matches, each after its context.
+    async fn print_all(&mut self, matches: &[Event]) -> Result<(), Failure> {
+        let Some(count) = self.flags.shown.context else {
+            return matches.iter().try_for_each(|event| self.print(event));
+        };
+        let last = self.last.as_ref().map(|(last, _)| last.clone());
+        let mut gaps = pin!(context::before_each(self.client, last.as_ref(), matches, count));
+
+        for event in matches {
+            let gap = self.lines.next_of(&mut gaps, || None).await?.expect("each match has a gap before it");
+            self.print_context(gap, Some(event))?;
+            self.print(event)?;
+        }
+        Ok(())
+    }
+
+    /// Prints what follows the last match.
+    async fn end(&mut self) -> Result<(), Failure> {
+        if let (Some(count), Some((last, _))) = (self.flags.shown.context, &self.last) {
+            let gap = Gap::read(self.client, Some(last), None, count).await?;
+            self.print_context(gap, None)?;
+        }
+
+        self.count_before(None);
+        Ok(())
+    }
+
+    fn print(&mut self, event: &Event) -> Result<(), Failure> {
+        let before = self.count_before(Some(event));
         let line = match (&self.flags.shown, self.format) {
             (Shown { count: true, .. }, _) => String::new(),
             (Shown { names_only: true, .. }, Format::Text) => format!("{}\n", event.stream),
             (Shown { names_only: true, .. }, Format::Json) => json_line(&json!({ "name": &*event.stream })),
-            (_, format) => match self.excerpt(&event) {
-                Some(excerpt) => events::text_line(&event, &excerpt),
-                None => events::line(&event, format)?,
+            (_, format) => match self.excerpt(event) {
+                Some(excerpt) => events::text_line(event, &excerpt),
+                None => events::line(event, format)?,
             },
         };
         self.lines.push(&line);
-        self.last = Some((event, before + 1));
+        self.last = Some((event.clone(), before + 1));
         Ok(())
     }
 
-    /// Prints what stands between the last match and the next one. Returns the matches of the latter's stream so far.
-    async fn end_before(&mut self, next: Option<&Event>) -> Result<u64, Failure> {
+    /// Prints the count of a stream that has ended. Returns the matches so far in the stream of the next match.
+    fn count_before(&mut self, next: Option<&Event>) -> u64 {
         let last = self.last.take();
         let same = last.as_ref().filter(|(last, _)| next.is_some_and(|next| next.stream == last.stream));
         if let Some((last, count)) = last.as_ref().filter(|_| self.flags.shown.count && same.is_none()) {
@@ -174,28 +218,19 @@ impl Printer<'_> {
                 Format::Json => json_line(&json!({ "name": &*last.stream, "count": count })),
             });
         }
-        if let Some(count) = self.flags.shown.context {
-            self.print_context(last.as_ref().map(|(last, _)| last), next, count).await?;
-        }
-        Ok(same.map_or(0, |(_, count)| *count))
+        same.map_or(0, |(_, count)| *count)
     }
 
-    /// Prints the messages after one match and before the next, each once. As in grep, `--` marks a gap.
-    async fn print_context(&mut self, last: Option<&Event>, next: Option<&Event>, count: u64) -> Result<(), Failure> {
-        let same = next.filter(|next| last.is_some_and(|last| last.stream == next.stream));
-        let (mut after, mut before) = (Vec::new(), Vec::new());
-        if let Some(last) = last {
-            let end = same.map_or(Position::Now, |next| next.offset.clone().into());
-            after = self.client.stream(&last.stream).read(last.next.clone()).to(end).limit(count).into_vec().await?;
-        }
-        let printed = after.last().or(last).filter(|_| same.is_some()).map(|event| event.next.clone());
-        if let Some(next) = next {
-            let options = LastOptions::default().before(&next.offset);
-            before = self.client.stream(&next.stream).last_with(count, &options).await?.events;
-            before.retain(|event| printed.as_ref().is_none_or(|printed| event.offset >= *printed));
-        }
+    /// Prints the messages after the last match and before the next, each once. As in grep, `--` marks a gap.
+    fn print_context(&mut self, Gap { after, mut before }: Gap, next: Option<&Event>) -> Result<(), Failure> {
+        let last = self.last.as_ref().map(|(last, _)| last);
+        let is_same_stream = last.zip(next).is_some_and(|(last, next)| last.stream == next.stream);
+        let printed = after.last().or(last).filter(|_| is_same_stream).map(|event| event.next.clone());
+
+        before.retain(|event| printed.as_ref().is_none_or(|printed| event.offset >= *printed));
         let has_gap =
             last.is_some() && before.first().or(next).is_some_and(|first| Some(&first.offset) != printed.as_ref());
+
         for event in &after {
             self.lines.push(&events::line(event, self.format)?);
         }
