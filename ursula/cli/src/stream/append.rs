@@ -12,6 +12,7 @@ use ursula_client::{Client, ContentKind, Error, EventData, Offset, Stream, Write
 use ursula_common::encoding::Decoder;
 use ursula_common::limits::APPEND_BYTES_MAX;
 
+use super::archive::other_charset;
 use super::input::Input;
 use super::lines::{self, Progress, Stored};
 use super::messages::{Found, Messages};
@@ -59,7 +60,7 @@ pub(super) async fn append(
         Some(given) => given.clone(),
         None => stream.properties().await?.content_type().to_owned(),
     };
-    let is_text = is_text(&content_type) || flags.lines && !has_other_charset(&content_type);
+    let is_text = is_text(&content_type) || flags.lines && other_charset(&content_type).is_none();
     let decoder = flags.encoding.as_deref().map_or_else(|| is_text.then(Decoder::default), Decoder::named);
     let input = match flags.data.as_ref().filter(|data| *data != "-") {
         Some(data) => Input::new(std::io::Cursor::new(data.clone()), None),
@@ -160,13 +161,7 @@ fn encoding_of(name: &str) -> Result<String, String> {
 
 /// Whether content of this type is text in UTF-8. Other content is stored unchanged.
 pub(super) fn is_text(content_type: &str) -> bool {
-    ContentKind::of(content_type) != ContentKind::Binary && !has_other_charset(content_type)
-}
-
-fn has_other_charset(content_type: &str) -> bool {
-    let mut parts = content_type.split(';').map(|part| part.trim().to_ascii_lowercase());
-    let charset = parts.find_map(|part| Some(part.strip_prefix("charset=")?.trim_matches('"').to_owned()));
-    charset.is_some_and(|charset| !["utf-8", "utf8", "us-ascii"].contains(&&*charset))
+    ContentKind::of(content_type) != ContentKind::Binary && other_charset(content_type).is_none()
 }
 
 /// The text if it is one JSON value; otherwise an array of the values in it.

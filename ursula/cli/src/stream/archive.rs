@@ -207,11 +207,16 @@ pub(super) fn beginning(earliest: Option<&Offset>) -> Result<u64, String> {
     earliest.map_or(Ok(0), |earliest| position(&earliest.to_string()))
 }
 
-/// The charset of text, in lower case, unless it is UTF-8. The server converts the records of such a stream.
+/// The charset of a content type, in lower case, unless it is UTF-8 or ASCII.
 pub(super) fn other_charset(content_type: &str) -> Option<String> {
     let parameters = content_type.to_ascii_lowercase();
-    let charset =
-        parameters.split(';').find_map(|part| part.trim().strip_prefix("charset"))?.trim_matches(['=', '"', ' ']);
-    (ContentKind::of(content_type) == ContentKind::Text && !matches!(charset, "utf-8" | "utf8"))
-        .then(|| charset.to_owned())
+    let value = parameters.split(';').find_map(|part| part.trim().strip_prefix("charset"))?;
+    let charset = value.trim_matches(['=', '"', ' ']);
+
+    (!matches!(charset, "utf-8" | "utf8" | "us-ascii")).then(|| charset.to_owned())
+}
+
+/// The charset from which the server converts the records of a stream.
+pub(super) fn converted_charset(content_type: &str) -> Option<String> {
+    other_charset(content_type).filter(|_| ContentKind::of(content_type) == ContentKind::Text)
 }

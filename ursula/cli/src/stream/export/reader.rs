@@ -11,7 +11,7 @@ use ursula_client::{Client, ContentKind, Error, Info, Offset, Stream, StreamDeta
 use super::snapshots::Snapshots;
 use super::{Target, invalid, lost};
 use crate::failure::Failure;
-use crate::stream::archive::{Description, Kept, Line, Record, SnapshotPart, beginning, other_charset, position};
+use crate::stream::archive::{Description, Kept, Line, Record, SnapshotPart, beginning, converted_charset, position};
 use crate::stream::copy::fork_without_snapshot;
 use crate::stream::filter::unconfirmed;
 use crate::stream::sink::json_line;
@@ -182,7 +182,7 @@ impl<T: Target> Reader<'_, T> {
         let mut end = *at;
         let content_type = info.settings.content_type.as_deref().unwrap_or_default();
         let is_json = ContentKind::of(content_type) == ContentKind::Json;
-        let (mut records, mut is_stored_form) = (Vec::new(), other_charset(content_type).is_none());
+        let (mut records, mut is_stored_form) = (Vec::new(), converted_charset(content_type).is_none());
         // A line of the server lacks only these fields. To serialize it again would double the CPU time of an export.
         let head = format!(r#"{{"kind":"record","stream":{},"#, serde_json::json!(stream.name()));
         let mut lines = Vec::new();

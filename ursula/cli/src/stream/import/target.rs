@@ -14,7 +14,7 @@ use ursula_common::{Attributes, ContentType};
 use super::parse::{Stored, Wanted};
 use super::present::{Present, TRIMMED};
 use crate::failure::Failure;
-use crate::stream::archive::{beginning, other_charset};
+use crate::stream::archive::{beginning, converted_charset};
 use crate::stream::copy::{Copier, Snapshot, changed, conflict};
 use crate::stream::http::reworded;
 use crate::stream::terminal::Meter;
@@ -250,7 +250,7 @@ impl<'a> Target<'a> {
     /// Continues a stream that exists. Its settings stay, and so do attributes that it has.
     async fn adopt(&mut self, info: &Info, meter: &RefCell<Meter>) -> Result<(), Failure> {
         let content_type = ContentType::parse(info.settings.content_type.as_deref().unwrap_or_default());
-        let [found, wanted] = [&content_type, &self.wanted.content_type].map(|it| other_charset(it.as_str()));
+        let [found, wanted] = [&content_type, &self.wanted.content_type].map(|it| converted_charset(it.as_str()));
         if !content_type.same_media_type(&self.wanted.content_type) || found != wanted {
             return Err(conflict(&format!("it has the type {content_type}")));
         }
