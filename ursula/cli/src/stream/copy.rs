@@ -1,11 +1,14 @@
 //! Writes the copy of a stream, for `import` and `restore`: its trimmed beginning, its records and its snapshots. Each append has the
 //! tail as its condition, so neither a retry nor a second run stores a record twice. See docs/adr/0053-copies-are-trimmed.md.
 
+use std::cell::Cell;
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use http::Method;
-use ursula_client::request::{Line, LineProducer, Repeat, Request, Response};
+use ursula_client::request::{LINES_MAX, Line, LineProducer, Repeat, Request, Response};
 use ursula_client::{Client, CreateOptions, Error, SnapshotInfo, Stream};
 use ursula_common::{ClientOffset, ContentType, Offset};
 
@@ -20,6 +23,10 @@ use crate::failure::Failure;
 const START_MODULUS: u64 = 4096;
 /// How often a snapshot is published while a fold publishes its own.
 const PUBLISH_ATTEMPTS: u32 = 5;
+/// An append up to this size shares a request with others.
+pub(super) const SHARED_BYTES_MAX: usize = 256 << 10;
+/// The copies that have a request in flight.
+const IN_FLIGHT_MAX: usize = 32;
 const CHANGED: &str = "another client has changed the copy";
 
 /// A snapshot of the source.
@@ -44,6 +51,8 @@ pub struct Copier<'a> {
     /// The producer of the appends, and the number of the next one.
     producer: String,
     sequence: u64,
+    /// The appends that are not stored yet.
+    pending: VecDeque<Bytes>,
 }
 
 /// What a snapshot of the source needs in the copy.
@@ -65,7 +74,8 @@ impl<'a> Copier<'a> {
         };
         let producer = format!("ursula-stream-copy-{:032x}", rand::random::<u128>());
         let (stream, tail) = (client.stream(name), ClientOffset::default());
-        Copier { client, stream, content_type, source_start, start, tail, has_more: false, producer, sequence: 0 }
+        let (has_more, sequence, pending) = (false, 0, VecDeque::new());
+        Copier { client, stream, content_type, source_start, start, tail, has_more, producer, sequence, pending }
     }
 
     /// The copy.
@@ -103,12 +113,30 @@ impl<'a> Copier<'a> {
 
     /// Appends one record, or several messages, in their stored form.
     pub async fn append(&mut self, stored: Bytes) -> Result<(), Failure> {
-        self.append_plain(&stored).await?;
-        self.check_end()
+        self.push(stored);
+        self.flush().await
     }
 
-    /// The same without the check of the tail, which an earlier request with lines may have moved.
-    pub(super) async fn append_plain(&mut self, stored: &Bytes) -> Result<(), Failure> {
+    /// Adds a pending append: one record, or several messages, in their stored form.
+    pub fn push(&mut self, stored: Bytes) {
+        self.pending.push_back(stored);
+    }
+
+    /// The number of pending appends.
+    pub(super) fn pending(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// Stores the pending appends.
+    pub async fn flush(&mut self) -> Result<(), Failure> {
+        store(&mut [&mut *self]).await?;
+
+        // The response to a retry has the current tail, which may lie after appends of others.
+        if self.has_more { Err(Failure::refused(CHANGED)) } else { Ok(()) }
+    }
+
+    /// Stores the first pending append with a request of its own.
+    async fn append_plain(&mut self) -> Result<(), Failure> {
         let mut request = Request::new(Method::POST, self.stream.path(), Repeat::Idempotent);
         request.headers.extend([
             ("content-type", self.content_type.to_string()),
@@ -117,15 +145,15 @@ impl<'a> Copier<'a> {
             ("producer-epoch", "0".to_owned()),
             ("producer-seq", self.sequence.to_string()),
         ]);
-        request.body = self.body_of(stored);
+        request.body = self.body_of(&self.pending[0]);
 
         let tail = self.client.send(&request).await.map_err(changed)?.next_offset()?;
-        self.note_stored(stored, &tail)
+        self.note_stored(&tail)
     }
 
-    /// The next appends as lines. The numbers of the producer extend the condition of the first one to the others.
-    pub(super) fn lines<'s>(&'s self, appends: impl Iterator<Item = &'s Bytes>) -> impl Iterator<Item = Line<'s>> {
-        (self.sequence..).zip(appends).map(|(seq, stored)| Line {
+    /// The pending appends as lines. The numbers of the producer extend the condition of the first one to the others.
+    fn lines(&self) -> impl Iterator<Item = Line<'_>> {
+        (self.sequence..).zip(&self.pending).map(|(seq, stored)| Line {
             stream: self.stream.name(),
             content_type: self.content_type.as_str(),
             body: self.body_of(stored),
@@ -134,19 +162,16 @@ impl<'a> Copier<'a> {
         })
     }
 
-    /// Notes that the next append is stored, and that the stream has had this tail since.
-    pub(super) fn note_stored(&mut self, stored: &Bytes, tail: &ursula_client::Offset) -> Result<(), Failure> {
-        let (tail, end) = (parsed(tail)?, self.end() + stored.len() as u64);
+    /// Notes that the first pending append is stored, and that the stream has had this tail since.
+    fn note_stored(&mut self, tail: &ursula_client::Offset) -> Result<(), Failure> {
+        let tail = parsed(tail)?;
+        let stored = self.pending.pop_front().expect("an append is pending");
+        let end = self.end() + stored.len() as u64;
 
         self.tail = ClientOffset { at: Offset(tail.at.first().0 + end), ..tail };
         self.has_more = tail != self.tail;
         self.sequence += 1;
         Ok(())
-    }
-
-    /// The response to a retry has the current tail, which may lie after appends of others.
-    pub(super) fn check_end(&self) -> Result<(), Failure> {
-        if self.has_more { Err(Failure::refused(CHANGED)) } else { Ok(()) }
     }
 
     fn body_of(&self, stored: &Bytes) -> Bytes {
@@ -217,6 +242,57 @@ impl<'a> Copier<'a> {
         let at = Offset(self.tail.at.first().0 + position);
         ClientOffset { at, ..self.tail }.to_string().as_str().into()
     }
+}
+
+/// Stores the pending appends of several copies, which so get this order by activity. [`Copier::flush`] must follow.
+pub async fn store_in_order(copiers: &mut [&mut Copier<'_>]) -> Result<(), Failure> {
+    let Err(failure) = store(copiers).await else { return Ok(()) };
+    let failed = copiers.iter().find(|copier| copier.pending() > 0).expect("a failed append stays pending");
+
+    Err(Failure { text: format!("{}: {}", failed.stream.name(), failure.text), ..failure })
+}
+
+/// Stores pending appends in their order. Small ones share a request. If that stores none, a plain append follows,
+/// which has the retries and the errors.
+async fn store(copiers: &mut [&mut Copier<'_>]) -> Result<(), Failure> {
+    let mut can_share = true;
+
+    while let Some(first) = copiers.iter().position(|copier| copier.pending() > 0) {
+        let rest = &mut copiers[first..];
+        let pending = rest.iter().flat_map(|copier| &copier.pending).take(LINES_MAX);
+        let small = pending.take_while(|stored| stored.len() <= SHARED_BYTES_MAX).count();
+
+        let mut tails = Vec::new();
+        if can_share && small > 1 {
+            let lines = rest.iter().flat_map(|copier| copier.lines()).take(small);
+            let stored = rest[0].client.append_lines(lines).await;
+            (tails, can_share) = (stored.offsets, !stored.is_unsupported);
+        }
+        if tails.is_empty() {
+            rest[0].append_plain().await?;
+        }
+
+        let mut tails = tails.iter();
+        for copier in rest.iter_mut() {
+            tails.by_ref().take(copier.pending()).try_for_each(|tail| copier.note_stored(tail))?;
+        }
+        if rest.len() > 1 && rest[0].pending() == 0 {
+            next_millisecond().await;
+        }
+    }
+    Ok(())
+}
+
+/// Does the work of several copies at a time, and returns the results in its order. After a failure it begins no more
+/// work, and waits for the requests in flight.
+pub async fn concurrently<T>(
+    work: impl IntoIterator<Item = impl Future<Output = Result<T, Failure>>>,
+) -> Result<Vec<T>, Failure> {
+    let has_failed = Cell::new(false);
+    let begun = stream::iter(work.into_iter().take_while(|_| !has_failed.get())).buffered(IN_FLIGHT_MAX);
+    let results: Vec<_> = begun.inspect(|result| has_failed.set(has_failed.get() || result.is_err())).collect().await;
+
+    results.into_iter().collect()
 }
 
 /// Waits until later appends get a later time. Groups stamp their appends on their own, so only the time orders a list by activity.

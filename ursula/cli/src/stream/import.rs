@@ -1,5 +1,6 @@
-//! `ursula stream import`: creates the streams of an export. It checks the whole input, and then compares it with the server. Only
-//! then does it store what the server lacks, the least recent stream first. So an import can be repeated, and never replaces content.
+//! `ursula stream import`: creates the streams of an export. It checks the whole input, and then compares it with the
+//! server. Only then does it store what the server lacks, the least recent stream first. So an import can be repeated,
+//! and never replaces content.
 
 mod parse;
 mod pass;
@@ -68,8 +69,8 @@ pub(super) async fn import(
     Run::new(client, meter, Pass::Check, read).all(parser, &mut streams).await.map_err(unchanged)?;
     if trimmed > 0 && !parser.has_snapshots() {
         meter.borrow_mut().say(&format!(
-            "an export of version 1 has no snapshots, so the documents and states of {} lack their beginning: export again if \
-             you need them",
+            "an export of version 1 has no snapshots, so the documents and states of {} lack their beginning: \
+             export again if you need them",
             counted(trimmed, "trimmed stream")
         ));
     }
@@ -125,7 +126,7 @@ async fn contents(parser: &mut Parser, meter: &RefCell<Meter>) -> Result<Content
     Ok(found)
 }
 
-/// Adds the state of the import to a failure. A repetition finds out what became of a request with an unknown outcome.
+/// Adds the state of the import to a failure. A repetition resolves a request with an unknown outcome.
 fn ending(failure: Failure, state: &str) -> Failure {
     let end = if failure.end == End::Unknown { End::Late } else { failure.end };
     Failure { text: printable(&format!("{}; {state}", failure.text)), end, ..failure }

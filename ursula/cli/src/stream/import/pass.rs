@@ -1,9 +1,8 @@
-//! One pass over the streams of an export. Small streams are handled together, in waves. Only their last appends have an order: they
-//! share a request, so that the copies have the order of activity of their sources.
+//! One pass over the streams of an export. Small streams are handled together, in waves. Only their last appends have
+//! an order: they share a request, so that the copies have the order of activity of their sources.
 
 use std::cell::{Cell, RefCell};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use ursula_client::Client;
 
 use super::YIELD_RECORDS;
@@ -12,11 +11,9 @@ use super::source::LinePosition;
 use super::target::{Pass, Target};
 use crate::failure::Failure;
 use crate::stream::archive::Totals;
-use crate::stream::copy::next_millisecond;
+use crate::stream::copy::{concurrently, next_millisecond, store_in_order};
 use crate::stream::terminal::{Meter, counted};
 
-/// The streams of a wave that have a request in flight.
-const IN_FLIGHT_MAX: usize = 32;
 /// The size of a wave, which is in memory.
 const WAVE_BYTES: usize = 4 << 20;
 const WAVE_STREAMS: usize = 100;
@@ -35,9 +32,6 @@ pub(super) struct Entry {
     is_empty: bool,
     may_exist: bool,
 }
-
-/// The items of a stream after its description, each with the number of its line.
-type Items = Vec<(u64, Item)>;
 
 /// See the documentation of the module.
 pub(super) struct Run<'a> {
@@ -80,7 +74,7 @@ impl<'a> Run<'a> {
                 stream.may_exist = !target.is_new();
             }
             if self.pass == Pass::Store {
-                self.finish(&mut targets).await?;
+                finish(&mut targets).await?;
             }
             streams = rest;
         }
@@ -102,8 +96,9 @@ impl<'a> Run<'a> {
     async fn alone(&self, parser: &mut Parser, stream: &Entry) -> Result<Target<'a>, Failure> {
         let mut target = self.open(stream, description(parser, stream).await?).await?;
 
-        let has_no_conflicts = self.pass == Pass::Check && target.is_new();
-        while !has_no_conflicts && let Some(item) = parser.next().await? {
+        while self.needs_items(&target)
+            && let Some(item) = parser.next().await?
+        {
             self.add(&mut target, parser.place().line, item).await?;
         }
 
@@ -111,27 +106,40 @@ impl<'a> Run<'a> {
         Ok(target)
     }
 
-    /// The same for small streams, which it reads first.
+    /// The same for small streams, whose items it reads into memory.
     async fn together(&self, parser: &mut Parser, wave: &[Entry]) -> Result<Vec<Target<'a>>, Failure> {
-        let mut streams = Vec::with_capacity(wave.len());
+        let mut opening = Vec::new();
         for stream in wave {
-            let (wanted, mut items) = (description(parser, stream).await?, Items::new());
+            opening.push(self.open(stream, description(parser, stream).await?));
+        }
+        let mut targets = concurrently(opening).await?;
+
+        let mut filling = Vec::new();
+        for (stream, target) in wave.iter().zip(&mut targets).filter(|(_, target)| self.needs_items(target)) {
+            description(parser, stream).await?;
+            let mut items = Vec::new();
             while let Some(item) = parser.next().await? {
                 items.push((parser.place().line, item));
             }
-            streams.push((stream, wanted, items));
+            filling.push(self.fill(target, items));
         }
 
-        let handle = async |(stream, wanted, items): (&Entry, Wanted, Items)| {
-            let mut target = self.open(stream, wanted).await?;
-            for (line, item) in items {
-                self.add(&mut target, line, item).await?;
-            }
+        concurrently(filling).await?;
+        Ok(targets)
+    }
 
-            target.end_records().map_err(about(target.name()))?;
-            Ok(target)
-        };
-        stream::iter(streams).map(&handle).buffered(IN_FLIGHT_MAX).try_collect().await
+    /// A missing stream has no conflicts.
+    fn needs_items(&self, target: &Target<'a>) -> bool {
+        self.pass == Pass::Store || !target.is_new()
+    }
+
+    /// Adds all items of a stream, each with the number of its line.
+    async fn fill(&self, target: &mut Target<'a>, items: Vec<(u64, Item)>) -> Result<(), Failure> {
+        for (line, item) in items {
+            self.add(target, line, item).await?;
+        }
+
+        target.end_records().map_err(about(target.name()))
     }
 
     async fn open(&self, stream: &Entry, wanted: Wanted) -> Result<Target<'a>, Failure> {
@@ -168,33 +176,16 @@ impl<'a> Run<'a> {
         let progress = || format!("{verb}: {} of {}", self.records.get(), counted(self.total.records, "record"));
         self.meter.borrow_mut().show(progress);
     }
+}
 
-    /// Stores the last appends in the order of the streams, and completes those.
-    async fn finish(&self, targets: &mut [Target<'a>]) -> Result<(), Failure> {
-        let mut can_share = targets.len() > 1;
+/// Stores the last appends in the order of the streams, and completes those.
+async fn finish(targets: &mut [Target<'_>]) -> Result<(), Failure> {
+    let mut copiers: Vec<_> = targets.iter_mut().map(|target| &mut target.copier).collect();
+    store_in_order(&mut copiers).await?;
 
-        while let Some(first) = targets.iter().position(Target::has_pending) {
-            let mut offsets = Vec::new();
-            if can_share {
-                let stored = self.client.append_lines(targets[first..].iter().flat_map(Target::lines)).await;
-                (offsets, can_share) = (stored.offsets, !stored.is_unsupported);
-            }
-
-            if offsets.is_empty() {
-                targets[first].flush().await.map_err(about(targets[first].name()))?;
-            }
-            let mut offsets = offsets.into_iter();
-            for target in &mut targets[first..] {
-                target.note_stored(&mut offsets).map_err(about(target.name()))?;
-            }
-            next_millisecond().await;
-        }
-
-        let finish = async |target: &mut Target<'a>| target.finish().await.map_err(about(target.name()));
-        stream::iter(targets).map(&finish).buffered(IN_FLIGHT_MAX).try_collect::<()>().await?;
-        next_millisecond().await;
-        Ok(())
-    }
+    concurrently(targets.iter_mut().map(async |target| target.finish().await.map_err(about(target.name())))).await?;
+    next_millisecond().await;
+    Ok(())
 }
 
 /// Goes back to a stream, and reads its first item.

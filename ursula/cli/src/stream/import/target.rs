@@ -1,13 +1,10 @@
 //! One stream of an import: creates it or compares it with the export, and stores the records and snapshots that it lacks.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::mem::take;
 
-use bytes::Bytes;
-use http::Method;
-use ursula_client::request::{LINE_BYTES_MAX, LINES_MAX, Line, Repeat, Request};
-use ursula_client::{Client, CreateOptions, Info, Offset, SnapshotInfo};
+use ursula_client::request::LINES_MAX;
+use ursula_client::{Client, CreateOptions, Info, SnapshotInfo};
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::{Attributes, ContentType};
 
@@ -15,12 +12,9 @@ use super::parse::{Stored, Wanted};
 use super::present::{Present, TRIMMED};
 use crate::failure::Failure;
 use crate::stream::archive::{beginning, converted_charset};
-use crate::stream::copy::{Copier, Snapshot, changed, conflict};
+use crate::stream::copy::{Copier, SHARED_BYTES_MAX, Snapshot, changed, conflict};
 use crate::stream::http::reworded;
 use crate::stream::terminal::Meter;
-
-/// Messages of a JSON stream share an append up to this size, and other records a request.
-const BATCH_BYTES: usize = 256 << 10;
 
 /// What a pass over an export does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +26,7 @@ pub(super) enum Pass {
 
 pub(super) struct Target<'a> {
     client: &'a Client,
-    copier: Copier<'a>,
+    pub(super) copier: Copier<'a>,
     wanted: Wanted,
     pass: Pass,
     /// The content that the stream had before; `None` if it is new.
@@ -44,9 +38,6 @@ pub(super) struct Target<'a> {
     at: u64,
     /// Messages in their stored form that become one append.
     batch: Vec<u8>,
-    /// The appends that are not stored yet, and their size.
-    pending: VecDeque<Bytes>,
-    pending_bytes: usize,
     /// The snapshot after the last record, which must wait for that.
     last_snapshot: Option<Snapshot>,
 }
@@ -70,8 +61,6 @@ impl<'a> Target<'a> {
             is_closed: false,
             at: 0,
             batch: Vec::new(),
-            pending: VecDeque::new(),
-            pending_bytes: 0,
             last_snapshot: None,
         };
 
@@ -112,14 +101,14 @@ impl<'a> Target<'a> {
         if self.wanted.content_type.is_json() {
             // A retention by size removes whole appends, so it would keep less of one that is split.
             let stays_whole = has_last_time && self.wanted.settings.max_bytes.is_some();
-            let bytes_max = if stays_whole { APPEND_BYTES_MAX - 1 } else { BATCH_BYTES };
+            let bytes_max = if stays_whole { APPEND_BYTES_MAX - 1 } else { SHARED_BYTES_MAX };
             if self.batch.len() + bytes.len() > bytes_max {
                 self.flush().await?;
             }
         } else {
             // Records of other types keep their boundaries.
             self.end_batch();
-            if self.pending.len() == LINES_MAX || self.pending_bytes + bytes.len() > BATCH_BYTES {
+            if self.copier.pending() == LINES_MAX || (self.at - self.copier.end()) as usize > SHARED_BYTES_MAX {
                 self.flush().await?;
             }
         }
@@ -144,52 +133,16 @@ impl<'a> Target<'a> {
         self.copier.publish(self.at, &snapshot, &self.snapshots).await
     }
 
-    /// Notes that all records were added. The last ones are then [pending](Target::lines).
+    /// Notes that all records were added. The last ones are then pending in the copier.
     pub(super) fn end_records(&mut self) -> Result<(), Failure> {
         self.end_batch();
         self.present.as_ref().map_or(Ok(()), |present| present.check_end(self.wanted.is_closed))
     }
 
-    /// The pending appends.
-    pub(super) fn lines(&self) -> impl Iterator<Item = Line<'_>> {
-        self.copier.lines(self.pending.iter())
-    }
-
-    pub(super) fn has_pending(&self) -> bool {
-        !self.pending.is_empty()
-    }
-
-    /// Notes that the first pending appends are stored. Takes an offset for each.
-    pub(super) fn note_stored(&mut self, offsets: &mut impl Iterator<Item = Offset>) -> Result<(), Failure> {
-        while self.has_pending()
-            && let Some(tail) = offsets.next()
-        {
-            let stored = self.take_pending();
-            self.copier.note_stored(&stored, &tail)?;
-        }
-        Ok(())
-    }
-
     /// Stores all records so far.
-    pub(super) async fn flush(&mut self) -> Result<(), Failure> {
+    async fn flush(&mut self) -> Result<(), Failure> {
         self.end_batch();
-        let mut can_share = true;
-
-        while self.has_pending() {
-            let small = self.pending.iter().take_while(|stored| stored.len() <= LINE_BYTES_MAX).count();
-            let mut offsets = Vec::new();
-            if can_share && small > 1 {
-                let stored = self.client.append_lines(self.lines().take(small)).await;
-                (offsets, can_share) = (stored.offsets, !stored.is_unsupported);
-            }
-
-            if offsets.is_empty() {
-                let stored = self.take_pending();
-                self.copier.append_plain(&stored).await?;
-            }
-            self.note_stored(&mut offsets.into_iter())?;
-        }
-        self.copier.check_end()
+        self.copier.flush().await
     }
 
     /// Completes the stream after its last record.
@@ -208,26 +161,12 @@ impl<'a> Target<'a> {
 
     fn end_batch(&mut self) {
         if !self.batch.is_empty() {
-            self.pending_bytes += self.batch.len();
-            self.pending.push_back(take(&mut self.batch).into());
+            self.copier.push(take(&mut self.batch).into());
         }
     }
 
-    fn take_pending(&mut self) -> Bytes {
-        let stored = self.pending.pop_front().expect("an append is pending");
-        self.pending_bytes -= stored.len();
-        stored
-    }
-
     async fn find(&self) -> Result<Option<Info>, Failure> {
-        // Most streams are missing, and the error of a `HEAD` needs a second request for its reason.
-        let stream = self.copier.stream();
-        let found = async {
-            self.client.send(&Request::new(Method::GET, format!("{}?offset=now", stream.path()), Repeat::Read)).await?;
-            stream.info().await
-        };
-
-        match found.await {
+        match self.copier.stream().info().await {
             Err(error) if error.code() == Some("stream_not_found") => Ok(None),
             found => Ok(Some(found?)),
         }
