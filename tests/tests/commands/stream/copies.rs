@@ -186,6 +186,18 @@ fn a_later_export_adds_records_and_snapshots_but_not_after_a_trim() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn an_import_of_trimmed_streams_changes_nothing_below_feature_level_5() {
+    let server = Server::dev_with_settings("[node]\nfeature_level_max = 4");
+
+    let (code, _, err) = import(&server.base_url, &["--patience", "5"], VERSION_1);
+
+    assert_eq!(done(&server.base_url, &["ls"]), "", "{err}");
+    assert!(code == 1 && err.contains("old/a is trimmed") && err.contains("feature level 5"), "{err}");
+    assert!(err.ends_with("; nothing was imported\n") && !err.contains("applied"), "{err}");
+}
+
+#[test]
 fn a_large_snapshot_has_parts_that_must_all_be_there() {
     let server = Server::dev();
     let ends = fill(&server, "old/a", &[TEXT], &["a"]);

@@ -10,7 +10,7 @@ use futures_util::{StreamExt, stream};
 use http::Method;
 use ursula_client::request::{LINES_MAX, Line, LineProducer, Repeat, Request, Response};
 use ursula_client::{Client, CreateOptions, Error, SnapshotInfo, Stream};
-use ursula_common::{ClientOffset, ContentType, Offset};
+use ursula_common::{Check, ClientOffset, ContentType, Offset};
 
 use super::http::{ServerFlags, reworded};
 use super::mark;
@@ -27,6 +27,8 @@ const PUBLISH_ATTEMPTS: u32 = 5;
 pub(super) const SHARED_BYTES_MAX: usize = 256 << 10;
 /// The copies that have a request in flight.
 const IN_FLIGHT_MAX: usize = 32;
+/// A position that no stream reaches.
+const NO_TAIL: u64 = 1 << 49;
 const CHANGED: &str = "another client has changed the copy";
 
 /// A snapshot of the source.
@@ -293,6 +295,28 @@ pub async fn concurrently<T>(
     let results: Vec<_> = begun.inspect(|result| has_failed.set(has_failed.get() || result.is_err())).collect().await;
 
     results.into_iter().collect()
+}
+
+/// Refuses a cluster that cannot create the copy of a trimmed stream under this name, which is free. Changes nothing.
+pub async fn check_feature_level(server: &ServerFlags, name: &str) -> Result<(), Failure> {
+    // No stream ends at this offset. A condition with a check needs the same level as a trimmed copy.
+    let nowhere = ClientOffset { at: Offset(NO_TAIL), check: Check::MAX };
+    let client = server.client_without_retries()?;
+    let mut request = Request::new(Method::POST, client.stream(name).path(), Repeat::Idempotent);
+    request.headers = vec![("content-type", "application/json".to_owned()), ("if-match", format!("\"{nowhere}\""))];
+    request.body = "0".into();
+
+    match client.send(&request).await {
+        Err(error) if error.code() == Some("upgrade_pending") => {
+            let text = format!(
+                "{name} is trimmed, and its copy needs feature level 5, which the cluster lacks (upgrade_pending): \
+                 `ursula cluster status` shows the servers that hold it back"
+            );
+            Err(Failure { code: error.code().map(str::to_owned), ..Failure::refused(text) })
+        }
+        // The creation reports any other problem, after retries.
+        _ => Ok(()),
+    }
 }
 
 /// Waits until later appends get a later time. Groups stamp their appends on their own, so only the time orders a list by activity.

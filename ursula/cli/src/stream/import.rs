@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 use ursula_client::Client;
 
 use self::parse::{Item, Parser};
-use self::pass::{Entry, Run};
+use self::pass::{Entry, Run, description};
 use self::source::Source;
 use self::target::Pass;
 use super::archive::Totals;
-use super::copy::timers_not_set;
+use super::copy::{check_feature_level, timers_not_set};
 use super::http::ServerFlags;
 use super::terminal::{Meter, counted, printable};
 use crate::failure::{End, Failure};
@@ -67,6 +67,11 @@ pub(super) async fn import(
     let Contents { mut streams, total: read, trimmed, timers } = contents(parser, meter).await.map_err(unchanged)?;
 
     Run::new(client, meter, Pass::Check, read).all(parser, &mut streams).await.map_err(unchanged)?;
+    if let Some(stream) = streams.iter().find(|stream| stream.is_trimmed && !stream.may_exist) {
+        let name = description(parser, stream).await.map_err(unchanged)?.name;
+        check_feature_level(server, &name).await.map_err(unchanged)?;
+    }
+
     if trimmed > 0 && !parser.has_snapshots() {
         meter.borrow_mut().say(&format!(
             "an export of version 1 has no snapshots, so the documents and states of {} lack their beginning: \

@@ -30,7 +30,8 @@ pub(super) struct Entry {
     bytes: usize,
     /// Then its creation is its last activity, which cannot share a request.
     is_empty: bool,
-    may_exist: bool,
+    pub(super) is_trimmed: bool,
+    pub(super) may_exist: bool,
 }
 
 /// See the documentation of the module.
@@ -47,7 +48,9 @@ pub(super) struct Run<'a> {
 impl Entry {
     pub(super) fn of(wanted: &Wanted, place: LinePosition) -> Entry {
         let (bytes, is_empty) = (wanted.attributes.get().len(), wanted.positions.is_empty());
-        Entry { activity: wanted.activity, place, bytes, is_empty, may_exist: true }
+        let is_trimmed = wanted.positions.start > 0;
+
+        Entry { activity: wanted.activity, place, bytes, is_empty, is_trimmed, may_exist: true }
     }
 
     /// Counts a record or a snapshot.
@@ -189,7 +192,7 @@ async fn finish(targets: &mut [Target<'_>]) -> Result<(), Failure> {
 }
 
 /// Goes back to a stream, and reads its first item.
-async fn description(parser: &mut Parser, stream: &Entry) -> Result<Wanted, Failure> {
+pub(super) async fn description(parser: &mut Parser, stream: &Entry) -> Result<Wanted, Failure> {
     parser.repeat(stream.place)?;
 
     match parser.next().await? {
