@@ -56,6 +56,20 @@ fn an_unknown_key_in_a_file_is_an_error_that_names_it() {
 }
 
 #[test]
+fn an_old_flag_is_refused_with_its_new_name() {
+    for (args, new) in [
+        (&["stream", "export", "--before", "7d"][..], "--until"),
+        (&["stream", "state", "a", "--preview=count"], "--fold"),
+        (&["stream", "state", "a", "--preview"], "--fold"),
+    ] {
+        let output = run("ursula", args, &[]);
+
+        assert_eq!(output.status.code(), Some(2));
+        assert!(stderr(&output).contains(&format!("it was renamed to {new}")), "{}", stderr(&output));
+    }
+}
+
+#[test]
 fn an_unknown_variable_is_an_error_that_names_it() {
     for (program, args, prefix, _) in PROGRAMS {
         let mut all = args.to_vec();

@@ -3,6 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
+use clap::Arg;
+use clap::builder::UnknownArgumentValueParser;
 pub use ursula_common::shell::shell_word;
 
 /// A command line of `ursula`, which is displayed for a POSIX shell.
@@ -72,6 +74,13 @@ pub fn shell_path(path: &Path) -> String {
     }
 
     shell_word(&text)
+}
+
+/// A flag that is refused with its new name.
+pub(crate) fn renamed_flag(old: &'static str, new: &str) -> Arg {
+    let refusal = UnknownArgumentValueParser::suggest(format!("it was renamed to --{new}"));
+
+    Arg::new(old).long(old).hide(true).num_args(0..=1).default_missing_value("").value_parser(refusal)
 }
 
 #[cfg(test)]

@@ -7,11 +7,13 @@ use ursula_client::{Client, Stream};
 
 use super::say;
 use super::sink::Sink;
+use crate::advice::renamed_flag;
 use crate::failure::Failure;
 use crate::time_flag;
 
 /// Which state to read.
 #[derive(Debug, Args)]
+#[command(arg = renamed_flag("preview", "fold"))]
 pub(super) struct WantedFlags {
     /// The state at this offset; -1 is the beginning.
     #[arg(long, value_name = "OFFSET", conflicts_with = "at", allow_hyphen_values = true)]

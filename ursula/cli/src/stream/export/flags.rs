@@ -6,6 +6,7 @@ use clap::Args;
 use time::OffsetDateTime;
 use ursula_client::List;
 
+use crate::advice::renamed_flag;
 use crate::failure::Failure;
 use crate::stream::archive::{Beginning, Selection, TimeLimit};
 use crate::stream::filter::filter_of;
@@ -13,6 +14,7 @@ use crate::time_flag::{self, date_of, rfc3339};
 
 /// Flags of `ursula stream export`.
 #[derive(Debug, Args)]
+#[command(arg = renamed_flag("before", "until"))]
 pub(in crate::stream) struct ExportFlags {
     /// Only streams with this prefix. The default is the whole bucket.
     #[arg(long, default_value = "")]
