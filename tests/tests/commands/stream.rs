@@ -429,7 +429,7 @@ fn a_later_run_of_a_producer_takes_over_despite_its_clock() {
     earlier.type_in(b"c\n");
     let (code, _, err) = earlier.end();
     assert_eq!(code, 1, "{err}");
-    assert!(["taken over", "the first 1 lines are stored"].iter().all(|words| err.contains(words)), "{err}");
+    assert!(["taken over", "the first line is stored"].iter().all(|words| err.contains(words)), "{err}");
 
     // The first epoch, one far ahead of any clock, and the last one.
     assert_eq!(produce(&server, "owned", ("first", 0), "c"), 200);

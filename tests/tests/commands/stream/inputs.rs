@@ -52,11 +52,13 @@ fn text_in_an_unknown_encoding_is_refused_at_its_line() {
     for (input, line) in [(&b"a\ncaf\xe9\n"[..], "line 2 is not UTF-8"), (b"a\0\n\0", "line 1 is not UTF-8")] {
         let (code, _, err) = ursula(url, &["stream", "append", "text"], input);
         assert!(code == 1 && err.contains(line) && err.contains("save it as UTF-8"), "{err}");
+        assert!(err.contains("--encoding"), "{err}");
     }
     assert_eq!(done(url, &["read", "text"]), "");
 
     let (code, _, err) = ursula(url, &["stream", "append", "text", "--lines"], b"a\nb\ncaf\xe9\nd\n");
     assert!(code == 1 && err.contains("line 3 is not UTF-8") && err.contains("first 2 lines are stored"), "{err}");
+    assert!(err.contains("--encoding") && err.matches("line 3").count() == 1, "{err}");
     assert_eq!(done(url, &["read", "text"]), "a\nb\n");
 }
 

@@ -64,7 +64,7 @@ pub(super) async fn append(
     let decoder = flags.encoding.as_deref().map_or_else(|| is_text.then(Decoder::default), Decoder::named);
     let input = match flags.data.as_ref().filter(|data| *data != "-") {
         Some(data) => Input::new(std::io::Cursor::new(data.clone()), None),
-        None => Input::open(flags.file.as_deref(), decoder).await?,
+        None => Input::open(flags.file.as_deref(), decoder).await?.with_encoding_flag(),
     };
     let is_json = ContentKind::of(&content_type) == ContentKind::Json;
     let input = if is_json { input.with_line_feeds() } else { input };

@@ -20,6 +20,8 @@ pub(super) struct Input {
     decoder: Option<Decoder>,
     /// Ends the input after the text before it.
     not_text: Option<NotText>,
+    /// Whether the command has `--encoding`.
+    has_encoding_flag: bool,
     /// Bytes of the last read that were not decoded yet.
     encoded: BytesMut,
     /// Decoded bytes that were not taken yet.
@@ -52,6 +54,7 @@ impl Input {
             source: Box::new(source),
             decoder,
             not_text: None,
+            has_encoding_flag: false,
             encoded,
             buffer,
             searched: 0,
@@ -65,6 +68,11 @@ impl Input {
         Input { after_return: Some(false), ..self }
     }
 
+    /// Advises `--encoding` for input that is no text.
+    pub(super) fn with_encoding_flag(self) -> Input {
+        Input { has_encoding_flag: true, ..self }
+    }
+
     /// Reads the whole input.
     ///
     /// # Errors
@@ -73,22 +81,26 @@ impl Input {
         while !self.is_read && self.buffer.len() <= bytes_max {
             self.fill().await?;
         }
-        check_size(self.buffer.len(), bytes_max)?;
+        if self.buffer.len() > bytes_max {
+            return Err(Failure::refused(format!("{}: send it in parts, or with --lines", too_long(bytes_max))));
+        }
         match self.buffer.is_empty() {
             true => Err(Failure::refused("there is nothing to send: the input is empty")),
             false => Ok(self.buffer),
         }
     }
 
-    /// Reads the next line, including its line feed if it has one; `None` at the end of the input.
+    /// Reads the line with this number, including its line feed if it has one; `None` at the end of the input.
     ///
     /// # Errors
     /// If the line cannot be read, or is longer than `bytes_max`.
-    pub(super) async fn line(&mut self, bytes_max: usize) -> Result<Option<Bytes>, Failure> {
+    pub(super) async fn line(&mut self, number: u64, bytes_max: usize) -> Result<Option<Bytes>, Failure> {
         loop {
             let end = self.buffer[self.searched..].iter().position(|byte| *byte == b'\n');
             let length = end.map_or(self.buffer.len(), |end| self.searched + end + 1);
-            check_size(length, bytes_max)?;
+            if length > bytes_max {
+                return Err(Failure::refused(format!("line {number} is {}", too_long(bytes_max))));
+            }
             if end.is_some() || self.is_read {
                 self.searched = 0;
                 return Ok((length > 0).then(|| self.buffer.split_to(length).freeze()));
@@ -110,7 +122,8 @@ impl Input {
     pub(super) async fn fill(&mut self) -> Result<(), Failure> {
         let wrong = |error: &dyn std::fmt::Display| Failure::refused(format!("cannot read the input: {error}"));
         if let Some(error) = self.not_text {
-            return Err(wrong(&error));
+            let advice = if self.has_encoding_flag { " or name its encoding with --encoding" } else { "" };
+            return Err(wrong(&format!("{error}{advice}")));
         }
 
         let known = self.buffer.len();
@@ -139,12 +152,6 @@ impl Input {
     }
 }
 
-fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Failure> {
-    match bytes > bytes_max {
-        true => Err(Failure::refused(format!(
-            "longer than {}, the largest append: send it in parts, or with --lines",
-            size(bytes_max as u64)
-        ))),
-        false => Ok(()),
-    }
+fn too_long(bytes_max: usize) -> String {
+    format!("longer than {}, the largest append", size(bytes_max as u64))
 }

@@ -32,13 +32,16 @@ pub(super) struct Progress {
 impl Progress {
     /// Adds the progress to the reason for an early end.
     pub(super) fn after(&self, reason: &str) -> String {
-        match (self.records(), self.has_messages.get()) {
-            (0, _) => format!("{reason}; no line was stored before"),
-            (records, false) => {
-                let lines = records + self.empty_lines_before(records);
-                format!("{reason}; the first {lines} lines are stored")
-            }
-            (records, true) => format!("{reason}; the first {records} messages are stored"),
+        let records = self.records();
+        let (count, noun) = match self.has_messages.get() {
+            true => (records, "message"),
+            false => (records + self.empty_lines_before(records), "line"),
+        };
+
+        match count {
+            0 => format!("{reason}; no line was stored before"),
+            1 => format!("{reason}; the first {noun} is stored"),
+            _ => format!("{reason}; the first {count} {noun}s are stored"),
         }
     }
 
@@ -138,11 +141,10 @@ impl Records {
     /// One line, with a line feed even if the input lacks the last one.
     async fn text(&mut self) -> Result<Option<Bytes>, Failure> {
         self.lines += 1;
-        let line = self.lines;
-        let numbered = |failure: Failure| Failure { text: format!("line {line}: {}", failure.text), ..failure };
-        let Some(mut body) = self.input.line(APPEND_BYTES_MAX).await.map_err(numbered)? else { return Ok(None) };
+        let Some(mut body) = self.input.line(self.lines, APPEND_BYTES_MAX).await? else { return Ok(None) };
+
         if !body.ends_with(b"\n") {
-            if line == 1 && body.trim_ascii_end().contains(&b'\r') {
+            if self.lines == 1 && body.trim_ascii_end().contains(&b'\r') {
                 say(
                     "the input is one line, because CR ends none: for a record of each, pipe it through tr '\\r' '\\n'",
                 );
