@@ -63,6 +63,19 @@ fn text_in_an_unknown_encoding_is_refused_at_its_line() {
 }
 
 #[test]
+fn a_byte_order_mark_within_json_is_named() {
+    let server = Server::dev();
+    fill(&server, "json", &[("Content-Type", "application/json")], &[""; 0]);
+
+    for (file, line) in [("\u{feff}{}\n", 2), ("\u{feff}{}", 1), ("\u{feff}[\r\n1\r\n]\r\n", 4)] {
+        for args in [&["stream", "append", "json"][..], &["stream", "append", "json", "--lines"]] {
+            let (code, _, err) = ursula(&server.base_url, args, file.repeat(2).as_bytes());
+            assert!(code == 1 && err.contains(&format!("line {line} is not JSON: a byte order mark")), "{err}");
+        }
+    }
+}
+
+#[test]
 fn a_compressed_file_is_named() {
     let server = Server::dev();
     fill(&server, "json", &[("Content-Type", "application/json")], &[""; 0]);

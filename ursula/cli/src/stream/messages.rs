@@ -16,6 +16,9 @@ pub(super) const MESSAGE_BYTES_MAX: usize = APPEND_BYTES_MAX - 2;
 const SINGLE_ARRAY: &str = "the only line is an array, which may be one message or many: omit --lines to append its \
                             elements, or add --keep-arrays to append it as one message";
 
+const INNER_MARK: &str = "a byte order mark is within the input, as in files that were joined: append each file by \
+                          itself, or remove the mark";
+
 /// Splits an input into messages.
 #[derive(Debug, Default)]
 pub(super) struct Messages {
@@ -116,7 +119,7 @@ impl Messages {
                 (self.shape, self.searched) = (Shape::Values, 0);
                 return Ok(None);
             }
-            Err(error) => return Err(self.not_json(&error)),
+            Err(error) => return Err(self.not_json(bytes, &error)),
         };
         if message.len() > MESSAGE_BYTES_MAX {
             return Err(self.too_long());
@@ -160,7 +163,7 @@ impl Messages {
         let end = match <&RawValue>::deserialize(&mut Deserializer::from_slice(bytes)) {
             Ok(value) => value.get().len(),
             Err(error) if error.is_eof() && !is_all => bytes.len() + 1,
-            Err(error) => return Err(self.not_json(&error)),
+            Err(error) => return Err(self.not_json(bytes, &error)),
         };
         if end > MESSAGE_BYTES_MAX {
             return Err(self.too_long());
@@ -182,7 +185,13 @@ impl Messages {
         skipped
     }
 
-    fn not_json(&self, error: &Error) -> Failure {
+    fn not_json(&self, bytes: &[u8], error: &Error) -> Failure {
+        let line = bytes.split(|byte| *byte == b'\n').nth(error.line().saturating_sub(1)).unwrap_or_default();
+        let rest = line.get(error.column().saturating_sub(1)..).unwrap_or_default();
+        if rest.starts_with("\u{feff}".as_bytes()) {
+            return self.wrong(error.line(), INNER_MARK);
+        }
+
         let text = error.to_string();
         let why = text.split(" at line ").next().unwrap_or_default();
         let hint = match self.shape == Shape::Lines && error.is_eof() {
