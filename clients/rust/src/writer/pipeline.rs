@@ -17,6 +17,8 @@ pub(super) const IN_FLIGHT_MAX: usize = 256;
 const PARTIAL_IN_FLIGHT_MAX: usize = 4;
 /// The window grows by one after this many appends in order.
 const PROOF: u32 = 8;
+/// A window of one may be due to a cut connection. The pipeline asks again when its appends have grown by this factor.
+const ASK_GROWTH: u64 = 8;
 
 /// A stream that the pipeline appends to, as one producer.
 pub(super) trait Target: Send + 'static {
@@ -29,7 +31,7 @@ pub(super) trait Target: Send + 'static {
     /// Begins an epoch after `refusal`, or the first one. Returns the refusal if the producer must not continue.
     fn begin(&mut self, refusal: Option<Error>) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// How many appends may be in flight. Called after the first one was stored.
+    /// How many appends may be in flight. Called after the first one was stored, and rarely again while this is 1.
     fn window(&mut self) -> BoxFuture<'_, usize>;
 }
 
@@ -40,12 +42,12 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
     let mut in_flight = FuturesOrdered::new();
     // The first append of an epoch is sent alone.
     let mut window = Window::new(1);
-    let (mut has_begun, mut is_proved) = (false, false);
+    let mut has_begun = false;
     // How many of the first batches may be stored although their last attempt was refused.
     let mut uncertain = 0_usize;
     let mut can_share = true;
     loop {
-        let is_sharing = can_share && is_proved;
+        let is_sharing = can_share && number > 0;
         if is_sharing && in_flight.is_empty() && gather_lines(queue, &mut sent) {
             let stored = target.append_lines(number, sent.make_contiguous()).await;
             let count = stored.offsets.len();
@@ -97,8 +99,8 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
                 }
                 (number, uncertain) = (number + 1, uncertain.saturating_sub(1));
                 window.proved();
-                if !is_proved {
-                    (window, is_proved) = (Window::new(target.window().await), true);
+                if window.size_max == 1 && number >= window.asks_at {
+                    window = Window { asks_at: number * ASK_GROWTH, ..Window::new(target.window().await) };
                 }
             }
             // All later appends in flight were refused with the same error, so all are sent again.
@@ -116,7 +118,7 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
                 target.begin(Some(error)).await.map_err(|error| error.uncertain_if(uncertain > 0))?;
                 // What is still in flight belongs to the earlier epoch, and was refused, too.
                 while in_flight.next().await.is_some() {}
-                (window, is_proved, number) = (Window::new(1), false, 0);
+                (window, number) = (Window::new(1), 0);
             }
         }
     }
@@ -139,11 +141,13 @@ struct Window {
     size: usize,
     size_max: usize,
     in_order: u32,
+    /// The number of stored appends at which the target is asked for a larger window.
+    asks_at: u64,
 }
 
 impl Window {
     fn new(size_max: usize) -> Window {
-        Window { size: size_max, size_max, in_order: 0 }
+        Window { size: size_max, size_max, in_order: 0, asks_at: 1 }
     }
 
     fn halved(&self) -> Window {

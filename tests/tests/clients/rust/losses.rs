@@ -352,3 +352,29 @@ fn writers_and_readers_leave_connections_that_go_silent() {
         assert_eq!(messages(&stream, Position::Start).await, numbers(150));
     });
 }
+
+#[test]
+fn a_writer_tries_http2_again_after_a_cut_connection() {
+    let server = Server::dev();
+    let (link, attempts) = (Arc::new(Link::default()), Arc::new(AtomicU32::new(0)));
+    let counted = attempts.clone();
+    let proxy = Proxy::start(move |socket| {
+        let mut first = [0; 3];
+        let is_http2 = socket.peek(&mut first).is_ok() && first == *b"PRI";
+        let is_cut = is_http2 && counted.fetch_add(1, Ordering::Relaxed) == 0;
+        (!is_cut).then(|| link.clone())
+    });
+    proxy.lead_to(&[address_of(&server.base_url).0.parse().expect("an address")]);
+
+    block(async {
+        let stream = client(&format!("http://{}", proxy.address())).stream("a");
+        let writer = stream.writer_with(WriterOptions::default());
+        for number in 0..20 {
+            writer.append(&number).await.expect("it is accepted");
+            writer.flush().await.expect("it is stored");
+        }
+
+        assert_eq!(messages(&stream, Position::Start).await, numbers(20));
+    });
+    assert!(attempts.load(Ordering::Relaxed) > 1, "the writer has stayed on HTTP/1.1");
+}
