@@ -15,8 +15,11 @@ use crate::{Error, Offset};
 pub(super) const IN_FLIGHT_MAX: usize = 256;
 /// While this many appends are in flight, further messages wait until their batch is full: fewer appends store more messages.
 const PARTIAL_IN_FLIGHT_MAX: usize = 4;
-/// The window grows by one after this many appends in order.
-const PROOF: u32 = 8;
+/// The default size of a frame of HTTP/2.
+const FRAME_BYTES: usize = 16 << 10;
+/// The window grows by one after this many appends in order. The number doubles with each gap, up to the maximum.
+const PROOF_MIN: u32 = 4;
+const PROOF_MAX: u32 = 128;
 /// A window of one may be due to a cut connection. The pipeline asks again when its appends have grown by this factor.
 const ASK_GROWTH: u64 = 8;
 
@@ -75,6 +78,9 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
             if is_sharing && place > 0 && sent[place].is_line {
                 break;
             }
+            if place > 0 && would_overtake(&sent[place], &sent[place - 1]) {
+                break;
+            }
             if !has_begun {
                 target.begin(None).await?;
                 has_begun = true;
@@ -110,11 +116,12 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
                 if error.may_be_applied() || later.iter().any(may_be_stored) {
                     uncertain = uncertain.max(1 + later.len());
                 }
-                window = window.halved();
+                window = window.after_gap(1 + later.len());
             }
             Err(error) => {
                 uncertain = uncertain.max(usize::from(error.had_unknown_outcome()));
                 let error = error.uncertain_if(uncertain > 0);
+                // A new epoch can fail with an error of its own.
                 target.begin(Some(error)).await.map_err(|error| error.uncertain_if(uncertain > 0))?;
                 // What is still in flight belongs to the earlier epoch, and was refused, too.
                 while in_flight.next().await.is_some() {}
@@ -122,6 +129,13 @@ pub(super) async fn send_all(mut target: impl Target, queue: &Queue) -> Result<(
             }
         }
     }
+}
+
+/// HTTP/2 sends the frames of all requests in turn, so a shorter append would arrive first, and be refused.
+fn would_overtake(batch: &Batch, earlier: &Batch) -> bool {
+    let frames = |batch: &Batch| batch.body.len().div_ceil(FRAME_BYTES);
+
+    frames(batch) < frames(earlier)
 }
 
 /// Adds waiting batches for as long as they can be lines. Returns whether the first two are.
@@ -136,27 +150,29 @@ fn gather_lines(queue: &Queue, sent: &mut VecDeque<Batch>) -> bool {
     sent.len() > 1 && sent[0].is_line && sent[1].is_line
 }
 
-/// The number of appends that may be in flight. It is halved when appends arrive out of order.
+/// The number of appends that may be in flight. It shrinks when appends arrive out of order.
 struct Window {
     size: usize,
     size_max: usize,
     in_order: u32,
+    proof: u32,
     /// The number of stored appends at which the target is asked for a larger window.
     asks_at: u64,
 }
 
 impl Window {
     fn new(size_max: usize) -> Window {
-        Window { size: size_max, size_max, in_order: 0, asks_at: 1 }
+        Window { size: size_max, size_max, in_order: 0, proof: PROOF_MIN, asks_at: 1 }
     }
 
-    fn halved(&self) -> Window {
-        Window { size: self.size / 2, in_order: 0, ..*self }
+    /// Half of the appends that were in flight. Large ones fill the buffer long before they fill the window.
+    fn after_gap(&self, in_flight: usize) -> Window {
+        Window { size: (in_flight / 2).max(1), in_order: 0, proof: PROOF_MAX.min(2 * self.proof), ..*self }
     }
 
     fn proved(&mut self) {
         self.in_order += 1;
-        if self.in_order.is_multiple_of(PROOF) {
+        if self.in_order.is_multiple_of(self.proof) {
             self.size = self.size_max.min(self.size + 1);
         }
     }

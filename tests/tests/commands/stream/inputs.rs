@@ -76,6 +76,24 @@ fn a_byte_order_mark_within_json_is_named() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn long_lines_are_not_overtaken_and_sent_again() {
+    let server = Server::dev();
+    let line = |number: usize| format!("\"{}\"\n", "x".repeat(if number % 100 == 50 { 1 << 20 } else { 50 }));
+    let input: String = (0..2000).map(line).collect();
+
+    for content_type in ["application/json", "text/plain"] {
+        assert!(stored(&server.base_url, content_type, &["--lines"], input.as_bytes()) == input);
+    }
+
+    let metrics = ursula_tests::Http::connect(&server.gateway_metrics_url).request("GET", "/metrics", &[], "").text();
+    let conflicts = metrics.lines().find_map(|line| line.split_once(r#"operation="append",status="409"} "#));
+    let conflicts: u32 = conflicts.map_or(0, |(_, count)| count.parse().expect("a number"));
+    // The gateway itself can change the order of two appends.
+    assert!(conflicts < 10, "{conflicts} conflicts for 20 long lines");
+}
+
+#[test]
 fn a_compressed_file_is_named() {
     let server = Server::dev();
     fill(&server, "json", &[("Content-Type", "application/json")], &[""; 0]);

@@ -161,6 +161,20 @@ async fn stores_appends_in_order_that_arrive_out_of_order() {
 }
 
 #[tokio::test]
+async fn few_large_appends_are_sent_again_if_they_often_arrive_out_of_order() {
+    let shared = Shared(Arc::new(Mutex::new(Server { slow: 3, window: IN_FLIGHT_MAX, ..Server::default() })));
+    let queue = Queue::new(Form::Records, 1 << 20, Owner::default(), shared.clone());
+
+    for _ in 0..200 {
+        queue.push(one(vec![b'x'; 100_000]), false).await.expect("it is queued");
+    }
+    queue.flush().await.expect("all of them");
+
+    let requests = shared.0.lock().expect("a lock").requests;
+    assert!(requests < 230, "{requests} requests");
+}
+
+#[tokio::test]
 async fn records_share_requests_and_are_stored_once_if_responses_are_lost() {
     for (lines_max, loses, window) in [(1000, 0, 1), (1000, 0, IN_FLIGHT_MAX), (50, 3, 1), (50, 5, IN_FLIGHT_MAX)] {
         let server = Server { lines_max: Some(lines_max), loses, window, ..Server::default() };
