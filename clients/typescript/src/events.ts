@@ -63,7 +63,15 @@ export function recordOf(json: string, bigInts?: boolean): RecordJson {
 
 export function message<T>({ offset, next, time, data, base64 }: RecordJson): Message<T> {
   const content = base64 === undefined ? data : fromBase64(base64)
-  return { kind: "data", data: content as T, offset, next, time: time === undefined ? undefined : new Date(time) }
+  return { kind: "data", data: content as T, offset, next, time: time === undefined ? undefined : dateOf(time) }
+}
+
+/** The messages of an append have the same time, which is parsed once. */
+let lastTime = { text: "", ms: NaN }
+
+function dateOf(text: string): Date {
+  if (text !== lastTime.text) lastTime = { text, ms: Date.parse(text) }
+  return new Date(lastTime.ms)
 }
 
 export function fromBase64(text: string): Uint8Array {

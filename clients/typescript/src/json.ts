@@ -4,8 +4,8 @@
 
 import { malformed } from "./errors.js"
 
-/** Where an integer beyond 2^53 - 1 can begin. Offsets and fractions do not match. */
-const LARGE_INTEGER = /(?:^|[\s:,[])-?(?:9\d{15}|\d{17})/
+/** Where an integer beyond 2^53 - 1 can begin inside an object or an array. Offsets and fractions do not match. */
+const LARGE_INTEGER = /[\s:,[]-?(?:9\d{15}|\d{17})/
 
 /**
  * Parses JSON of the server. With `bigInts`, integers beyond 2^53 - 1 become a `bigint`.
@@ -14,8 +14,9 @@ const LARGE_INTEGER = /(?:^|[\s:,[])-?(?:9\d{15}|\d{17})/
 export function parseJson(json: string | Uint8Array, bigInts = true): any {
   const text = typeof json === "string" ? json : new TextDecoder().decode(json)
   try {
-    if (!bigInts || !LARGE_INTEGER.test(text)) return JSON.parse(text)
-    return JSON.parse(text, keepInteger)
+    const value: unknown = JSON.parse(text)
+    const mayBeRounded = bigInts && (typeof value === "number" || LARGE_INTEGER.test(text))
+    return mayBeRounded ? JSON.parse(text, keepInteger) : value
   } catch (cause) {
     throw malformed(`${JSON.stringify(text.slice(0, 100))} instead of JSON`, cause)
   }

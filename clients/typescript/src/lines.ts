@@ -17,14 +17,12 @@ export class Lines {
     if (!text) return []
     if (this.#endedInCr && text.startsWith("\n")) text = text.slice(1)
     this.#endedInCr = text.endsWith("\r")
-    // Long lines arrive in many pieces, which are searched only once.
-    if (!/[\r\n]/.test(text)) {
-      this.#rest += text
-      if (this.#rest.length > LENGTH_MAX) throw malformed("a line that is too long")
-      return []
-    }
-    const lines = (this.#rest + text).split(/\r\n|\r|\n/)
-    this.#rest = lines.pop() ?? ""
+
+    // Long lines arrive in many pieces, which are searched only once. A pattern is ten times slower than a character.
+    const lines = text.split(text.includes("\r") ? /\r\n?|\n/ : "\n")
+    lines[0] = this.#rest + lines[0]
+    this.#rest = lines.pop()!
+    if (this.#rest.length > LENGTH_MAX) throw malformed("a line that is too long")
     return lines
   }
 }

@@ -135,7 +135,7 @@ export async function* read<T, S>(
           }
           if (until && !isBefore(record, until)) return { next: record.offset, isClosed: false }
           cursor.begin(headers, record.offset)
-          cursor.at = place(record.next)
+          cursor.at = { offset: record.next }
           yield cursor.take<T, S>(record)
           left -= 1
           if (left <= 0) return { next: record.next, isClosed: false }
@@ -216,10 +216,9 @@ function isBefore(record: RecordJson, until: Place): boolean {
 }
 
 async function* records(connection: Connection, response: Response, bigInts?: boolean): AsyncGenerator<RecordJson[], void> {
-  const lines = new Lines()
-  const raw = isRaw(response) ? new RawRecords() : undefined
+  const parser = isRaw(response) ? new RawRecords() : new Lines()
   for await (const chunk of connection.body(response)) {
-    yield raw ? raw.push(chunk) : lines.push(chunk).map((line) => recordOf(line, bigInts))
+    yield parser instanceof Lines ? parser.push(chunk).map((line) => recordOf(line, bigInts)) : parser.push(chunk)
   }
 }
 
@@ -259,20 +258,6 @@ async function* recover<T, S>(
 
 /** The messages from a position on, until the stream is closed. */
 export async function* follow<T, S>(source: Source, options: FollowOptions): AsyncGenerator<Event<T, S>, void, void> {
-  const wait: Wait = {}
-  try {
-    yield* followEvents<T, S>(source, options, wait)
-  } finally {
-    wait.end?.()
-  }
-}
-
-/** The wait of a live reader for its stream, which outlasts connections. It has begun if it has `end`. */
-interface Wait {
-  end?: () => void
-}
-
-async function* followEvents<T, S>(source: Source, options: FollowOptions, wait: Wait): AsyncGenerator<Event<T, S>, void, void> {
   const { http, path, bigInts = http.options.bigInts } = source
   const { signal } = options
   const retries = http.retries(signal)
@@ -290,56 +275,61 @@ async function* followEvents<T, S>(source: Source, options: FollowOptions, wait:
 
   // A reader may come before the writer that creates the stream.
   let isWaiting = cursor.isAt("-1") || cursor.isAt("now")
-  for (;;) {
-    const connection = retries.connect()
-    let waitMs = 0
-    let mustPoll = false
-    // Only a stream that exists has a "now". All messages of one that is missing are new.
-    const isNow = cursor.isAt("now")
-    try {
-      // With `-1`, an event stream does not tell that the beginning was trimmed.
-      const from = cursor.isAt("-1") ? `offset=${START}` : query(cursor.at)
-      const target = `${path}?${from}&live=sse&format=records${isWaiting && !isNow ? "&missing=wait" : ""}`
-      const response = await heartbeats.open(target, connection)
-      if (response.status === 204) return
-      if (!isEventStream(response)) throw foreign(response.status, response.headers)
-      // From now on, the address is known to be right.
-      retries.patienceMs = Infinity
-      if (isWaiting && !isNow) wait.end ??= http.hintAtBucket(path)
-      const parser = new EventParser()
-      let hasContent = false
-      for await (const chunk of heartbeats.body(response, connection, parser)) {
-        hasContent = true
-        for (const { event, data } of parser.push(chunk)) {
-          retries.reset()
-          if (event === "error") throw reported(http, connection, data)
-          // Even an empty stream has a first event.
-          if (isWaiting) wait.end?.()
-          isWaiting = false
-          if (event === "data") {
-            const record = recordOf(data, bigInts)
-            cursor.at = { offset: record.next }
-            yield cursor.take<T, S>(record)
-          } else if (event === "control") {
-            const { streamClosed, streamNextOffset: offset } = parseObject(data)
-            if (streamClosed) return
-            if (typeof offset !== "string") throw malformed("a control event without an offset")
-            cursor.at = { offset }
+  let endWait: (() => void) | undefined
+  try {
+    for (;;) {
+      const connection = retries.connect()
+      let waitMs = 0
+      let mustPoll = false
+      // Only a stream that exists has a "now". All messages of one that is missing are new.
+      const isNow = cursor.isAt("now")
+      try {
+        // With `-1`, an event stream does not tell that the beginning was trimmed.
+        const from = cursor.isAt("-1") ? `offset=${START}` : query(cursor.at)
+        const target = `${path}?${from}&live=sse&format=records${isWaiting && !isNow ? "&missing=wait" : ""}`
+        const response = await heartbeats.open(target, connection)
+        if (response.status === 204) return
+        if (!isEventStream(response)) throw foreign(response.status, response.headers)
+        // From now on, the address is known to be right.
+        retries.patienceMs = Infinity
+        if (isWaiting && !isNow) endWait ??= http.hintAtBucket(path)
+        const parser = new EventParser()
+        let hasContent = false
+        for await (const chunk of heartbeats.body(response, connection, parser)) {
+          hasContent = true
+          for (const { event, data } of parser.push(chunk)) {
+            retries.reset()
+            if (event === "error") throw reported(http, connection, data)
+            // Even an empty stream has a first event.
+            if (isWaiting) endWait?.()
+            isWaiting = false
+            if (event === "data") {
+              const record = recordOf(data, bigInts)
+              cursor.at = { offset: record.next }
+              yield cursor.take<T, S>(record)
+            } else if (event === "control") {
+              const { streamClosed, streamNextOffset: offset } = parseObject(data)
+              if (streamClosed) return
+              if (typeof offset !== "string") throw malformed("a control event without an offset")
+              cursor.at = { offset }
+            }
           }
         }
+        if (!hasContent) throw new Error("the event stream was empty")
+        waitMs = reconnectMs(parser)
+      } catch (error) {
+        connection.end()
+        if (error === BUFFERED) mustPoll = true
+        else if (isNow && isOneOf(error, MISSING)) cursor.rewind()
+        else yield* recover<T, S>(source, cursor, error, retries)
+      } finally {
+        connection.end()
       }
-      if (!hasContent) throw new Error("the event stream was empty")
-      waitMs = reconnectMs(parser)
-    } catch (error) {
-      connection.end()
-      if (error === BUFFERED) mustPoll = true
-      else if (isNow && isOneOf(error, MISSING)) cursor.rewind()
-      else yield* recover<T, S>(source, cursor, error, retries)
-    } finally {
-      connection.end()
+      if (mustPoll) return yield* poll<T, S>(source, cursor, isWaiting, signal)
+      if (waitMs) await pause(waitMs, signal)
     }
-    if (mustPoll) return yield* poll<T, S>(source, cursor, isWaiting, signal)
-    if (waitMs) await pause(waitMs, signal)
+  } finally {
+    endWait?.()
   }
 }
 

@@ -36,6 +36,15 @@ suite("trimmed times", () => {
     u = clientOf(server)
   })
 
+  test("messages with the same time share no date", async () => {
+    const source = u.stream<number>(freshName())
+    await source.appendMany([1, 2])
+
+    const [first, second] = await source.read()
+    assert.deepEqual(first!.time, second!.time)
+    assert.notEqual(first!.time, second!.time)
+  })
+
   /** A stream of 1, 2, 3 and 4, each of another millisecond. The first two are trimmed. */
   async function trimmedStream() {
     const source = u.stream<number>(freshName())
