@@ -160,6 +160,9 @@ export async function* read<T, S>(
 /** After a restore, and in a new stream of the same name, offsets have another number. Their order says nothing then. */
 export function isComparable(until: Place, offset: string, ignoresChecks = true): boolean {
   if ("at" in until || until.offset === START || offset === START) return true
+  // This is called for each message, and most have the check and the number of the end.
+  if (offset.startsWith(until.offset.slice(0, START.indexOf("_") + 1))) return true
+
   const [own, other] = [until.offset, offset].map((text) => /^(.*?)_/.exec(ignoresChecks ? withoutCheck(text) : text)?.[1])
   return own === undefined || other === undefined || own === other
 }

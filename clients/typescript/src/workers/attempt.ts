@@ -66,15 +66,16 @@ export class Attempt<T> {
     try {
       const result = await handler(this.#leased(task, timers, ending), ending ?? lost)
       if (result instanceof Retry) throw result
-      await this.#steps.flush()
+      if (this.#steps.isRunning) await this.#steps.flush()
     } catch (error) {
       // The handler may have written why it fails. Its error is more important than that of a writer.
       await Promise.allSettled([this.#steps.flush(), outputs.flush(), timers.flush()])
       throw error
     }
 
-    await outputs.flush()
-    await timers.flush()
+    // Most handlers have no output, and the promises would cost more than their message.
+    if (outputs.hasWriters) await outputs.flush()
+    if (timers.hasCalls) await timers.flush()
   }
 
   #leased(task: Task<T>, timers: TaskTimers, ending: AbortSignal | undefined): LeasedTask<T> {
@@ -84,14 +85,13 @@ export class Attempt<T> {
       return ending ? endingWith(ending, writer) : writer
     }
 
-    const members = {
-      attempt: { value: number },
-      writer: { value: getWriter },
-      step: { value: this.#steps.run.bind(this.#steps) },
-      setTimer: { value: timers.set.bind(timers) },
-      cancelTimer: { value: timers.cancel.bind(timers) },
-    }
-    return Object.defineProperties(task, members) as LeasedTask<T>
+    // `Object.defineProperties` is slower.
+    Object.defineProperty(task, "attempt", { value: number })
+    Object.defineProperty(task, "writer", { value: getWriter })
+    Object.defineProperty(task, "step", { value: this.#steps.run.bind(this.#steps) })
+    Object.defineProperty(task, "setTimer", { value: timers.set.bind(timers) })
+    Object.defineProperty(task, "cancelTimer", { value: timers.cancel.bind(timers) })
+    return task as LeasedTask<T>
   }
 }
 

@@ -30,6 +30,10 @@ export class Outputs {
     lost.addEventListener("abort", () => this.close(lost.reason))
   }
 
+  get hasWriters(): boolean {
+    return this.#writers.size > 0
+  }
+
   writer(name: string, options: StreamOptions = {}): Writer<unknown> {
     const known = this.#writers.get(name)
     if (known) return known

@@ -179,7 +179,7 @@ export class Runner<T> {
           if (afterTrim) event.afterTrim = true
           afterTrim = false
           last = event.next
-          yield { ...event, stream: link.path }
+          yield Object.assign(event, { stream: link.path })
         }
         break
       } catch (error) {

@@ -59,6 +59,10 @@ export class Steps {
     this.#scan = new Scan(context.http, task, { event: key })
   }
 
+  get isRunning(): boolean {
+    return this.#running !== undefined
+  }
+
   async run(name: string, action: () => unknown): Promise<unknown> {
     if (typeof name !== "string" || typeof action !== "function") throw new TypeError("a step has a name and a function")
     if (name === "" || [...name].length > NAME_LENGTH_MAX) {

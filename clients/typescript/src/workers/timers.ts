@@ -26,6 +26,10 @@ export class TaskTimers {
     this.#scope = { key, counts: new Map() }
   }
 
+  get hasCalls(): boolean {
+    return this.#calls.length > 0
+  }
+
   /** A step has keys of its own, so an attempt that skips the step shifts no other key. */
   async inStep(name: string, action: () => unknown): Promise<unknown> {
     const outer = this.#scope
