@@ -7,6 +7,7 @@ mod defaults;
 mod export;
 mod finding;
 mod inputs;
+mod restoring;
 mod resuming;
 mod timers;
 

@@ -7,9 +7,11 @@ mod target;
 use bytes::Bytes;
 use clap::Args;
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 use ursula_cli::failure::Failure;
 use ursula_cli::output::Output;
 use ursula_cli::stream::ServerFlags;
+use ursula_cli::stream::copy::{check_feature_level, concurrently, next_millisecond, store_in_order};
 use ursula_cli::stream::spool::Spool;
 use ursula_client::{Client, Settings};
 use ursula_common::{BucketName, StreamKey, StreamName};
@@ -18,6 +20,13 @@ use ursula_storage_node::restore::{ExtractError, Extraction};
 use self::erasures::Candidate;
 use self::target::Target;
 use crate::backup::{Found, PATIENCE, Source, damages_text};
+
+/// The records in memory, which are stored together.
+const WAVE_BYTES: usize = 4 << 20;
+/// The streams whose last records are stored together.
+const WAVE_STREAMS: usize = 100;
+/// The memory of a record beside its bytes.
+const RECORD_BYTES: usize = 64;
 
 /// Flags of `ursula stream restore`.
 #[derive(Debug, Args)]
@@ -71,8 +80,9 @@ pub(super) async fn restore(
              deletion with --at; an erased one cannot be restored"
         )));
     }
-    for target in &targets {
-        check_free(client, target.name()).await?;
+    concurrently(targets.iter().map(|target| check_free(client, target.name()))).await?;
+    if let Some(trimmed) = targets.iter().find(|target| target.copier.start() > 0) {
+        check_feature_level(server, trimmed.name()).await?;
     }
     if !flags.not_erased {
         let streams = extraction.streams().iter();
@@ -111,7 +121,7 @@ fn taken(name: &str) -> Failure {
 async fn copy(found: &Found, extraction: Extraction<'_>, targets: &mut [Target<'_>]) -> Result<(), Failure> {
     // A snapshot is published as soon as the records reach it, before a fold can publish a later one.
     let (snapshots, uploads) = extraction.snapshots().map_err(unreadable)?;
-    let spool = &mut Spool::default();
+    let mut spool = Spool::default();
     let mut places = vec![Vec::new(); snapshots.len()];
     let keep = async |index: usize, bytes: Bytes| {
         places[index].push(spool.put(&bytes).map_err(Stopped)?);
@@ -122,14 +132,56 @@ async fn copy(found: &Found, extraction: Extraction<'_>, targets: &mut [Target<'
         targets[index].expect_snapshot(info, places);
     }
 
-    let add = async |index: usize, record| targets[index].add(record, spool).await.map_err(Stopped);
+    let (spool, mut waiting_bytes) = (&Mutex::new(spool), 0);
+    let add = async |index: usize, record: Bytes| {
+        targets[index].add(&record, spool).await.map_err(Stopped)?;
+
+        waiting_bytes += RECORD_BYTES + record.len();
+        if waiting_bytes >= WAVE_BYTES {
+            waiting_bytes = 0;
+            store_waiting(targets, spool).await.map_err(Stopped)?;
+        }
+        Ok(())
+    };
     extraction.read(&found.store, add).await.map_err(|Stopped(failure)| failure)?;
+    store_waiting(targets, spool).await?;
 
     let mut targets: Vec<_> = targets.iter_mut().collect();
     targets.sort_by_key(|target| target.appended);
-    for target in targets {
-        target.finish(spool).await?;
+    let mut rest = &mut targets[..];
+    while let Some(wave) = rest.split_off_mut(..wave_length(rest)) {
+        finish(wave, spool).await?;
     }
+    Ok(())
+}
+
+async fn store_waiting(targets: &mut [Target<'_>], spool: &Mutex<Spool>) -> Result<(), Failure> {
+    let waiting = targets.iter_mut().filter(|target| target.has_waiting());
+
+    concurrently(waiting.map(|target| target.store_waiting(spool))).await.map(drop)
+}
+
+/// How many of the first streams are completed together. An empty one is alone: its creation is its last activity.
+fn wave_length(targets: &[&mut Target<'_>]) -> usize {
+    let mut bytes = 0;
+    let fits = |length: &usize| {
+        bytes += length;
+        bytes <= WAVE_BYTES
+    };
+
+    targets.iter().take(WAVE_STREAMS).map_while(|target| target.last_length()).take_while(fits).count().max(1)
+}
+
+/// Stores the last records in the order of the streams, and completes those.
+async fn finish(wave: &mut [&mut Target<'_>], spool: &Mutex<Spool>) -> Result<(), Failure> {
+    concurrently(wave.iter_mut().map(|target| target.push_last(spool))).await?;
+
+    let mut copiers: Vec<_> = wave.iter_mut().map(|target| &mut target.copier).collect();
+    store_in_order(&mut copiers).await?;
+
+    concurrently(wave.iter_mut().map(|target| target.finish(spool))).await?;
+    wave.iter().for_each(|target| target.warn());
+    next_millisecond().await;
     Ok(())
 }
 

@@ -113,12 +113,6 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    /// Appends one record, or several messages, in their stored form.
-    pub async fn append(&mut self, stored: Bytes) -> Result<(), Failure> {
-        self.push(stored);
-        self.flush().await
-    }
-
     /// Adds a pending append: one record, or several messages, in their stored form.
     pub fn push(&mut self, stored: Bytes) {
         self.pending.push_back(stored);

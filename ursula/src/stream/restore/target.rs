@@ -7,6 +7,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 use ursula_cli::failure::Failure;
 use ursula_cli::stream::ServerFlags;
 use ursula_cli::stream::copy::{self, Copier, Snapshot};
@@ -22,13 +23,15 @@ use super::taken;
 
 /// Precedes the name of the fold in the stored type of a stream that has chosen one: see docs/formats/folds.md.
 const CHOICE: &str = ";ursula-fold=";
+/// Only one snapshot beyond this size is in memory at a time.
+const SMALL_SNAPSHOT_BYTES: usize = 1 << 20;
 
 /// A stream and its copy.
 pub(super) struct Target<'a> {
     from: String,
     pub(super) appended: Stamp,
     pub(super) is_created: bool,
-    copier: Copier<'a>,
+    pub(super) copier: Copier<'a>,
     server: &'a ServerFlags,
     pub(super) settings: Settings,
     attributes: Option<Attributes>,
@@ -41,6 +44,9 @@ pub(super) struct Target<'a> {
     missing: Range<u64>,
     /// The snapshots that it lacks, with the places of their bytes.
     snapshots: VecDeque<(SnapshotInfo, Vec<Range<u64>>)>,
+    /// The records that were read and are not stored yet, and the position after all that were read.
+    waiting: Vec<Bytes>,
+    read_to: u64,
     last_record: Option<Range<u64>>,
     /// What the copy has.
     records: u64,
@@ -77,6 +83,8 @@ impl<'a> Target<'a> {
                 && stream.fork().is_some_and(|link| stream.earliest() <= link.at),
             missing: stream.earliest().bytes()..stream.tail().bytes(),
             snapshots: VecDeque::new(),
+            waiting: Vec::new(),
+            read_to: stream.earliest().bytes(),
             last_record: None,
             records: 0,
             published: 0,
@@ -93,34 +101,74 @@ impl<'a> Target<'a> {
     }
 
     /// Takes the next record in its stored form.
-    pub(super) async fn add(&mut self, record: Bytes, spool: &mut Spool) -> Result<(), Failure> {
-        if self.missing.start + (record.len() as u64) < self.missing.end {
-            return self.append(record, spool).await;
+    pub(super) async fn add(&mut self, record: &[u8], spool: &Mutex<Spool>) -> Result<(), Failure> {
+        self.read_to += record.len() as u64;
+
+        match self.read_to < self.missing.end {
+            // A slice would keep its whole object in memory.
+            true => self.waiting.push(Bytes::copy_from_slice(record)),
+            false => self.last_record = Some(spool.lock().await.put(record)?),
         }
-        self.last_record = Some(spool.put(&record)?);
         Ok(())
     }
 
-    /// Completes the copy, which is then the most recent stream.
-    pub(super) async fn finish(&mut self, spool: &mut Spool) -> Result<(), Failure> {
-        match self.last_record.take() {
-            Some(place) => self.append(spool.get(&[place])?, spool).await?,
-            None => self.create(spool).await?,
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// The size of the last record; `None` for an empty stream.
+    pub(super) fn last_length(&self) -> Option<usize> {
+        self.last_record.as_ref().map(|place| (place.end - place.start) as usize)
+    }
+
+    /// Stores the waiting records, and the snapshots among them.
+    pub(super) async fn store_waiting(&mut self, spool: &Mutex<Spool>) -> Result<(), Failure> {
+        self.create(spool).await?;
+
+        for record in std::mem::take(&mut self.waiting) {
+            self.push(record);
+            self.publish(spool).await?;
         }
+        self.copier.flush().await
+    }
+
+    /// Makes the last record the pending append of the copy.
+    pub(super) async fn push_last(&mut self, spool: &Mutex<Spool>) -> Result<(), Failure> {
+        self.create(spool).await?;
+
+        if let Some(place) = self.last_record.take() {
+            self.push(spool.lock().await.get(&[place])?);
+        }
+        Ok(())
+    }
+
+    /// Completes the copy after its last record.
+    pub(super) async fn finish(&mut self, spool: &Mutex<Spool>) -> Result<(), Failure> {
+        self.copier.flush().await?;
+        self.publish(spool).await?;
+
         if self.is_closed {
             self.copier.stream().close().await?;
         }
+        Ok(())
+    }
+
+    /// Says what the complete copy lacks.
+    pub(super) fn warn(&self) {
         if self.is_cut_fork && self.published == 0 {
             say(&copy::fork_without_snapshot(&self.from));
         }
         if self.timers > 0 {
             say(&copy::timers_not_set(&self.from, self.timers, self.server));
         }
-        copy::next_millisecond().await;
-        Ok(())
     }
 
-    async fn create(&mut self, spool: &mut Spool) -> Result<(), Failure> {
+    /// Creates the copy, unless that is done.
+    async fn create(&mut self, spool: &Mutex<Spool>) -> Result<(), Failure> {
+        if self.is_created {
+            return Ok(());
+        }
+
         let mut created = self.copier.create(&self.options()?).await;
         if created.as_ref().is_err_and(|error| error.code() == Some("fold_not_found")) {
             let fold = self.settings.fold.take().unwrap_or_default();
@@ -141,21 +189,22 @@ impl<'a> Target<'a> {
         Ok(options.attributes(serde_json::from_str::<&RawValue>(attributes.as_str()).map_err(damaged)?)?)
     }
 
-    async fn append(&mut self, record: Bytes, spool: &mut Spool) -> Result<(), Failure> {
-        if !self.is_created {
-            self.create(spool).await?;
-        }
+    fn push(&mut self, record: Bytes) {
         self.missing.start += record.len() as u64;
-        self.copier.append(record).await?;
         self.records += 1;
-        self.publish(spool).await
+        self.copier.push(record);
     }
 
     /// Publishes the snapshots that the records have reached.
-    async fn publish(&mut self, spool: &mut Spool) -> Result<(), Failure> {
+    async fn publish(&mut self, spool: &Mutex<Spool>) -> Result<(), Failure> {
         let reached = self.missing.start;
         while let Some((info, places)) = self.snapshots.pop_front_if(|(info, _)| info.at.bytes() <= reached) {
+            self.copier.flush().await?;
+
+            let mut spool = spool.lock().await;
             let snapshot = Snapshot { content_type: info.content_type.to_string(), data: spool.get(&places)? };
+            let _turn = (snapshot.data.len() > SMALL_SNAPSHOT_BYTES).then_some(spool);
+
             self.copier.publish(self.copier.end() - (reached - info.at.bytes()), &snapshot, &[]).await?;
             self.published += 1;
         }
