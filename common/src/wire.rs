@@ -6,6 +6,7 @@
 mod append;
 mod bucket;
 pub mod cluster;
+pub mod direct;
 mod erase;
 mod error;
 mod field;

@@ -1,12 +1,11 @@
-//! Writes and reads appends without the message [`Append`](super::Append), which owns a copy of each name. That message remains the
-//! definition: these functions must give its bytes, and leave to it all that they do not expect.
+//! Writes and reads appends [directly](super::direct), without the message [`Append`](super::Append).
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use prost::encoding::{WireType, decode_varint, encode_varint, encoded_len_varint};
 
+use super::direct::{Fields, Reader, Writer, delimited_len, len_of};
 use super::field::Field;
 use super::{Op, is_valid_append, is_valid_producer};
 use crate::limits::CONTENT_TYPE_BYTES_MAX;
@@ -50,7 +49,7 @@ impl OpDecoder {
     /// # Errors
     /// Those of [`decode_op`](super::decode_op).
     pub fn decode(&mut self, bytes: &Bytes) -> Result<(verb::Op, bool), Error> {
-        if let Some(append) = self.append(bytes) {
+        if let Some(append) = self.append(bytes, bytes) {
             let is_whole = op_len(&append) == bytes.len();
             return Ok((verb::Op::Append(append), is_whole));
         }
@@ -60,9 +59,21 @@ impl OpDecoder {
         Ok((op.try_into()?, is_whole))
     }
 
+    /// Decodes an op that is a part of `bytes`.
+    ///
+    /// # Errors
+    /// Those of [`decode_op`](super::decode_op).
+    #[inline]
+    pub fn decode_within(&mut self, bytes: &Bytes, op: &[u8]) -> Result<verb::Op, Error> {
+        match self.append(bytes, op) {
+            Some(append) => Ok(verb::Op::Append(append)),
+            None => super::decode_op(bytes.slice_ref(op)),
+        }
+    }
+
     /// `None` unless the op is a valid append with its fields in order.
-    fn append(&mut self, bytes: &Bytes) -> Option<Append> {
-        let mut op = Reader(bytes);
+    fn append(&mut self, bytes: &Bytes, op: &[u8]) -> Option<Append> {
+        let mut op = Reader(op);
         let mut fields = Reader(op.bytes(APPEND)?);
         op.end()?;
 
@@ -128,34 +139,6 @@ fn reuse<T: Clone>(
     last.clone()
 }
 
-/// The unread fields of a message. A field that is not the next one, or is damaged, stays unread.
-struct Reader<'a>(&'a [u8]);
-
-impl<'a> Reader<'a> {
-    #[inline]
-    fn bytes(&mut self, field: u8) -> Option<&'a [u8]> {
-        let mut rest = self.0.strip_prefix(&[tag(field, WireType::LengthDelimited)])?;
-        let len = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
-        let value = rest.split_off(..len)?;
-
-        self.0 = rest;
-        Some(value)
-    }
-
-    fn number(&mut self, field: u8) -> Option<u64> {
-        let mut rest = self.0.strip_prefix(&[tag(field, WireType::Varint)])?;
-        let value = decode_varint(&mut rest).ok()?;
-
-        self.0 = rest;
-        Some(value)
-    }
-
-    /// `None` if anything is unread.
-    fn end(self) -> Option<()> {
-        self.0.is_empty().then_some(())
-    }
-}
-
 /// Adds the op for an append.
 pub(super) fn put(append: &Append, bytes: &mut Vec<u8>) {
     bytes.message(APPEND, append);
@@ -163,14 +146,7 @@ pub(super) fn put(append: &Append, bytes: &mut Vec<u8>) {
 
 /// The length of the op for an append.
 pub(super) fn op_len(append: &Append) -> usize {
-    let mut len = Length(0);
-    len.message(APPEND, append);
-    len.0
-}
-
-/// A message that writes its fields in order. Like `prost`, it leaves out a zero or an empty body, unless the field is optional.
-trait Fields {
-    fn write(&self, writer: &mut impl Writer);
+    delimited_len(len_of(append))
 }
 
 impl Fields for Append {
@@ -182,9 +158,7 @@ impl Fields for Append {
         if !self.body.is_empty() {
             writer.bytes(BODY, &self.body);
         }
-        if self.close {
-            writer.number(CLOSE, 1);
-        }
+        writer.number(CLOSE, self.close.into());
         if let Some(producer) = &self.producer {
             writer.message(PRODUCER, producer);
         }
@@ -192,15 +166,14 @@ impl Fields for Append {
             writer.bytes(STREAM_SEQ, stream_seq.as_bytes());
         }
         if let Some(offset) = self.expected_offset {
-            writer.number(EXPECTED_OFFSET, offset.0);
+            writer.present_number(EXPECTED_OFFSET, offset.0);
         }
-        if self.expected_check != Check::NONE {
-            writer.number(EXPECTED_CHECK, self.expected_check.0);
-        }
+        writer.number(EXPECTED_CHECK, self.expected_check.0);
     }
 }
 
 impl Fields for StreamKey {
+    #[inline]
     fn write(&self, writer: &mut impl Writer) {
         writer.bytes(BUCKET, self.bucket.as_str().as_bytes());
         writer.bytes(NAME, self.name.as_str().as_bytes());
@@ -212,72 +185,9 @@ impl Fields for Producer {
         if !self.id.is_empty() {
             writer.bytes(ID, self.id.as_bytes());
         }
-        if self.epoch != 0 {
-            writer.number(EPOCH, self.epoch);
-        }
-        if self.seq != 0 {
-            writer.number(SEQ, self.seq);
-        }
+        writer.number(EPOCH, self.epoch);
+        writer.number(SEQ, self.seq);
     }
-}
-
-/// Takes the fields of a message, or only counts their bytes.
-trait Writer {
-    fn number(&mut self, field: u8, value: u64);
-    fn bytes(&mut self, field: u8, value: &[u8]);
-    fn message(&mut self, field: u8, value: &impl Fields);
-}
-
-impl Writer for Vec<u8> {
-    fn number(&mut self, field: u8, value: u64) {
-        self.push(tag(field, WireType::Varint));
-        encode_varint(value, self);
-    }
-
-    fn bytes(&mut self, field: u8, value: &[u8]) {
-        self.push(tag(field, WireType::LengthDelimited));
-        encode_varint(value.len() as u64, self);
-        self.extend_from_slice(value);
-    }
-
-    fn message(&mut self, field: u8, value: &impl Fields) {
-        self.push(tag(field, WireType::LengthDelimited));
-        encode_varint(Length::of(value) as u64, self);
-        value.write(self);
-    }
-}
-
-struct Length(usize);
-
-impl Length {
-    fn of(value: &impl Fields) -> usize {
-        let mut len = Length(0);
-        value.write(&mut len);
-        len.0
-    }
-
-    fn add_delimited(&mut self, len: usize) {
-        self.0 += 1 + encoded_len_varint(len as u64) + len;
-    }
-}
-
-impl Writer for Length {
-    fn number(&mut self, _: u8, value: u64) {
-        self.0 += 1 + encoded_len_varint(value);
-    }
-
-    fn bytes(&mut self, _: u8, value: &[u8]) {
-        self.add_delimited(value.len());
-    }
-
-    fn message(&mut self, _: u8, value: &impl Fields) {
-        self.add_delimited(Length::of(value));
-    }
-}
-
-/// Fields up to 15 have a tag of one byte.
-fn tag(field: u8, kind: WireType) -> u8 {
-    field << 3 | kind as u8
 }
 
 #[cfg(test)]

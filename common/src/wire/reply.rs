@@ -1,8 +1,8 @@
 //! Converts the messages for the outcomes of ops.
 
-use bytes::BufMut;
 use prost::Message;
 
+use super::direct::{Fields, Reader, Writer};
 use super::field::{Field, fields, messages};
 use super::outcome::Kind;
 use super::{Appended, Empty, ImportBegun, Outcome, SnapshotPublished};
@@ -12,14 +12,29 @@ use crate::{Error, Millis, Offset};
 
 pub use super::{Failure, Former};
 
+/// The field of an outcome that has the reply to an append, which is read and written directly.
+const APPENDED: u8 = 3;
+/// The fields of that reply.
+const TAIL: u8 = 1;
+const CLOSED: u8 = 2;
+const DUPLICATE: u8 = 3;
+const PRODUCER_EPOCH: u8 = 4;
+const PRODUCER_SEQ: u8 = 5;
+const CHECK: u8 = 6;
+
 /// Encodes the outcome of an op.
 pub fn encode(outcome: &Result<Reply, Error>) -> Vec<u8> {
-    Outcome::from(outcome.clone()).encode_to_vec()
+    let mut bytes = Vec::new();
+    put(outcome, &mut bytes);
+    bytes
 }
 
-/// Adds the encoding of an outcome to a buffer that can grow.
-pub fn put(outcome: Result<Reply, Error>, bytes: &mut impl BufMut) {
-    Outcome::from(outcome).encode_raw(bytes);
+/// Adds the encoding of an outcome to a buffer.
+pub fn put(outcome: &Result<Reply, Error>, bytes: &mut Vec<u8>) {
+    match outcome {
+        Ok(Reply::Appended(appended)) => bytes.message(APPENDED, appended),
+        other => Outcome::from(other.clone()).encode_raw(bytes),
+    }
 }
 
 /// Decodes the outcome of an op.
@@ -27,7 +42,40 @@ pub fn put(outcome: Result<Reply, Error>, bytes: &mut impl BufMut) {
 /// # Errors
 /// [`Error::Malformed`] for anything that [`encode`] does not write.
 pub fn decode(bytes: &[u8]) -> Result<Result<Reply, Error>, Error> {
-    Outcome::decode(bytes).map_err(|_| Error::Malformed)?.try_into()
+    match read_appended(Reader(bytes)) {
+        Some(appended) => Ok(Ok(Reply::Appended(appended))),
+        None => Outcome::decode(bytes).map_err(|_| Error::Malformed)?.try_into(),
+    }
+}
+
+/// `None` unless the outcome is a valid reply to an append with its fields in order.
+fn read_appended(mut outcome: Reader<'_>) -> Option<verb::Appended> {
+    let mut fields = Reader(outcome.bytes(APPENDED)?);
+    outcome.end()?;
+
+    let tail = Offset(fields.number(TAIL).unwrap_or(0));
+    let closed = fields.number(CLOSED).unwrap_or(0) != 0;
+    let duplicate = fields.number(DUPLICATE).unwrap_or(0) != 0;
+    let epoch = fields.number(PRODUCER_EPOCH);
+    let seq = fields.number(PRODUCER_SEQ).unwrap_or(0);
+    let check = Field::from_wire(fields.number(CHECK).unwrap_or(0)).ok()?;
+    fields.end()?;
+
+    Some(verb::Appended { tail, check, closed, duplicate, producer: epoch.map(|epoch| (epoch, seq)) })
+}
+
+impl Fields for verb::Appended {
+    #[inline]
+    fn write(&self, writer: &mut impl Writer) {
+        writer.number(TAIL, self.tail.0);
+        writer.number(CLOSED, self.closed.into());
+        writer.number(DUPLICATE, self.duplicate.into());
+        if let Some((epoch, seq)) = self.producer {
+            writer.present_number(PRODUCER_EPOCH, epoch);
+            writer.number(PRODUCER_SEQ, seq);
+        }
+        writer.number(CHECK, self.check.0);
+    }
 }
 
 messages! {
@@ -113,3 +161,6 @@ impl TryFrom<Outcome> for Result<Reply, Error> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

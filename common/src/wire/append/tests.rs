@@ -56,7 +56,7 @@ proptest! {
             prop_assert_eq!(crate::wire::append_len(&op), bytes.len());
 
             prop_assert_eq!(decoder.decode(&bytes), by_message(&bytes));
-            prop_assert_eq!(decoder.append(&bytes).is_some(), by_message(&bytes).is_ok(), "no valid append needs the message");
+            prop_assert_eq!(decoder.append(&bytes, &bytes).is_some(), by_message(&bytes).is_ok(), "no valid append needs the message");
         }
     }
 

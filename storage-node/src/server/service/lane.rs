@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -68,7 +68,7 @@ pub(super) fn open(
     let (failed, failure) = mpsc::channel(1);
     let in_flight = Arc::new(InFlight::default());
     let open = OpenGauge::new(metrics.lanes.clone());
-    let outgoing = Outgoing { ready, failure, in_flight: in_flight.clone(), _open: open };
+    let outgoing = Outgoing { ready, answered: Vec::new(), failure, in_flight: in_flight.clone(), _open: open };
     spawn(async move {
         if let Err(status) = take_frames(frames, directory, metrics, traces, answers, &in_flight).await {
             // The gateway may be gone already.
@@ -125,7 +125,7 @@ fn sort_by_core(
     let mut sorted: BTreeMap<usize, (GroupId, Vec<Proposal>)> = BTreeMap::new();
     let mut decoder = OpDecoder::default();
 
-    // Proposals are large, so their vectors must not grow.
+    // The vectors of proposals must not grow.
     let mut counts: BTreeMap<usize, usize> = BTreeMap::new();
     for session in &frame.sessions {
         *counts.entry(directory.core_of(GroupId(session.group))).or_default() += session.ops.len();
@@ -164,17 +164,18 @@ fn client_op(decoder: &mut OpDecoder, bytes: Bytes) -> Result<(Op, Option<Bytes>
 /// Replies of a lane that are ready to be sent.
 struct Outgoing {
     ready: mpsc::UnboundedReceiver<(LaneOp, OpResult)>,
+    /// Those of the next frame. It keeps its memory between frames.
+    answered: Vec<(LaneOp, OpResult)>,
     failure: mpsc::Receiver<Status>,
     in_flight: Arc<InFlight>,
     _open: OpenGauge,
 }
 
 async fn next_frame(mut outgoing: Outgoing) -> Option<(Result<v1::ReplyBatch, Status>, Outgoing)> {
-    let Outgoing { ready, failure, in_flight, .. } = &mut outgoing;
-    let mut answered = Vec::with_capacity(ready.len().min(FRAME_OPS_MAX));
+    let Outgoing { ready, answered, failure, in_flight, .. } = &mut outgoing;
     let status = tokio::select! {
         biased;
-        count = ready.recv_many(&mut answered, FRAME_OPS_MAX) => if count == 0 { failure.recv().await } else { None },
+        count = ready.recv_many(answered, FRAME_OPS_MAX) => if count == 0 { failure.recv().await } else { None },
         Some(status) = failure.recv() => Some(status),
     };
     if let Some(status) = status {
@@ -187,22 +188,28 @@ async fn next_frame(mut outgoing: Outgoing) -> Option<(Result<v1::ReplyBatch, St
     in_flight.ops.fetch_sub(answered.len(), Ordering::Relaxed);
     in_flight.bytes.fetch_sub(bytes, Ordering::Relaxed);
     let sessions = by_session(answered);
+    answered.clear();
+
     Some((Ok(v1::ReplyBatch { sessions, answered_bytes: bytes as u64, ..v1::ReplyBatch::default() }), outgoing))
 }
 
 /// Joins adjacent replies of one session.
-fn by_session(answered: Vec<(LaneOp, OpResult)>) -> Vec<v1::SessionReplies> {
-    let mut sessions: Vec<v1::SessionReplies> = Vec::new();
-    let mut outcomes = BytesMut::with_capacity(answered.len() * REPLY_BYTES);
-
-    for (LaneOp { session, seq, .. }, result) in answered {
+fn by_session(answered: &[(LaneOp, OpResult)]) -> Vec<v1::SessionReplies> {
+    let mut outcomes = Vec::with_capacity(answered.len() * REPLY_BYTES);
+    let mut lengths = Vec::with_capacity(answered.len());
+    for (_, result) in answered {
+        let start = outcomes.len();
         reply::put(result, &mut outcomes);
-        let reply = v1::SequencedReply { seq, outcome: outcomes.split().freeze() };
+        lengths.push(outcomes.len() - start);
+    }
 
-        match sessions.last_mut().filter(|last| last.session == session.0) {
-            Some(last) => last.replies.push(reply),
-            None => sessions.push(v1::SessionReplies { session: session.0, replies: vec![reply] }),
-        }
+    let (mut outcomes, mut lengths) = (Bytes::from(outcomes), lengths.into_iter());
+    let mut sessions = Vec::new();
+    for of_session in answered.chunk_by(|(one, _), (next, _)| one.session == next.session) {
+        let replies = of_session.iter().zip(&mut lengths);
+        let replies = replies.map(|((op, _), len)| v1::SequencedReply { seq: op.seq, outcome: outcomes.split_to(len) });
+
+        sessions.push(v1::SessionReplies { session: of_session[0].0.session.0, replies: replies.collect() });
     }
     sessions
 }
