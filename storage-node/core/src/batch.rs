@@ -7,8 +7,8 @@ mod schema {
 
 use bytes::{Buf, Bytes};
 use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use ursula_common::verb::{Op, TimerChange};
+use ursula_common::wire::direct::{Fields, Reader, Writer};
 use ursula_common::{Millis, SessionId, wire};
 
 use crate::{CodecError, Command, Origin};
@@ -16,24 +16,79 @@ use crate::{CodecError, Command, Origin};
 /// Persisted: the first byte of every batch.
 const VERSION: u8 = 1;
 
-/// Field numbers: of a command in a batch, and of the op in a command.
-const COMMAND_TAG: u32 = 1;
-const OP_TAG: u32 = 3;
+/// The field of a batch that has its commands, which are read and written directly.
+const COMMAND: u8 = 1;
+/// The fields of a command.
+const AT: u8 = 1;
+const ORIGIN: u8 = 2;
+const OP: u8 = 3;
+/// The fields of its origin.
+const SESSION: u8 = 1;
+const SEQ: u8 = 2;
+const ACKED: u8 = 3;
+
 /// Upper limit for the size of the fields before the op.
 const HEAD_BYTES: usize = 64;
 
-/// A command to propose.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The commands to propose as one entry.
+#[derive(Debug, Default)]
 pub struct Proposed {
-    /// The command.
-    pub command: Command,
-    /// Its op as [`wire::encode_op`] encodes it, if available: these bytes are copied instead of encoded again.
-    pub encoded: Option<Bytes>,
+    commands: Vec<Command>,
+    encoded: Vec<Option<Bytes>>,
 }
 
-impl From<Command> for Proposed {
-    fn from(command: Command) -> Proposed {
-        Proposed { command, encoded: None }
+impl Proposed {
+    /// Has room for so many commands.
+    pub fn with_capacity(commands: usize) -> Proposed {
+        Proposed { commands: Vec::with_capacity(commands), encoded: Vec::with_capacity(commands) }
+    }
+
+    /// Adds a command. If its op is available as [`wire::encode_op`] encodes it, these bytes are copied instead of encoded again.
+    #[inline]
+    pub fn push(&mut self, command: Command, encoded: Option<Bytes>) {
+        self.commands.push(command);
+        self.encoded.push(encoded);
+    }
+
+    /// The commands, for a group without a log.
+    pub fn into_commands(self) -> Vec<Command> {
+        self.commands
+    }
+
+    /// Encodes the entry. Also returns the commands as [`decode_batch`] would: their bodies are slices of the entry.
+    pub fn encode(self) -> (Bytes, Vec<Command>) {
+        let Proposed { mut commands, encoded } = self;
+        let op_bytes: usize = encoded.iter().flatten().map(Bytes::len).sum();
+        let mut bytes = Vec::with_capacity(op_bytes + HEAD_BYTES * (1 + commands.len()));
+        bytes.push(VERSION);
+
+        let mut places = Vec::with_capacity(commands.len());
+        for (command, encoded) in commands.iter().zip(encoded) {
+            let op = encoded.unwrap_or_else(|| wire::encode_op(&command.op).into());
+            bytes.message(COMMAND, &Logged { command, op: &op });
+            places.push((bytes.len() - op.len(), op));
+        }
+
+        let bytes = Bytes::from(bytes);
+        for (command, (start, op)) in commands.iter_mut().zip(places) {
+            let Some(body) = body(&mut command.op) else { continue };
+
+            let inside = (body.as_ptr() as usize).checked_sub(op.as_ptr() as usize);
+            match inside.filter(|inside| inside + body.len() <= op.len()) {
+                Some(inside) => *body = bytes.slice(start + inside..start + inside + body.len()),
+                None => {
+                    let op = wire::decode_op(bytes.slice(start..start + op.len()));
+                    command.op = op.expect("invariant: what was just encoded can be decoded");
+                }
+            }
+        }
+        (bytes, commands)
+    }
+}
+
+impl From<Vec<Command>> for Proposed {
+    fn from(commands: Vec<Command>) -> Proposed {
+        Proposed { encoded: vec![None; commands.len()], commands }
     }
 }
 
@@ -41,40 +96,9 @@ impl From<Command> for Proposed {
 pub fn encode_batch(commands: &[Command]) -> Vec<u8> {
     let mut bytes = vec![VERSION];
     for command in commands {
-        put(&mut bytes, command, &wire::encode_op(&command.op));
+        bytes.message(COMMAND, &Logged { command, op: &wire::encode_op(&command.op) });
     }
     bytes
-}
-
-/// Encodes commands as one entry of the log. Also returns the commands as [`decode_batch`] would: their bodies
-/// are slices of the entry.
-pub fn encode_proposed(proposed: Vec<Proposed>) -> (Bytes, Vec<Command>) {
-    let op_bytes: usize = proposed.iter().flat_map(|proposed| &proposed.encoded).map(Bytes::len).sum();
-    let mut bytes = Vec::with_capacity(op_bytes + HEAD_BYTES * (1 + proposed.len()));
-    bytes.push(VERSION);
-
-    let mut commands = Vec::with_capacity(proposed.len());
-    let mut places = Vec::with_capacity(proposed.len());
-    for Proposed { command, encoded } in proposed {
-        let op = encoded.unwrap_or_else(|| wire::encode_op(&command.op).into());
-        places.push((put(&mut bytes, &command, &op), op));
-        commands.push(command);
-    }
-
-    let bytes = Bytes::from(bytes);
-    for (command, (start, op)) in commands.iter_mut().zip(places) {
-        let Some(body) = body(&mut command.op) else { continue };
-
-        let inside = (body.as_ptr() as usize).checked_sub(op.as_ptr() as usize);
-        match inside.filter(|inside| inside + body.len() <= op.len()) {
-            Some(inside) => *body = bytes.slice(start + inside..start + inside + body.len()),
-            None => {
-                let op = wire::decode_op(bytes.slice(start..start + op.len()));
-                command.op = op.expect("invariant: what was just encoded can be decoded");
-            }
-        }
-    }
-    (bytes, commands)
 }
 
 fn body(op: &mut Op) -> Option<&mut Bytes> {
@@ -91,20 +115,30 @@ fn body(op: &mut Op) -> Option<&mut Bytes> {
     (!body.is_empty()).then_some(body)
 }
 
-/// Adds a command with its encoded op. Returns where the op begins.
-fn put(bytes: &mut Vec<u8>, command: &Command, op: &[u8]) -> usize {
-    let origin = |o: Origin| schema::Origin { session: o.session.0, seq: o.seq, acked: o.acked };
-    let head = schema::CommandHead { at: command.at.0, origin: command.origin.map(origin) };
-    // The field number of the op takes one byte.
-    let len = head.encoded_len() + 1 + encoded_len_varint(op.len() as u64) + op.len();
-    encode_key(COMMAND_TAG, WireType::LengthDelimited, bytes);
-    encode_varint(len as u64, bytes);
-    head.encode_raw(bytes);
-    encode_key(OP_TAG, WireType::LengthDelimited, bytes);
-    encode_varint(op.len() as u64, bytes);
-    let start = bytes.len();
-    bytes.extend_from_slice(op);
-    start
+/// A command with its encoded op, which is its last field.
+struct Logged<'a> {
+    command: &'a Command,
+    op: &'a [u8],
+}
+
+impl Fields for Logged<'_> {
+    #[inline]
+    fn write(&self, writer: &mut impl Writer) {
+        writer.number(AT, self.command.at.0);
+        if let Some(origin) = &self.command.origin {
+            writer.message(ORIGIN, origin);
+        }
+        writer.bytes(OP, self.op);
+    }
+}
+
+impl Fields for Origin {
+    #[inline]
+    fn write(&self, writer: &mut impl Writer) {
+        writer.fixed(SESSION, self.session.0);
+        writer.number(SEQ, self.seq);
+        writer.number(ACKED, self.acked);
+    }
 }
 
 /// Decodes an entry of the log. The bodies are slices of `bytes`, not copies.
@@ -112,18 +146,51 @@ fn put(bytes: &mut Vec<u8>, command: &Command, op: &[u8]) -> usize {
 /// # Errors
 /// A [`CodecError`] for anything that [`encode_batch`] does not write.
 pub fn decode_batch(mut bytes: Bytes) -> Result<Vec<Command>, CodecError> {
-    let entries = match bytes.try_get_u8() {
-        Ok(VERSION) => schema::Batch::decode(bytes)?.commands,
-        Ok(other) => return Err(CodecError::UnknownVersion(other)),
-        Err(_) => return Err(CodecError::Damaged),
-    };
+    match bytes.try_get_u8() {
+        Ok(VERSION) => read_commands(&bytes).map_or_else(|| decode_commands(bytes), Ok),
+        Ok(other) => Err(CodecError::UnknownVersion(other)),
+        Err(_) => Err(CodecError::Damaged),
+    }
+}
 
-    let mut decoder = wire::OpDecoder::default();
+/// `None` unless all commands are valid, with their fields in order.
+fn read_commands(bytes: &Bytes) -> Option<Vec<Command>> {
+    let mut counted = Reader(bytes);
+    let count = std::iter::from_fn(|| counted.bytes(COMMAND)).count();
+    counted.end()?;
+
+    let (mut batch, mut decoder) = (Reader(bytes), wire::OpDecoder::default());
+    let mut commands = Vec::with_capacity(count);
+    while let Some(mut fields) = batch.bytes(COMMAND).map(Reader) {
+        let at = Millis(fields.number(AT).unwrap_or(0));
+        let origin = match fields.bytes(ORIGIN) {
+            Some(origin) => Some(read_origin(Reader(origin))?),
+            None => None,
+        };
+        let op = decoder.decode_within(bytes, fields.bytes(OP)?).ok()?;
+        fields.end()?;
+
+        commands.push(Command { at, origin, op });
+    }
+    Some(commands)
+}
+
+fn read_origin(mut fields: Reader<'_>) -> Option<Origin> {
+    let session = SessionId(fields.fixed(SESSION).unwrap_or(0));
+    let seq = fields.number(SEQ).unwrap_or(0);
+    let acked = fields.number(ACKED).unwrap_or(0);
+    fields.end()?;
+
+    Some(Origin { session, seq, acked })
+}
+
+fn decode_commands(bytes: Bytes) -> Result<Vec<Command>, CodecError> {
+    let entries = schema::Batch::decode(bytes)?.commands;
     let mut commands = Vec::with_capacity(entries.len());
+
     for schema::Command { at, origin, op } in entries {
         let origin = origin.map(|o| Origin { session: SessionId(o.session), seq: o.seq, acked: o.acked });
-        let (op, _) = decoder.decode(&op)?;
-        commands.push(Command { at: Millis(at), origin, op });
+        commands.push(Command { at: Millis(at), origin, op: wire::decode_op(op)? });
     }
     Ok(commands)
 }

@@ -59,7 +59,7 @@ mod view;
 mod work;
 mod writes;
 
-pub use batch::{Proposed, decode_batch, encode_batch, encode_proposed};
+pub use batch::{Proposed, decode_batch, encode_batch};
 pub use by_id::{StreamBounds, StreamsById};
 pub use cluster::change_cluster;
 pub use codec::CodecError;

@@ -276,7 +276,7 @@ impl Core {
         let mut proposals = proposals.into_iter();
 
         while let [first, ..] = proposals.as_slice() {
-            let joins = |other: &&Proposal| other.group == first.group && matches!(other.op, Op::Append(_));
+            let joins = |other: &&Proposal| other.group == first.group && matches!(*other.op, Op::Append(_));
             let appends = proposals.as_slice().iter().take_while(joins).count();
 
             if appends > 1
@@ -293,7 +293,7 @@ impl Core {
         let Some(group) = self.group(proposal.group) else {
             return proposal.reply.send(Err(Error::NOT_HERE));
         };
-        match &proposal.op {
+        match &*proposal.op {
             Op::AcquireFork(acquire) if acquire.offset.is_some() || acquire.sub_offset > 0 => {}
             Op::Trim(_) | Op::PublishSnapshot(_) => {}
             Op::Delete(_) | Op::Erase(_) | Op::EraseUnchanged(_) | Op::CollectAllotment(_) => {

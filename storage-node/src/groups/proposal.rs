@@ -12,7 +12,8 @@ use ursula_stream_core::Origin;
 pub(crate) struct Proposal {
     pub(crate) group: GroupId,
     pub(crate) origin: Option<Origin>,
-    pub(crate) op: Op,
+    /// Boxed, because a proposal is moved about ten times.
+    pub(crate) op: Box<Op>,
     /// The encoded op, if it arrived encoded.
     pub(crate) encoded: Option<Bytes>,
     /// The only term in which the op may be proposed, if a leader has made it.
@@ -23,7 +24,7 @@ pub(crate) struct Proposal {
 impl Proposal {
     /// An op without a session, for any term.
     pub(crate) fn new(group: GroupId, op: Op, reply: ReplyTo) -> Proposal {
-        Proposal { group, origin: None, op, encoded: None, term: None, reply }
+        Proposal { group, origin: None, op: Box::new(op), encoded: None, term: None, reply }
     }
 }
 

@@ -316,38 +316,38 @@ impl Group {
         self.queue.borrow_mut().take(BATCH_OPS_MAX, bytes_max)
     }
 
-    async fn propose(&self, Batch { proposals: batch, memory }: Batch, times: Times) {
+    async fn propose(&self, Batch { proposals: mut batch, memory }: Batch, times: Times) {
         let at = times.group;
         let reserved = body_bytes(&batch);
+
+        let is_outdated = |proposal: &mut Proposal| proposal.term.is_some_and(|term| !self.is_current_term(term));
+        batch.extract_if(.., is_outdated).for_each(|proposal| proposal.reply.send(Err(Error::NOT_HERE)));
+        if batch.is_empty() {
+            self.state.borrow().release(reserved);
+            return;
+        }
+
         let mut replies = Vec::with_capacity(batch.len());
-        let mut commands = Vec::with_capacity(batch.len());
-        for Proposal { origin, op, encoded, term, reply, .. } in batch {
-            if term.is_some_and(|term| !self.is_current_term(term)) {
-                reply.send(Err(Error::NOT_HERE));
-                continue;
-            }
-            if matches!(op, Op::Expire | Op::Maintenance(_))
+        let mut commands = Proposed::with_capacity(batch.len());
+
+        // No op may see the time of this entry with the skew of an earlier one.
+        for op in self.clock_op(times).into_iter().chain(self.begin_rules()) {
+            replies.push((ReplyTo::Discard, None));
+            commands.push(Command { at, origin: None, op }, None);
+        }
+
+        for Proposal { origin, op, encoded, reply, .. } in batch {
+            if matches!(*op, Op::Expire | Op::Maintenance(_))
                 && let Some(leader) = self.leader()
             {
                 leader.expiring.set(false);
             }
             replies.push((reply, self.subject(&op)));
-            commands.push(Proposed { command: Command { at, origin, op }, encoded });
-        }
-        if commands.is_empty() {
-            self.state.borrow().release(reserved);
-            return;
+            commands.push(Command { at, origin, op: *op }, encoded);
         }
 
-        // No op may see the time of this entry with the skew of an earlier one.
-        let first_ops = self.clock_op(times).into_iter().chain(self.begin_rules());
-        for (index, op) in first_ops.enumerate() {
-            replies.insert(index, (ReplyTo::Discard, None));
-            commands.insert(index, Proposed { command: Command { at, origin: None, op }, encoded: None });
-        }
-
-        self.metrics.batch_ops.record(commands.len() as f64);
-        self.add_activity(Activity { entries: 1, requests: commands.len() as u64, bytes: reserved as u64 });
+        self.metrics.batch_ops.record(replies.len() as f64);
+        self.add_activity(Activity { entries: 1, requests: replies.len() as u64, bytes: reserved as u64 });
         match self.replica.commit(commands).await {
             Ok(answers) => {
                 let answered = replies.into_iter().zip(answers);

@@ -223,7 +223,7 @@ impl<M: StateMachine> Replica<M> {
 
     #[cfg(test)]
     pub(crate) async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Answer>, Error> {
-        self.commit(commands.into_iter().map(Proposed::from).collect()).await
+        self.commit(commands.into()).await
     }
 
     /// Commits the commands as one entry, applies them, and returns one answer for each.
@@ -231,10 +231,10 @@ impl<M: StateMachine> Replica<M> {
     /// # Errors
     /// [`Error::NotLeader`] if nothing was proposed, [`Error::OutcomeUnknown`] if the replica stopped or was deposed
     /// meanwhile.
-    pub(crate) async fn commit(&self, proposed: Vec<Proposed>) -> Result<Vec<Answer>, Error> {
+    pub(crate) async fn commit(&self, proposed: Proposed) -> Result<Vec<Answer>, Error> {
         if self.disk.is_none() {
             self.confirm_leadership().await?;
-            let commands: Vec<Command> = proposed.into_iter().map(|proposed| proposed.command).collect();
+            let commands = proposed.into_commands();
             let prepared = M::prepare(&self.state, &commands).await.map_err(|_| Error::NOT_HERE)?;
             return Ok(self.state.borrow_mut().apply(commands, prepared, None));
         }

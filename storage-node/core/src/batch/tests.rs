@@ -56,6 +56,10 @@ fn commands() -> Vec<Command> {
     ops.into_iter().enumerate().map(command).collect()
 }
 
+fn number() -> impl Strategy<Value = u64> {
+    prop_oneof![0..3u64, 100..20_000u64, any::<u64>()]
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -93,13 +97,15 @@ fn bodies_are_slices_of_the_batch() {
 /// for others.
 #[test]
 fn returns_the_commands_that_it_encoded() {
-    let proposed = |(n, command): (usize, Command)| {
+    let mut proposed = Proposed::default();
+    for (n, command) in commands().into_iter().enumerate() {
         let frame = Bytes::from([b"before", &wire::encode_op(&command.op)[..], b"after"].concat());
         let encoded = frame.slice(6..frame.len() - 5);
         let op = wire::decode_op(encoded.clone()).expect("an op");
-        Proposed { command: Command { op, ..command }, encoded: (n % 4 != 1).then_some(encoded) }
-    };
-    let (bytes, sealed) = encode_proposed(commands().into_iter().enumerate().map(proposed).collect());
+        proposed.push(Command { op, ..command }, (n % 4 != 1).then_some(encoded));
+    }
+
+    let (bytes, sealed) = proposed.encode();
     assert_eq!(bytes, encode_batch(&commands()));
     assert_eq!(sealed, commands());
     for command in &sealed[..2] {
@@ -119,7 +125,35 @@ fn rejects_other_versions() {
     assert_eq!(decode_batch(Bytes::from_static(&[1, 0x0a, 0])), Err(CodecError::Damaged));
 }
 
+#[test]
+fn reads_damaged_bytes_as_the_message_does() {
+    let whole = encode_batch(&commands()).split_off(1);
+    assert_eq!(read_commands(&whole.clone().into()), Some(commands()));
+
+    for (at, flip) in (0..whole.len()).flat_map(|at| [1, 2, 8, 16, 128].map(|flip| (at, flip))) {
+        let mut flipped = whole.clone();
+        flipped[at] ^= flip;
+
+        let bytes = Bytes::from(flipped);
+        if let Some(commands) = read_commands(&bytes) {
+            assert_eq!(decode_commands(bytes), Ok(commands), "byte {at} ^ {flip}");
+        }
+    }
+}
+
 proptest! {
+    #[test]
+    fn writes_the_bytes_of_the_message(at in number(), origin in proptest::option::of([number(), number(), number()])) {
+        let op = wire::encode_op(&Op::Expire).into();
+        let of_message = origin.map(|[session, seq, acked]| schema::Origin { session, seq, acked });
+        let message = schema::Batch { commands: vec![schema::Command { at, origin: of_message, op }] };
+
+        let origin = origin.map(|[session, seq, acked]| Origin { session: SessionId(session), seq, acked });
+        let commands = vec![Command { at: Millis(at), origin, op: Op::Expire }];
+        prop_assert_eq!(&encode_batch(&commands)[1..], message.encode_to_vec());
+        prop_assert_eq!(read_commands(&message.encode_to_vec().into()), Some(commands));
+    }
+
     #[test]
     fn random_bytes_never_panic(noise: Vec<u8>) {
         let _ = decode_batch([&[VERSION], &noise[..]].concat().into());

@@ -42,6 +42,7 @@ impl Group {
     /// replies wait, because only then it is contacted. A retried op is accepted: a refusal would only cause more
     /// retries.
     pub(in crate::groups) fn store_refusal(&self, Proposal { op, origin, .. }: &Proposal, ack: Ack) -> Option<Error> {
+        let op: &Op = op;
         if let Op::CreateBucket(_, Ack::Offloaded)
         | Op::ConfigureBucket(ConfigureBucket { create: Some(Ack::Offloaded), .. }) = op
         {

@@ -61,7 +61,7 @@ impl Queue {
     }
 
     pub(super) fn ops(&self) -> impl Iterator<Item = &Op> {
-        self.ops.iter().map(|queued| &queued.proposal.op)
+        self.ops.iter().map(|queued| &*queued.proposal.op)
     }
 
     /// Reserves room for an op; `None` if the queue, or the share of its bucket, is full.
@@ -72,7 +72,7 @@ impl Queue {
     /// Reserves one room for all ops, if they are small and of one bucket.
     pub(super) fn reserve_shared(&self, proposals: &[Proposal]) -> Option<Room> {
         let bucket = bucket_of(&proposals.first()?.op);
-        let ops = || proposals.iter().map(|proposal| &proposal.op);
+        let ops = || proposals.iter().map(|proposal| &*proposal.op);
         let bytes = ops().map(Op::body_bytes).sum();
 
         let can_share = bytes <= SHARED_ROOM_BYTES_MAX && ops().all(|op| bucket_of(op) == bucket);

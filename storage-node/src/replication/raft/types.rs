@@ -6,7 +6,7 @@ use std::io;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ursula_stream_core::{Answer, Command, Proposed, decode_batch, encode_proposed};
+use ursula_stream_core::{Answer, Command, Proposed, decode_batch};
 
 openraft::declare_raft_types!(
     /// The types of one group.
@@ -29,8 +29,8 @@ struct Content {
 
 impl Batch {
     /// Encodes proposed commands. Their bodies become slices of the encoding.
-    pub(super) fn new(proposed: Vec<Proposed>) -> Batch {
-        let (encoded, commands) = encode_proposed(proposed);
+    pub(super) fn new(proposed: Proposed) -> Batch {
+        let (encoded, commands) = proposed.encode();
         Batch(Rc::new(Content { encoded, commands: RefCell::new(Some(commands)) }))
     }
 

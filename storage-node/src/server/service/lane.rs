@@ -148,7 +148,7 @@ fn sort_by_core(
             }
             let origin = Some(Origin { session, seq, acked });
             let of_core = sorted.entry(core).or_insert_with(|| (group, Vec::with_capacity(counts[&core])));
-            of_core.1.push(Proposal { group, origin, op, encoded, term: None, reply });
+            of_core.1.push(Proposal { group, origin, op: Box::new(op), encoded, term: None, reply });
         }
     }
     Ok(sorted.into_values().collect())
