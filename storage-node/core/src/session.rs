@@ -49,11 +49,12 @@ impl Sessions {
     /// Registers an op. `Some` is its answer, and the op must not run. After `None`, the caller runs the op and
     /// calls [`Sessions::record`].
     pub(crate) fn admit(&mut self, origin: &Origin, now: Millis) -> Option<Answer> {
-        if !self.known.contains_key(&origin.session) {
+        let Some(session) = self.known.get_mut(&origin.session) else {
             self.make_room();
             self.insert(origin.session, Session { floor: 0, last: now, results: Answers::default() });
-        }
-        let session = self.known.get_mut(&origin.session)?;
+            return self.admit(origin, now);
+        };
+
         session.last = now;
         if origin.acked > session.floor {
             session.floor = origin.acked;

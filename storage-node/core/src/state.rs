@@ -190,8 +190,11 @@ impl State {
 
     /// Decides a command, unless its session already has an answer.
     fn decide_once(&mut self, command: Command, effects: &mut Vec<Effect>) -> Answer {
-        self.sessions.advance(command.at.since(self.now));
-        self.now = self.now.max(command.at);
+        if command.at > self.now {
+            self.sessions.advance(command.at.since(self.now));
+            self.now = command.at;
+        }
+
         let Some(origin) = command.origin else { return self.decide(command.op, None, effects) };
         if let Some(answer) = self.sessions.admit(&origin, self.now) {
             return answer;
