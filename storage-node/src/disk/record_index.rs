@@ -95,14 +95,18 @@ impl RecordIndex {
     pub(crate) fn add(&self, group: GroupId, stream: StreamId, offset: Offset, record: &Record, entry: &LoggedEntry) {
         let Record { time, data } = record;
         let inside = (data.as_ptr() as usize).checked_sub(entry.bytes.as_ptr() as usize);
-        let is_in_order =
-            self.0.groups.borrow().get(&group).is_none_or(|index| !index.may_have_records_after(stream, entry.segment));
+        let mut groups = self.0.groups.borrow_mut();
+        let index = groups.entry(group).or_default();
+
+        let is_in_order = !index.may_have_records_after(stream, entry.segment);
         let Some(inside) = inside.filter(|inside| is_in_order && inside + data.len() <= entry.bytes.len()) else {
+            drop(groups);
             return self.copy(group, stream, offset, std::slice::from_ref(record));
         };
+
         let at = entry.at + inside as u32;
         let extent = Extent { offset: offset.0, at, len: data.len() as u32, crc: crc32c::crc32c(data), time: *time };
-        self.0.groups.borrow_mut().entry(group).or_default().add(stream, entry.segment, extent);
+        index.add(stream, entry.segment, extent);
     }
 
     /// Appends records of a stream to the log and indexes them.

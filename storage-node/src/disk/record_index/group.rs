@@ -145,7 +145,9 @@ impl GroupIndex {
 
     /// Whether a stream may have records in a later segment than this one.
     pub(super) fn may_have_records_after(&self, stream: StreamId, segment: SegmentId) -> bool {
-        self.unindexed.range(SegmentId(segment.0 + 1)..).any(|(_, records)| records.streams.get(&stream).is_some())
+        let mut later = self.unindexed.iter().rev().take_while(|(other, _)| **other > segment);
+
+        later.any(|(_, records)| records.streams.get(&stream).is_some())
             || self.chains.segments().is_some_and(|(_, last)| last > segment)
     }
 
