@@ -22,6 +22,8 @@ pub const RESERVED_SEGMENT: &str = "__ds";
 /// Separates the name of a stream from the number of an upload. Names of clients have no empty segments, so they cannot
 /// contain it.
 const COMPANION: &str = "//";
+/// The hexadecimal digits of that number.
+const UPLOAD_DIGITS: usize = 16;
 
 /// Why a name is invalid. The message states the rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -156,7 +158,7 @@ impl StreamName {
 
     /// The name of the companion of this stream for an upload.
     pub fn companion(&self, upload: u64) -> Self {
-        StreamName(format!("{}{COMPANION}{upload:016x}", self.owner()).into())
+        StreamName(format!("{}{COMPANION}{upload:0UPLOAD_DIGITS$x}", self.owner()).into())
     }
 
     /// Whether this is the name of a companion.
@@ -181,16 +183,17 @@ impl StreamName {
     }
 }
 
-/// Whether a name is valid at first sight: printable ASCII in segments that begin with neither a dot nor an underscore.
+/// Whether a name is valid at first sight: printable ASCII, in segments that do not begin with a dot.
 fn is_usual(name: &str) -> bool {
-    let mut before = b'/';
-    for byte in name.bytes() {
-        if !matches!(byte, b' '..=b'~') || before == b'/' && matches!(byte, b'/' | b'.' | b'_') {
-            return false;
-        }
-        before = byte;
-    }
-    before != b'/'
+    let bytes = name.as_bytes();
+    let begins_segment = |at: usize| at == 0 || bytes[at - 1] == b'/';
+    let is_allowed = |(at, byte): (usize, &u8)| match byte {
+        b'0'..=b'~' => true,
+        b'/' | b'.' => !begins_segment(at),
+        _ => (b' '..b'0').contains(byte),
+    };
+
+    !begins_segment(bytes.len()) && !name.starts_with(RESERVED_SEGMENT) && bytes.iter().enumerate().all(is_allowed)
 }
 
 fn check_segments(name: &str) -> Result<(), InvalidName> {
@@ -205,11 +208,10 @@ fn check_segments(name: &str) -> Result<(), InvalidName> {
     if segments.next() == Some(RESERVED_SEGMENT) { Err(InvalidName::ReservedStream) } else { Ok(()) }
 }
 
-/// Splits the name of a companion into stream and upload. Called several times for each append, usually without a
-/// match: the general search of `str` takes much longer.
+/// Splits the name of a companion into stream and upload.
 fn split_companion(name: &str) -> Option<(&str, &str)> {
-    let at = name.as_bytes().windows(COMPANION.len()).position(|pair| pair == COMPANION.as_bytes())?;
-    Some((&name[..at], &name[at + COMPANION.len()..]))
+    let (rest, upload) = name.split_at_checked(name.len().checked_sub(UPLOAD_DIGITS)?)?;
+    Some((rest.strip_suffix(COMPANION)?, upload))
 }
 
 /// Allows lookups in an ordered map by any text, which need not be a valid name.
