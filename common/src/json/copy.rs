@@ -48,7 +48,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Passes a string without escapes, and returns where its content is.
-    #[inline]
+    #[inline(always)]
     pub fn plain_string(&mut self) -> Option<std::ops::Range<usize>> {
         let start = self.accept(b'"').then_some(self.at)?;
         let end = special_byte(self.json, start);
@@ -146,7 +146,7 @@ impl<'a> Copier<'a> {
     }
 
     /// The first byte of the next token of a value. White space before it is left out of the copy.
-    #[inline]
+    #[inline(always)]
     fn peek_token(&mut self, to: &mut impl BufMut) -> Option<u8> {
         match *self.json.get(self.at)? {
             ..=b' ' => {
@@ -159,13 +159,13 @@ impl<'a> Copier<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn next_token(&mut self, to: &mut impl BufMut) -> Option<u8> {
         self.peek_token(to).inspect(|_| self.at += 1)
     }
 
     /// Passes the name of a member and its colon.
-    #[inline]
+    #[inline(always)]
     fn name(&mut self, to: &mut impl BufMut) -> Option<()> {
         (self.next_token(to)? == b'"').then_some(())?;
         self.rest_of_string()?;
@@ -173,7 +173,7 @@ impl<'a> Copier<'a> {
         (self.next_token(to)? == b':').then_some(())
     }
 
-    #[inline]
+    #[inline(always)]
     fn rest_of_string(&mut self) -> Option<()> {
         loop {
             self.at = special_byte(self.json, self.at);

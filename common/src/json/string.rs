@@ -23,14 +23,14 @@ fn quote_or_backslash(json: &[u8], at: usize) -> usize {
 }
 
 /// The same, but also of a control character, which no string may contain.
-#[inline]
+#[inline(always)]
 pub(super) fn special_byte(json: &[u8], at: usize) -> usize {
     next_of::<b' '>(json, at)
 }
 
 /// The position of the next quote, backslash or byte below `LEAST`. Looks at eight bytes at a time: most strings are too short for
 /// a call of `memchr` to pay.
-#[inline]
+#[inline(always)]
 fn next_of<const LEAST: u8>(json: &[u8], mut at: usize) -> usize {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
     // The lowest bit that is set belongs to the first such byte.

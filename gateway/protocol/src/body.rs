@@ -74,7 +74,7 @@ pub(crate) fn checked_type(text: &str) -> Result<Option<ContentType>, ProtocolEr
 /// Converts one message, or an array of messages.
 fn flatten(body: &[u8]) -> Result<Bytes, ProtocolError> {
     let (mut json, mut stored) = (Copier::new(body), BytesMut::with_capacity(body.len() + 1));
-    if json.messages(&mut stored).is_some() && json.is_at_end() && str::from_utf8(body).is_ok() {
+    if json.messages(&mut stored).is_some() && json.is_at_end() && simdutf8::basic::from_utf8(body).is_ok() {
         return Ok(stored.freeze());
     }
 

@@ -54,7 +54,8 @@ fn also_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<&'de RawValue>
 
 /// Parses a line. Its messages may be stored in `buffer`.
 pub(super) fn parse<'a>(text: &'a [u8], buffer: &mut BytesMut) -> Result<Members<'a>, ProtocolError> {
-    let text = str::from_utf8(text).map_err(|_| ProtocolError::InvalidJson("it is not UTF-8".to_owned()))?;
+    let text =
+        simdutf8::basic::from_utf8(text).map_err(|_| ProtocolError::InvalidJson("it is not UTF-8".to_owned()))?;
     parse_usual(text, buffer).map_or_else(|| parse_other(text), Ok)
 }
 
