@@ -240,7 +240,12 @@ impl Metrics {
 
     /// Counts a request, or a line of one, that was answered after this time.
     pub(crate) fn answered(&self, operation: Operation, status: StatusCode, took: Duration) {
-        self.requests.answered(&self.registry, operation, status, took);
+        self.requests.answered(&self.registry, operation, status, took, 1);
+    }
+
+    /// The same for some lines with one status.
+    pub(crate) fn answered_lines(&self, lines: usize, status: StatusCode, took: Duration) {
+        self.requests.answered(&self.registry, Operation::Append, status, took, lines);
     }
 }
 

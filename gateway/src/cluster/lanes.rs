@@ -349,7 +349,9 @@ impl Dispatcher {
             // A malformed reply would be malformed again after a retry.
             let kind = decoded.map_or(ReplyKind::Final(Err(Error::OutcomeUnknown)), ReplyKind::of);
             let action = self.sessions[index].handle_reply(lane, seq, kind, now);
-            self.metrics.resent_undone.increment(u64::from(action.retried));
+            if action.retried {
+                self.metrics.resent_undone.increment(1);
+            }
             if action.not_leader {
                 self.view = self.views.get();
                 self.metrics.resent_not_leader.increment(self.sessions[index].mark_not_leader(lane.node, now) as u64);

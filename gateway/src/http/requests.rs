@@ -167,8 +167,15 @@ impl Requests {
         Requests(OPERATIONS.into_iter().map(of).collect())
     }
 
-    /// Records a response. `took` is the time until its head was ready; for long polls most of it is waiting.
-    pub(crate) fn answered(&self, registry: &Registry, operation: Operation, status: StatusCode, took: Duration) {
+    /// Records `count` equal responses. `took` is the time until their head was ready; for long polls most of it is waiting.
+    pub(crate) fn answered(
+        &self,
+        registry: &Registry,
+        operation: Operation,
+        status: StatusCode,
+        took: Duration,
+        count: usize,
+    ) {
         let Some(of) = self.0.get(operation as usize) else { return };
         let Some(answers) = of.answers.get(usize::from(status_number(status)) - 100) else { return };
         answers
@@ -176,7 +183,7 @@ impl Requests {
                 let labels = [("operation", of.name), ("status", status.as_str())];
                 registry.counter_of("ursula_gateway_requests_total", "Client requests by operation and status", &labels)
             })
-            .increment(1);
+            .increment(count as u64);
         if is_throttled(status) {
             return;
         }
@@ -185,7 +192,7 @@ impl Requests {
                 let help = "Time until the response head was ready, unless the status is 429";
                 registry.histogram_of("ursula_gateway_request_seconds", help, &[("operation", of.name)])
             })
-            .record(took.as_secs_f64());
+            .record_many(took.as_secs_f64(), count);
     }
 }
 

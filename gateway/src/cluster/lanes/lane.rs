@@ -252,7 +252,8 @@ impl Lane {
             if session.queued.take_if(|node| *node == self.id.node).is_none() || !session.sends_to(self.id.node, now) {
                 continue;
             }
-            let mut ops = Vec::new();
+            let unsent = session.window.len() - session.window.in_flight().0;
+            let mut ops = Vec::with_capacity(unsent.min(FRAME_OPS_MAX));
             let (mut full, mut blocked) = (false, false);
             while let Some(pending) = session.window.next_unsent() {
                 let bytes = pending.op.len();

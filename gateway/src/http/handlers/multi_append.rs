@@ -22,7 +22,6 @@ use super::appender::{Appender, conclude, is_audited, submit_all};
 use super::upload::read_body;
 use crate::app::App;
 use crate::http::access::Caller;
-use crate::http::requests::Operation;
 use sequence::Sequence;
 
 /// The number of a line, and its outcome once it has one.
@@ -97,13 +96,17 @@ fn respond(appender: &Appender<'_>, slots: &[LineOutcome], since: Instant) -> Re
     let took = since.elapsed();
     let mut body = Results::with_capacity(slots.len());
     for (number, outcome) in slots {
-        let Some(outcome) = outcome else {
-            gateway.metrics.late_lines.increment(1);
-            continue;
-        };
-        gateway.metrics.answered(Operation::Append, outcome.status(), took);
-        body.add(*number, outcome);
+        outcome.iter().for_each(|outcome| body.add(*number, outcome));
     }
+
+    let statuses: Vec<_> = slots.iter().map(|(_, outcome)| outcome.as_ref().map(Outcome::status)).collect();
+    for run in statuses.chunk_by(PartialEq::eq) {
+        match run[0] {
+            Some(status) => gateway.metrics.answered_lines(run.len(), status, took),
+            None => gateway.metrics.late_lines.increment(run.len() as u64),
+        }
+    }
+
     let mut refusals = slots.iter().filter_map(|(_, outcome)| outcome.as_ref()?.result.as_ref().err());
     if let Some(failure) = refusals.find(|refusal| refusal.is_own_failure()) {
         gateway.failures.note(appender.info(), since, Some(failure));

@@ -38,7 +38,7 @@ fn names_the_operation_of_each_request() {
 async fn counts_and_times_responses() {
     let (registry, requests) = (Registry::new().expect("a registry"), Requests::new());
     let answered = |operation, status, ms| {
-        requests.answered(&registry, operation, status, Duration::from_millis(ms));
+        requests.answered(&registry, operation, status, Duration::from_millis(ms), 1);
     };
     answered(Operation::Append, StatusCode::NO_CONTENT, 3);
     answered(Operation::Append, StatusCode::NO_CONTENT, 3);
