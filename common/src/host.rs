@@ -9,10 +9,8 @@ pub fn is_loopback(address: IpAddr) -> bool {
 
 /// The host of `host:port`. An IPv6 address keeps its brackets.
 pub fn without_port(authority: &str) -> &str {
-    match authority.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
-        _ => authority,
-    }
+    let digits = authority.bytes().rev().take_while(u8::is_ascii_digit).count();
+    authority[..authority.len() - digits].strip_suffix(':').unwrap_or(authority)
 }
 
 /// The host of a URL or an origin.

@@ -85,12 +85,14 @@ impl AppendParts {
         }
     }
 
+    /// Parses headers that are all [common](headers::are_common).
+    pub(crate) fn parse_common(key: StreamKey, headers: &HeaderMap) -> Result<Self, ProtocolError> {
+        headers::check_length(headers)?;
+        Ok(AppendParts::plain(key, body::content_type(headers)?))
+    }
+
     /// Parses the headers, those of producers first, like the reference server.
     pub(crate) fn parse(key: StreamKey, headers: &HeaderMap) -> Result<Self, ProtocolError> {
-        if headers::are_common(headers) {
-            headers::check_length(headers)?;
-            return Ok(AppendParts::plain(key, body::content_type(headers)?));
-        }
         let producer = producer(headers)?;
         headers::check_length(headers)?;
         let (expected_offset, if_match) = expected_offset(headers)?;

@@ -2,7 +2,7 @@
 
 use http::{HeaderMap, HeaderName, Method, Uri};
 use ursula_common::verb::Trim;
-use ursula_common::{BucketName, ClientOffset, StreamKey};
+use ursula_common::{BucketName, ClientOffset, StreamKey, host};
 
 use crate::attributes::PatchParts;
 use crate::console::ConsoleParts;
@@ -75,7 +75,8 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
             _ => unsupported,
         },
         Route::Stream(key) => match *method {
-            Method::POST => AppendParts::parse(key, headers).map(Request::Append),
+            Method::POST if has_options => AppendParts::parse(key, headers).map(Request::Append),
+            Method::POST => AppendParts::parse_common(key, headers).map(Request::Append),
             Method::GET => ReadParts::parse(key, uri.query(), headers).map(Request::Read),
             Method::PUT => CreateParts::parse(key, headers).map(Request::Create),
             Method::HEAD => Ok(Request::Head(key)),
@@ -256,7 +257,9 @@ fn check_framing(headers: &HeaderMap) -> Result<(), ProtocolError> {
 /// If there is not exactly one valid `Host`.
 pub fn check_host(headers: &HeaderMap) -> Result<(), ProtocolError> {
     let host = headers::single(headers, HOST)?.ok_or_else(|| headers::invalid(HOST, "is missing"))?;
-    let valid = host.is_empty() || (host.parse::<http::uri::Authority>().is_ok() && !host.contains('@'));
+    let is_plain = host::without_port(host).bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'z' | b'.' | b'-'));
+
+    let valid = is_plain || (host.parse::<http::uri::Authority>().is_ok() && !host.contains('@'));
     if valid { Ok(()) } else { Err(headers::invalid(HOST, "must be a host and a port")) }
 }
 
