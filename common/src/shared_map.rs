@@ -229,7 +229,7 @@ impl<K: Ord + Clone + Borrow<str>, V: Clone> SharedMap<K, V> {
     /// Like [`SharedMap::get`], for a name that is asked for again and again. Once [`SharedMap::find_mut`] has found it, that
     /// needs one comparison instead of a search.
     pub fn find(&self, key: &K) -> Option<&V> {
-        let (chunk, place) = self.locate_by_hint(key)?;
+        let (chunk, place) = self.locate_name(key)?;
         Some(&self.chunks[chunk].entries[place].1)
     }
 
@@ -237,15 +237,16 @@ impl<K: Ord + Clone + Borrow<str>, V: Clone> SharedMap<K, V> {
     pub fn find_mut(&mut self, key: &K) -> Option<&mut V> {
         self.hints.fit(self.len);
 
-        let (chunk, place) = self.locate_by_hint(key)?;
+        let (chunk, place) = self.locate_name(key)?;
         Some(self.value_mut(chunk, place))
     }
 
-    fn locate_by_hint(&self, key: &K) -> Option<(usize, usize)> {
-        if self.len == 1 {
-            return (self.chunks[0].first == *key).then_some((0, 0));
-        }
+    #[inline(always)]
+    fn locate_name(&self, key: &K) -> Option<(usize, usize)> {
+        if self.len == 1 { (self.chunks[0].first == *key).then_some((0, 0)) } else { self.locate_by_hint(key) }
+    }
 
+    fn locate_by_hint(&self, key: &K) -> Option<(usize, usize)> {
         let hint = self.hints.of(key.borrow());
 
         if let Some((chunk, place)) = hint.map(|hint| hint.get())

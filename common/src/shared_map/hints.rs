@@ -29,15 +29,22 @@ pub(super) struct Hint(AtomicU32);
 
 impl Hints {
     /// Begins again with more hints if the map has outgrown them.
+    #[inline]
     pub(super) fn fit(&mut self, entries: usize) {
         let wanted = (entries * HINTS_PER_ENTRY).min(HINTS_MAX);
         let present = self.0.as_deref().unwrap_or_default().len();
 
         if entries >= ENTRIES_MIN && present < wanted {
-            self.0 = Some(std::iter::repeat_with(Hint::default).take(wanted.next_power_of_two()).collect());
+            self.renew(wanted.next_power_of_two());
         }
     }
 
+    #[cold]
+    fn renew(&mut self, hints: usize) {
+        self.0 = Some(std::iter::repeat_with(Hint::default).take(hints).collect());
+    }
+
+    #[inline]
     pub(super) fn of(&self, name: &str) -> Option<&Hint> {
         let hints = self.0.as_deref()?;
         hints.get(xxh3_64(name.as_bytes()) as usize & (hints.len() - 1))

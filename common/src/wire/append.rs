@@ -48,6 +48,7 @@ impl OpDecoder {
     ///
     /// # Errors
     /// Those of [`decode_op`](super::decode_op).
+    #[inline]
     pub fn decode(&mut self, bytes: &Bytes) -> Result<(verb::Op, bool), Error> {
         if let Some(append) = self.append(bytes, bytes) {
             let is_whole = op_len(&append) == bytes.len();

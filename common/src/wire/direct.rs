@@ -113,12 +113,13 @@ fn put_varint(bytes: &mut Vec<u8>, tag: u8, mut value: u64) {
         return bytes.extend_from_slice(&[tag, value as u8]);
     }
 
-    bytes.push(tag);
+    let (mut field, mut last) = ([tag; 11], 1);
     while value >= 0x80 {
-        bytes.push(value as u8 | 0x80);
-        value >>= 7;
+        field[last] = value as u8 | 0x80;
+        (value, last) = (value >> 7, last + 1);
     }
-    bytes.push(value as u8);
+    field[last] = value as u8;
+    bytes.extend_from_slice(&field[..=last]);
 }
 
 /// The length of a message.

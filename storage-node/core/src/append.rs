@@ -19,6 +19,7 @@ pub(crate) enum Author {
 }
 
 /// Appends, closes, or both.
+#[inline]
 pub(crate) fn append(
     state: &mut State,
     append: Append,

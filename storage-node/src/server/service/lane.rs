@@ -141,14 +141,14 @@ fn sort_by_core(
                 span.note("ursula.group", i64::from(group.0));
                 reply = ReplyTo::Traced(Box::new((span, reply)));
             }
-            let (op, encoded) = client_op(&mut decoder, op).map_err(to_status)?;
+            let (decoded, encoded) = client_op(&mut decoder, op).map_err(to_status)?;
             if !here {
                 reply.send(Err(Error::NOT_HERE));
                 continue;
             }
             let origin = Some(Origin { session, seq, acked });
             let of_core = sorted.entry(core).or_insert_with(|| (group, Vec::with_capacity(counts[&core])));
-            of_core.1.push(Proposal { group, origin, op: Box::new(op), encoded, term: None, reply });
+            of_core.1.push(Proposal { group, origin, op: decoded, encoded, term: None, reply });
         }
     }
     Ok(sorted.into_values().collect())
@@ -156,8 +156,8 @@ fn sort_by_core(
 
 /// Decodes an op; also returns its bytes if the log can store them unchanged. Accepts only ops that clients can
 /// cause. Other ops are internal to groups.
-fn client_op(decoder: &mut OpDecoder, bytes: Bytes) -> Result<(Op, Option<Bytes>), Error> {
-    let (op, whole) = decoder.decode(&bytes)?;
+fn client_op(decoder: &mut OpDecoder, bytes: Bytes) -> Result<(Box<Op>, Option<Bytes>), Error> {
+    let (op, whole) = decoder.decode(&bytes).map(|(op, whole)| (Box::new(op), whole))?;
     if op.may_come_from(Sender::Gateway) { Ok((op, whole.then_some(bytes))) } else { Err(Error::Malformed) }
 }
 
