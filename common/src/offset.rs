@@ -80,10 +80,25 @@ pub struct ClientOffset {
 impl ClientOffset {
     /// The text form; only ASCII.
     pub fn text(self) -> [u8; TEXT_LEN] {
+        let [first, second] = self.numbers();
+
         let mut text = [b'_'; TEXT_LEN];
-        write_digits(&mut text[..DIGITS], self.check.0 * CHECK_UNIT + self.at.number());
-        write_digits(&mut text[DIGITS + 1..], self.at.bytes());
+        write_digits(&mut text[..DIGITS], first);
+        write_digits(&mut text[DIGITS + 1..], second);
         text
+    }
+
+    /// Adds the text form to a string. A live token has five offsets, for which `write!` takes longer than for all its other text.
+    pub fn push_to(self, text: &mut String) {
+        let [first, second] = self.numbers();
+
+        push_digits(text, first);
+        text.push('_');
+        push_digits(text, second);
+    }
+
+    fn numbers(self) -> [u64; 2] {
+        [self.check.0 * CHECK_UNIT + self.at.number(), self.at.bytes()]
     }
 }
 
@@ -137,6 +152,14 @@ fn write_digits(text: &mut [u8], value: u64) {
 
     text.fill(b'0');
     text[DIGITS - digits.len()..].copy_from_slice(digits);
+}
+
+fn push_digits(text: &mut String, value: u64) {
+    let mut buffer = NumBuffer::new();
+    let digits = value.format_into(&mut buffer);
+
+    text.push_str(&"0000000000000000"[digits.len()..]);
+    text.push_str(digits);
 }
 
 fn digits(text: &[u8]) -> Result<u64, InvalidOffset> {

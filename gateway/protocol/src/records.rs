@@ -252,7 +252,7 @@ fn push_place(item: &Item, stream: Option<&str>, time: &mut TimeMember, object: 
 
     for (member, offset) in [("\"offset\":\"", item.offset), ("\",\"next\":\"", item.next)] {
         object.push_str(member);
-        object.push_str(str::from_utf8(&offset.text()).expect("an offset is ASCII"));
+        offset.push_to(object);
     }
     object.push('"');
     object.push_str(time.member(item.time));

@@ -7,6 +7,7 @@
 
 mod heartbeat;
 
+use core::fmt::NumBuffer;
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::time::Duration;
@@ -187,11 +188,11 @@ pub fn control(next: ClientOffset, cursor: Option<u64>, up_to_date: bool, closed
 /// Appends the event of [`control`].
 pub fn push_control(event: &mut String, next: ClientOffset, cursor: Option<u64>, up_to_date: bool, closed: bool) {
     event.push_str("event: control\ndata:{\"streamNextOffset\":\"");
-    push_offset(event, next);
+    next.push_to(event);
     event.push('"');
     if let Some(cursor) = cursor.filter(|_| !closed) {
         event.push_str(",\"streamCursor\":\"");
-        push_number(event, cursor);
+        event.push_str(cursor.format_into(&mut NumBuffer::new()));
         event.push('"');
     }
     // The official client reports a close without data only if `upToDate` is set.
@@ -221,20 +222,8 @@ pub(crate) fn finish(mut event: String, next: ClientOffset) -> Bytes {
 
 fn push_id(event: &mut String, next: ClientOffset) {
     event.push_str("\nid:");
-    push_offset(event, next);
+    next.push_to(event);
     event.push_str("\n\n");
-}
-
-/// Each token has three offsets and a cursor, for which `write!` takes longer than for all its other text.
-fn push_offset(event: &mut String, offset: ClientOffset) {
-    event.push_str(str::from_utf8(&offset.text()).expect("invariant: an offset is ASCII"));
-}
-
-fn push_number(event: &mut String, number: u64) {
-    if number >= 10 {
-        push_number(event, number / 10);
-    }
-    event.push(char::from(b'0' + (number % 10) as u8));
 }
 
 /// Escapes characters that some clients treat as line ends, although SSE does not. In valid JSON they only occur in

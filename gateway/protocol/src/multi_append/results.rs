@@ -1,8 +1,9 @@
 //! The response: for each line, what the response to a plain append would say.
 
+use core::fmt::NumBuffer;
+
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use serde::Serialize;
 use ursula_common::{ClientOffset, Error};
 
 use crate::headers::{CACHE_CONTROL, CONTENT_TYPE};
@@ -46,7 +47,7 @@ impl Results {
     /// Adds the result of a line.
     pub fn add(&mut self, line: usize, outcome: &Outcome) {
         self.0.extend_from_slice(b"{\"line\":");
-        self.value(&line);
+        self.0.extend_from_slice(line.format_into(&mut NumBuffer::new()).as_bytes());
         self.member("status", outcome.status().as_str().as_bytes());
         if outcome.is_created {
             self.member("created", b"true");
@@ -82,7 +83,7 @@ impl Results {
             self.number_member("retry_after", seconds);
         }
         self.member("error", b"");
-        self.value(&refusal.detail());
+        serde_json::to_writer(&mut self.0, &refusal.detail()).expect("a vector takes all bytes");
     }
 
     fn position(&mut self, tail: ClientOffset, is_closed: bool, producer: Option<(u64, u64)>) {
@@ -98,9 +99,9 @@ impl Results {
         }
     }
 
+    #[inline(always)]
     fn number_member(&mut self, name: &str, number: u64) {
-        self.member(name, b"");
-        self.value(&number);
+        self.member(name, number.format_into(&mut NumBuffer::new()).as_bytes());
     }
 
     #[inline(always)]
@@ -109,9 +110,5 @@ impl Results {
         self.0.extend_from_slice(name.as_bytes());
         self.0.extend_from_slice(b"\":");
         self.0.extend_from_slice(value);
-    }
-
-    fn value(&mut self, value: &impl Serialize) {
-        serde_json::to_writer(&mut self.0, value).expect("a vector takes all bytes");
     }
 }
