@@ -5,7 +5,7 @@ mod deletion;
 mod otlp;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use ursula_common::name::{DEFAULT_BUCKET, InvalidName};
+use ursula_common::name::{DEFAULT_BUCKET, InvalidName, RESERVED_SEGMENT};
 use ursula_common::{BucketName, ClientOffset, StreamKey, StreamName};
 
 use crate::ProtocolError;
@@ -203,6 +203,9 @@ fn below_mount(path: &str) -> Option<&str> {
 
 /// The route for a name within a bucket: a stream or what belongs to it, or the folds or deletions of the bucket.
 fn within(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
+    if !name.starts_with(RESERVED_SEGMENT) {
+        return of_stream(bucket, name);
+    }
     if name == APPEND {
         return Ok(Route::MultiAppend(BucketName::parse(bucket)?));
     }
@@ -241,6 +244,7 @@ fn of_stream(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
 }
 
 /// The same, with a function that parses the name of the stream.
+#[inline]
 fn below_stream(name: &str, key: impl Fn(&str) -> Result<StreamKey, InvalidName>) -> Result<Route, ProtocolError> {
     if let Some((rest, last)) = name.rsplit_once('/')
         && let Some(stream) = rest.strip_suffix(SNAPSHOT)
