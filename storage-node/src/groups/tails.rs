@@ -7,8 +7,9 @@
 mod outbox;
 mod tail;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
+use foldhash::HashMap;
 use ursula_common::{Error, Offset, StreamId, StreamKey};
 
 pub(crate) use outbox::Outbox;

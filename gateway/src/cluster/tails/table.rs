@@ -1,9 +1,10 @@
 //! The tails of one call: the orders that are not sent yet, and for each tail what its feed has not taken. Never waits for a feed, so
 //! a slow one delays no other.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::task::{Context, Poll, Waker};
 
+use foldhash::HashMap;
 use tonic::Status;
 use ursula_common::budget::Reservation;
 use ursula_common::wire::reply;
