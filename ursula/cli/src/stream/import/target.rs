@@ -3,7 +3,8 @@
 use std::cell::RefCell;
 use std::mem::take;
 
-use ursula_client::request::LINES_MAX;
+use http::Method;
+use ursula_client::request::{LINES_MAX, Repeat, Request};
 use ursula_client::{Client, CreateOptions, Info, SnapshotInfo};
 use ursula_common::limits::APPEND_BYTES_MAX;
 use ursula_common::{Attributes, ContentType};
@@ -166,7 +167,14 @@ impl<'a> Target<'a> {
     }
 
     async fn find(&self) -> Result<Option<Info>, Failure> {
-        match self.copier.stream().info().await {
+        // Most streams are missing, and the error of a `HEAD` needs a second request for its reason.
+        let stream = self.copier.stream();
+        let found = async {
+            self.client.send(&Request::new(Method::GET, format!("{}?offset=now", stream.path()), Repeat::Read)).await?;
+            stream.info().await
+        };
+
+        match found.await {
             Err(error) if error.code() == Some("stream_not_found") => Ok(None),
             found => Ok(Some(found?)),
         }
