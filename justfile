@@ -79,8 +79,9 @@ test-release *flags: build
 bench *flags:
     cargo run --release -p ursula-bench -- {{ flags }}
 
-# All figures of docs/reference/benchmarks.md, with the deployment build: `just bench-release --parts freezes`
-bench-release *flags: deploy
+# All figures of docs/reference/benchmarks.md, with a release build: `just bench-release --parts freezes`
+bench-release *flags:
+    cargo build --release -p ursula
     python3 -B bench/release.py {{ flags }}
 
 # Install other servers and compare them with ours: `just bench-peers --rows in-memory,synced`, see bench/README.md

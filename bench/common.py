@@ -14,7 +14,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[1] / "clients/testing"))
 from launcher import BUCKET, ROOT, STORE_VARIABLES, TARGET, WAIT_SECONDS, Cluster, Launcher, Process, Single, wait_for  # noqa: E402, F401
 
-URSULA = TARGET / os.environ.get("PROFILE", "release") / "ursula"
+URSULA = TARGET / "release" / "ursula"
 JSON = {"Content-Type": "application/json"}
 SEGMENT_BYTES = 24 << 20
 LOG_BYTES = 4 * SEGMENT_BYTES

@@ -1,7 +1,6 @@
-"""Runs the benchmarks of a release with the programs of `deploy/build`, and keeps their output in results.json."""
+"""Runs the benchmarks of a release with the release build, and keeps their output in results.json."""
 
 import argparse
-import os
 import shlex
 import subprocess
 import sys
@@ -11,7 +10,7 @@ from common import ROOT, TARGET
 sys.path.insert(0, str(ROOT / "bench/peers"))
 from report import record  # noqa: E402
 
-PROGRAM = TARGET / "deploy/ursula"
+PROGRAM = TARGET / "release/ursula"
 RESULTS = ROOT / "bench/results.json"
 # The command of each part. `peers` keeps the figures of its rounds by itself.
 PARTS = {
@@ -34,14 +33,13 @@ def measure(part: str) -> None:
     script, *flags = shlex.split(PARTS[part].format(program=shlex.quote(str(PROGRAM))))
     command = [INTERPRETERS.get(part, sys.executable), "-B", f"bench/{script}", *flags]
     print(f"\n== {part}", flush=True)
-    variables = {**os.environ, "PROFILE": "deploy"}
-    done = subprocess.run(command, cwd=ROOT, env=variables, stdout=subprocess.PIPE, text=True)
+    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True)
     print(done.stdout, end="", flush=True)
     if done.returncode:
         raise SystemExit(f"the part `{part}` has failed")
     if part != "peers":
         lines = done.stdout.replace(f"{ROOT}/", "").splitlines()
-        record(RESULTS, part, {"build": "deploy", "command": PARTS[part], "output": lines})
+        record(RESULTS, part, {"build": "release", "command": PARTS[part], "output": lines})
 
 
 def main() -> None:
@@ -49,7 +47,7 @@ def main() -> None:
     parser.add_argument("--parts", nargs="+", choices=list(PARTS), default=list(PARTS))
     options = parser.parse_args()
     if not PROGRAM.is_file():
-        parser.error(f"{PROGRAM} is missing: run deploy/build")
+        parser.error(f"{PROGRAM} is missing: run `cargo build --release`")
     for part in options.parts:
         measure(part)
 

@@ -31,12 +31,6 @@ def use_program(program):
             SERVERS[name] = dataclasses.replace(server, program=program)
 
 
-def build_plainly():
-    """Builds without profile-guided optimisation, which takes half the time and needs no llvm-tools."""
-    run("cargo", "build", "--quiet", "--release", "-p", "ursula")
-    use_program(TARGET / "release" / "ursula")
-
-
 def build_revision(revision):
     """Builds the server of another commit in a work tree below the target directory."""
     commit = report.git("rev-parse", "--short", f"{revision}^{{commit}}")
@@ -100,7 +94,6 @@ def parse_options():
     parser.add_argument("--rounds", type=int, default=3, help="measurements of each server")
     parser.add_argument("--seconds", type=int, default=5, help="duration of each load; with 2, all rows take 15 minutes")
     parser.add_argument("--against", metavar="REV", help="compare with the server of another commit instead of the peers")
-    parser.add_argument("--plain", action="store_true", help="build our server without profile-guided optimisation, like the peers")
     parser.add_argument("--results", type=Path, default=ROOT / "bench" / "results.json", help="the file of results")
     parser.add_argument("--program", type=Path, metavar="PATH", help="measure this build of our server, and do not build one")
     parser.add_argument("--generator", type=Path, metavar="PATH", help="an ursula-bench to use instead of `ursula bench`")
@@ -130,10 +123,8 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped"))
     if options.program:
         use_program(options.program.resolve())
-    elif options.plain or options.against:
-        build_plainly()
     else:
-        run(ROOT / "deploy" / "build")
+        run("cargo", "build", "--quiet", "--release", "-p", "ursula")
     if options.against:
         revision = build_revision(options.against)
         chosen = {name: against(contest, *revision) for name, contest in chosen.items()}

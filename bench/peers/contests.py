@@ -46,6 +46,7 @@ LOADS = {
     "node-50": "node --runs 50 --seconds {seconds}",
     "python-500": "python --runs 500 --seconds {seconds}",
     "lines": "append --streams 1000 --lines 250 --connections 4 --bytes 256 --warmup 1s --duration {seconds}s",
+    "lines-32": "append --streams 1000 --lines 250 --connections 32 --bytes 256 --warmup 1s --duration {seconds}s",
     "append": "append --streams 500 --connections 64 --bytes 256 --warmup 1s --duration {seconds}s",
     "batch": "append --streams 500 --connections 64 --bytes 256 --batch 100 --warmup 1s --duration {seconds}s",
     "rooms": "sse --streams 100 --readers 1000 --rate 500 --bytes 256 --duration {seconds}s",
@@ -60,6 +61,7 @@ TITLES = {
     "node-50": "50 runs in Node",
     "python-500": "500 runs in Python",
     "lines": "appends to 1,000 streams in shared requests",
+    "lines-32": "the same on 32 connections",
     "append": "single appends",
     "batch": "batches of 100",
     "rooms": "1,000 readers of 100 streams",
@@ -83,7 +85,22 @@ def tokens(peer: str, cpu_at_most: float | None = None) -> tuple[Aim, ...]:
     )
 
 
+SYNCED_NATS = ("nats-3-fsync", "nats-3-fsync-streams-3")
+TONBO = ("tonbo-1", "tonbo-8")
+
 CONTESTS = {
+    "majority": Contest(
+        "ours-cluster-8",
+        (
+            Aim("append", "appends_per_s", SYNCED_NATS, at_least=2),
+            Aim("lines", "messages_per_s", SYNCED_NATS, at_least=2),
+            Aim("lines-32", "messages_per_s", SYNCED_NATS, at_least=3),
+            Aim("batch", "messages_per_s", SYNCED_NATS, at_least=2),
+            Aim("append", "appends_per_s", TONBO, at_least=2),
+            Aim("batch", "messages_per_s", TONBO, at_least=2),
+            Aim("lines-32", "messages_per_s", ("nats-3", "nats-3-streams-3"), at_least=2),
+        ),
+    ),
     "tokens": Contest("ours-fsync", tokens("redis-fsync", cpu_at_most=1.5)),
     "tokens-replicated": Contest("ours-cluster-8", tokens("nats-3")),
     "lines": Contest("ours-fsync", (Aim("lines", "messages_per_s", ("redis-fsync",), at_least=1),)),

@@ -7,10 +7,12 @@ import os
 import platform
 import statistics
 import subprocess
+import tempfile
+import time
 from pathlib import Path
 
 from contests import LOADS, Aim, Contest
-from servers import LIBRARIES, ROOT, SERVERS, VERSIONS
+from servers import LIBRARIES, ROOT, SERVERS, TARGET, VERSIONS
 
 # The figures of one round, by server, load and name. Failed loads are missing.
 Round = dict[str, dict[str, dict[str, float]]]
@@ -75,6 +77,19 @@ def git(*arguments):
     return subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, text=True, check=True).stdout.strip()
 
 
+def sync_ms() -> float:
+    """The median time to overwrite 4 KiB and sync them, on the disk that the servers use."""
+    times = []
+    with tempfile.TemporaryFile(dir=TARGET, buffering=0) as file:
+        for _ in range(200):
+            began = time.perf_counter()
+            os.pwrite(file.fileno(), os.urandom(4096), 0)
+            os.fdatasync(file.fileno())
+            times.append(time.perf_counter() - began)
+
+    return round(1000 * statistics.median(times), 3)
+
+
 def provenance():
     cpu = next(line.split(":")[1].strip() for line in open("/proc/cpuinfo") if line.startswith("model name"))
     changes = git("status", "--porcelain", "--untracked-files=no", "--", ":!bench/results.json")
@@ -85,6 +100,7 @@ def provenance():
         "cores": os.cpu_count(),
         "memory_gib": round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30),
         "kernel": platform.release(),
+        "sync_ms": sync_ms(),
         "peers": VERSIONS,
         "libraries": LIBRARIES,
     }

@@ -10,15 +10,16 @@ import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.parse import SplitResult, urlsplit
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "clients/testing"))
 from launcher import ROOT, TARGET, Launcher, Process, free_ports, status_of  # noqa: E402, F401
 
-OURS = TARGET / "deploy" / "ursula"
+OURS = TARGET / "release" / "ursula"
 PEERS = TARGET / "peers"
 
-# The first is from the Rust crate registry, Redis is from conda-forge, and NATS from Debian.
-VERSIONS = {"durable-streams": "0.1.5", "redis-server": "8.8.0", "nats-server": "2.15.1"}
+# The first two are crates, Redis is from conda-forge, and NATS from Debian. The crate `ursula` is Tonbo's server.
+VERSIONS = {"durable-streams": "0.1.5", "ursula": "0.11.5", "redis-server": "8.8.0", "nats-server": "2.15.1"}
 REDIS = PEERS / f"redis-{VERSIONS['redis-server']}" / "bin" / "redis-server"
 NATS = PEERS / f"nats-{VERSIONS['nats-server']}" / "usr" / "sbin" / "nats-server"
 # Only bench/freezes.py uses etcd, which is from Debian too.
@@ -51,6 +52,8 @@ class Server:
     environment: dict[str, str] = dataclasses.field(default_factory=dict)
     # For the heading of a column, if the promise is too long or leaves out the setup.
     setup: str = ""
+    # A URL for each command that answers once it is ready. By default, the addresses in `url`.
+    probes: tuple[str, ...] = ()
 
     def heading(self) -> str:
         name = self.title if self.package else "Ursula"
@@ -77,18 +80,54 @@ def redis(promise, settings):
     return Server(REDIS, promise, (command,), {"redis.conf": config}, package="redis-server", title="Redis", url=url)
 
 
-def nats(streams):
+def nats(streams: int, is_synced: bool = False) -> Server:
     """Three servers. The streams of a load are subjects of `streams` JetStream streams with three replicas."""
     address = lambda port: f"127.0.0.1:{{port{port}}}"
     routes = ",".join(f"nats://{address(node + 3)}" for node in range(3))
     commands = tuple(
-        f"{{program}} --jetstream --store_dir {{dir}}/data-{node} --name node-{node} --addr 127.0.0.1 --port {{port{node}}} "
-        f"--cluster_name bench --cluster nats://{address(node + 3)} --routes {routes}"
+        f"{{program}} --config {{dir}}/nats.conf --store_dir {{dir}}/data-{node} --name node-{node} "
+        f"--addr 127.0.0.1 --port {{port{node}}} --cluster_name bench --cluster nats://{address(node + 3)} --routes {routes}"
         for node in range(3)
     )
     arguments = ("--nats-replicas", "3", "--nats-streams", str(streams))
     url = "nats://" + ",".join(map(address, range(3)))
-    return Server(NATS, "3 servers, not synced", commands, {}, arguments, "nats-server", "NATS", url)
+
+    promise, settings = ("3 servers, synced", "sync_interval: always") if is_synced else ("3 servers, not synced", "")
+    files = {"nats.conf": "jetstream {{ " + settings + " }}\n"}
+    return Server(NATS, promise, commands, files, arguments, "nats-server", "NATS", url)
+
+
+def tonbo(groups: int) -> Server:
+    """Three nodes behind its gateway. Without an object store, a group must have room for all appends."""
+    nodes = (1, 2, 3)
+    address = lambda port: f"127.0.0.1:{{port{port}}}"
+
+    def settings(node: int) -> str:
+        lines = ["[server]", 'cluster_id = "bench"', f'listen = "{address(node)}"']
+        lines += [f'cluster_listen = "{address(node + 3)}"', f'admin_listen = "{address(node + 6)}"']
+        lines += ["[storage.cold]", 'max_hot_size_per_group = "4GiB"']
+        lines += ["[raft]", f"node_id = {node}", f"group_count = {groups}"]
+        lines += ["[raft.wal]", f'path = "{{dir}}/data-{node}"', 'fsync = "always"']
+
+        for peer in nodes:
+            lines += ["[[raft.peers]]", f"node_id = {peer}", f'url = "http://{address(peer + 3)}"']
+            lines += [f'client_url = "http://{address(peer)}"']
+        return "\n".join(lines)
+
+    upstreams = " ".join(f"--upstream http://{address(node)}" for node in nodes)
+    gateway = f"{{program}} gateway --listen {address(0)} {upstreams} --raft-group-count {groups}"
+
+    return Server(
+        PEERS / "bin" / "ursula",
+        "3 nodes, synced",
+        commands=(*(f"{{program}} server --config {{dir}}/{node}.toml" for node in nodes), gateway),
+        files={f"{node}.toml": settings(node) for node in nodes},
+        arguments=("--root", "/bench", "--create-bucket"),
+        package="ursula",
+        title="Tonbo's server",
+        environment={"RUST_LOG": "warn"},
+        probes=(*(f"http://{address(node)}/__ursula/ready" for node in nodes), f"tcp://{address(0)}"),
+    )
 
 
 def nats_synced() -> Server:
@@ -115,6 +154,9 @@ SERVERS = {
     "nats-fsync": nats_synced(),
     "nats-3": nats(streams=1),
     "nats-3-streams-3": nats(streams=3),
+    "nats-3-fsync": nats(streams=1, is_synced=True),
+    "nats-3-fsync-streams-3": nats(streams=3, is_synced=True),
+    **{f"tonbo-{groups}": tonbo(groups) for groups in (1, 8)},
     "durable-streams-memory": durable_streams("in the page cache", "--durability memory"),
     "durable-streams-fsync": durable_streams("synced to disk"),
 }
@@ -160,26 +202,28 @@ def start(server: Server, parent: str) -> Iterator[Running]:
                 url = launcher.local_cluster(*flags, env=env).url
             case _:
                 url = server.url.format_map(names)
-                start_peer(launcher, commands, env, url)
+                start_peer(launcher, commands, env, [probe.format_map(names) for probe in server.probes] or probes_of(url))
 
         yield Running(url, list(launcher.processes.values()))
 
 
-def start_peer(launcher: Launcher, commands: list[list[str]], env: dict[str, str], url: str) -> None:
-    """The URL has an address for each command."""
+def probes_of(url: str) -> list[str]:
+    """Redis and NATS only have to listen: the load generator waits until JetStream has its leaders."""
+    scheme, addresses = url.split("://")
+    return [f"{url}/v1/stream/none"] if scheme == "http" else [f"tcp://{address}" for address in addresses.split(",")]
+
+
+def start_peer(launcher: Launcher, commands: list[list[str]], env: dict[str, str], probes: list[str]) -> None:
     processes = [launcher.start(f"peer-{number}", command, env) for number, command in enumerate(commands)]
 
-    scheme, addresses = url.split("://")
-    for process, address in zip(processes, addresses.split(","), strict=True):
-        process.wait_for("a response", functools.partial(serves, scheme, address))
+    for process, probe in zip(processes, probes, strict=True):
+        process.wait_for("a response", functools.partial(serves, urlsplit(probe)))
 
 
-def serves(scheme: str, address: str) -> bool:
-    """Redis and NATS only have to listen: the load generator waits until JetStream has its leaders."""
-    if scheme == "http":
-        status = status_of(address, "/v1/stream/none")
+def serves(probe: SplitResult) -> bool:
+    if probe.scheme == "http":
+        status = status_of(probe.netloc, probe.path)
         return status is not None and status < 500
 
-    host, port = address.split(":")
     with socket.socket() as connection:
-        return connection.connect_ex((host, int(port))) == 0
+        return connection.connect_ex((probe.hostname, probe.port)) == 0
