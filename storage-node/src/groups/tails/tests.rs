@@ -30,7 +30,13 @@ struct World {
 impl World {
     fn new(hot_bytes: usize) -> World {
         let outbox = Arc::new(Outbox::new(Gauge::noop()));
-        World { tails: Tails::default(), hot: HotBuffer::evicting(hot_bytes), ends: HashMap::new(), outbox, opened: 0 }
+        World {
+            tails: Tails::default(),
+            hot: HotBuffer::evicting(hot_bytes),
+            ends: HashMap::default(),
+            outbox,
+            opened: 0,
+        }
     }
 
     fn end(&self, stream: u64) -> u64 {

@@ -33,7 +33,7 @@ fn entry(payload: EntryPayload<Batch, Membership>) -> EntryOf<TypeConfig> {
 fn entries() -> [EntryOf<TypeConfig>; 3] {
     [
         entry(EntryPayload::Blank),
-        entry(EntryPayload::Normal(Batch::new(vec![command(b"hello").into(), command(b"world").into()]))),
+        entry(EntryPayload::Normal(Batch::new(vec![command(b"hello"), command(b"world")].into()))),
         entry(EntryPayload::Membership(members(&[&[1, 2, 3], &[2, 3, 4]], &[1, 2, 3, 4, 5]))),
     ]
 }
