@@ -284,7 +284,7 @@ pub struct Create {
     /// The first content, in stored form; may be empty.
     pub body: Bytes,
     /// The source, for a fork.
-    pub fork: Option<ForkFrom>,
+    pub fork: Option<Box<ForkFrom>>,
     /// Whether the offsets of the stream begin with a number of its incarnation. Some stored ops lack this,
     /// and must have the same result whenever they are applied again.
     pub numbered: bool,
@@ -406,7 +406,8 @@ pub struct SagaStep {
 /// The reply to an [`Op`].
 pub type OpResult = Result<Reply, Error>;
 
-// A result is moved about ten times on its way to the client, so a large variant belongs in a box.
+// An op and its result are each moved about ten times, so a large variant belongs in a box.
+const _: () = assert!(size_of::<Op>() <= 200);
 const _: () = assert!(size_of::<OpResult>() <= 96);
 
 /// The result of an accepted [`Op`].

@@ -86,6 +86,7 @@ impl<'a> Copier<'a> {
         }
     }
 
+    #[inline]
     fn value(&mut self, to: &mut impl BufMut) -> Option<()> {
         // A bit for each open array or object, the innermost in the lowest: 1 for an object.
         let (mut objects, mut depth) = (0_u128, 0);

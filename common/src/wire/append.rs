@@ -151,6 +151,7 @@ pub(super) fn op_len(append: &Append) -> usize {
 }
 
 impl Fields for Append {
+    #[inline]
     fn write(&self, writer: &mut impl Writer) {
         writer.message(KEY, &self.key);
         if let Some(content_type) = &self.content_type {

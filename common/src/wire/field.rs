@@ -62,6 +62,16 @@ impl<T: Field<W>, W> Field<Option<W>> for Option<T> {
     }
 }
 
+impl<T: Field<W>, W> Field<W> for Box<T> {
+    fn into_wire(self) -> W {
+        T::into_wire(*self)
+    }
+
+    fn from_wire(wire: W) -> Result<Self, Error> {
+        T::from_wire(wire).map(Box::new)
+    }
+}
+
 impl<T: Field<W>, W> Field<Vec<W>> for Vec<T> {
     fn into_wire(self) -> Vec<W> {
         self.into_iter().map(T::into_wire).collect()

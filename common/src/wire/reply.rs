@@ -41,6 +41,7 @@ pub fn put(outcome: &Result<Reply, Error>, bytes: &mut Vec<u8>) {
 ///
 /// # Errors
 /// [`Error::Malformed`] for anything that [`encode`] does not write.
+#[inline]
 pub fn decode(bytes: &[u8]) -> Result<Result<Reply, Error>, Error> {
     match read_appended(Reader(bytes)) {
         Some(appended) => Ok(Ok(Reply::Appended(appended))),

@@ -50,7 +50,7 @@ fn create() -> Create {
         lifetime: Lifetime::Ttl(60),
         closed: true,
         body: Bytes::from_static(b"abc"),
-        fork: Some(ForkFrom { source: key("s"), offset: Some(Offset(7)), sub_offset: 2 }),
+        fork: Some(Box::new(ForkFrom { source: key("s"), offset: Some(Offset(7)), sub_offset: 2 })),
         numbered: false,
         trimmed_bytes: 0,
         attributes: None,

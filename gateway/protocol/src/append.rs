@@ -122,6 +122,7 @@ impl AppendParts {
     }
 
     /// Makes the verb from the result of [`AppendParts::store`].
+    #[inline]
     pub fn into_op(self, body: StoredBody) -> AppendOp {
         let close_only = body.is_empty();
         // With any of these, a repeated append is a duplicate or a conflict.

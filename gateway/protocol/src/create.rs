@@ -148,7 +148,7 @@ impl CreateParts {
             retention: self.retention,
             closed: self.closed,
             body: body.into_bytes(),
-            fork: self.fork,
+            fork: self.fork.map(Box::new),
             numbered: true,
             trimmed_bytes: self.trimmed_bytes,
             attributes: self.attributes,

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ursula_common::verb::{Create, ForkFrom, Op, PublishSnapshot, Trim};
+use ursula_common::verb::{Create, Op, PublishSnapshot, Trim};
 use ursula_common::{Error, Offset, StreamKey};
 
 use super::{Cluster, ReadCandidate};
@@ -17,8 +17,8 @@ impl Cluster {
     /// Waits until the leader has the record that an op needs at hand. The op itself reports all errors.
     pub(crate) async fn prefetch_cut(&self, op: &Op) {
         let prefetch = match op {
-            Op::Create(Create { fork: Some(ForkFrom { source, offset: Some(at), .. }), .. }) => {
-                self.prefetch_record(source, *at, true)
+            Op::Create(Create { fork: Some(fork), .. }) if let Some(at) = fork.offset => {
+                self.prefetch_record(&fork.source, at, true)
             }
             Op::Trim(Trim { key, to: at, .. }) | Op::PublishSnapshot(PublishSnapshot { key, at, .. }) => {
                 self.prefetch_record(key, *at, false)

@@ -155,6 +155,7 @@ impl<'a> Appends<'a> {
 }
 
 /// The group that decides an op, if it has replicas.
+#[inline]
 fn group_of(view: &View, op: &Op) -> Option<GroupId> {
     let group = match op.stream_key() {
         Some(key) => view.group_of(key)?,

@@ -182,6 +182,7 @@ impl State {
     ///
     /// # Errors
     /// If a table cannot be read or written. The state and the effects are then wrong, and must be discarded.
+    #[inline]
     pub fn apply(&mut self, command: Command, effects: &mut Vec<Effect>) -> io::Result<Answer> {
         let answer = self.decide_once(command, effects);
         self.check_reads()?;

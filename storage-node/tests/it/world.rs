@@ -379,7 +379,7 @@ pub(crate) fn create(key: &StreamKey, content_type: &str) -> Op {
 
 /// A fork of `source` at `offset` and `sub_offset` bytes or messages further.
 pub(crate) fn fork(key: &StreamKey, source: &StreamKey, offset: Option<u64>, sub_offset: u64) -> Op {
-    let fork = Some(ForkFrom { source: source.clone(), offset: offset.map(Offset), sub_offset });
+    let fork = Some(Box::new(ForkFrom { source: source.clone(), offset: offset.map(Offset), sub_offset }));
     Op::Create(Create {
         key: key.clone(),
         content_type: None,

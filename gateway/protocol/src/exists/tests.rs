@@ -59,7 +59,7 @@ fn names_each_different_setting_with_both_values() {
         depth: 1,
     };
     let fork = StreamInfo { fork: Some(link), lifetime: Lifetime::Ttl(5), ..found() };
-    let from = ForkFrom { source: key("s"), offset: Some(Offset(5)), sub_offset: 0 };
+    let from = Box::new(ForkFrom { source: key("s"), offset: Some(Offset(5)), sub_offset: 0 });
     let table = [
         (create(), json, "Content-Type is application/json there and text/plain in this request"),
         (create(), StreamInfo { closed: true, ..found() }, "Stream-Closed is true there and false in this request"),

@@ -53,10 +53,15 @@ fn also_null<'de, D: Deserializer<'de>>(from: D) -> Result<Option<&'de RawValue>
 }
 
 /// Parses a line. Its messages may be stored in `buffer`.
+#[inline]
 pub(super) fn parse<'a>(text: &'a [u8], buffer: &mut BytesMut) -> Result<Members<'a>, ProtocolError> {
     let text =
         simdutf8::basic::from_utf8(text).map_err(|_| ProtocolError::InvalidJson("it is not UTF-8".to_owned()))?;
-    parse_usual(text, buffer).map_or_else(|| parse_other(text), Ok)
+
+    match parse_usual(text, buffer) {
+        Some(members) => Ok(members),
+        None => parse_other(text),
+    }
 }
 
 /// Parses a valid line with only `stream`, `data` and `producer` in one pass. Each token takes this path.
@@ -115,6 +120,7 @@ fn each_member(
     }
 }
 
+#[cold]
 fn parse_other(text: &str) -> Result<Members<'_>, ProtocolError> {
     // The library would also take a list of the values.
     if text.trim_ascii_start().starts_with('[') {

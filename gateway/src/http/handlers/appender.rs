@@ -144,6 +144,7 @@ pub(super) async fn submit_all(
 }
 
 /// Counts an append that has its answer.
+#[inline]
 pub(super) fn conclude(gateway: &App, append: &AppendOp, answer: OpResult) -> Result<Stored, Refusal> {
     let reply = match answer {
         Ok(Reply::Appended(reply)) => reply,

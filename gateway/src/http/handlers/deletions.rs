@@ -75,7 +75,7 @@ async fn undelete_as(gateway: &App, stream: &Incarnation, target: &StreamKey) ->
         retention: Retention::default(),
         closed: kept.info.closed,
         body: Bytes::new(),
-        fork: Some(ForkFrom { source: source.clone(), offset: None, sub_offset: 0 }),
+        fork: Some(Box::new(ForkFrom { source: source.clone(), offset: None, sub_offset: 0 })),
         numbered: true,
         trimmed_bytes: 0,
         attributes: kept.info.attributes,

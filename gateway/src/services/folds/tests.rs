@@ -246,7 +246,7 @@ async fn a_fork_gets_a_fold_that_the_cache_lacks() {
         retention: Retention::default(),
         closed: false,
         body: Bytes::new(),
-        fork: Some(ForkFrom { source: world.key.clone(), offset: None, sub_offset: 0 }),
+        fork: Some(Box::new(ForkFrom { source: world.key.clone(), offset: None, sub_offset: 0 })),
         numbered: true,
         trimmed_bytes: 0,
         attributes: None,

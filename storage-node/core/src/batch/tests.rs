@@ -27,7 +27,7 @@ fn commands() -> Vec<Command> {
         lifetime: Lifetime::Ttl(60),
         closed: false,
         body: Bytes::from_static(b"first"),
-        fork: Some(verb::ForkFrom { source: key(), offset: Some(Offset(7)), sub_offset: 2 }),
+        fork: Some(Box::new(verb::ForkFrom { source: key(), offset: Some(Offset(7)), sub_offset: 2 })),
         numbered: false,
         trimmed_bytes: 0,
         attributes: None,

@@ -68,7 +68,7 @@ fn rich() -> State {
         |order| BucketStep { bucket: bucket("other"), order, ack: Ack::Quorum, keep_deleted: None, default_ttl: None };
     let mut state = State::new(GroupId(1), 2);
     let fork = |name: &str, source: &str| {
-        let fork = Some(ForkFrom { source: key(source), offset: None, sub_offset: 0 });
+        let fork = Some(Box::new(ForkFrom { source: key(source), offset: None, sub_offset: 0 }));
         Op::Create(Create { fork, content_type: None, lifetime: Lifetime::Forever, ..create(name) })
     };
     let until = Lifetime::ExpiresAt { text: "soon".into(), at: Millis(NOW.0 + 1) };

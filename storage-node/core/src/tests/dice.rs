@@ -191,7 +191,7 @@ impl Dice {
                 let fork = self.chance(55).then(|| {
                     let offset = self.offset(50);
                     let sub_offset = if offset.is_some() && self.chance(30) { self.below(4) } else { 0 };
-                    ForkFrom { source: self.key(), offset, sub_offset }
+                    Box::new(ForkFrom { source: self.key(), offset, sub_offset })
                 });
                 let (content_type, lifetime, body) = (self.content_type(), self.lifetime(now), self.body());
                 let trimmed_bytes = if fork.is_none() && self.chance(15) { 1 + self.below(8) } else { 0 };

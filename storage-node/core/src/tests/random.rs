@@ -24,7 +24,6 @@ use super::world::*;
 use crate::{Answer, Command, Destination, Effect, Message, Origin, State, decode_batch, encode_batch};
 
 /// A running saga, as the test expects it.
-#[expect(clippy::large_enum_variant, reason = "a test follows few sagas")]
 enum Followed {
     Fork { create: Create, id: StreamId },
     Bucket { name: &'static str, removing: bool, restoring: bool, refused: bool, waiting: BTreeSet<GroupId> },

@@ -270,13 +270,13 @@ pub(super) fn create(name: &str) -> Create {
 
 /// A fork of `source` at its tail.
 pub(super) fn fork(name: &str, source: &str) -> Create {
-    let fork = Some(ForkFrom { source: key(source), offset: None, sub_offset: 0 });
+    let fork = Some(Box::new(ForkFrom { source: key(source), offset: None, sub_offset: 0 }));
     Create { content_type: None, fork, ..create(name) }
 }
 
 /// A fork of `source` at an offset.
 pub(super) fn fork_at(name: &str, source: &str, offset: u64, sub_offset: u64) -> Create {
-    let fork_from = ForkFrom { source: key(source), offset: Some(Offset(offset)), sub_offset };
+    let fork_from = Box::new(ForkFrom { source: key(source), offset: Some(Offset(offset)), sub_offset });
     Create { fork: Some(fork_from), ..fork(name, source) }
 }
 

@@ -89,6 +89,7 @@ impl Queue {
         Some(Room { places, memory: Some(Rc::new(memory)) })
     }
 
+    #[inline]
     pub(in crate::groups) fn push(&mut self, proposal: Proposal, room: Room) {
         self.ops.push_back(Queued { proposal, room });
     }

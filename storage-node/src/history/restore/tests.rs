@@ -96,7 +96,7 @@ impl Old {
             retention: Retention { snapshot: name.starts_with("kept"), ..Retention::default() },
             closed: false,
             body: Bytes::new(),
-            fork: source.map(|source| ForkFrom { source: key(source), offset: None, sub_offset: 0 }),
+            fork: source.map(|source| Box::new(ForkFrom { source: key(source), offset: None, sub_offset: 0 })),
             numbered: true,
             trimmed_bytes: 0,
             attributes: None,

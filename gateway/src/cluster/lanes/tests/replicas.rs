@@ -378,7 +378,7 @@ fn forked() -> Create {
         lifetime: Lifetime::Forever,
         closed: false,
         body: Bytes::new(),
-        fork: Some(ForkFrom { source: key("source"), offset: None, sub_offset: 0 }),
+        fork: Some(Box::new(ForkFrom { source: key("source"), offset: None, sub_offset: 0 })),
         numbered: true,
         trimmed_bytes: 0,
         attributes: None,

@@ -26,7 +26,7 @@ pub(super) fn fork() -> Op {
         lifetime: Lifetime::Forever,
         closed: false,
         body: Default::default(),
-        fork: Some(ForkFrom { source: key("source"), offset: None, sub_offset: 0 }),
+        fork: Some(Box::new(ForkFrom { source: key("source"), offset: None, sub_offset: 0 })),
         numbered: true,
         trimmed_bytes: 0,
         attributes: None,
