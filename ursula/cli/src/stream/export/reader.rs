@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::Method;
 use serde_json::value::{RawValue, to_raw_value};
 use ursula_client::request::{Repeat, Request, Response, encoded};
-use ursula_client::{Client, ContentKind, Error, Info, Offset, Stream, StreamDetails};
+use ursula_client::{Attributes, Client, ContentKind, Error, Info, Offset, Stream, StreamDetails};
 
 use super::snapshots::Snapshots;
 use super::{Target, invalid, lost};
@@ -34,6 +34,7 @@ pub(super) struct Reader<'a, T> {
 struct Begun {
     info: Info,
     snapshots: Snapshots,
+    attributes: Attributes,
     timers: Vec<Box<RawValue>>,
     /// Its first records, unless it is empty.
     page: Option<Response>,
@@ -43,7 +44,7 @@ impl<T: Target> Reader<'_, T> {
     /// Prints a stream up to the tail that it has now.
     pub(super) async fn stream(&mut self, listed: &StreamDetails, rank: Option<u64>) -> Result<(), Failure> {
         let stream = self.client.stream(&listed.name);
-        let Begun { info, snapshots, timers, page } = match self.begin(&stream, listed).await {
+        let Begun { info, snapshots, attributes, timers, page } = match self.begin(&stream, listed).await {
             Err(failure) if matches!(failure.code.as_deref(), Some("stream_not_found" | "stream_gone")) => {
                 self.target.say(&format!("{} was deleted during the export, and is left out", listed.name));
                 return Ok(());
@@ -60,7 +61,7 @@ impl<T: Target> Reader<'_, T> {
             self.target.say(&fork_without_snapshot(&listed.name));
         }
         self.target.totals().streams += 1;
-        let description = description(listed, &info, rank, timers)?;
+        let description = description(&listed.name, &info, &attributes, rank, timers)?;
         self.target.write(json_line(&Line::Stream(Box::new(description)))).await?;
         let printed = self.records(&stream, &info, page, snapshots).await;
         // Forks of one source share offsets, so the server cannot tell that a page is meant to be of another one.
@@ -129,9 +130,15 @@ impl<T: Target> Reader<'_, T> {
     /// Reads the beginning of a stream, until no new snapshot has trimmed it meanwhile.
     async fn begin(&mut self, stream: &Stream, listed: &StreamDetails) -> Result<Begun, Failure> {
         // Before the tail, so that the export cannot lack both a timer and its event.
-        let timers = if listed.timers > 0 { pending_timers(stream).await? } else { Vec::new() };
+        let mut timers = if listed.timers > 0 { Some(pending_timers(stream).await?) } else { None };
+
         for _ in 0..BEGIN_ATTEMPTS {
             let (first, mut snapshots) = (stream.info().await.map_err(lost)?, Snapshots::new());
+            if timers.is_none() && !is_as_listed(listed, &first) {
+                timers = Some(pending_timers(stream).await?);
+                continue;
+            }
+
             let mut info = first.clone();
             if first.snapshot_offset.is_some() {
                 snapshots.read(stream, self.target).await?;
@@ -156,7 +163,8 @@ impl<T: Target> Reader<'_, T> {
                 now.snapshot_offset.is_some() && now.snapshot_offset >= now.earliest_offset
             };
             if !lacks_snapshot && first.created_at == info.created_at {
-                return Ok(Begun { info, snapshots, timers, page });
+                let attributes = attributes(stream, listed, &info).await?;
+                return Ok(Begun { info, snapshots, attributes, timers: timers.unwrap_or_default(), page });
             }
         }
         Err(Failure::refused("its snapshots are replaced faster than they can be read: export again"))
@@ -217,19 +225,39 @@ impl<T: Target> Reader<'_, T> {
     }
 }
 
+/// Whether the attributes and timers in the list belong to this content.
+fn is_as_listed(listed: &StreamDetails, info: &Info) -> bool {
+    (&listed.tail, listed.is_closed, listed.created_at) == (&info.tail, info.is_closed, info.created_at)
+}
+
+/// Attributes that are no older than the content. Another stream of the same name was not selected, so it counts as a deletion.
+async fn attributes(stream: &Stream, listed: &StreamDetails, info: &Info) -> Result<Attributes, Failure> {
+    if is_as_listed(listed, info) {
+        return Ok(listed.attributes.clone());
+    }
+
+    let attributes = stream.attributes().await.map_err(lost)?.data;
+    let created_at = stream.info().await.map_err(lost)?.created_at;
+    if created_at.zip(listed.created_at).is_some_and(|(now, before)| now != before) {
+        return Err(Failure { code: Some("stream_gone".to_owned()), ..Failure::refused("the stream was deleted") });
+    }
+    Ok(attributes)
+}
+
 async fn pending_timers(stream: &Stream) -> Result<Vec<Box<RawValue>>, Failure> {
     let found = stream.timers().await.map_err(lost)?;
     found.timers.iter().map(|timer| to_raw_value(&Listed::of(timer)).map_err(invalid)).collect()
 }
 
 fn description(
-    listed: &StreamDetails,
+    name: &str,
     info: &Info,
+    attributes: &Attributes,
     recent_rank: Option<u64>,
     timers: Vec<Box<RawValue>>,
 ) -> Result<Description, Failure> {
     Ok(Description {
-        stream: listed.name.clone(),
+        stream: name.to_owned(),
         content_type: info.settings.content_type.clone().unwrap_or_default(),
         closed: info.is_closed,
         earliest: info.earliest_offset.clone(),
@@ -240,7 +268,7 @@ fn description(
         forked_from: info.forked_from.clone(),
         fork_offset: info.fork_offset.clone(),
         settings: Kept::of(&info.settings),
-        attributes: RawValue::from_string(listed.attributes.text().to_owned()).map_err(invalid)?,
+        attributes: RawValue::from_string(attributes.text().to_owned()).map_err(invalid)?,
         timers,
     })
 }
