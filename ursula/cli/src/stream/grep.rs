@@ -2,9 +2,10 @@
 
 mod context;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io::{IsTerminal, stdout};
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 
 use clap::Args;
 use futures_util::{FutureExt, StreamExt};
@@ -80,7 +81,7 @@ struct Shown {
     /// Print only the number of matches of each stream that has one.
     #[arg(long, short)]
     count: bool,
-    /// Also print this many messages before and after each match.
+    /// Also print this many messages before and after each match, from 1 to 1000.
     #[arg(long, short = 'C', value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     context: Option<u64>,
     /// Print the text around each match instead of its message, as on a terminal.
@@ -97,6 +98,8 @@ struct Printer<'a> {
     lines: Lines,
     /// The last match, and the number of matches in its stream so far.
     last: Option<(Event, u64)>,
+    /// The last stream that has lacked context.
+    incomplete: Cell<Option<Arc<str>>>,
 }
 
 /// Prints a line for each match.
@@ -135,7 +138,8 @@ async fn print_matches(
         None => client.search_with_progress(flags.search(), report).right_stream(),
     };
     let wants_excerpts = flags.shown.excerpt || stdout().is_terminal();
-    let mut printer = Printer { client, flags, format, wants_excerpts, lines: Lines::new(), last: None };
+    let mut printer =
+        Printer { client, flags, format, wants_excerpts, lines: Lines::new(), last: None, incomplete: Cell::default() };
     let (began, mut found) = (Instant::now(), 0u64);
     let progress = |found: u64| {
         printed.replace(reached.borrow().clone());
@@ -208,6 +212,16 @@ impl Printer<'_> {
         Ok(())
     }
 
+    /// Stands for the context of a match that is gone, and says so once for its stream.
+    fn missing(&self, event: Option<&Event>) -> Vec<Event> {
+        if let Some(Event { stream, .. }) = event
+            && self.incomplete.replace(Some(stream.clone())).as_ref() != Some(stream)
+        {
+            say(&printable(&format!("{stream} was trimmed or deleted during the search, so some context is missing")));
+        }
+        Vec::new()
+    }
+
     /// Prints the count of a stream that has ended. Returns the matches so far in the stream of the next match.
     fn count_before(&mut self, next: Option<&Event>) -> u64 {
         let last = self.last.take();
@@ -222,7 +236,10 @@ impl Printer<'_> {
     }
 
     /// Prints the messages after the last match and before the next, each once. As in grep, `--` marks a gap.
-    fn print_context(&mut self, Gap { after, mut before }: Gap, next: Option<&Event>) -> Result<(), Failure> {
+    fn print_context(&mut self, gap: Gap, next: Option<&Event>) -> Result<(), Failure> {
+        let after = gap.after.unwrap_or_else(|| self.missing(self.last.as_ref().map(|(last, _)| last)));
+        let mut before = gap.before.unwrap_or_else(|| self.missing(next));
+
         let last = self.last.as_ref().map(|(last, _)| last);
         let is_same_stream = last.zip(next).is_some_and(|(last, next)| last.stream == next.stream);
         let printed = after.last().or(last).filter(|_| is_same_stream).map(|event| event.next.clone());

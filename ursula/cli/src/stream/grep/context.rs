@@ -18,12 +18,12 @@ const RANGE_BYTES: u64 = 256 << 10;
 /// The ranges that are read at a time, and so are in memory.
 const IN_FLIGHT_MAX: usize = 8;
 
-/// The context between two matches. Its parts may overlap.
+/// The context between two matches. Its parts may overlap. A part is `None` if it was trimmed or deleted after the search.
 pub(super) struct Gap {
     /// The messages after the earlier match.
-    pub(super) after: Vec<Event>,
+    pub(super) after: Option<Vec<Event>>,
     /// The messages before the later match.
-    pub(super) before: Vec<Event>,
+    pub(super) before: Option<Vec<Event>>,
 }
 
 /// Consecutive matches, and the match before them. Several matches are always near each other.
@@ -73,7 +73,7 @@ impl Gap {
             Ok(client.stream(&next.stream).last_with(count, &options).await?.events)
         };
 
-        let (after, before) = Box::pin(try_join(after, before)).await?;
+        let (after, before) = Box::pin(try_join(unless_gone(after), unless_gone(before))).await?;
         Ok(Gap { after, before })
     }
 
@@ -89,7 +89,7 @@ impl Gap {
 
         let is_whole =
             after.first().unwrap_or(next).offset == last.next && before.last().unwrap_or(last).next == next.offset;
-        is_whole.then_some(Gap { after, before })
+        is_whole.then_some(Gap { after: Some(after), before: Some(before) })
     }
 }
 
@@ -117,10 +117,18 @@ impl Range<'_> {
 
         let [from, until] = [&last.next, &end.offset].map(|offset| encoded(&offset.to_string()));
         let path = format!("{}?format=records&offset={from}&until={until}", client.stream(&last.stream).path());
-        let body = client.send(&Request::new(Method::GET, path, Repeat::Read)).await?.body;
+        let request = Request::new(Method::GET, path, Repeat::Read);
+        let body = unless_gone(client.send(&request)).await?.map(|response| response.body).unwrap_or_default();
 
         let text = str::from_utf8(&body).unwrap_or_default();
         Ok(text.lines().map(|line| body.slice_ref(line.as_bytes())).collect())
+    }
+}
+
+async fn unless_gone<T>(read: impl Future<Output = Result<T, Error>>) -> Result<Option<T>, Error> {
+    match read.await {
+        Err(error) if matches!(error.code(), Some("offset_gone" | "stream_not_found" | "stream_gone")) => Ok(None),
+        read => read.map(Some),
     }
 }
 
