@@ -173,8 +173,12 @@ async fn dispatch(
         StreamCommand::Append { name, flags, .. } => {
             let (stream, progress) = (client.stream(name), lines::Progress::default());
             let work = append::append(client, &stream, flags, &progress);
-            let stopped = async || progress.after("interrupted, appends in flight may be stored");
-            let lines::Stored { records, next } = until_stopped(work, stopped).await?;
+            let lines::Stored { records, next } = match until_stopped(work, async || String::new()).await {
+                Err(failure) if failure.end == End::Interrupted => {
+                    return Err(Failure { text: progress.interrupted().await, ..failure });
+                }
+                appended => appended?,
+            };
             let what = if records == 1 { "1 record".to_owned() } else { format!("{records} records") };
             let next_text = next.as_ref().map(|next| format!(", next offset {next}")).unwrap_or_default();
             (format!("appended {what}{next_text}"), json!({ "records": records, "next_offset": next }))
@@ -228,7 +232,7 @@ async fn create(stream: &Stream, server: &ServerFlags, settings: &Settings, outp
 }
 
 /// Completes `work`, or fails with the text of `stopped` when a signal stops the process. The work continues while `stopped` waits.
-pub(crate) async fn until_stopped<T>(
+pub async fn until_stopped<T>(
     work: impl Future<Output = Result<T, Failure>>,
     stopped: impl AsyncFnOnce() -> String,
 ) -> Result<T, Failure> {

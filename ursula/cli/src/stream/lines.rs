@@ -3,8 +3,10 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::timeout;
 use ursula_client::{ContentKind, Writer};
 use ursula_common::limits::APPEND_BYTES_MAX;
 
@@ -12,6 +14,9 @@ use super::input::Input;
 use super::messages::{Found, Messages};
 use super::say;
 use crate::failure::Failure;
+
+/// How long a signal waits for the appends in flight.
+const LAST_APPENDS_WAIT: Duration = Duration::from_secs(5);
 
 /// The result of a run: the number of stored records, and the next offset.
 pub(super) struct Stored {
@@ -42,6 +47,18 @@ impl Progress {
             0 => format!("{reason}; no line was stored before"),
             1 => format!("{reason}; the first {noun} is stored"),
             _ => format!("{reason}; the first {count} {noun}s are stored"),
+        }
+    }
+
+    /// The message after a signal. It waits for the appends in flight, so that a second run can continue after them.
+    pub(super) async fn interrupted(&self) -> String {
+        let Some(writer) = self.writer.get() else {
+            return "interrupted, an append in flight may be stored".to_owned();
+        };
+
+        match timeout(LAST_APPENDS_WAIT, writer.flush()).await {
+            Ok(Ok(_)) => self.after("interrupted"),
+            Ok(Err(_)) | Err(_) => self.after("interrupted, appends in flight may be stored"),
         }
     }
 
