@@ -1,6 +1,7 @@
 //! `ursula stream`: content is unchanged, nothing is stored or printed twice despite broken connections, and exit
 //! codes are those of docs/reference/cli.md.
 
+mod changing;
 mod context;
 mod copies;
 mod defaults;

@@ -12,7 +12,7 @@ use ursula_client::{Client, ContentKind, Error, EventData, Offset, Stream, Write
 use ursula_common::encoding::Decoder;
 use ursula_common::limits::APPEND_BYTES_MAX;
 
-use super::archive::other_charset;
+use super::archive::{converted_charset, other_charset};
 use super::input::Input;
 use super::lines::{self, Progress, Stored};
 use super::messages::{Found, Messages};
@@ -60,6 +60,8 @@ pub(super) async fn append(
         Some(given) => given.clone(),
         None => stream.properties().await?.content_type().to_owned(),
     };
+    check_charset(&content_type, flags)?;
+
     let is_text = is_text(&content_type) || flags.lines && other_charset(&content_type).is_none();
     let decoder = flags.encoding.as_deref().map_or_else(|| is_text.then(Decoder::default), Decoder::named);
     let input = match flags.data.as_ref().filter(|data| *data != "-") {
@@ -92,6 +94,20 @@ pub(super) async fn append(
         Some(client.send(&request).await?.next_offset()?)
     };
     Ok(Stored { records: 1, next: next.map(|next| next.to_string()) })
+}
+
+/// Refuses input that would be stored in another charset than that of its stream.
+fn check_charset(content_type: &str, flags: &AppendFlags) -> Result<(), Failure> {
+    let Some(charset) = converted_charset(content_type) else { return Ok(()) };
+    let is_wide = ["utf-16", "utf-32", "ucs-"].iter().any(|family| charset.starts_with(family));
+
+    let why = match flags.data.as_deref() {
+        _ if flags.encoding.is_some() => "--encoding stores UTF-8: omit it",
+        _ if flags.lines && is_wide => "--lines cannot find its line ends: omit it",
+        Some(text) if text != "-" && (is_wide || !text.is_ascii()) => "an argument is UTF-8: use --file",
+        _ => return Ok(()),
+    };
+    Err(Failure::refused(format!("the stream has the charset {charset}, but {why}, and send text in that charset")))
 }
 
 /// Appends one record as a named producer. Runs that start together fence each other, so a run tries again if the
