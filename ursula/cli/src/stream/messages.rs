@@ -169,9 +169,14 @@ impl Messages {
             return Err(self.too_long());
         }
         // A number may continue in the next bytes.
-        if end > bytes.len() || (end == bytes.len() && !is_all && bytes.last().is_some_and(u8::is_ascii_digit)) {
+        let may_continue = end == bytes.len() && bytes.last().is_some_and(u8::is_ascii_digit);
+        if end > bytes.len() || may_continue && !is_all {
             return Ok(Some(Found::Part));
         }
+        if may_continue && self.shape != Shape::Values {
+            return Err(self.wrong(1, "the array has no end"));
+        }
+
         if self.shape != Shape::Values {
             self.shape = Shape::Array(ArrayPosition::AfterElement);
         }

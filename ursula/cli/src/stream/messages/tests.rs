@@ -67,6 +67,14 @@ fn errors_name_the_line() {
 }
 
 #[test]
+fn a_number_at_the_end_of_a_cut_array_is_no_message() {
+    let (mut messages, mut bytes) = (Messages::default(), BytesMut::from("[\n100,\n23"));
+
+    assert_eq!(messages.take(&mut bytes, true).ok(), Some(Found::Message("100".into())));
+    assert!(messages.take(&mut bytes, true).is_err());
+}
+
+#[test]
 fn splits_an_array_that_is_larger_than_a_message() {
     let element = format!("\"{}\"", "x".repeat(1 << 20));
     let array = format!("[{}]", vec![element.as_str(); 20].join(","));
