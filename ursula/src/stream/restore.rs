@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use ursula_cli::failure::Failure;
 use ursula_cli::output::Output;
-use ursula_cli::stream::ServerFlags;
 use ursula_cli::stream::copy::{check_feature_level, concurrently, next_millisecond, store_in_order};
 use ursula_cli::stream::spool::Spool;
+use ursula_cli::stream::{ServerFlags, until_stopped};
 use ursula_client::{Client, Settings};
 use ursula_common::{BucketName, StreamKey, StreamName};
 use ursula_storage_node::restore::{ExtractError, Extraction};
@@ -92,7 +92,9 @@ pub(super) async fn restore(
     for target in &mut targets {
         target.settings.ttl = Some(Settings::NO_TTL);
     }
-    if let Err(mut failure) = copy(&found, extraction, &mut targets).await {
+
+    let copied = Box::pin(copy(&found, extraction, &mut targets));
+    if let Err(mut failure) = until_stopped(copied, async || "interrupted".to_owned()).await {
         let created: Vec<&str> = targets.iter().filter(|target| target.is_created).map(Target::name).collect();
         if let (Some(first), Some(last)) = (created.first(), created.last()) {
             let count = created.len();
@@ -114,7 +116,9 @@ async fn check_free(client: &Client, name: &str) -> Result<(), Failure> {
 }
 
 fn taken(name: &str) -> Failure {
-    Failure::refused(format!("the stream {name} exists: choose another name"))
+    Failure::refused(format!(
+        "the stream {name} exists: choose another name, or delete it if a restore has left it incomplete"
+    ))
 }
 
 /// Creates, fills and closes the copies. They get the order by activity that their sources had.

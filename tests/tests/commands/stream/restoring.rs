@@ -29,3 +29,29 @@ fn a_restore_puts_many_streams_and_records_into_a_request_and_keeps_the_order_of
         server.gateway_metrics().value(r#"ursula_gateway_requests_total{operation="multi_append",status="200"}"#);
     assert!((3.0..10.0).contains(&shared), "{shared} requests with lines");
 }
+
+#[test]
+#[ignore = "slow"]
+fn an_interrupted_restore_names_its_incomplete_copies() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let data = folder.path().to_str().expect("a path of text");
+    let source = Server::dev_with(&["--data-dir", data]);
+    let runs = (0..1000).map(|number| format!(r#"{{"stream":"old/{number}","create":{{}},"data":1}}"#));
+    source.request("POST", "/v1/stream/__ds/append", &[], runs.collect::<Vec<_>>().join("\n"));
+    source.gateway().terminate();
+    assert!(source.gateway().wait().success());
+
+    let server = Server::dev();
+    let command = ["restore", "--prefix", "old/", "new/", "--from", &format!("file://{data}/store")];
+    let restore = Shell::start(&server.base_url, &command);
+    eventually("a copy", || {
+        server.request("GET", "/default?list&limit=1", &[], "").text().contains("new/").then_some(())
+    });
+    restore.interrupt();
+
+    let (code, _, err) = restore.end();
+    assert!(code == 130 && err.contains("copies may be incomplete, from new/"), "{err}");
+
+    let (code, _, err) = stream(&server.base_url, &command);
+    assert!(code == 1 && err.contains("delete it if a restore has left it incomplete"), "{err}");
+}

@@ -14,7 +14,7 @@ use ursula_cli::stream::copy::{self, Copier, Snapshot};
 use ursula_cli::stream::counted;
 use ursula_cli::stream::say;
 use ursula_cli::stream::spool::Spool;
-use ursula_client::{Client, CreateOptions, Settings};
+use ursula_client::{Client, CreateOptions, Error, Settings};
 use ursula_common::verb::SnapshotInfo;
 use ursula_common::{Attributes, ContentType, Stamp};
 use ursula_storage_node::restore::Extraction;
@@ -30,6 +30,7 @@ const SMALL_SNAPSHOT_BYTES: usize = 1 << 20;
 pub(super) struct Target<'a> {
     from: String,
     pub(super) appended: Stamp,
+    /// Whether the creation of the copy has begun.
     pub(super) is_created: bool,
     pub(super) copier: Copier<'a>,
     server: &'a ServerFlags,
@@ -169,16 +170,18 @@ impl<'a> Target<'a> {
             return Ok(());
         }
 
+        self.is_created = true;
         let mut created = self.copier.create(&self.options()?).await;
         if created.as_ref().is_err_and(|error| error.code() == Some("fold_not_found")) {
             let fold = self.settings.fold.take().unwrap_or_default();
             say(&format!("{} cannot choose the fold {fold}, and is created without it", self.name()));
             created = self.copier.create(&self.options()?).await;
         }
+
+        self.is_created = created.as_ref().map_or_else(Error::may_be_applied, |is_new| *is_new);
         if !created? {
             return Err(taken(self.name()));
         }
-        self.is_created = true;
         self.publish(spool).await
     }
 
