@@ -105,7 +105,7 @@ pub fn keep_private(headers: &mut HeaderMap) {
 pub fn location(public_url: Option<&str>, scheme: Option<&str>, uri: &Uri, headers: &HeaderMap) -> Option<HeaderValue> {
     let host = match uri.authority() {
         Some(authority) => Some(authority.as_str()),
-        None => headers.get(HOST).and_then(|host| host.to_str().ok()),
+        None => headers.get(HOST).and_then(|host| host.to_str().ok()).filter(|host| !host.is_empty()),
     };
     let text = match (public_url, host) {
         (Some(base), _) => format!("{}{}", base.trim_end_matches('/'), uri.path()),

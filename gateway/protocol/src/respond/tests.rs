@@ -89,6 +89,7 @@ fn renders_absolute_locations() {
     assert_eq!(locate(None, None, "/v1/stream/a%2Fb?x=y", Some("h:4437")), "http://h:4437/v1/stream/a%2Fb");
     assert_eq!(locate(None, None, "https://h2.example/logs/a", None), "https://h2.example/logs/a");
     assert_eq!(locate(None, None, "/logs/a", None), "/logs/a");
+    assert_eq!(locate(None, None, "/logs/a", Some("")), "/logs/a");
     assert_eq!(locate(None, None, "/logs/café", None), "/logs/café");
     assert_eq!(locate(None, Some("https"), "/logs/a", Some("h")), "https://h/logs/a");
     assert_eq!(locate(None, Some("https"), "http://h2.example/logs/a", None), "https://h2.example/logs/a");
