@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -80,6 +81,20 @@ class Workers(ServerTest):
         reads = [request for request in proxy.report()["requests"] if "format=records" in request["path"]]
         self.assertEqual(len(reads), 20)
         self.assertLess(len({read["connection"] for read in reads}), 10)
+
+    def test_the_context_of_a_handler_reaches_neither_another_stream_nor_the_caller(self) -> None:
+        subscription = self.prepare(leases="stream")
+        for name in "ab":
+            self.client.stream(f"{subscription.name}/{name}").append(name)
+        tenant = ContextVar("tenant", default="none")
+        seen: list[str] = []
+
+        def handle(event: Event) -> None:
+            seen.append(tenant.get())
+            tenant.set(event.data)
+
+        subscription.work(handle, concurrency=1, until_idle=True)
+        self.assertEqual([*seen, tenant.get()], ["none"] * 3)
 
     def test_a_thread_handles_plain_events_in_a_row_until_a_stop(self) -> None:
         subscription = self.prepare()

@@ -118,10 +118,8 @@ class Slot:
         with closing(HandlerLoop()) as loop:
             while call := self.calls.get():
                 try:
-                    result = call.function()
-                    if inspect.isawaitable(result):
-                        result = loop.complete(result, call.cancellation)
-                    outcome = Outcome(result)
+                    # What a handler sets in its context must reach neither another stream nor the caller.
+                    outcome = Outcome(copy_context().run(loop.result_of, call))
                 except (Exception, asyncio.CancelledError) as error:
                     outcome = Outcome(error=error)
                 call.outcome.get_loop().call_soon_threadsafe(call.finish, outcome)
@@ -132,6 +130,10 @@ class HandlerLoop:
 
     def __init__(self) -> None:
         self._loop: asyncio.AbstractEventLoop | None = None
+
+    def result_of(self, call: Call) -> object:
+        result = call.function()
+        return self.complete(result, call.cancellation) if inspect.isawaitable(result) else result
 
     def complete(self, result: Awaitable[Any], cancellation: Future[None]) -> object:
         if has_running_loop():
