@@ -14,6 +14,7 @@ fn an_export_has_no_attributes_that_are_older_than_its_content() {
     fill(&server, "a-long", &[TEXT, of_ada], &vec!["x".repeat(LONG_BYTES); 16]);
     fill(&server, "b-finished", &[JSON, of_ada], &["1"]);
     fill(&server, "c-replaced", &[JSON, of_ada], &["1"]);
+    let ends = fill(&server, "d-trimmed", &[JSON, of_ada], &["1", "2"]);
 
     // The output is blocked within the first stream.
     let mut export = Shell::start(&server.base_url, &["export", "--where", "/user=ada"]);
@@ -22,13 +23,39 @@ fn an_export_has_no_attributes_that_are_older_than_its_content() {
     done(&server.base_url, &["close", "b-finished"]);
     done(&server.base_url, &["delete", "c-replaced"]);
     fill(&server, "c-replaced", &[JSON, ("Stream-Attributes", r#"{"user":"bob"}"#)], &["2"]);
+    server.request("PATCH", "/v1/stream/__ds/attributes/d-trimmed", &[JSON], r#"{"status":"trimmed"}"#);
+    done(&server.base_url, &["trim", "d-trimmed", "--before", &ends[0]]);
 
     let (code, out, err) = export.end();
     let streams: Vec<Value> = out.lines().filter(|line| line.starts_with(r#"{"kind":"stream""#)).map(json).collect();
-    let [finished] = &streams[..] else { panic!("{streams:?}") };
+    let [finished, trimmed] = &streams[..] else { panic!("{streams:?}") };
 
     assert_eq!((&finished["closed"], &finished["attributes"]["status"]), (&true.into(), &"done".into()));
+    assert_eq!(trimmed["attributes"]["status"], "trimmed");
     assert!(code == 0 && err.contains("c-replaced was deleted during the export"), "{err}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_export_has_no_attributes_that_are_newer_than_its_content() {
+    let server = Server::dev();
+    fill(&server, "run", &[JSON, ("Stream-Attributes", r#"{"events":0}"#)], &[""; 0]);
+
+    std::thread::scope(|threads| {
+        let exports = threads.spawn(|| Vec::from_iter((0..20).map(|_| done(&server.base_url, &["export"]))));
+
+        let mut http = server.connect();
+        for events in (1..).take_while(|_| !exports.is_finished()) {
+            http.request("POST", "/v1/stream/run", &[JSON], "0");
+            http.request("PATCH", "/v1/stream/__ds/attributes/run", &[JSON], format!(r#"{{"events":{events}}}"#));
+        }
+
+        for export in exports.join().expect("all exports") {
+            let noted = json(export.lines().nth(1).expect("a stream"))["attributes"]["events"].as_u64();
+            let records = export.matches(r#""kind":"record""#).count() as u64;
+            assert!(noted.is_some_and(|noted| noted == records || noted + 1 == records), "{noted:?} of {records}");
+        }
+    });
 }
 
 #[test]

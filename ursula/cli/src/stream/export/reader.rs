@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::Method;
 use serde_json::value::{RawValue, to_raw_value};
 use ursula_client::request::{Repeat, Request, Response, encoded};
-use ursula_client::{Attributes, Client, ContentKind, Error, Info, Offset, Stream, StreamDetails};
+use ursula_client::{Attributes, Client, ContentKind, Error, Info, List, Offset, Stream, StreamDetails};
 
 use super::snapshots::Snapshots;
 use super::{Target, invalid, lost};
@@ -145,6 +145,8 @@ impl<T: Target> Reader<'_, T> {
                 // The tail must not be before a snapshot.
                 info = stream.info().await.map_err(lost)?;
             }
+            let attributes = self.attributes(listed, &mut info).await?;
+
             snapshots.add_state(self.client, stream, &info, self.target).await?;
             let start = beginning(info.earliest_offset.as_ref()).map_err(invalid)?;
             let end = position(&info.tail.to_string()).map_err(invalid)?;
@@ -163,11 +165,26 @@ impl<T: Target> Reader<'_, T> {
                 now.snapshot_offset.is_some() && now.snapshot_offset >= now.earliest_offset
             };
             if !lacks_snapshot && first.created_at == info.created_at {
-                let attributes = attributes(stream, listed, &info).await?;
                 return Ok(Begun { info, snapshots, attributes, timers: timers.unwrap_or_default(), page });
             }
         }
         Err(Failure::refused("its snapshots are replaced faster than they can be read: export again"))
+    }
+
+    /// The attributes that a stream has together with the end in `info`. If it has changed, both come from a new list, because only
+    /// that has them of one moment. A new stream of the same name was not selected, so it counts as a deletion.
+    async fn attributes(&self, listed: &StreamDetails, info: &mut Info) -> Result<Attributes, Failure> {
+        if is_as_listed(listed, info) {
+            return Ok(listed.attributes.clone());
+        }
+
+        let first = self.client.streams(List::prefix(&listed.name).limit(1)).next().await.transpose()?;
+        let Some(now) = first.filter(|now| now.name == listed.name && now.created_at == listed.created_at) else {
+            return Err(Failure { code: Some("stream_gone".to_owned()), ..Failure::refused("the stream was deleted") });
+        };
+
+        (info.tail, info.is_closed, info.appended_at) = (now.tail, now.is_closed, now.appended_at);
+        Ok(now.attributes)
     }
 
     async fn page(&self, stream: &Stream, from: &str, tail: &Offset) -> Result<Response, Error> {
@@ -227,21 +244,9 @@ impl<T: Target> Reader<'_, T> {
 
 /// Whether the attributes and timers in the list belong to this content.
 fn is_as_listed(listed: &StreamDetails, info: &Info) -> bool {
-    (&listed.tail, listed.is_closed, listed.created_at) == (&info.tail, info.is_closed, info.created_at)
-}
+    let is_same_content = listed.tail == info.tail && listed.earliest_offset == info.earliest_offset;
 
-/// Attributes that are no older than the content. Another stream of the same name was not selected, so it counts as a deletion.
-async fn attributes(stream: &Stream, listed: &StreamDetails, info: &Info) -> Result<Attributes, Failure> {
-    if is_as_listed(listed, info) {
-        return Ok(listed.attributes.clone());
-    }
-
-    let attributes = stream.attributes().await.map_err(lost)?.data;
-    let created_at = stream.info().await.map_err(lost)?.created_at;
-    if created_at.zip(listed.created_at).is_some_and(|(now, before)| now != before) {
-        return Err(Failure { code: Some("stream_gone".to_owned()), ..Failure::refused("the stream was deleted") });
-    }
-    Ok(attributes)
+    is_same_content && listed.is_closed == info.is_closed && listed.created_at == info.created_at
 }
 
 async fn pending_timers(stream: &Stream) -> Result<Vec<Box<RawValue>>, Failure> {
