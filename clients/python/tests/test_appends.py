@@ -144,6 +144,13 @@ class Appends(ServerTest):
         self.assertEqual(data_of(events), [data for n in range(20) for data in (n, [n], n)])
         self.assertTrue(all(offset >= event.next for offset, event in zip(offsets, events[2::3], strict=True)))
 
+    def test_a_record_can_have_the_whole_size_of_an_append(self) -> None:
+        binary = self.stream("application/octet-stream")
+
+        binary.append(bytes(16 << 20))
+        self.assertRaisesRegex(TooLargeError, "16777217", binary.append, bytes((16 << 20) + 1))
+        self.assertEqual([len(data) for data in data_of(binary.read())], [16 << 20])
+
     def test_invalid_messages_store_nothing(self) -> None:
         stream, binary = self.stream(), self.stream("application/octet-stream")
         self.assertRaises(ValueError, stream.append_many, [1, float("nan")])

@@ -260,7 +260,8 @@ class AsyncStream(Generic[T]):
     def _entry(self, data: Any) -> Entry:
         if self._is_json:
             # The path of nearly every message.
-            return Entry(within_limit(self._shared.encoder.to_json(data).encode("utf-8", "backslashreplace")), 1, self._settings)
+            message = self._shared.encoder.to_json(data).encode("utf-8", "backslashreplace")
+            return Entry(within_limit(message, is_json=True), 1, self._settings)
         return self._entry_of([self._shared.encoder.encode(self.content_type, data)])
 
     def _entry_of_many(self, messages: Iterable[Any]) -> Entry:
@@ -272,7 +273,7 @@ class AsyncStream(Generic[T]):
         return entry
 
     def _entry_of(self, parts: list[bytes]) -> Entry:
-        body = within_limit((b"," if self._is_json else b"").join(parts))
+        body = within_limit((b"," if self._is_json else b"").join(parts), self._is_json)
         if parts and not body and not events.is_text(self.content_type):
             raise UrsulaError("a message cannot be empty (empty_body)", code="empty_body")
         return Entry(body, len(parts), self._settings)

@@ -119,10 +119,11 @@ def new_serializer(default: Callable[[Any], Any]) -> Serializer:
     return serializer
 
 
-def within_limit(messages: bytes) -> bytes:
-    """Refuses messages that no append can hold together with the brackets of an array."""
-    if len(messages) > APPEND_BYTES_MAX - 2:
-        raise TooLargeError(f"an append has up to 16 MiB, not {len(messages)} bytes", code="body_too_large")
+def within_limit(messages: bytes, is_json: bool) -> bytes:
+    """Refuses messages that no append can hold. JSON also needs the brackets of an array."""
+    size = len(messages) + 2 * is_json
+    if size > APPEND_BYTES_MAX:
+        raise TooLargeError(f"an append has up to 16 MiB, not {size} bytes", code="body_too_large")
     return messages
 
 

@@ -33,7 +33,7 @@ export class Encoder {
   }
 
   one(message: unknown): Part {
-    return { content: checkSize(this.#encode(message)), count: 1 }
+    return { content: checkSize(this.#encode(message), this.isJson), count: 1 }
   }
 
   many(messages: Iterable<unknown>): Part {
@@ -42,7 +42,7 @@ export class Encoder {
     if (!this.joins && all.length > 1) throw new TypeError(`an append of ${this.type} holds one message, not several`)
     if (all.length === 1) return this.one(all[0])
     const content = all.map((message) => this.#encode(message)).join(this.isJson ? "," : "")
-    return { content: checkSize(content), count: all.length }
+    return { content: checkSize(content, this.isJson), count: all.length }
   }
 
   /** The body of a request, if there is any content. */
@@ -103,10 +103,10 @@ function encodeBytes(message: unknown): Uint8Array {
   return isBytes ? new Uint8Array(message).slice() : new TextEncoder().encode(message)
 }
 
-function checkSize<C extends string | Uint8Array>(content: C): C {
+function checkSize<C extends string | Uint8Array>(content: C, hasBrackets: boolean): C {
   // A character has up to three bytes.
   if (content.length * (typeof content === "string" ? 3 : 1) < APPEND_BYTES_MAX) return content
-  const bytes = typeof content === "string" ? byteLength(content) + 2 : content.length
+  const bytes = byteLength(content) + (hasBrackets ? 2 : 0)
   if (bytes <= APPEND_BYTES_MAX) return content
   throw new UrsulaError("body_too_large", `an append has at most 16 MiB, not ${bytes} bytes`, { status: 413 })
 }

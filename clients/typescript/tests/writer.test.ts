@@ -184,6 +184,16 @@ suite("writer", () => {
     await assert.rejects(inFlight, { message: "cancelled" })
   })
 
+  test("a text can have the whole size of an append", async () => {
+    const stream = u.stream<string>(freshName(), { type: "text/plain" })
+    const writer = stream.writer()
+
+    writer.append("x".repeat(16 << 20))
+    assert.throws(() => writer.append("x".repeat((16 << 20) + 1)), { message: /16777217/ })
+    await writer.flush()
+    assert.equal((await contents(stream)).join("").length, 16 << 20)
+  })
+
   test("refuses what cannot be stored, and goes on", async () => {
     const writer = u.stream<unknown>(freshName()).writer()
     let deep: unknown = 0
