@@ -163,7 +163,10 @@ pub enum Error {
         snapshot: Option<ClientOffset>,
     },
     /// The offset is inside a message.
-    #[error("the offset is not one that this stream returned: use -1 to read from the start")]
+    #[error(
+        "the offset is beyond the end, or within a message or an append: a read can begin at -1, and a snapshot needs the \
+         end of an append"
+    )]
     OffsetInvalid,
     /// The stream would exceed the largest offset.
     #[error("the stream has reached its maximum length: continue in another stream")]
