@@ -215,7 +215,7 @@ impl<'a> Target<'a> {
     }
 
     pub(super) fn text(&self) -> String {
-        let mut text = format!("restored {} as {}: {} records", self.from, self.name(), self.records);
+        let mut text = format!("restored {} as {}: {}", self.from, self.name(), counted(self.records, "record"));
         text.extend((self.published > 0).then(|| format!(" and {}", counted(self.published, "snapshot"))));
         text.extend((self.copier.start() > 0).then_some("; it was trimmed, and so is the copy"));
         text
