@@ -7,9 +7,9 @@
 mod outbox;
 mod tail;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
-use foldhash::HashMap;
+use foldhash::fast::FixedState;
 use ursula_common::{Error, Offset, StreamId, StreamKey};
 
 pub(crate) use outbox::Outbox;
@@ -18,7 +18,7 @@ pub(crate) use tail::{Source, StreamEnd, Tail, TailGuard};
 /// The tails of a group, by stream.
 #[derive(Debug, Default)]
 pub(crate) struct Tails {
-    streams: HashMap<StreamId, TailedStream>,
+    streams: HashMap<StreamId, TailedStream, FixedState>,
     /// Streams of `streams` whose time to live is renewed by readers.
     sliding: BTreeSet<StreamId>,
     /// Streams of `streams` that the current entry has changed.

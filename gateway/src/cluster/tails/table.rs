@@ -1,10 +1,10 @@
 //! The tails of one call: the orders that are not sent yet, and for each tail what its feed has not taken. Never waits for a feed, so
 //! a slow one delays no other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::task::{Context, Poll, Waker};
 
-use foldhash::HashMap;
+use foldhash::fast::FixedState;
 use tonic::Status;
 use ursula_common::budget::Reservation;
 use ursula_common::wire::reply;
@@ -21,7 +21,7 @@ const OPENED_MAX: usize = 256;
 /// See the documentation of the module.
 #[derive(Default)]
 pub(super) struct Table {
-    slots: HashMap<u64, TailState>,
+    slots: HashMap<u64, TailState, FixedState>,
     next_number: u64,
     /// Tails of `slots` that the node does not know yet.
     unsent: BTreeMap<u64, v1::TailRequest>,
