@@ -61,7 +61,7 @@ TITLES = {
     "node-50": "50 runs in Node",
     "python-500": "500 runs in Python",
     "lines": "appends to 1,000 streams in shared requests",
-    "lines-32": "the same on 32 connections",
+    "lines-32": "shared requests on 32 connections",
     "append": "single appends",
     "batch": "batches of 100",
     "rooms": "1,000 readers of 100 streams",
