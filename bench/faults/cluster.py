@@ -54,7 +54,8 @@ class Cluster:
         self._hosts.init(nodes)
 
         for number, host in enumerate(GATEWAYS, 1):
-            self._hosts.gateway(number, nodes, listen=f"{ADDRESSES[host]}:4437", operations=f"{ADDRESSES[host]}:4436")
+            listen, operations = f"{ADDRESSES[host]}:4437", f"{ADDRESSES[host]}:4436"
+            self._hosts.gateway(number, nodes, f"--allowed-host={ANY_GATEWAY}", listen=listen, operations=operations)
 
     def _start_balancer(self, source: Path) -> None:
         # Names come from /etc/hosts, and the balancer shares its ports with the gateways.

@@ -94,8 +94,8 @@ class Launcher:
         """Creates a cluster of the nodes with the numbers from 1."""
         self.ursula("cluster", "init", *(f"--node={number}={node.address}" for number, node in enumerate(nodes, 1)))
 
-    def gateway(self, number: int, nodes: Sequence[Member], listen: str = ANY_PORT, operations: str = ANY_PORT) -> Member:
-        command = ["gateway", *(f"--node={node.address}" for node in nodes)]
+    def gateway(self, number: int, nodes: Sequence[Member], *flags: str, listen: str = ANY_PORT, operations: str = ANY_PORT) -> Member:
+        command = ["gateway", *(f"--node={node.address}" for node in nodes), *flags]
         gateway = self._start_member(f"gateway-{number}", command, listen, operations)
         gateway.wait_until_ready(gateway.operations)
         return gateway
