@@ -6,7 +6,7 @@ import { readUIMessageStream } from "ai"
 import type { UIMessage, UIMessageChunk } from "ai"
 import { UrsulaChats } from "ursula-client/ai-sdk"
 
-import { messagesOf } from "../src/ai-sdk/assemble.js"
+import { messagesOf } from "../src/integrations/ai-sdk/assemble.js"
 import { question } from "./ai-sdk-world.js"
 import { Server, generator, seedsOf } from "./harness.js"
 

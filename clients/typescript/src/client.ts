@@ -1,22 +1,22 @@
 // The client for one bucket of a server.
 
-import { erase, erasure, listDeleted, preview, selectorOf, undelete, waitForErasure } from "./deletion.js"
-import type { DeletedStream, EraseOptions, Erasure, SelectedStream, UndeleteOptions } from "./deletion.js"
-import { isOneOf, malformed } from "./errors.js"
-import { Http, sources } from "./http.js"
-import type { Answer, ClientOptions } from "./http.js"
-import { Content, Events } from "./iterable.js"
-import { parseObject } from "./json.js"
-import { followMany, list } from "./many.js"
-import type { FollowManyOptions, StreamEvent, StreamMessage } from "./many.js"
-import { checked } from "./reader.js"
-import { checkApplied } from "./redirects.js"
-import { bucketHeaders, bucketSettings } from "./settings.js"
-import type { BucketOptions, BucketSettings, StreamOptions } from "./settings.js"
+import { bucketSettings, configureBucket } from "./admin/buckets.js"
+import type { BucketOptions, BucketSettings } from "./admin/buckets.js"
+import { erase, erasure, listDeleted, preview, selectorOf, undelete, waitForErasure } from "./admin/deletion.js"
+import type { DeletedStream, EraseOptions, Erasure, SelectedStream, UndeleteOptions } from "./admin/deletion.js"
+import { Content, Events } from "./read/iterable.js"
+import { followMany, list } from "./read/many.js"
+import type { FollowManyOptions, StreamEvent, StreamMessage } from "./read/many.js"
+import { checked } from "./read/reader.js"
 import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
 import { Subscription } from "./subscription.js"
-import { reportAtExit } from "./unstored.js"
+import { isOneOf } from "./transport/errors.js"
+import { Http } from "./transport/http.js"
+import type { ClientOptions } from "./transport/http.js"
+import { sources } from "./transport/sources.js"
+import type { StreamOptions } from "./write/settings.js"
+import { reportAtExit } from "./write/unstored.js"
 
 /**
  * A client for the server at `url`. A path in the URL is a bucket, such as `https://streams.example.com/shop`, the prefix of a
@@ -61,17 +61,17 @@ export class Ursula {
 
   /** Creates the bucket of this client, unless it exists with these settings. */
   createBucket(options: BucketOptions = {}): Promise<BucketSettings> {
-    return this.#configure("PUT", options)
+    return configureBucket(this.#http, "PUT", options)
   }
 
   /** The settings of the bucket. */
   bucketSettings(): Promise<BucketSettings> {
-    return this.#http.send("", { isBucket: true }).then(settingsIn)
+    return bucketSettings(this.#http)
   }
 
   /** Changes these settings of the bucket, and keeps the others. */
   updateBucket(options: Omit<BucketOptions, "ack">): Promise<BucketSettings> {
-    return this.#configure("PATCH", options)
+    return configureBucket(this.#http, "PATCH", options)
   }
 
   /** Deletes the bucket, if it exists. It must be empty. */
@@ -113,16 +113,4 @@ export class Ursula {
   waitForErasure(id: string, { signal }: RequestOptions = {}): Promise<Erasure> {
     return waitForErasure(this.#http, id, signal)
   }
-
-  async #configure(method: "PUT" | "PATCH", options: BucketOptions): Promise<BucketSettings> {
-    const answer = await this.#http.send("", { method, headers: bucketHeaders(options), isBucket: true })
-    checkApplied(answer.headers)
-    return settingsIn(answer)
-  }
-}
-
-function settingsIn({ body }: Answer): BucketSettings {
-  const json = parseObject(body)
-  if (typeof json.bucket !== "string") throw malformed("no settings of a bucket")
-  return bucketSettings(json)
 }

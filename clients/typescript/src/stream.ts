@@ -1,39 +1,30 @@
 // A handle of one stream, with everything that can be done with it.
 
-import { creationOf } from "./append.js"
-import { Appender } from "./appender.js"
-import type { AppendOptions } from "./appender.js"
-import { Encoder } from "./encode.js"
-import { UrsulaError, foreign, isOneOf } from "./errors.js"
-import { isText } from "./events.js"
-import type { Event, Message } from "./events.js"
-import { nextOffset, sources } from "./http.js"
-import type { Http } from "./http.js"
-import { Content, Events } from "./iterable.js"
-import { toJson } from "./json.js"
-import { encodeName, sourceOf } from "./names.js"
-import { START, end } from "./position.js"
-import type { Place, Position } from "./position.js"
-import type { Target, WriterOptions } from "./producer.js"
-import { checkStream, checked, describe, follow, read } from "./reader.js"
-import type { FollowOptions, ReadOptions, WithoutSnapshots } from "./reader.js"
-import { JSON_TYPE, defined, streamHeaders, streamInfo } from "./settings.js"
-import type { StreamInfo, StreamOptions } from "./settings.js"
-import { listSnapshots, readSnapshot, readState } from "./snapshots.js"
-import type { FoldedOptions, FoldedState, SnapshotInfo, StoredSnapshot } from "./snapshots.js"
-import { State } from "./state.js"
-import type { Fold, StateOptions } from "./state.js"
-import { cancelTimer, listTimers, renewTimer, setTimer } from "./timers.js"
-import type { Timer, TimerList, TimerOptions } from "./timers.js"
-import { Writer } from "./writer.js"
-
-/** The settings and the first content of a new stream. */
-export interface CreateOptions<T = unknown> extends Omit<StreamOptions, "type"> {
-  /** The first messages. A stream that exists does not get them. */
-  messages?: Iterable<T>
-  /** The stream is closed after them. */
-  closed?: boolean
-}
+import type { Event, Message } from "./read/events.js"
+import { Content, Events } from "./read/iterable.js"
+import { checked, follow, read } from "./read/reader.js"
+import type { FollowOptions, ReadOptions, WithoutSnapshots } from "./read/reader.js"
+import { listSnapshots, readSnapshot, readState } from "./read/snapshots.js"
+import type { FoldedOptions, FoldedState, SnapshotInfo, StoredSnapshot } from "./read/snapshots.js"
+import { State } from "./read/state.js"
+import type { Fold, StateOptions } from "./read/state.js"
+import { JSON_TYPE, defined, isText } from "./transport/content.js"
+import { UrsulaError, foreign, isOneOf } from "./transport/errors.js"
+import type { Http } from "./transport/http.js"
+import { toJson } from "./transport/json.js"
+import { START, end } from "./transport/position.js"
+import type { Place, Position } from "./transport/position.js"
+import { checkStream, describe, encodeName, sources } from "./transport/sources.js"
+import { Appender } from "./write/appender.js"
+import type { AppendOptions } from "./write/appender.js"
+import type { WriterOptions } from "./write/producer.js"
+import { streamInfo } from "./write/settings.js"
+import type { StreamInfo, StreamOptions } from "./write/settings.js"
+import { Target } from "./write/target.js"
+import type { CreateOptions } from "./write/target.js"
+import { cancelTimer, listTimers, renewTimer, setTimer } from "./write/timers.js"
+import type { Timer, TimerList, TimerOptions } from "./write/timers.js"
+import { Writer } from "./write/writer.js"
 
 export interface RequestOptions {
   /** Ends the operation with the reason of this signal. */
@@ -65,24 +56,14 @@ export class Stream<T = unknown, S = never> {
     readonly name: string,
     private readonly options: StreamOptions,
   ) {
-    const encoder = new Encoder(options.type ?? JSON_TYPE, http.options.bigInts)
-    const { path } = sourceOf(http, name)
-    this.#target = {
-      http,
-      path,
-      name,
-      encoder,
-      url: () => this.url,
-      create: (signal) => this.#ensure(signal),
-      creation: () => creationOf(streamHeaders({ ...this.options, type: encoder.type }, http.options.bigInts)),
-    }
+    this.#target = new Target(http, name, options)
     this.#appender = new Appender(this.#target)
     sources.set(this, this.#target)
   }
 
   /** The URL of the stream. If the address of the client is the prefix of a proxy, it is right only after the first request. */
   get url(): string {
-    return `${this.#target.http.address.url}/${encodeName(this.name)}`
+    return this.#target.url
   }
 
   /**
@@ -164,23 +145,12 @@ export class Stream<T = unknown, S = never> {
    */
   create(options: CreateOptions<T>): Promise<boolean>
   async create(options?: CreateOptions<T>): Promise<boolean | void> {
-    if (options) return this.#put({ ...this.options, ...options, type: this.#target.encoder.type })
-    if (await this.#ensure()) return
+    if (options) return this.#target.put({ ...this.options, ...options, type: this.#target.encoder.type })
+    if (await this.#target.create()) return
     // A deleted stream keeps its name while it has forks. A token that cannot read does not learn that.
     await describe(this.#target).catch((error) => {
       if (isOneOf(error, ["stream_gone"])) throw error
     })
-  }
-
-  /** Creates the stream, if its name is free. Returns whether it has the settings of this handle. */
-  async #ensure(signal?: AbortSignal): Promise<boolean> {
-    try {
-      await this.#put({ ...this.options, type: this.#target.encoder.type }, {}, signal)
-      return true
-    } catch (error) {
-      if (!isOneOf(error, ["stream_exists"])) throw error
-      return false
-    }
   }
 
   /**
@@ -196,7 +166,7 @@ export class Stream<T = unknown, S = never> {
       "stream-forked-from": `${(await http.paths()).streams}/${encodeName(this.name)}`,
       "stream-fork-offset": offset,
     })
-    await fork.#put({ ...settings, messages, closed, type: messages && encoder.type }, source)
+    await fork.#target.put({ ...settings, messages, closed, type: messages && encoder.type }, source)
     return fork
   }
 
@@ -216,22 +186,6 @@ export class Stream<T = unknown, S = never> {
     if (place.offset === "-1") return START
     if (place.offset === "now") return (await this.info()).next
     return place.offset
-  }
-
-  /** Returns whether the stream is new. */
-  async #put(
-    options: StreamOptions & CreateOptions<T>,
-    more: Record<string, string> = {},
-    signal?: AbortSignal,
-  ): Promise<boolean> {
-    const { http, path, encoder } = this.#target
-    const headers = { ...streamHeaders(options, http.options.bigInts), ...more }
-    const body = encoder.body([encoder.many(options.messages ?? []).content])
-    // The source of a fork can change between two copies.
-    const isHedged = body === undefined && Object.keys(more).length === 0
-    const answer = await http.send(path, { method: "PUT", headers, body, signal, isHedged })
-    nextOffset(answer)
-    return answer.status === 201
   }
 
   /** The tail, the settings, the times, and whether the stream is closed. */

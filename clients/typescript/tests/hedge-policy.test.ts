@@ -2,7 +2,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 
-import { BURST, HedgePolicy } from "../dist/hedge-policy.js"
+import { BURST, HedgePolicy } from "../dist/transport/hedge-policy.js"
 import { generator, seedsOf } from "./lib/chance.js"
 
 const TICK_MS = 50

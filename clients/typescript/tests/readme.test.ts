@@ -33,7 +33,7 @@ async function runExamples(t: TestContext, path: string, times: number): Promise
 test("the examples of the README, twice", (t) => runExamples(t, "README.md", 2))
 
 test("the reference has every export, method, field and error code", () => {
-  const files = readdirSync(new URL("../src", import.meta.url), { recursive: true, encoding: "utf8" }).filter((name) => /^(?!yjs|ag-ui|ai-sdk|claude).*\.ts$/.test(name))
+  const files = readdirSync(new URL("../src", import.meta.url), { recursive: true, encoding: "utf8" }).filter((name) => /^(?!integrations).*\.ts$/.test(name))
   const source = files.map((name) => textOf(`src/${name}`)).join("\n")
   const all = (text: string, pattern: RegExp) => Array.from(text.matchAll(pattern), ([, name = ""]) => name)
   const exported = all(textOf("src/index.ts") + textOf("src/find.ts"), /\{ (.*) \}/g).flatMap((names) => names.split(", "))

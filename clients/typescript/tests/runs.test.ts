@@ -3,10 +3,10 @@ import assert from "node:assert/strict"
 import { createHash } from "node:crypto"
 import { test } from "node:test"
 
-import { defaultsOf } from "../dist/labels.js"
-import { Joiner, split } from "../dist/parts.js"
-import { clientOf, idOf, segment, textOf, title } from "../dist/runs.js"
-import { sha256 } from "../dist/sha256.js"
+import { defaultsOf } from "../dist/integrations/labels.js"
+import { Joiner, split } from "../dist/integrations/parts.js"
+import { clientOf, idOf, segment, textOf, title } from "../dist/integrations/runs.js"
+import { sha256 } from "../dist/integrations/sha256.js"
 import { vectors } from "./lib/processes.js"
 
 const cases = vectors("run_names")

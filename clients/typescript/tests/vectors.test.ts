@@ -2,10 +2,10 @@
 import assert from "node:assert/strict"
 import { suite, test } from "node:test"
 
-import { decide, lost, pauseMs, refusal, retryAfterMs, unsent } from "../dist/errors.js"
-import { EventParser } from "../dist/lines.js"
-import { place } from "../dist/position.js"
-import { isComparable } from "../dist/reader.js"
+import { EventParser } from "../dist/read/lines.js"
+import { lost, refusal, unsent } from "../dist/transport/errors.js"
+import { isComparable, place } from "../dist/transport/position.js"
+import { decide, pauseMs, retryAfterMs } from "../dist/transport/retries.js"
 import { vectors } from "./lib/processes.js"
 
 process.env["TZ"] = "UTC"

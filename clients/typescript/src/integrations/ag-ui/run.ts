@@ -1,0 +1,171 @@
+// One run: waits for its turn in the thread, stores its input, runs the wrapped agent, and stores its events and its status.
+
+import { EventType } from "@ag-ui/client"
+import type { AbstractAgent, BaseEvent, Message, RunAgentInput, TokenUsage } from "@ag-ui/client"
+
+import { UrsulaError, isOneOf } from "../../transport/errors.js"
+import { attributes as readAttributes, updateAttributes } from "../../write/attributes.js"
+import type { Keepalive } from "../../write/keepalive.js"
+import { defaultsOf, isAbandoned, label } from "../labels.js"
+import { extendPatience, keepAlive } from "../liveness.js"
+import { outcome, sum, textOf } from "../runs.js"
+import type { Status } from "../runs.js"
+import { withoutCleared } from "./cleared.js"
+import { isEnd, isEqual, replace, replaceMessages, runError } from "./events.js"
+import type { View } from "./events.js"
+import { merge } from "./merge.js"
+import { Recorder } from "./recorder.js"
+import type { Thread } from "./thread.js"
+import { withThread } from "./wrapped.js"
+
+export interface Run {
+  thread: Thread
+  agent: AbstractAgent
+  input: RunAgentInput
+  /** The messages that the caller has, with those of the role `activity`. */
+  messages: Message[]
+  /** Whether the input is that of the agent object, and not of a client of a server. */
+  isOwn: boolean
+  /** The thread as the caller last received it. */
+  seen: View
+  /** The ids of the initial instructions, which also begin a thread that another caller has emptied. */
+  instructions: Set<string>
+  attributes: object | undefined
+  leaseMs: number
+  /** Stops the run. */
+  signal: AbortSignal
+  /** Gets the events that are stored. */
+  deliver(events: BaseEvent[]): void
+}
+
+export async function record(run: Run): Promise<void> {
+  const { thread, input, signal } = run
+  extendPatience(thread.stream)
+  const { started, view } = await claim(run)
+  run.deliver([started, ...replace({ messages: run.messages, state: input.state ?? {} }, view)])
+  const recorder = new Recorder(thread, run.leaseMs, run.deliver)
+  const failures: unknown[] = []
+  let keepalive: Keepalive | undefined
+  let end: BaseEvent
+  try {
+    const text = textOf(view.messages.find(({ role }) => role === "user")?.content)
+    const maintained = { framework: "ag-ui", status: "running", run: input.runId, error: null }
+    await label(thread.stream, { maintained, defaults: defaultsOf(run.attributes, text) })
+    keepalive = keepAlive(thread.stream, input.runId, run.leaseMs)
+    const ended = AbortSignal.any([signal, recorder.failure.signal])
+    end = await withThread(run.agent, input.threadId, view, (agent) => drive(agent, input, recorder, ended))
+  } catch (error) {
+    failures.push(error)
+    end = failed(error)
+  }
+  recorder.push(end)
+  try {
+    await recorder.finish()
+  } catch (error) {
+    void keepalive?.stop()
+    // If only one event was refused, readers need not wait for the lease to expire.
+    const isRefused = !(error instanceof UrsulaError) || ["body_too_large", "writer_full"].includes(error.code)
+    if (isRefused) await thread.append([failed(error)]).then(run.deliver).then(() => setStatus(run, failed(error))).catch(() => {})
+    throw error
+  }
+  try {
+    await setStatus(run, end)
+    keepalive?.abort()
+  } catch (error) {
+    failures.push(error)
+    // The run has ended in order, although its status does not say so.
+    await keepalive?.cancel().catch(() => {})
+  }
+  if (failures.length > 0) throw failures[0]
+}
+
+function failed(error: unknown): BaseEvent {
+  return { type: EventType.RUN_ERROR, message: error instanceof Error ? error.message : String(error) }
+}
+
+/** Waits until no run is open or its lease has expired, and stores the start of this run. */
+async function claim(run: Run): Promise<{ started: BaseEvent; view: View }> {
+  const { thread, input, isOwn, seen, instructions, leaseMs, signal } = run
+
+  for (;;) {
+    await thread.refresh(signal)
+    await thread.yield(signal)
+    if ((await thread.watch({ signal, leaseMs, until: () => !thread.transcript.isRunning })) === "lost") continue
+    const stored = await thread.transcript.view()
+    const known = stored.messages.length > 0 ? seen.messages : seen.messages.filter(({ id }) => !instructions.has(id))
+    const given = isOwn ? input : await withoutCleared(run)
+    const view = merge({ ...seen, messages: known }, stored, { messages: given.messages, state: given.state })
+    const isExtended = stored.messages.every((message, n) => isEqual(message, view.messages[n]))
+    // Frameworks pass credentials in `forwardedProps`.
+    const { state: _state, forwardedProps: _props, ...rest } = input
+    const { threadId, runId, parentRunId } = input
+    const messages = isExtended ? view.messages.slice(stored.messages.length) : []
+    const metadata = { ursula: { leaseMs } }
+    const started = { type: EventType.RUN_STARTED, threadId, runId, parentRunId, input: { ...rest, messages }, metadata }
+    const changes = replace(isExtended ? { ...stored, messages: view.messages } : stored, view)
+    signal.throwIfAborted()
+    try {
+      await thread.append([...(thread.transcript.isRunning ? [runError("abandoned")] : []), started, ...changes])
+      return { started, view }
+    } catch (error) {
+      const isDeleted = isOneOf(error, ["stream_not_found"]) && thread.next !== "start"
+      if (!isDeleted && !isOneOf(error, ["offset_mismatch"])) throw error
+    }
+  }
+}
+
+/** Runs the wrapped agent with its middleware and subscribers. Returns the last event of the run, which is not stored yet. */
+async function drive(agent: AbstractAgent, input: RunAgentInput, recorder: Recorder, signal: AbortSignal): Promise<BaseEvent> {
+  if (signal.aborted) return runError("abort")
+  let end: BaseEvent | undefined
+  const onEvent = ({ event, messages }: { event: BaseEvent; messages: readonly Message[] }) => {
+    if (signal.aborted) return void agent.detachActiveRun()
+    if (isEnd(event)) return void (end = event)
+    if (event.type !== EventType.RUN_STARTED) return recorder.push(event)
+    const { input: echo, ...started } = event
+    // The thread stays claimed between several runs of one response.
+    if (end) recorder.push(end, started as BaseEvent)
+    end = undefined
+    const known = new Set(messages.map(({ id }) => id))
+    const added = (echo as RunAgentInput | undefined)?.messages.filter(({ id }) => !known.has(id)) ?? []
+    if (added.length > 0) recorder.push(...replaceMessages([...messages], [...messages, ...added]))
+  }
+  let stop!: () => void
+  const stopped = new Promise<void>((resolve) => (stop = resolve))
+  signal.addEventListener("abort", stop)
+  try {
+    const { runId, tools, context, forwardedProps, resume } = input
+    await Promise.race([agent.runAgent({ runId, tools, context, forwardedProps, resume }, { onEvent }), stopped])
+  } finally {
+    signal.removeEventListener("abort", stop)
+  }
+  if (!signal.aborted) return end ?? runError("incomplete")
+  agent.abortRun()
+  await agent.detachActiveRun()
+  return end ?? runError("abort")
+}
+
+function statusOf(end: BaseEvent): Status {
+  if (end.type === EventType.RUN_ERROR) return end["code"] === "abort" ? "stopped" : "failed"
+  return (end["outcome"] as { type?: string } | undefined)?.type === "cancelled" ? "stopped" : "done"
+}
+
+/** Leaves the attributes alone if the next run has begun. The tokens are those of all runs of the thread. */
+async function setStatus({ thread: { stream }, input }: Run, end: BaseEvent): Promise<void> {
+  const [status, usage] = [statusOf(end), (end["usage"] ?? []) as TokenUsage[]]
+  const used = usage.flatMap(({ inputTokens, outputTokens }) => [inputTokens, outputTokens])
+  for (;;) {
+    try {
+      const { attributes, etag } = await readAttributes(stream)
+      if (attributes["run"] !== input.runId) return
+      // After a lost response, the status shows that the tokens were added.
+      if (attributes["status"] === status && !isAbandoned(attributes, input.runId)) return
+      const error = status === "failed" ? String(end["message"]) : undefined
+      const patch = { status, ...outcome(usage.at(-1)?.model, sum([attributes["tokens"], ...used]), error) }
+      await updateAttributes(stream, patch, { ifMatch: etag })
+      return
+    } catch (error) {
+      if (!isOneOf(error, ["attributes_mismatch"])) throw error
+    }
+  }
+}

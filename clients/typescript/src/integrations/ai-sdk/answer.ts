@@ -1,0 +1,165 @@
+// Runs the model for one turn and stores its chunks, until the answer is complete or another record has ended the turn.
+
+import type { UIMessage, UIMessageChunk } from "ai"
+
+import { follow } from "../../read/filtered.js"
+import { JSON_TYPE, byteLength } from "../../transport/content.js"
+import { toJson } from "../../transport/json.js"
+import { Encoder, REQUEST_BYTES_MAX } from "../../write/encode.js"
+import { messagesOf } from "./assemble.js"
+import type { ChatRecord, Log, Turn } from "./log.js"
+
+export interface GenerateOptions<M extends UIMessage = UIMessage> {
+  /** The stored messages of the chat. The last one is the question, or the answer that continues. */
+  messages: M[]
+  /** Pass it to the model. It aborts when the answer is stopped, or cannot be stored. */
+  abortSignal: AbortSignal
+}
+
+/** Calls the model, and returns the chunks of its answer. */
+export type Generate<M extends UIMessage = UIMessage> = (
+  options: GenerateOptions<M>,
+) => ReadableStream<UIMessageChunk> | PromiseLike<ReadableStream<UIMessageChunk>>
+
+/** The model waits while so much waits to be stored. The rest of a request is for the records that end a turn. */
+const BATCH_BYTES = REQUEST_BYTES_MAX - 1024
+/** Backends and pages hold the chunks of a running answer in memory. */
+const ANSWER_CHARS_MAX = 64 << 20
+const HEARTBEATS_PER_TIMEOUT = 3
+/** The text of an exception is for the operator, not for pages. */
+const FAILURE: UIMessageChunk = { type: "error", errorText: "An error occurred." }
+const ENCODER = new Encoder(JSON_TYPE, false)
+
+export class Answer {
+  readonly #abort = new AbortController()
+  #batch: ChatRecord[] = []
+  #batchBytes = 0
+  /** Why a chunk could not be stored, although the turn could end. */
+  #refused: { error: unknown } | undefined
+  #wakeWriter = () => {}
+  #wakeModel = () => {}
+
+  constructor(
+    private readonly log: Log,
+    private readonly turn: Turn,
+    private readonly messageId: string,
+    private readonly report: (error: unknown) => void,
+  ) {}
+
+  /** Resolves when the turn has ended. Rejects if the answer was not stored. */
+  async run(generate: Generate): Promise<void> {
+    const watch = new AbortController()
+    // With a heartbeat, the writer meets the same error, or the clear whose trim has overtaken the watch.
+    this.#watch(watch.signal).catch(() => this.#push({ type: "chat-heartbeat" }))
+    void this.#generate(generate)
+    try {
+      await this.#write()
+    } catch (error) {
+      this.#abort.abort(error)
+      // If only these chunks were refused, pages need not wait for the timeout.
+      if (this.log.running === this.turn) await this.log.tryAppend([FAILURE, this.#end("failed")]).catch(() => {})
+      throw error
+    } finally {
+      watch.abort()
+      if (this.turn.status === "stopped") this.#abort.abort()
+      this.#wakeModel()
+    }
+    if (this.#refused) throw this.#refused.error
+  }
+
+  /** Aborts a silent model at once when any process ends the turn. */
+  async #watch(signal: AbortSignal): Promise<void> {
+    const where = ["/type>=chat-", "/type<chat.", "/type!=chat-heartbeat"]
+    for await (const { data } of follow(this.log.stream, { from: this.log.next, where, signal })) {
+      if (data.type === "chat-clear" || (data.type === "chat-end" && data.turn === this.turn.id)) {
+        // The heartbeat conflicts, so the writer reads the end.
+        return this.#push({ type: "chat-heartbeat" })
+      }
+    }
+  }
+
+  async #generate(generate: Generate): Promise<void> {
+    const { signal } = this.#abort
+    let status: "done" | "failed" | "stopped" = "done"
+    let chars = 0
+    const chunks = [...this.turn.chunks]
+    try {
+      const messages = this.turn.before.at(-1)?.role === "assistant" ? await messagesOf(this.turn) : this.turn.before
+      const reader = (await generate({ messages: structuredClone(messages), abortSignal: signal })).getReader()
+      const cancel = () => void reader.cancel(signal.reason).catch(() => {})
+      if (signal.aborted) cancel()
+      signal.addEventListener("abort", cancel)
+      for (let { value: chunk, done } = await reader.read(); !done; { value: chunk, done } = await reader.read()) {
+        if (typeof chunk?.type !== "string" || /^(chat|ursula)-/.test(chunk.type)) throw new TypeError("expected a chunk of a UI message")
+        // The copy is what readers get, and the program cannot change it while it waits.
+        const json = toJson(chunk.type === "start" ? { ...chunk, messageId: this.messageId } : chunk, false)
+        if ((chars += json.length) > ANSWER_CHARS_MAX) throw new RangeError(`an answer has at most ${ANSWER_CHARS_MAX} characters`)
+        if (chunk.type === "error") status = "failed"
+        if (chunk.type === "abort" && status === "done") status = "stopped"
+        if (chunk.type === "start" && chunk.messageMetadata === undefined) continue
+        const copy: UIMessageChunk = JSON.parse(json)
+        chunks.push(copy)
+        await this.#add(copy, byteLength(json) + 1)
+      }
+      if (status !== "failed" && !signal.aborted) await assertAssembles({ ...this.turn, chunks })
+    } catch (error) {
+      if (signal.aborted) return
+      this.#abort.abort(error)
+      if (!this.#refused) this.report(error)
+      this.#push(FAILURE)
+      status = "failed"
+    }
+    this.#push(this.#end(status))
+  }
+
+  /** Queues a chunk. One that no append can hold must not take the others of its batch with it. */
+  async #add(chunk: UIMessageChunk, bytes: number): Promise<void> {
+    try {
+      ENCODER.one(chunk)
+    } catch (error) {
+      this.#refused = { error }
+      throw error
+    }
+    if (this.#batchBytes + bytes > BATCH_BYTES && this.#batch.length > 0) await this.#batchTaken()
+    this.#push(chunk, bytes)
+    if (this.#batchBytes >= BATCH_BYTES) await this.#batchTaken()
+  }
+
+  async #batchTaken(): Promise<void> {
+    if (!this.#abort.signal.aborted) await new Promise<void>((resolve) => (this.#wakeModel = resolve))
+  }
+
+  /** Keeps one conditional append in flight, with all that has arrived during the one before. */
+  async #write(): Promise<void> {
+    const { log, turn } = this
+    while (log.running === turn) {
+      if (this.#batch.length === 0) {
+        const timer = setTimeout(() => this.#push({ type: "chat-heartbeat" }), turn.timeoutMs / HEARTBEATS_PER_TIMEOUT)
+        await new Promise<void>((resolve) => (this.#wakeWriter = resolve))
+        clearTimeout(timer)
+      }
+      const batch = this.#batch
+      this.#batch = []
+      this.#batchBytes = 0
+      this.#wakeModel()
+      while (log.running === turn && !(await log.tryAppend(batch)));
+    }
+  }
+
+  #push(record: ChatRecord, bytes = 0): void {
+    this.#batch.push(record)
+    this.#batchBytes += bytes
+    this.#wakeWriter()
+  }
+
+  #end(status: "done" | "failed" | "stopped"): ChatRecord {
+    return { type: "chat-end", turn: this.turn.id, status }
+  }
+}
+
+/** Throws if the SDK gives up at a chunk, such as a delta without its start. Readers lose all that follows it. */
+async function assertAssembles(turn: Turn): Promise<void> {
+  const errors: unknown[] = []
+  await messagesOf(turn, (error) => errors.push(error))
+  if (errors.length > 0) throw errors[0]
+}

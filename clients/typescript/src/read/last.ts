@@ -1,0 +1,64 @@
+// The newest messages of a stream, from pages that go backwards.
+
+import type { RequestOptions, Stream } from "../stream.js"
+import { isOneOf, malformed } from "../transport/errors.js"
+import type { Answer } from "../transport/http.js"
+import type { Position } from "../transport/position.js"
+import { checkStream, query, sourceFor } from "../transport/sources.js"
+import type { Source } from "../transport/sources.js"
+import { message, recordOf } from "./events.js"
+import type { Message } from "./events.js"
+import { filterQuery } from "./filter.js"
+import type { Filter } from "./filter.js"
+import { COUNT_MAX, boundOf, checkCount, hasMore, linesOf } from "./requests.js"
+
+export interface LastOptions extends Filter, RequestOptions {
+  /** Only messages before this offset or event. The first event of a result gives the page before it. */
+  before?: Position
+  /** Only messages before this time, offset or event. Not together with `before`. */
+  until?: Position
+}
+
+/** The newest `count` messages that match, the oldest first. Fewer only if the stream has no more. */
+export async function last<T, S>(stream: Stream<T, S>, count: number, options: LastOptions = {}): Promise<Message<T>[]> {
+  return (await readLast<T>(sourceFor(stream, "stream"), count, options)).messages
+}
+
+/** The same, and the offset up to which the stream was searched. */
+export async function readLast<T>(
+  { http, path }: Source,
+  count: number,
+  options: LastOptions,
+): Promise<{ messages: Message<T>[]; next: string }> {
+  checkCount("last", count, 1)
+  const { before, until, signal } = options
+  if (before !== undefined && until !== undefined) throw new TypeError("pass `before` or `until`, not both")
+  const filter = filterQuery(options)
+  let bound = boundOf(before ?? until)
+  let left = count
+  const ask = () => {
+    const parameters = { last: Math.min(left, COUNT_MAX), [typeof bound === "number" ? "until" : "before"]: bound }
+    return http.send(`${path}?format=records&${query(parameters)}${filter}`, { signal, isHedged: !filter })
+  }
+  let answer: Answer = await ask()
+  const next = checkStream(answer)
+  const pages: Message<T>[][] = []
+  for (;;) {
+    const isLast = !hasMore(answer)
+    const page = linesOf(answer.body).map((line) => message<T>(recordOf(line, http.options.bigInts)))
+    if (page.length > 0) pages.push(page)
+    left -= page.length
+    if (isLast || left <= 0) break
+    const start = answer.headers.get("stream-start-offset")
+    if (start === null || start === bound) throw malformed("a page that does not lead to an earlier one")
+    bound = start
+    try {
+      answer = await ask()
+    } catch (error) {
+      // What lay before the last page was trimmed meanwhile.
+      if (isOneOf(error, ["offset_gone"])) break
+      throw error
+    }
+  }
+  return { messages: pages.toReversed().flat(), next }
+}

@@ -1,0 +1,339 @@
+// Requests to one server: tokens, time limits and retries. Knows nothing about streams.
+//
+// Nearly every request of this library can be repeated: reads, creates, deletes, snapshots, and appends with producer headers.
+
+import { Address } from "./address.js"
+import type { Paths } from "./address.js"
+import { Connection } from "./connection.js"
+import { byteLength, headersOf } from "./content.js"
+import { UrsulaError, amended, foreign, located, lost, redirected, refusal, unsent } from "./errors.js"
+import { HedgePolicy } from "./hedge-policy.js"
+import { hedge, longPoll } from "./hedge.js"
+import type { Hedged, Sent } from "./hedge.js"
+import { NodeHttp } from "./node-http.js"
+import type { Post, Reply } from "./node-http.js"
+import type { Pool } from "./node-pools.js"
+import { Redirects } from "./redirects.js"
+import { Retries, blamesGateway } from "./retries.js"
+import { watch } from "./sharing.js"
+import { Streaming } from "./streaming.js"
+import { Tokens } from "./tokens.js"
+
+const PATIENCE_MS = 300_000
+/** The patience before a server has ever responded: its address may be wrong. */
+const FIRST_PATIENCE_MS = 5000
+/** The time until the head of a response, longer than that of a long poll at the server. */
+const RESPONSE_MS = 60_000
+/** A read of old history can be slow. After a timeout, its retries get more time. */
+const SLOW_READ_EXTRA_MS = 120_000
+/** Uploads may take longer: this is the least speed, in bytes. */
+const BYTES_PER_MS = 16
+/** An upload that is slower gets a copy. */
+const USUAL_BYTES_PER_MS = 250
+/** Browsers send small bodies even if the page is closed, up to 64 KiB at a time. */
+const KEEP_ALIVE_LENGTH = 8 << 10
+const DEFAULT_BUCKET_ADVICE = "; the client looked in the bucket default, and its option `bucket` chooses another"
+
+export interface ClientOptions {
+  /** The bucket of the streams: by default that of the URL, or else `default`. */
+  bucket?: string
+  /**
+   * An access token, or a function that returns one. The function is called before the first request, shortly before a
+   * JWT ends, and when the server refuses its last token. If it fails or returns no token, it is called again later.
+   */
+  token?: string | (() => string | Promise<string>)
+  /** How long a request is repeated while the server does not respond or cannot serve it. Five minutes by default. */
+  patienceMs?: number
+  /** Called before each retry, for logs. */
+  onRetry?: (error: UrsulaError, waitMs: number) => void
+  /** Sends all requests, instead of the global `fetch` and of `node:http`. */
+  fetch?: typeof globalThis.fetch
+  /** Integers beyond 2^53 - 1 are read as `bigint`. With `false` they are rounded, and no `bigint` can be written. */
+  bigInts?: boolean
+}
+
+/** What readers need of a client. They ask for messages with `open`, and for everything else with `send`. */
+export type Requests = Pick<Http, "options" | "policy" | "streaming" | "send" | "open" | "retries" | "forget" | "address" | "hasStream">
+
+export interface Request {
+  method?: string
+  headers?: Record<string, string>
+  body?: string | Uint8Array
+  signal?: AbortSignal | undefined
+  /** Keeps the response out of the cache of a browser, which would make a second tab wait for the first. */
+  isLive?: boolean
+  patienceMs?: number | undefined
+  /** The request concerns the bucket itself, which `/v1/stream` does not stand for. */
+  isBucket?: boolean
+  /** A success has no body, and no header of the protocol. */
+  isEmpty?: boolean
+  /** Whether a second copy of the request has no effect, which is the default. */
+  isRepeatable?: boolean
+  /** Whether it is normally quick, and two copies may be in flight. By default, reads are. */
+  isHedged?: boolean
+  /** It gets no copy, but starts again after evidence of a dead gateway. */
+  isLongPoll?: boolean
+  /** How long the server may wait before it answers a hedged request. */
+  extraMs?: number
+  /** Called when a copy is sent. A refusal inside a successful response may then follow an applied request. */
+  onCopy?: () => void
+  /** For a reconnect: when its reader last got bytes. */
+  silentSince?: number | undefined
+}
+
+/** A complete response. */
+export interface Answer {
+  status: number
+  headers: Headers
+  body: Uint8Array
+}
+
+/** A client for one bucket. Paths of requests are relative to it. */
+export class Http {
+  readonly address: Address
+  readonly policy: HedgePolicy = new HedgePolicy()
+  readonly streaming: Streaming = new Streaming((signal) => this.attempt("", { isBucket: true, isHedged: false, signal }))
+  readonly #tokens: Tokens
+  readonly #node: NodeHttp | undefined
+  readonly #redirects = new Redirects()
+  #hasResponded = false
+
+  constructor(
+    url: string | URL,
+    readonly options: ClientOptions,
+  ) {
+    this.address = new Address(new URL(url, globalThis.location?.href), options.bucket)
+    this.#tokens = new Tokens(options.token, options.patienceMs ?? PATIENCE_MS)
+    if (!options.fetch) this.#node = NodeHttp.to(this.address.origin)
+  }
+
+  /** Sends a request until a successful response is complete. */
+  async send(path: string, request: Request = {}): Promise<Answer> {
+    const retries = this.retries(request.signal, request.patienceMs)
+    for (;;) {
+      try {
+        return await this.attempt(path, request, retries.connect())
+      } catch (error) {
+        await retries.after(error, request)
+      }
+    }
+  }
+
+  /** Sends a request once, and reads the whole response. */
+  async attempt(path: string, request: Request, connection = new Connection(request.signal)): Promise<Answer> {
+    try {
+      const response = await this.open(path, request, connection)
+      return { status: response.status, headers: response.headers, body: await connection.bytes(response) }
+    } finally {
+      connection.end()
+    }
+  }
+
+  /** Sends appends once, and returns the successful response. */
+  post(path: string, post: Post): Promise<Reply> {
+    return this.#node?.canSend(post) ? this.#postWithNode(this.#node, path, post) : this.#postWithFetch(path, post)
+  }
+
+  async #postWithFetch(path: string, post: Post): Promise<Reply> {
+    const { status, headers, body } = await this.attempt(path, { ...post, method: "POST", isHedged: true })
+    return { status, headers: Object.fromEntries(headers), text: new TextDecoder().decode(body) }
+  }
+
+  async #postWithNode(node: NodeHttp, path: string, post: Post): Promise<Reply> {
+    const { root, streams } = this.address.known ?? (await this.#resolve())
+    const fullPath = root + streams + path
+    const pendingToken = this.#tokens.get()
+    const token = await pendingToken
+    const check = (reply: Reply | undefined) => {
+      if (!reply) return undefined
+      this.#hasResponded = true
+      if (reply.status < 300) return reply
+      if (reply.status === 401) this.#tokens.forget(pendingToken)
+      throw explained(refusal(reply.status, new Headers(reply.headers), reply.text), fullPath, post)
+    }
+    const send = (pool = node.pools.usual) => {
+      const { result, cancel } = node.post(fullPath, post, token, limitMs(post), pool)
+      return { result: result.then(check).catch((cause) => this.#fail(cause, pool)), cancel }
+    }
+    const reply = await this.#hedgeChange({ send, extraMs: extraMsOf(post), signal: post.signal }, post)
+    return reply ?? this.#postWithFetch(path, post)
+  }
+
+  /** After a copy, no error proves that the change was not applied. */
+  async #hedgeChange<R>(hedged: Hedged<R>, { onCopy }: Request): Promise<R> {
+    let wasCopied = false
+    const send = (pool: Pool | undefined, isCopy: boolean) => {
+      wasCopied = isCopy
+      if (isCopy) onCopy?.()
+      return hedged.send(pool, isCopy)
+    }
+    try {
+      return await hedge({ ...hedged, send }, this.policy, this.#node?.pools)
+    } catch (error) {
+      throw wasCopied && error instanceof UrsulaError ? amended(error, { mayBeApplied: true }) : error
+    }
+  }
+
+  /** Throws the error of an attempt, and leads the next one away from a gateway that cannot serve. */
+  #fail(cause: unknown, pool: Pool | undefined): never {
+    if (!(cause instanceof UrsulaError)) throw unsent(this.address.origin, cause) ?? cause
+    if (pool && blamesGateway(cause)) this.#node?.pools.retire(pool, this.policy.delayMs(performance.now()))
+    throw cause
+  }
+
+  /** Sends a `DELETE`. */
+  async remove(path: string, request: Request = {}): Promise<void> {
+    const { status, headers } = await this.send(path, { ...request, method: "DELETE" })
+    if (status !== 204) throw foreign(status, headers)
+  }
+
+  /** Sends a request once. The body of the response lasts until the end of `connection`. */
+  async open(path: string, request: Request, connection: Connection): Promise<Response> {
+    const { address } = this
+    const { root, bucket, streams } = address.known ?? (await connection.during(this.#resolve()))
+    const response = await this.#fetch(root + (request.isBucket ? bucket : streams) + path, request, connection)
+    const { status, headers } = response
+    if (request.isEmpty && !headers.has("content-type")) return response
+    // A web server can have a page for every path.
+    const isKnown = headers.has("stream-next-offset") || headers.has("stream-snapshot-offset") || status === 204
+    if (isKnown || /^(application\/(x-nd)?json|text\/event-stream)/.test(headers.get("content-type") ?? "")) return response
+    throw response.redirected && !isRead(request) ? redirected(response) : foreign(status, headers)
+  }
+
+  /** Asks once whether a path below the root of the server is a stream. Any failure counts as no. */
+  async hasStream(path: string, signal: AbortSignal): Promise<boolean> {
+    const connection = new Connection(signal)
+    try {
+      const { root } = await this.paths()
+      const { headers } = await this.#fetch(root + path, { method: "HEAD", isHedged: false }, connection)
+      return headers.has("stream-next-offset") && !headers.has("stream-fold-version")
+    } catch {
+      return false
+    } finally {
+      connection.end()
+    }
+  }
+
+  /** What the address means. */
+  async paths(): Promise<Paths> {
+    for (const retries = this.retries(); ; ) {
+      try {
+        return this.address.known ?? (await this.#resolve())
+      } catch (error) {
+        await retries.after(error)
+      }
+    }
+  }
+
+  #resolve(): Promise<Paths> {
+    return this.address.resolve(async (path) => {
+      const connection = new Connection()
+      try {
+        // Inside a bucket, this is a read of a stream.
+        return (await this.#fetch(`${path}/health?offset=now`, {}, connection)).headers.has("stream-next-offset")
+      } catch (thrown) {
+        const error = lost(this.address.origin, thrown)
+        const isForeign = error.code === "foreign_response"
+        const isLogin = isForeign && (error.status === 401 || error.status === 403)
+        if (error.status > 0 && error.retry === "no" && !isLogin) return !isForeign
+        // The request that waits for the result was not sent.
+        throw amended(error, { mayBeApplied: false })
+      } finally {
+        connection.end()
+      }
+    })
+  }
+
+  /** A successful response. `path` is that of the URL. */
+  async #fetch(path: string, request: Request, connection: Connection): Promise<Response> {
+    const { origin } = this.address
+    const { method = "GET", body, isLive = false } = request
+    const headers = headersOf(request.headers)
+    const token = await connection.during((connection.token = this.#tokens.get()))
+    if (token) headers.set("authorization", `Bearer ${token}`)
+    const init: RequestInit = { method, headers, body: body as BodyInit }
+    if (isLive) init.cache = "no-store"
+    if (method === "POST" && (body?.length ?? 0) < KEEP_ALIVE_LENGTH) init.keepalive = true
+    const onResponse = watch(origin, connection, isLive)
+    const check = async (response: Response) => {
+      onResponse()
+      this.streaming.note(response, method)
+      this.#hasResponded = true
+      if (response.ok) return response
+      const text = await response.text()
+      if (response.status === 401) this.forget(connection)
+      const advice = method === "GET" && !this.address.hasChosenBucket ? DEFAULT_BUCKET_ADVICE : ""
+      throw explained(refusal(response.status, response.headers, text), path, request, advice)
+    }
+    const send = (pool: Pool | undefined, isCopy: boolean): Sent<Response> => {
+      const attempt = new Connection(connection.signal)
+      const own: RequestInit = { ...init, signal: attempt.signal }
+      // The cache of a browser would make the copy wait for the original.
+      if (isCopy) own.cache = "no-store"
+      const result = attempt.during(this.#fetchOnce(origin + path, own, pool).then(check)).catch((cause) => {
+        attempt.end()
+        return this.#fail(cause, pool)
+      })
+      return { result, cancel: () => attempt.end() }
+    }
+    const response = this.#dispatch(request, send, connection.signal)
+    if (method !== "GET") return connection.within(limitMs(request), response)
+    const extraMs = connection.isSlow ? Math.min(SLOW_READ_EXTRA_MS, this.options.patienceMs ?? PATIENCE_MS) : 0
+    return connection.within(RESPONSE_MS + extraMs, response, () => (connection.isSlow = true))
+  }
+
+  /** Hedges a request if it allows that. */
+  #dispatch(request: Request, send: Hedged<Response>["send"], signal: AbortSignal): Promise<Response> {
+    const { method = "GET", silentSince } = request
+    const pools = this.#node?.pools
+    if (request.isLongPoll) return longPoll(() => send(pools?.usual, false), this.policy)
+    if (!(request.isHedged ?? isRead(request))) return send(pools?.usual, false).result
+    const hedged: Hedged<Response> = { send, extraMs: extraMsOf(request), signal, silentSince }
+    // The other copy may have created what this one has found.
+    if (method === "PUT") hedged.isTentative = ({ status }) => status !== 201
+    return isRead(request) ? hedge(hedged, this.policy, pools) : this.#hedgeChange(hedged, request)
+  }
+
+  async #fetchOnce(url: string, init: RequestInit, pool: Pool | undefined): Promise<Response> {
+    const send = this.options.fetch ?? fetch
+    const dispatcher = pool && this.#node?.dispatcherOf(pool)
+    if (dispatcher) init = { ...init, dispatcher } as RequestInit
+    return isRead(init) ? send(url, init) : this.#redirects.send(send, url, init)
+  }
+
+  /** The next request does not use the token of this connection. */
+  forget(connection: Connection): void {
+    this.#tokens.forget(connection.token)
+  }
+
+  /** The retries of one operation. */
+  retries(signal?: AbortSignal, patienceMs: number = this.options.patienceMs ?? PATIENCE_MS): Retries {
+    return new Retries(this, signal, patienceMs)
+  }
+
+  patienceMs(wanted: number): number {
+    return this.#hasResponded ? wanted : Math.min(wanted, FIRST_PATIENCE_MS)
+  }
+}
+
+function isRead({ method = "GET" }: { method?: string }): boolean {
+  return method === "GET" || method === "HEAD"
+}
+
+/** The time until the response to a request. */
+function limitMs({ body }: Request): number {
+  return RESPONSE_MS + (body?.length ?? 0) / BYTES_PER_MS
+}
+
+function extraMsOf({ body, extraMs = 0 }: Request): number {
+  return extraMs + Math.floor((body?.length ?? 0) / USUAL_BYTES_PER_MS)
+}
+
+/** Adds to a refusal what only the client knows. */
+function explained(error: UrsulaError, path: string, { body = "" }: Request, ifMissing?: string): UrsulaError {
+  if (error.code === "foreign_response" && error.status === 413) {
+    const message = `a proxy has refused a request of ${byteLength(body)} bytes with status 413: raise its body limit`
+    return amended(error, { message })
+  }
+  return located(error, path.split("?")[0]!, ifMissing)
+}
