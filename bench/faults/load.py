@@ -9,7 +9,7 @@ import logging
 import time
 
 from ursula_client import AsyncUrsula
-from ursula_client.sse import Parser
+from ursula_client.transport.sse import Parser
 
 from .tokens import Arrivals
 

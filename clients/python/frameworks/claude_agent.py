@@ -12,7 +12,7 @@ import sys
 from claude_agent_sdk import ClaudeAgentOptions, ClaudeSDKClient, MirrorErrorMessage, ResultMessage, list_sessions_from_store
 
 from ursula_client.claude import UrsulaSessionStore
-from ursula_client.keepalive import runs as keepalive
+from ursula_client.write.keepalive import runs as keepalive
 
 
 async def main(url: str, session: str, *prompts: str) -> None:

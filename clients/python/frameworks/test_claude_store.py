@@ -12,8 +12,9 @@ from claude_agent_sdk import SessionKey, SessionStore, fold_session_summary
 from claude_agent_sdk.testing import run_session_store_conformance
 from harness import FrameworkTest, Proxy, data_of, refusal, seeds
 
-from ursula_client import TrimmedError, UnavailableError, UrsulaError, parts
+from ursula_client import TrimmedError, UnavailableError, UrsulaError
 from ursula_client.claude import UrsulaSessionStore
+from ursula_client.integrations import parts
 
 KEY: SessionKey = {"project_key": "p", "session_id": "s"}
 IDS = ["plain", "a/b", "state", "..", "%2F é", "long" * 100]
@@ -137,7 +138,7 @@ class Store(FrameworkTest):
         store = self.store(proxy := self.proxy())
         run(store.append(KEY, entries("a")))
         proxy.script(REFUSED)
-        with mock.patch("ursula_client.claude.store.BACKLOG_BYTES_MAX", 10):
+        with mock.patch("ursula_client.integrations.claude.store.BACKLOG_BYTES_MAX", 10):
             self.assertRaises(UrsulaError, run, store.append(KEY, entries("b")))
         self.assertRaisesRegex(UnavailableError, "are lost", run, store.append(KEY, entries("c")))
         self.assertRaisesRegex(UnavailableError, "are lost", run, store.flush())
@@ -205,7 +206,7 @@ class Store(FrameworkTest):
 
     def test_a_forgotten_transcript_still_drops_repeats(self) -> None:
         store = self.store()
-        with mock.patch("ursula_client.claude.store.IDLE_TRANSCRIPTS_MAX", 0):
+        with mock.patch("ursula_client.integrations.claude.store.IDLE_TRANSCRIPTS_MAX", 0):
             run(store.append(KEY, entries("a")))
             run(store.append({**KEY, "session_id": "other"}, entries("a")))
             self.assertEqual(len(store._transcripts), 1)

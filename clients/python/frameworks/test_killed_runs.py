@@ -16,9 +16,9 @@ from waiting_agents import AGENTS, CALL, KEY, PROMPT
 from tests.test_timers import HOUR, TIMERS, await_renewal, ids
 from ursula_client import Stream
 from ursula_client.claude import UrsulaSessionStore
-from ursula_client.keepalive import renewal
-from ursula_client.keepalive import runs as keepalive
 from ursula_client.openai_agents import UrsulaTracingProcessor
+from ursula_client.write.keepalive import renewal
+from ursula_client.write.keepalive import runs as keepalive
 
 ABANDONED = ("failed", "abandoned")
 TEXT: Any = {"type": "assistant", "message": {"content": [{"type": "text", "text": "Fine."}]}}

@@ -29,5 +29,5 @@ class ConformanceTest(FrameworkTest):
         self.conform()
 
     def test_passes_without_a_cache_and_with_frequent_snapshots(self) -> None:
-        with mock.patch("ursula_client.langgraph.thread.SNAPSHOT_AFTER_BYTES", 0):
+        with mock.patch("ursula_client.integrations.langgraph.thread.SNAPSHOT_AFTER_BYTES", 0):
             self.conform(cache_bytes=0)

@@ -10,7 +10,8 @@ from unittest import mock
 
 from harness import FrameworkTest, seeds
 
-from ursula_client.langgraph import UrsulaSaver, delta
+from ursula_client.integrations.langgraph import delta
+from ursula_client.langgraph import UrsulaSaver
 
 STEPS = 70
 NAMESPACES = ("", "", "", "memory", "task:1", "task:2")
@@ -113,7 +114,7 @@ class ModelTest(FrameworkTest):
         for seed in seeds(4):
             chance, prefix = random.Random(seed), f"{self.name()}/"
             limits: Any = {"SNAPSHOT_AFTER_BYTES": chance.choice([0, 20_000]), "PART_BYTES": chance.choice([8000, 1 << 20])}
-            with self.subTest(seed=seed), mock.patch.multiple("ursula_client.langgraph.thread", **limits):
+            with self.subTest(seed=seed), mock.patch.multiple("ursula_client.integrations.langgraph.thread", **limits):
                 world = World(
                     self, chance, [UrsulaSaver(self.server.url, prefix=prefix, cache_bytes=size) for size in (0, 40_000, 1 << 30)]
                 )

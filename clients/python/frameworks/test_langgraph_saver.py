@@ -25,8 +25,8 @@ from langgraph.types import Command, Send
 from langgraph_agent import Graph, agent, filler, nested, question, texts, thread
 
 from ursula_client import AsyncUrsula, TrimmedError, UrsulaError
+from ursula_client.integrations.langgraph.thread import Thread
 from ursula_client.langgraph import UrsulaSaver
-from ursula_client.langgraph.thread import Thread
 
 
 def add_batches(messages: Any, writes: Sequence[Any]) -> Any:
@@ -168,7 +168,7 @@ class SaverTest(FrameworkTest):
                 saver.put(first, checkpoint | {"id": "2"}, {}, {})
             return written
 
-        with mock.patch("ursula_client.langgraph.saver.LINGER_SECONDS", PATIENCE_SECONDS):
+        with mock.patch("ursula_client.integrations.langgraph.saver.LINGER_SECONDS", PATIENCE_SECONDS):
             proxy.script({"method": "POST", **refusal(403, "forbidden")})
             self.assertRaisesRegex(UrsulaError, "forbidden", step())
             step()()
@@ -200,7 +200,7 @@ class SaverTest(FrameworkTest):
 
     def test_a_delta_channel_survives_snapshots_and_pruning(self) -> None:
         questions = [f"q{turn}" for turn in range(7)]
-        with mock.patch("ursula_client.langgraph.thread.SNAPSHOT_AFTER_BYTES", 0):
+        with mock.patch("ursula_client.integrations.langgraph.thread.SNAPSHOT_AFTER_BYTES", 0):
             for turn, asked in enumerate(questions):
                 result = self.ask(agent(self.saver(), DeltaState), asked, durability="exit" if turn in (0, 4) else "async")
                 self.assertEqual(result, answered(*questions[: turn + 1]))
@@ -230,7 +230,7 @@ class SaverTest(FrameworkTest):
                 self.assertEqual(texts(graph.get_state(thread(id)).values), result[2:])
 
     def test_a_process_reads_what_is_new_and_begins_at_a_snapshot(self) -> None:
-        with mock.patch("ursula_client.langgraph.thread.SNAPSHOT_AFTER_BYTES", 4000):
+        with mock.patch("ursula_client.integrations.langgraph.thread.SNAPSHOT_AFTER_BYTES", 4000):
             warm = self.saver()
             self.ask(nested(warm), *"abcdef")
         self.assertGreater(len(data_of(self.client.stream(self.prefix + "t").read())), 30)

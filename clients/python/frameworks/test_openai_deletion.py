@@ -13,8 +13,9 @@ from agents.memory import Session
 from harness import FrameworkTest, data_of
 from openai_support import agent, user
 
-from ursula_client import runs
-from ursula_client.openai_agents import UrsulaSession, UrsulaTracingProcessor, links, tracing
+from ursula_client.integrations import runs
+from ursula_client.integrations.openai_agents import links, tracing
+from ursula_client.openai_agents import UrsulaSession, UrsulaTracingProcessor
 
 run = asyncio.run
 

@@ -21,8 +21,10 @@ from agents.testing import ScriptedModel, assistant_message
 from harness import PATIENCE_SECONDS, FrameworkTest, eventually, refusal, seeds
 from openai_support import agent, texts, user
 
-from ursula_client import AsyncStream, AsyncUrsula, NotFoundError, TrimmedError, UrsulaError, parts, runs
-from ursula_client.openai_agents import UrsulaSession, history
+from ursula_client import AsyncStream, AsyncUrsula, NotFoundError, TrimmedError, UrsulaError
+from ursula_client.integrations import parts, runs
+from ursula_client.integrations.openai_agents import history
+from ursula_client.openai_agents import UrsulaSession
 
 run = asyncio.run
 LARGE = ["x" * 60, "y" * 60]

@@ -17,8 +17,10 @@ from harness import PATIENCE_SECONDS, FrameworkTest, data_of, eventually, refusa
 from openai import BadRequestError
 from openai_support import agent, user, weather
 
-from ursula_client import UnavailableError, UrsulaError, ending, runs
+from ursula_client import UnavailableError, UrsulaError
+from ursula_client.integrations import runs
 from ursula_client.openai_agents import UrsulaTracingProcessor
+from ursula_client.write import ending
 
 EXITS = """
 import multiprocessing, sys

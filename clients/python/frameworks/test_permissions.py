@@ -20,7 +20,7 @@ from ursula_client.langgraph import RecordedGraph, UrsulaSaver
 from ursula_client.openai_agents import UrsulaSession, UrsulaTracingProcessor
 
 run = asyncio.run
-SNAPSHOT_AFTER_BYTES = "ursula_client.langgraph.thread.SNAPSHOT_AFTER_BYTES"
+SNAPSHOT_AFTER_BYTES = "ursula_client.integrations.langgraph.thread.SNAPSHOT_AFTER_BYTES"
 
 
 class Permissions(FrameworkTest):

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from ursula_client.keepalive import runs as keepalive
+from ursula_client.write.keepalive import runs as keepalive
 
 Tool = Callable[[], object]
 

@@ -24,9 +24,10 @@ from typing import Any, TypeVar
 from unittest import mock
 from urllib.parse import urlsplit
 
-from ursula_client import Event, Stream, Ursula, UrsulaError, losses
-from ursula_client.hedging import policy
-from ursula_client.session import Token
+from ursula_client import Event, Stream, Ursula, UrsulaError
+from ursula_client.transport.hedging import policy
+from ursula_client.transport.session import Token
+from ursula_client.write import losses
 
 TESTING = Path(__file__).resolve().parents[2] / "testing"
 sys.path.append(str(TESTING))

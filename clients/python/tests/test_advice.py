@@ -7,8 +7,9 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 from unittest import mock
 
-from ursula_client import AsyncUrsula, NotFoundError, Ursula, UrsulaError, bucket_hint
-from ursula_client.bucket_hint import BucketHint
+from ursula_client import AsyncUrsula, NotFoundError, Ursula, UrsulaError
+from ursula_client.read import bucket_hint
+from ursula_client.read.bucket_hint import BucketHint
 
 from .support import PATIENCE_SECONDS, Proxy, ServerTest, ask, eventually, in_background, numbers, refusal
 

@@ -14,8 +14,9 @@ from contextlib import suppress
 from typing import Any
 from unittest import mock
 
-from ursula_client import AsyncStream, AsyncUrsula, NotFoundError, UrsulaError, retries
-from ursula_client.session import Session
+from ursula_client import AsyncStream, AsyncUrsula, NotFoundError, UrsulaError
+from ursula_client.transport import retries
+from ursula_client.transport.session import Session
 
 from .support import Proxy, ServerTest, data_of, eventually, refusal
 from .test_model import seeds

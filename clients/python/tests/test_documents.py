@@ -12,7 +12,7 @@ from pathlib import Path
 
 import ursula_client
 from ursula_client import Ursula
-from ursula_client.errors import KINDS
+from ursula_client.transport.errors import KINDS
 
 from .support import ServerTest
 
@@ -69,7 +69,7 @@ class Reference(unittest.TestCase):
 
     def test_has_every_error_code_of_the_library(self) -> None:
         package = Path(ursula_client.__file__).parent
-        sources = "".join(file.read_text(encoding="utf-8") for file in (*package.glob("*.py"), *package.glob("work/*.py")))
+        sources = "".join(file.read_text(encoding="utf-8") for file in package.rglob("*.py") if "integrations" not in file.parts)
         codes = re.findall(r'(?:\bcode=|"(?:no|later)", (?:True|False), )"(\w+)"', sources)
         self.assertIn("invalid_address", codes)
         self.assertEqual({*codes, *KINDS} - code_words(self.text), set())

@@ -14,9 +14,10 @@ from pathlib import Path
 from types import FrameType
 from unittest import mock
 
-from ursula_client import AsyncUrsula, ClosedError, Ursula, UrsulaError, ending, outbox
-from ursula_client.errors import log
-from ursula_client.portal import portal
+from ursula_client import AsyncUrsula, ClosedError, Ursula, UrsulaError
+from ursula_client.transport.errors import log
+from ursula_client.transport.portal import portal
+from ursula_client.write import ending, outbox
 
 from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, refusal
 
@@ -46,7 +47,8 @@ if __name__ == "__main__":
 """
 LOOPS = """
 import asyncio, gc, sys
-from ursula_client import AsyncUrsula, outbox
+from ursula_client import AsyncUrsula
+from ursula_client.write import outbox
 
 outbox.LAST_ATTEMPT_SECONDS = 100_000
 url, prefix = sys.argv[1:]
@@ -73,7 +75,8 @@ asyncio.new_event_loop().run_until_complete(write("stopped"))
 """
 INTERRUPTED = """
 import signal, sys, time
-from ursula_client import Ursula, ending
+from ursula_client import Ursula
+from ursula_client.write import ending
 
 ending.EXIT_SECONDS = 100_000
 signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -94,7 +97,8 @@ with writer:
 """
 INTERRUPTED_BEFORE_THE_WAIT = """
 import sys
-from ursula_client import Ursula, ending
+from ursula_client import Ursula
+from ursula_client.write import ending
 
 ending.EXIT_SECONDS = 100_000
 
@@ -421,7 +425,8 @@ class Ending(ServerTest):
     def test_the_end_of_the_program_waits_for_a_thread_that_logs_a_loss(self) -> None:
         program = """
             import atexit, logging, sys, threading
-            from ursula_client import Ursula, ending
+            from ursula_client import Ursula
+            from ursula_client.write import ending
 
             logs, waits = threading.Event(), threading.Event()
 

@@ -9,7 +9,7 @@ from typing import Any
 from uuid import UUID
 
 from ursula_client import ConflictError, NotFoundError, TrimmedError, UnavailableError, UrsulaError
-from ursula_client.events import ZERO
+from ursula_client.transport.offsets import ZERO
 
 from .support import ServerTest, data_of, eventually, in_background, refusal, take
 from .test_formats import PLACES, RECORDS, events, lines, response

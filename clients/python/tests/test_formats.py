@@ -7,7 +7,7 @@ from datetime import datetime, timezone
 from typing import Any
 
 from ursula_client import Event, TrimmedError, UrsulaError
-from ursula_client.events import Place
+from ursula_client.read.events import Place
 
 from .support import ServerTest, take
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Any
 from unittest import mock
 
-from ursula_client.http import CHANGE_HANDSHAKES_MAX, HANDSHAKES_MAX, Http, Unreachable
+from ursula_client.transport.http import CHANGE_HANDSHAKES_MAX, HANDSHAKES_MAX, Http, Unreachable
 
 
 class Handshakes(unittest.IsolatedAsyncioTestCase):

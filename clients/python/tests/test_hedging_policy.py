@@ -5,10 +5,10 @@ import random
 import unittest
 from unittest import mock
 
-from ursula_client import retries
-from ursula_client.hedging import watchdog
-from ursula_client.hedging.heartbeats import silence_limit
-from ursula_client.hedging.policy import Policy, allowance
+from ursula_client.transport import retries
+from ursula_client.transport.hedging import watchdog
+from ursula_client.transport.hedging.heartbeats import silence_limit
+from ursula_client.transport.hedging.policy import Policy, allowance
 
 from .test_model import seeds
 

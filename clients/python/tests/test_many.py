@@ -8,7 +8,7 @@ from itertools import starmap, takewhile
 from pathlib import Path
 
 from ursula_client import AsyncUrsula
-from ursula_client.gaps import STREAMS_MAX, Gaps
+from ursula_client.read.gaps import STREAMS_MAX, Gaps
 
 from .support import ServerTest, data_of, in_background, numbers, take
 

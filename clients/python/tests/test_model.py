@@ -17,8 +17,10 @@ from datetime import datetime, timezone
 from typing import Any
 from unittest import mock
 
-from ursula_client import AsyncStream, AsyncUrsula, AsyncWriter, Event, NotFoundError, TrimmedError, UrsulaError, ending, retries
-from ursula_client.hedging import policy
+from ursula_client import AsyncStream, AsyncUrsula, AsyncWriter, Event, NotFoundError, TrimmedError, UrsulaError
+from ursula_client.transport import retries
+from ursula_client.transport.hedging import policy
+from ursula_client.write import ending
 
 from .model import Call, Model
 from .support import PATIENCE_SECONDS, Proxy, ServerTest, gave_up, refusal, set_hedge_delay

@@ -14,7 +14,9 @@ from dataclasses import replace
 from typing import Any, TypeVar
 from unittest import mock
 
-from ursula_client import AsyncUrsula, Event, Filter, finding, retries
+from ursula_client import AsyncUrsula, Event, Filter
+from ursula_client.read import finding
+from ursula_client.transport import retries
 
 from .support import Proxy, ServerTest, refusal
 from .test_model import in_time, seeds

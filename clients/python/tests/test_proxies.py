@@ -14,7 +14,8 @@ from typing import Any
 from unittest import mock
 from urllib.parse import urlsplit
 
-from ursula_client import Ursula, UrsulaError, proxies
+from ursula_client import Ursula, UrsulaError
+from ursula_client.transport import proxies
 
 from .support import ServerTest, data_of
 

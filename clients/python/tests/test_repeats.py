@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from unittest import mock
 
 from ursula_client import AsyncStream, AsyncUrsula, ClosedError, FencedError, Stream, UrsulaError, Writer
-from ursula_client.session import Session
+from ursula_client.transport.session import Session
 
 from .support import ServerTest, data_of, eventually, refusal
 from .test_vectors import vectors

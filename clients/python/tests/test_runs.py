@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import unittest
 
-from ursula_client import AsyncUrsula, runs
+from ursula_client import AsyncUrsula
+from ursula_client.integrations import runs
 
 from .support import ServerTest, data_of
 from .test_vectors import vectors

@@ -12,10 +12,12 @@ from time import monotonic
 from typing import Any, TypeVar
 from unittest import mock
 
-from ursula_client import AsyncUrsula, ClosedError, UnavailableError, Ursula, UrsulaError, dialer, live, reader
-from ursula_client.connection import TimedOut
-from ursula_client.hedging import heartbeats
-from ursula_client.http import Untrusted
+from ursula_client import AsyncUrsula, ClosedError, UnavailableError, Ursula, UrsulaError
+from ursula_client.read import reader
+from ursula_client.transport import dialer, live
+from ursula_client.transport.connection import TimedOut
+from ursula_client.transport.hedging import heartbeats
+from ursula_client.transport.http import Untrusted
 from ursula_client.work import claims
 
 from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, set_hedge_delay, subscribe

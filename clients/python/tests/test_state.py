@@ -10,7 +10,7 @@ from typing import Any
 from unittest import mock
 
 from ursula_client import MISSING, AsyncUrsula, Event, TrimmedError
-from ursula_client import folding as folding_module
+from ursula_client.read import folding as folding_module
 
 from .support import ServerTest
 from .test_vectors import vectors

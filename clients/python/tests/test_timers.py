@@ -10,20 +10,10 @@ from datetime import datetime, timedelta, timezone
 from typing import Any
 from unittest import mock
 
-from ursula_client import (
-    MISSING,
-    AsyncUrsula,
-    ClosedError,
-    NotFoundError,
-    Stream,
-    UnavailableError,
-    UnsupportedError,
-    Ursula,
-    UrsulaError,
-    runs,
-    session,
-)
-from ursula_client.keepalive import renewal
+from ursula_client import MISSING, AsyncUrsula, ClosedError, NotFoundError, Stream, UnavailableError, UnsupportedError, Ursula, UrsulaError
+from ursula_client.integrations import runs
+from ursula_client.transport import session
+from ursula_client.write.keepalive import renewal
 
 from .support import ServerTest, data_of, eventually, refusal
 

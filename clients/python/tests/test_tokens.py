@@ -11,7 +11,7 @@ from itertools import pairwise
 from types import SimpleNamespace
 from unittest import mock
 
-from ursula_client.tokens import Tokens
+from ursula_client.transport.tokens import Tokens
 
 
 def jwt(**claims: object) -> str:
@@ -36,7 +36,7 @@ def times_of_calls(issue: Callable[[int], str]) -> list[int]:
             await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
             now += 1
 
-    with mock.patch("ursula_client.tokens.time", SimpleNamespace(time=lambda: now, monotonic=lambda: now)):
+    with mock.patch("ursula_client.transport.tokens.time", SimpleNamespace(time=lambda: now, monotonic=lambda: now)):
         asyncio.run(run())
     return calls
 

@@ -11,8 +11,10 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from ursula_client import events, offsets, retries
-from ursula_client.sse import Parser
+from ursula_client.read import events
+from ursula_client.transport import offsets, retries
+from ursula_client.transport.sse import Parser
+from ursula_client.transport.times import parse_time, to_ms
 
 VECTORS = Path(__file__).parents[2] / "testing" / "vectors"
 
@@ -58,9 +60,9 @@ class Vectors(unittest.TestCase):
         self.addCleanup(time.tzset)
         with mock.patch.dict(os.environ, TZ="CET-1CEST,M3.5.0,M10.5.0/3"):
             time.tzset()
-            first_summer_morning = events.parse_time("2030-03-31T08:00:00Z")
+            first_summer_morning = parse_time("2030-03-31T08:00:00Z")
             for local in ("14:32", "2030-03-30T14:32:00"):
-                self.assertEqual(events.parse_position(local, first_summer_morning), events.parse_time("2030-03-30T13:32:00Z"))
+                self.assertEqual(events.parse_position(local, first_summer_morning), parse_time("2030-03-30T13:32:00Z"))
 
     def test_compares_offsets_by_their_incarnation(self) -> None:
         for case in vectors("offsets")["comparable"]:
@@ -75,7 +77,7 @@ class Vectors(unittest.TestCase):
                 with self.subTest(case["value"]):
                     now = events.parse_position(case["now"]) if "now" in case else None
                     position = events.parse_position(case["value"], now if isinstance(now, datetime) else None)
-                    at_ms = events.to_ms(position) if isinstance(position, datetime) else None
+                    at_ms = to_ms(position) if isinstance(position, datetime) else None
                     self.assertEqual(at_ms if at_ms else position, case.get("at_ms", case.get("offset")))
             for value in found["refused"]:
                 self.assertRaises(ValueError, events.parse_position, value)

@@ -3,11 +3,18 @@
 `Ursula` is for threads, `AsyncUrsula` for asyncio. Both have the same methods.
 """
 
+from .admin.buckets import BucketOptions, BucketSettings
+from .admin.deletion import DeletedStream, Erasure, SelectedStream
+from .admin.subscriptions import DeadLetters, LinkedStream, SubscriptionInfo, SubscriptionOptions
 from .aio import AsyncState, AsyncStream, AsyncSubscription, AsyncUrsula, AsyncWriter
-from .attributes import Attributes
-from .deletion import DeletedStream, Erasure, SelectedStream
-from .descriptions import BucketSettings, Folded, SnapshotInfo, StreamDetails, StreamInfo
-from .errors import (
+from .read.descriptions import Folded, SnapshotInfo, StreamDetails, StreamInfo
+from .read.events import Event, Position
+from .read.filters import Filter
+from .read.finding import Folder
+from .read.state import Change
+from .sync import State, Stream, Subscription, Ursula, Writer
+from .transport.encoding import MISSING
+from .transport.errors import (
     ClosedError,
     ConflictError,
     FencedError,
@@ -19,16 +26,11 @@ from .errors import (
     UnsupportedError,
     UrsulaError,
 )
-from .events import Event, Position
-from .filters import Filter
-from .finding import Folder
-from .settings import BucketOptions, StreamOptions
-from .state import MISSING, Change
-from .subscriptions import DeadLetters, LinkedStream, SubscriptionInfo, SubscriptionOptions
-from .sync import State, Stream, Subscription, Ursula, Writer
-from .timers import Timer, TimerOptions, Timers
-from .work.event import AsyncWorkEvent, WorkEvent
 from .work.options import Retry
+from .work_event import AsyncWorkEvent, WorkEvent
+from .write.attributes import Attributes
+from .write.settings import StreamOptions
+from .write.timers import Timer, TimerOptions, Timers
 
 __all__ = [
     "MISSING",

@@ -12,27 +12,31 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, overload
 from urllib.parse import quote
 
-from . import deletion, descriptions, ending, finding, many, subscriptions
-from .address import OWN_BUCKET, bucket_path
+from .admin import buckets, deletion, subscriptions
+from .admin.buckets import Ack, BucketOptions, BucketSettings, bucket_headers
+from .admin.deletion import DeletedStream, EraseConditions, Erasure, SelectedStream
+from .admin.subscriptions import WAKE_STREAM, Start, SubscriptionInfo, SubscriptionOptions
 from .aio_state import AsyncState
 from .aio_stream import AsyncStream, AsyncWriter, Shared, checked_limit, flatten
-from .appends import Appends
-from .deletion import DeletedStream, EraseConditions, Erasure, SelectedStream
-from .descriptions import BucketSettings, StreamDetails, StreamInfo
-from .encoding import JSON, Encoder, JsonDefault
-from .events import Event, Position, T
-from .filters import Filter, Where, filter_query
-from .finding import Folder, ListOptions, Order, Time
-from .many import Selection
-from .producer import Target
-from .session import Session
-from .settings import Ack, BucketOptions, StreamOptions, bucket_headers, header_text, stream_headers
-from .subscriptions import WAKE_STREAM, Start, SubscriptionInfo, SubscriptionOptions
-from .tokens import Token
+from .read import finding, many
+from .read.descriptions import StreamDetails, StreamInfo
+from .read.events import Event, Position, T
+from .read.filters import Filter, Where, filter_query
+from .read.finding import Folder, ListOptions, Order, Time
+from .read.many import Selection
+from .transport.address import OWN_BUCKET, bucket_path
+from .transport.encoding import Encoder, JsonDefault
+from .transport.media import JSON
+from .transport.tokens import Token
 from .work import tasks
-from .work.event import AsyncWorkEvent
+from .work.event import LeasedEvent
 from .work.job import Source
 from .work.options import Flag, Options, Selector, checked_interrupt, checked_selector
+from .work_event import AsyncWorkEvent
+from .write import ending
+from .write.appends import Appends
+from .write.settings import StreamOptions, header_text, stream_headers
+from .write.target import Target, WriteSession
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -67,7 +71,7 @@ class AsyncUrsula:
         proxy: str | None = None,
         json_default: JsonDefault = None,
     ) -> None:
-        self._session = Session(url, bucket, token, tls, proxy, retry_seconds, timeout, ending.guard_child_process)
+        self._session = WriteSession(url, bucket, token, tls, proxy, retry_seconds, timeout, ending.guard_child_process)
         self._shared = Shared(Appends(), Encoder(json_default))
         self._other_bucket: str | None = None
 
@@ -168,7 +172,7 @@ class AsyncUrsula:
 
     async def bucket_settings(self, name: str | None = None) -> BucketSettings:
         """The settings of a bucket, by default that of the client."""
-        return descriptions.bucket_settings(await self._session.ask("GET", self._bucket_path(name)))
+        return buckets.bucket_settings(await self._session.ask("GET", self._bucket_path(name)))
 
     async def update_bucket(self, name: str | None = None, **settings: Unpack[BucketOptions]) -> BucketSettings:
         """Changes these settings of a bucket, by default that of the client, and keeps the others."""
@@ -288,7 +292,7 @@ class AsyncUrsula:
         return OWN_BUCKET if name is None else bucket_path(name)
 
     async def _configure_bucket(self, method: str, name: str | None, headers: Mapping[str, str]) -> BucketSettings:
-        return descriptions.bucket_settings(await self._session.ask(method, self._bucket_path(name), headers))
+        return buckets.bucket_settings(await self._session.ask(method, self._bucket_path(name), headers))
 
     async def _follow(self, selection: Selection, start: Position) -> AsyncGenerator[builtins.list[Event], None]:
         position = start.token if isinstance(start, Event) else start
@@ -404,7 +408,7 @@ class AsyncSubscription:
             interrupt=checked_interrupt(interrupt, encoder),
             on_interrupt=on_interrupt,
         )
-        await tasks.work(self._source(), options)
+        await tasks.work(self._source(AsyncWorkEvent), options)
 
     @property
     def _path(self) -> str:
@@ -413,5 +417,5 @@ class AsyncSubscription:
             raise ValueError(f"{self.name!r} is not the name of a subscription")
         return f"{self._client._bucket_path()}/__ds/subscriptions/{quote(self.name, safe='')}"
 
-    def _source(self) -> Source:
-        return Source(self._session, self._client._bucket_path(), self.name, self._path, self._client.stream)
+    def _source(self, event_type: type[LeasedEvent]) -> Source:
+        return Source(self._session, self._client._bucket_path(), self.name, self._path, self._client.stream, event_type)

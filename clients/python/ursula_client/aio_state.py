@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
-from .events import Event, Position
-from .folding import Folding
-from .state import Change
+from .read.events import Event, Position
+from .read.folding import Folding
+from .read.state import Change
 
 S = TypeVar("S")
 

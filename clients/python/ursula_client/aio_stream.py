@@ -11,25 +11,29 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from urllib.parse import quote
 
-from . import attributes, descriptions, events, finding, timers
 from .aio_state import AsyncState
 from .aio_writer import AsyncWriter as AsyncWriter
-from .appends import Appends
-from .attributes import Attributes
-from .descriptions import Folded, SnapshotInfo, StreamInfo
-from .encoding import JSON, Encoder, body_of, within_limit
-from .errors import ConflictError, TrimmedError, UrsulaError
-from .events import NOW, START, ZERO, Event, Position, T
-from .filters import Filter, filter_query
-from .finding import checked_count
-from .folding import Folding
-from .outbox import BUFFER_BYTES, Entry, Outbox
-from .producer import Target
-from .reader import Place, Reader, or_start, place_of, read_snapshot
-from .session import Answer
-from .settings import StreamOptions, header_text, override, stream_headers
-from .state import MISSING, Missing
-from .timers import Duration, Request, TimerOptions, Timers
+from .read import descriptions, events, finding
+from .read.descriptions import Folded, SnapshotInfo, StreamInfo
+from .read.events import Event, Position, T
+from .read.filters import Filter, filter_query
+from .read.finding import checked_count
+from .read.folding import Folding
+from .read.reader import Place, Reader, end_of_append, or_start, place_of, read_snapshot
+from .transport import media
+from .transport.encoding import MISSING, Encoder, Missing, body_of, within_limit
+from .transport.errors import ConflictError, TrimmedError, UrsulaError
+from .transport.media import JSON
+from .transport.offsets import NOW, START, ZERO
+from .transport.session import Answer
+from .transport.times import to_ms
+from .write import attributes, timers
+from .write.appends import Appends
+from .write.attributes import Attributes
+from .write.outbox import BUFFER_BYTES, Entry, Outbox
+from .write.settings import StreamOptions, header_text, override, stream_headers
+from .write.target import Target
+from .write.timers import Duration, Request, TimerOptions, Timers
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -52,7 +56,7 @@ class AsyncStream(Generic[T]):
         self.name, self.content_type = target.name, target.content_type
         self._shared, self._target, self._decode = shared, target, decode
         self._session = target.session
-        self._is_json = events.is_json(self.content_type)
+        self._is_json = media.is_json(self.content_type)
         self._given = settings
         self._settings = settings
         """The headers with which an append creates the stream: the given ones, and those of the last `create`."""
@@ -220,7 +224,7 @@ class AsyncStream(Generic[T]):
         If the fold has stopped, or lacks trimmed events, that is an error. With `partial` it returns that state, with an `error`.
         """
         position = at.next if isinstance(at, Event) else events.parse_position(at)
-        query = f"at={events.to_ms(position)}" if isinstance(position, datetime) else f"offset={quote(position, safe='')}"
+        query = f"at={to_ms(position)}" if isinstance(position, datetime) else f"offset={quote(position, safe='')}"
         query += "&partial=true" if partial else ""
         return descriptions.folded(await self._session.ask("GET", f"{self._target.bucket}/__ds/state/{quote(self.name)}?{query}"))
 
@@ -248,6 +252,9 @@ class AsyncStream(Generic[T]):
     def _path(self) -> str:
         return self._target.path
 
+    def _writer_of(self, outbox: Outbox) -> AsyncWriter[T]:
+        return AsyncWriter(self, outbox)
+
     def _headers(self, settings: Mapping[str, Any]) -> dict[str, str]:
         return stream_headers(settings, self._shared.encoder)
 
@@ -274,15 +281,23 @@ class AsyncStream(Generic[T]):
 
     def _entry_of(self, parts: list[bytes]) -> Entry:
         body = within_limit((b"," if self._is_json else b"").join(parts), self._is_json)
-        if parts and not body and not events.is_text(self.content_type):
+        if parts and not body and not media.is_text(self.content_type):
             raise UrsulaError("a message cannot be empty (empty_body)", code="empty_body")
         return Entry(body, len(parts), self._settings)
 
     async def _store(self, entry: Entry, if_match: Event | str | None) -> str:
         if if_match is not None:
-            return await self._shared.appends.store_if(self._target, with_content(entry), exact_offset(if_match))
+            return await self._store_if(with_content(entry), exact_offset(if_match))
         outbox, stored = self._enqueue(entry)
         return await outbox.wait(stored)
+
+    async def _store_if(self, entry: Entry, offset: str) -> str:
+        stored = await self._shared.appends.store_if(self._target, entry, offset)
+        if not stored.is_repeat:
+            return stored.tail
+
+        reader = self._reader(Place(offset), False, "")
+        return await end_of_append(reader, entry.count if self._is_json else 1, stored.tail)
 
     def _enqueue(self, entry: Entry) -> tuple[Outbox, Future[str]]:
         return self._shared.appends.write(self._target, with_content(entry))

@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Generic
 
-from . import ending
-from .events import T
-from .keepalive.writers import WriterKeepalive
-from .outbox import Entry, Outbox
-from .state import MISSING, Missing
-from .timers import Duration
+from .read.events import T
+from .transport.encoding import MISSING, Missing
+from .write import ending
+from .write.keepalive.writers import WriterKeepalive
+from .write.outbox import Entry, Outbox
+from .write.timers import Duration
 
 if TYPE_CHECKING:
     from .aio_stream import AsyncStream

@@ -8,25 +8,28 @@ from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, overload
 
-from . import deletion, finding
+from .admin import deletion
+from .admin.buckets import Ack, BucketOptions, BucketSettings
+from .admin.deletion import DeletedStream, EraseConditions, Erasure, SelectedStream
+from .admin.subscriptions import WAKE_STREAM, Start, SubscriptionInfo, SubscriptionOptions
 from .aio import AsyncSubscription, AsyncUrsula
 from .aio_stream import checked_limit
-from .deletion import DeletedStream, EraseConditions, Erasure, SelectedStream
-from .descriptions import BucketSettings, StreamDetails
-from .encoding import JSON, JsonDefault
-from .events import Event, Position, T
-from .filters import Filter, Where, texts
-from .finding import Folder, ListOptions
-from .many import Selection
-from .portal import portal
-from .settings import Ack, BucketOptions, StreamOptions
-from .subscriptions import WAKE_STREAM, Start, SubscriptionInfo, SubscriptionOptions
+from .read import finding
+from .read.descriptions import StreamDetails
+from .read.events import Event, Position, T
+from .read.filters import Filter, Where, texts
+from .read.finding import Folder, ListOptions
+from .read.many import Selection
 from .sync_state import State
 from .sync_stream import Stream, Writer
-from .tokens import Token
+from .transport.encoding import JsonDefault
+from .transport.media import JSON
+from .transport.portal import portal
+from .transport.tokens import Token
 from .work import threads
-from .work.event import WorkEvent
 from .work.options import Flag, Options, Selector, checked_interrupt, checked_selector
+from .work_event import WorkEvent
+from .write.settings import StreamOptions
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -338,4 +341,4 @@ class Subscription:
             interrupt=checked_interrupt(interrupt, encoder),
             on_interrupt=on_interrupt,
         )
-        threads.work(self._subscription._source(), options)
+        threads.work(self._subscription._source(WorkEvent), options)

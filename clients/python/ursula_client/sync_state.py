@@ -8,10 +8,10 @@ from datetime import datetime
 from typing import Any, Generic, TypeVar
 
 from .aio_stream import AsyncStream, StreamSource
-from .events import Event, Position
-from .folding import Folding
-from .portal import portal
-from .state import Change
+from .read.events import Event, Position
+from .read.folding import Folding
+from .read.state import Change
+from .transport.portal import portal
 
 S = TypeVar("S")
 T = TypeVar("T")

@@ -9,21 +9,21 @@ from collections.abc import Callable, Generator, Iterable, Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from . import attributes, timers
 from .aio_stream import AsyncStream, AsyncWriter, checked_last, checked_limit, condition
-from .attributes import Attributes
-from .descriptions import Folded, SnapshotInfo, StreamInfo
-from .encoding import JSON
-from .events import Event, Position, T
-from .filters import Filter
-from .finding import checked_count
-from .folding import Folding
-from .outbox import BUFFER_BYTES, Entry
-from .portal import portal
-from .settings import StreamOptions
-from .state import MISSING, Missing
+from .read.descriptions import Folded, SnapshotInfo, StreamInfo
+from .read.events import Event, Position, T
+from .read.filters import Filter
+from .read.finding import checked_count
+from .read.folding import Folding
 from .sync_state import Blocking, State
-from .timers import Duration, TimerOptions, Timers
+from .transport.encoding import MISSING, Missing
+from .transport.media import JSON
+from .transport.portal import portal
+from .write import attributes, timers
+from .write.attributes import Attributes
+from .write.outbox import BUFFER_BYTES, Entry
+from .write.settings import StreamOptions
+from .write.timers import Duration, TimerOptions, Timers
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack

@@ -6,8 +6,8 @@ import asyncio
 import math
 from collections.abc import Callable
 
-from ..hedging.watchdog import Watchdog
-from ..session import Session
+from ..transport.hedging.watchdog import Watchdog
+from ..transport.session import Session
 from .renewals import JSON_HEADERS
 
 # A worker is busy for this time after a job has begun or ended.

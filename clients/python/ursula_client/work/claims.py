@@ -9,9 +9,9 @@ import secrets
 import time
 from collections.abc import Callable
 
-from ..errors import UnavailableError, log, parsing
-from ..retries import Answer, Failure
-from ..session import Attempts, Session
+from ..transport.errors import UnavailableError, log, parsing
+from ..transport.retries import Answer, Failure
+from ..transport.session import Attempts, Session
 from .checks import Checks, ClaimWatchdog
 from .lease import Lease
 from .options import Options

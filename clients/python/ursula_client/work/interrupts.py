@@ -12,16 +12,18 @@ import os
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import aclosing, contextmanager
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from ..aio_stream import AsyncStream
-from ..errors import FencedError, NotFoundError, TrimmedError, UrsulaError, log, parsing
-from ..events import Event, from_record
-from ..live import connections
-from ..session import Attempts, Session
+from ..read.events import Event, from_record
+from ..transport.errors import FencedError, NotFoundError, TrimmedError, UrsulaError, log, parsing
+from ..transport.live import connections
+from ..transport.session import Attempts, Session
 from .options import has_fields
 from .scans import Scan, query_of
+
+if TYPE_CHECKING:
+    from ..aio_stream import AsyncStream
 
 # While the connection fails, streams are scanned so often.
 POLL_SECONDS = 1.0

@@ -9,16 +9,15 @@ from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 from urllib.parse import quote
 
-from ..aio_stream import AsyncStream
-from ..cohort import uncancel
-from ..errors import FencedError, NotFoundError, TrimmedError, UrsulaError, log
-from ..events import Event
-from ..outbox import LAST_ATTEMPT_SECONDS
-from ..reader import Reader
-from ..session import Session
+from ..read.events import Event
+from ..read.reader import Reader
+from ..transport.cancellation import uncancel
+from ..transport.errors import FencedError, NotFoundError, TrimmedError, UrsulaError, log
+from ..transport.session import Session
+from ..write.outbox import LAST_ATTEMPT_SECONDS
 from .event import Delivery, LeasedEvent
 from .interrupts import Interrupts, Watch
 from .lease import Lease, Link
@@ -28,6 +27,9 @@ from .reporter import Reporter
 from .steps import Steps, subscription_of_record
 from .timer_keys import TimerKeys, event_key
 from .writers import Writers
+
+if TYPE_CHECKING:
+    from ..aio_stream import AsyncStream
 
 # How long a job keeps its stream after a failure for which the server makes no pause.
 PAUSE_SECONDS = 1.0
@@ -46,6 +48,7 @@ class Source:
     name: str
     path: str
     open_stream: Callable[..., AsyncStream]
+    event_type: type[LeasedEvent]
 
 
 @dataclass(slots=True)
@@ -59,7 +62,6 @@ class Outcome:
 class Runner(Protocol):
     """Runs the functions of the program."""
 
-    event_type: type[LeasedEvent]
     has_threads: bool
 
     async def call(self, function: Callable[[], object]) -> Outcome:
@@ -240,7 +242,7 @@ class Job:
         loss = watch.ending if watch else self.lease.loss
         delivery = Delivery(self._attempt, loss, self._writers, worker.source.open_stream, keys, self._steps, watch)
 
-        return call_handler(handler, worker.runner.event_type._of(self._event, delivery))
+        return call_handler(handler, worker.source.event_type._of(self._event, delivery))
 
     def _call_for_queued(self) -> object:
         """Calls the handler. A thread goes on with the next events, because a switch to the event loop costs more than an event."""

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import inspect
 import json
-import math
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Protocol
 
-from ..encoding import Encoder
-from ..events import Event
+from ..read.events import Event
+from ..transport.encoding import Encoder
+from ..transport.times import seconds_of
 
 RETRY_SECONDS_MAX = 86_400
 GENERATOR = "a handler cannot be a generator, because a call does not run its body: remove the yield"
@@ -91,16 +91,6 @@ def check_handler(handler: object) -> None:
         raise TypeError(f"a handler is a function, not {type(handler).__name__}")
     if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
         raise TypeError(GENERATOR)
-
-
-def seconds_of(name: str, time: float | timedelta) -> float:
-    if isinstance(time, timedelta):
-        return time.total_seconds()
-    if isinstance(time, bool) or not isinstance(time, (int, float)):
-        raise TypeError(f"{name} is a number of seconds or a timedelta, not {type(time).__name__}")
-    if not math.isfinite(time):
-        raise ValueError(f"{name} cannot be {time}")
-    return time
 
 
 def checked_selector(where: Selector, encoder: Encoder) -> Selector:

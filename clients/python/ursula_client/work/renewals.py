@@ -6,9 +6,9 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
-from ..errors import parsing
-from ..retries import Answer, Failure
-from ..session import Session
+from ..transport.errors import parsing
+from ..transport.retries import Answer, Failure
+from ..transport.session import Session
 from .lease import Link, Report
 
 JSON_HEADERS = {"content-type": "application/json"}

@@ -12,11 +12,11 @@ import random
 import time
 from typing import Protocol
 
-from .. import retries
-from ..errors import log
-from ..outbox import LAST_ATTEMPT_SECONDS
-from ..retries import Failure
-from ..session import Session
+from ..transport import retries
+from ..transport.errors import log
+from ..transport.retries import Failure
+from ..transport.session import Session
+from ..write.outbox import LAST_ATTEMPT_SECONDS
 from . import renewals
 from .lease import Lease, Report
 from .renewals import Result

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from ..aio_stream import AsyncStream
-from ..encoding import Encoder
-from ..events import Event
-from ..filters import filter_query
-from ..reader import Reader
+from ..read.events import Event
+from ..read.filters import filter_query
+from ..read.reader import Reader
+from ..transport.encoding import Encoder
 from .options import has_fields
+
+if TYPE_CHECKING:
+    from ..aio_stream import AsyncStream
 
 
 def query_of(fields: Mapping[str, Any]) -> str:

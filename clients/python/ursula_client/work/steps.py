@@ -8,17 +8,19 @@ import re
 import threading
 from collections.abc import Iterator
 from contextlib import aclosing, contextmanager, suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from ..aio_stream import AsyncStream
-from ..errors import UrsulaError
-from ..events import Event
-from ..state import MISSING
+from ..read.events import Event
+from ..transport.encoding import MISSING
+from ..transport.errors import UrsulaError
 from .interrupts import Watch
 from .reasons import reason_of
 from .scans import Scan
 from .timer_keys import TimerKeys
 from .writers import Writers
+
+if TYPE_CHECKING:
+    from ..aio_stream import AsyncStream
 
 STARTED = "STEP_STARTED"
 FINISHED = "STEP_FINISHED"

@@ -6,8 +6,7 @@ import asyncio
 import inspect
 from collections.abc import Callable
 
-from ..errors import log
-from .event import AsyncWorkEvent, LeasedEvent
+from ..transport.errors import log
 from .job import Outcome, Source
 from .options import Options
 from .worker import Worker
@@ -31,7 +30,6 @@ async def work(source: Source, options: Options) -> None:
 
 
 class TaskRunner:
-    event_type: type[LeasedEvent] = AsyncWorkEvent
     has_threads = False
 
     async def call(self, function: Callable[[], object]) -> Outcome:

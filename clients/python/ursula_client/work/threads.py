@@ -12,8 +12,7 @@ from contextvars import copy_context
 from queue import SimpleQueue
 from typing import Any
 
-from ..portal import portal
-from .event import LeasedEvent, WorkEvent
+from ..transport.portal import portal
 from .job import Outcome, Source
 from .options import Options, UnusableFunctionError, discard
 from .worker import Worker
@@ -71,7 +70,6 @@ def work(source: Source, options: Options) -> None:
 
 
 class ThreadRunner:
-    event_type: type[LeasedEvent] = WorkEvent
     has_threads = True
 
     def __init__(self, slots: list[Slot]) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator
 
-from ..events import Event
+from ..read.events import Event
 
 
 def event_key(subscription: str, event: Event) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Coroutine
 from time import monotonic
 from typing import Any
 
-from ..errors import UnavailableError, log
+from ..transport.errors import UnavailableError, log
 from .claims import Claims
 from .interrupts import Interrupts
 from .job import Job, Runner, Source

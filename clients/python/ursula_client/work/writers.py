@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
-from .. import ending, timers
-from ..aio_stream import AsyncStream, AsyncWriter
-from ..errors import FencedError
-from ..outbox import BUFFER_BYTES, Outbox
-from ..producer import Fence, identity
-from ..session import Attempts, Session
+from ..transport.errors import FencedError
+from ..transport.session import Attempts, Session
+from ..write import ending, timers
+from ..write.outbox import BUFFER_BYTES, Outbox
+from ..write.producer import Fence, identity
 from .lease import Lease, Link
+
+if TYPE_CHECKING:
+    from ..aio_stream import AsyncStream, AsyncWriter
 
 
 class Writers:
@@ -32,7 +35,7 @@ class Writers:
                 fence = Fence(self._lease.generation, self.check, self._note_fenced)
                 name = self._link.producer_id
                 outbox = Outbox(stream._target, name, BUFFER_BYTES, is_writer=True, fence=fence, on_write=self._unflushed.add)
-                self._writers[stream.name] = AsyncWriter(stream, outbox)
+                self._writers[stream.name] = stream._writer_of(outbox)
             writer = self._writers[stream.name]
         if writer.stream.content_type != stream.content_type:
             raise ValueError(f"the writer of this lease for {stream.name} has the type {writer.stream.content_type}")

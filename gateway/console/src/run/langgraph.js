@@ -1,5 +1,5 @@
 // The threads of our checkpointer for LangGraph: their messages, the values of their channels, and edits of them. Pure.
-// `clients/python/ursula_client/langgraph/history.py` and `values.py` describe the records.
+// `clients/python/ursula_client/integrations/langgraph/history.py` and `values.py` describe the records.
 
 import { fromBase64, toBase64 } from "../lib/format.js"
 import { unpack, withMessage } from "../lib/msgpack.js"

@@ -1,0 +1,1 @@
+"""Buckets, deletion, erasure, and the settings and descriptions of subscriptions."""

@@ -1,0 +1,253 @@
+"""The stream of one key, and the entries that wait for it.
+
+Each append has the condition that the stream ends where the digest does, so no two processes store the same `uuid`.
+
+The SDK drops a batch after three failures and continues with the next. The session would then resume without those messages, and
+without an error. Therefore a failed batch stays in a backlog, and no later entry overtakes it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import random
+import weakref
+from collections import deque
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from claude_agent_sdk import SessionKey
+
+from ...aio import AsyncStream
+from ...transport.errors import ConflictError, TrimmedError, UrsulaError
+from ...transport.media import JSON
+from ...transport.offsets import is_start
+from ...write.keepalive import runs as keepalive
+from ...write.outbox import BATCH_BYTES
+from .. import parts, runs
+from . import summaries
+from .digest import PART, Digest, Entry, is_message
+from .summaries import STALE_OFFSET
+
+FRAMEWORK = "claude-agent-sdk"
+# A batch is split into appends of this size. A larger entry has an append of its own, or several.
+CHUNK_BYTES = BATCH_BYTES
+# Without a pause, two processes could interrupt each other's parts for ever.
+BACKOFF_SECONDS_MAX = 0.5
+MISSING_STREAM = ("stream_not_found", "stream_gone")
+
+log = logging.getLogger("ursula_client")
+
+
+@dataclass(eq=False)
+class Chunk:
+    """The entries of one append."""
+
+    entries: list[Entry] = field(default_factory=list)
+    bytes: int = 0
+    in_doubt: tuple[str, list[Entry]] | None = None
+    """The condition and the entries of an attempt whose outcome is unknown."""
+    error: UrsulaError | None = None
+    """Set for an entry that has no JSON. It keeps its place, so that no later entry follows a gap."""
+
+
+class Transcript:
+    """All methods but `enqueue` need the `lock`."""
+
+    def __init__(self, stream: AsyncStream[Any], key: SessionKey, attributes: Mapping[str, Any], store: object) -> None:
+        self.stream, self.key = stream, key
+        self.lock = asyncio.Lock()
+        self.users = 0
+        self.digest = Digest(key)
+        self.backlog: deque[Chunk] = deque()
+        self.failed_batch: list[Entry] | None = None
+        """The batch of the last append, if that has failed. The SDK sends it again."""
+        self.loss: UrsulaError | None = None
+        """Set if the backlog was dropped. Later entries would follow a gap."""
+        self._attributes = attributes
+        self._store_ref = weakref.ref(store)
+        self._has_new_message = False
+        """Whether this process has stored a message since it has written the status."""
+        self._labelled: int | None = None
+        """The number of prompts when all attributes were last checked."""
+        self._is_cut = False
+        """Whether a trim has removed the beginning of what the digest has."""
+        self._warned: set[str] = set()
+
+    def enqueue(self, batch: list[Entry]) -> None:
+        if self.loss:
+            raise self.loss.again()
+        if batch != self.failed_batch:
+            self.backlog.extend(list(chunks_of(batch)))
+        self.failed_batch = None
+
+    async def drain(self) -> None:
+        if self.loss:
+            raise self.loss.again()
+        if self.backlog:
+            while self.backlog:
+                await self._store(self.backlog[0])
+                stored = self.backlog.popleft()
+                self._has_new_message |= any(map(is_message, stored.entries))
+            await self._label()
+
+    async def load(self, partial: bool) -> list[Entry] | None:
+        self.loss = None
+        await self.drain()
+        self._forget()
+        entries: list[Entry] = []
+        await self._catch_up(entries)
+
+        if self._is_cut and not partial:
+            advice = "give the store partial=True to resume without its beginning"
+            raise TrimmedError(f"the session {self.stream.name} was trimmed: {advice} (offset_gone)", code="offset_gone")
+        return entries or None
+
+    async def delete(self, earlier: list[Chunk]) -> None:
+        """Also drops the chunks that were in the backlog when the caller asked."""
+        try:
+            await self.stream.delete()
+        except UrsulaError as error:
+            if error.code not in MISSING_STREAM:
+                raise
+        keepalive.stop(self.stream)
+        self.backlog = deque(chunk for chunk in self.backlog if chunk not in earlier)
+        self.failed_batch = self.loss = None
+        self._forget()
+
+    def _forget(self) -> None:
+        self.digest, self._labelled = Digest(self.key), None
+        self._is_cut = False
+
+    async def _store(self, chunk: Chunk) -> None:
+        if chunk.error:
+            raise chunk.error.again()
+        is_current = False
+        while not (chunk.in_doubt and await self._has_landed(*chunk.in_doubt)):
+            if entries := self.digest.unseen(chunk.entries):
+                if await self._try_append(chunk, entries):
+                    return
+            elif is_current:
+                return
+            # Another process has appended or deleted. A chunk of known entries also comes here, because the latter makes them new.
+            await self._catch_up()
+            is_current = True
+        await self._catch_up()
+
+    async def _try_append(self, chunk: Chunk, entries: list[Entry]) -> bool:
+        pieces = parts.split(self.stream._shared.encoder.encode(JSON, entries[0])) if len(entries) == 1 else []
+        if not pieces:
+            return await self._try_records(chunk, entries)
+        for piece in pieces:
+            # Only the last part stores the entry, so only its outcome can be in doubt.
+            if not await self._try_records(chunk if piece is pieces[-1] else Chunk(), [{"type": PART, **piece}]):
+                await asyncio.sleep(random.uniform(0, BACKOFF_SECONDS_MAX) if piece["number"] else 0)
+                return False
+        return True
+
+    async def _try_records(self, chunk: Chunk, entries: list[Entry]) -> bool:
+        condition, earlier = self.digest.tail, chunk.in_doubt
+        chunk.in_doubt = condition, entries
+        try:
+            tail = await self.stream.append_many(entries, if_match=condition)
+        except UrsulaError as error:
+            if not error.may_be_applied:
+                chunk.in_doubt = earlier
+            if isinstance(error, ConflictError) or (error.code == "stream_not_found" and condition != "start"):
+                return False
+            raise
+        for entry in entries:
+            self.digest.add(entry, tail)
+        return True
+
+    async def _has_landed(self, offset: str, entries: list[Entry]) -> bool:
+        try:
+            return [event.data async for event in self.stream.read(offset, limit=len(entries))] == entries
+        except UrsulaError as error:
+            if error.code in MISSING_STREAM + STALE_OFFSET:
+                return False
+            raise
+
+    async def _catch_up(self, entries: list[Entry] | None = None) -> None:
+        """Reads what follows the digest, or all of a stream that was trimmed or replaced."""
+        while True:
+            try:
+                return await self._read(entries)
+            except UrsulaError as error:
+                if error.code not in MISSING_STREAM + STALE_OFFSET:
+                    raise
+                self._forget()
+                if entries:
+                    entries.clear()
+                if error.code in MISSING_STREAM:
+                    return None
+
+    async def _read(self, entries: list[Entry] | None) -> None:
+        async for event in self.stream.read(self.digest.tail):
+            self._is_cut |= event.after_trim
+            added = self.digest.add(event.data, event.next)
+            if entries is not None:
+                entries += added
+        if self.digest.tail == "start":
+            # A stream that was trimmed completely has no event that tells its tail.
+            self.digest.tail = (await self.stream.info()).earliest
+            self._is_cut = not is_start(self.digest.tail)
+
+    async def _label(self) -> None:
+        """Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again."""
+        patch = self.digest.outcome() | summaries.patch_of(self.digest)
+        if self.digest.status == "running" and not self._has_new_message:
+            # Renaming the session of a dead agent must not remove its mark.
+            del patch["status"], patch["error"]
+        elif self.digest.status and "run" not in self._attributes:
+            patch["run"] = self.digest.run
+        try:
+            if self._labelled != self.digest.prompts:
+                wanted = runs.attributes(FRAMEWORK, self._attributes, text=self.digest.title)
+                await runs.label(self.stream, wanted | patch, ["long_id", *patch])
+                self._labelled = self.digest.prompts
+            elif patch:
+                await self.stream.update_attributes(patch)
+        except UrsulaError as error:
+            self._warn_once("the entries of %s are stored, but not its attributes: %s", error)
+        else:
+            self._note_labelled()
+        finally:
+            if self.digest.status not in (None, "running"):
+                keepalive.conclude(self.stream, patch)
+
+    def _note_labelled(self) -> None:
+        if self.digest.status != "running":
+            keepalive.stop(self.stream)
+        elif self._has_new_message:
+            run = self._attributes.get("run", self.digest.run)
+            keepalive.begin(self.stream, run, self._store_ref, stops_with_owner=True)
+        self._has_new_message = False
+
+    def _warn_once(self, message: str, *details: object) -> None:
+        """The cause usually lasts, and each turn would repeat the warning."""
+        if message not in self._warned:
+            self._warned.add(message)
+            log.warning(message, self.stream.name, *details)
+
+
+def chunks_of(batch: list[Entry]) -> Iterator[Chunk]:
+    chunk = Chunk()
+    for entry in batch:
+        try:
+            if not isinstance(entry, dict):
+                raise TypeError(f"an entry is a dict, not {type(entry).__name__}")
+            size = len(json.dumps(entry, allow_nan=False))
+        except (TypeError, ValueError, RecursionError) as error:
+            if chunk.entries:
+                yield chunk
+            yield Chunk([None], error=UrsulaError(f"an entry cannot be stored: {error} (invalid_json)", code="invalid_json"))
+            return
+        if chunk.entries and chunk.bytes + len(chunk.entries) + size > CHUNK_BYTES:
+            yield chunk
+            chunk = Chunk()
+        chunk.entries.append(entry)
+        chunk.bytes += size
+    yield chunk

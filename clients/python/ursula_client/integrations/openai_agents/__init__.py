@@ -1,0 +1,1 @@
+"""What `ursula_client.openai_agents` exports."""

@@ -1,0 +1,202 @@
+"""Requests that find things, over all their pages: the last events of a stream, lists of streams, and searches.
+
+`bucket` is the path of a bucket, and `filter` a result of `filter_query`.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Literal
+from urllib.parse import quote
+
+from ..transport.errors import TrimmedError, malformed, parsing
+from ..transport.offsets import NOW, START, ZERO, incarnation, is_start
+from ..transport.session import Session
+from ..transport.times import to_ms
+from . import events
+from .descriptions import StreamDetails, stream_details
+from .events import Event, Position
+from .filters import Filter, has_more
+
+# The most that one request can ask for.
+LAST_MAX = 100_000
+LISTED_MAX = 1000
+MATCHES_MAX = 100_000
+
+Order = Literal["name", "recent"]
+Time = str | datetime | None
+
+
+class ListOptions(Filter, total=False):
+    """Selects streams: `where` tests their attributes, and `contains` their names and attributes."""
+
+    order: Order
+    """`name`, or `recent` to begin with the stream that has the latest append."""
+    at: Time
+    """Only streams whose last append is of this time or later."""
+    until: Time
+    """Only streams whose last append is before this time."""
+    limit: int | None
+    """At most this many streams."""
+
+
+@dataclass(slots=True)
+class Folder:
+    """What is directly below a prefix, by name."""
+
+    folders: list[str]
+    """The prefixes of the streams further below. Each ends with `/`."""
+    streams: list[StreamDetails]
+
+
+async def last(session: Session, path: str, name: str, count: int, end: Position | None, filter: str) -> tuple[list[Event], str]:
+    """The newest events before a position, oldest first, and the offset up to which the server has looked."""
+    position = NOW if end is None else end.offset if isinstance(end, Event) else events.parse_position(end)
+    if position == START:
+        return [], ZERO
+    bound = f"&until={to_ms(position)}" if isinstance(position, datetime) else "" if position == NOW else before(position)
+    newest_first: list[Event] = []
+    start = reached = ""
+    is_complete = False
+    while len(newest_first) < count and not is_complete:
+        target = f"{path}?format=records&last={min(count - len(newest_first), LAST_MAX)}{bound}{filter}"
+        try:
+            answer = await session.ask("GET", target)
+        except TrimmedError as trimmed:
+            # The rest was trimmed between two pages, unless the offset is of another stream with this name.
+            if not start or incarnation(trimmed.earliest or "") != incarnation(start):
+                raise
+            break
+        is_complete = not has_more(answer.headers)
+        earlier = answer.header("stream-start-offset")
+        if not is_complete and earlier == start:
+            raise malformed(f"the offset does not go back from {start}")
+        start, reached, bound = earlier, reached or answer.header("stream-next-offset"), before(earlier)
+        with parsing("record"):
+            newest_first += reversed(events.from_lines([line.decode() for line in answer.body.splitlines()], name))
+    if 0 < len(newest_first) < count:
+        newest_first[-1].after_trim = not is_start(start)
+    return newest_first[::-1], reached
+
+
+def before(offset: str) -> str:
+    return f"&before={quote(offset, safe='')}"
+
+
+async def names(session: Session, bucket: str, prefix: str) -> AsyncGenerator[list[str], None]:
+    async with aclosing(pages(session, bucket, prefix, "")) as arriving:
+        async for page in arriving:
+            with parsing("list of streams"):
+                found = [stream["name"] for stream in page["streams"]]
+            yield found
+
+
+async def streams(
+    session: Session, bucket: str, prefix: str, order: Order, filter: str, limit: int | None
+) -> AsyncGenerator[list[StreamDetails], None]:
+    if limit == 0:
+        return
+    # Only a list by activity can repeat a stream.
+    listed: set[str] = set()
+    size = "" if limit is None else f"&limit={min(limit, LISTED_MAX)}"
+    async with aclosing(pages(session, bucket, prefix, f"&order={quote(order, safe='')}{filter}{size}")) as arriving:
+        async for page in arriving:
+            with parsing("list of streams"):
+                entries = [entry for entry in page["streams"] if not (entry.get("maybe_repeated") and entry["name"] in listed)]
+                found = [stream_details(entry) for entry in entries[:limit]]
+            if order == "recent":
+                listed.update(stream.name for stream in found)
+            yield found
+            if limit is not None and (limit := limit - len(found)) == 0:
+                return
+
+
+async def folder(session: Session, bucket: str, prefix: str) -> Folder:
+    found = Folder([], [])
+    async for page in pages(session, bucket, prefix, "&delimiter=%2F"):
+        with parsing("list of streams"):
+            found.folders += page.get("folders", [])
+            found.streams += map(stream_details, page["streams"])
+    return found
+
+
+async def pages(session: Session, bucket: str, prefix: str, query: str) -> AsyncGenerator[dict[str, Any], None]:
+    """The responses to a list. With details, one can be empty before the end."""
+    after: str | None = ""
+    while after is not None:
+        target = f"{bucket}?list&prefix={quote(prefix, safe='')}{query}" + (f"&after={quote(after, safe='')}" if after else "")
+        page = (await session.ask("GET", target)).json()
+        with parsing("list of streams"):
+            following = page.get("next")
+            # In a list with details it can be opaque.
+            if following is not None and (not isinstance(following, str) or following == after or (not query and following < after)):
+                raise malformed("the list of streams does not advance")
+        yield page
+        after = following
+
+
+def search_query(prefix: str, filter: str, having: str, join: str | None, last: int | None) -> str:
+    """`having` is a result of `filter_query` with only conditions."""
+    if not filter:
+        raise ValueError("a search needs where or contains")
+    query = f"prefix={quote(prefix, safe='')}{filter}{having.replace('&where=', '&having=')}"
+    query += "" if join is None else f"&join={quote(join, safe='')}"
+    return query + ("" if last is None else f"&last={checked_count('last', last)}")
+
+
+def times_query(at: Time, until: Time) -> str:
+    query = ""
+    for name, given in (("at", at), ("until", until)):
+        if given is not None:
+            if not isinstance(time := events.parse_position(given), datetime):
+                raise ValueError(f"{name} of a search or list is a time, not {given!r}: each stream has its own offsets")
+            query += f"&{name}={to_ms(time)}"
+    return query
+
+
+async def search(session: Session, bucket: str, query: str, limit: int | None) -> AsyncGenerator[list[Event], None]:
+    searched: set[str] = set()
+    after = ""
+    while limit != 0:
+        size = "" if limit is None else f"&limit={min(limit, MATCHES_MAX)}"
+        answer = await session.ask("GET", f"{bucket}?{query}{size}" + (f"&after={quote(after, safe='')}" if after else ""))
+        is_complete = not has_more(answer.headers)
+        found, damage = matches(answer.body, searched)
+        yield found
+        if damage:
+            raise damage
+        if is_complete:
+            return
+        if after == (after := answer.header("stream-next-page")):
+            raise malformed("the search does not advance")
+        limit = None if limit is None else max(limit - len(found), 0)
+
+
+def matches(body: bytes, searched: set[str]) -> tuple[list[Event], TrimmedError | None]:
+    """The new matches of a page up to the first error. `searched` has the streams whose lines came at their regular place."""
+    found: list[Event] = []
+    with parsing("match"):
+        for record in map(json.loads, body.splitlines()):
+            stream = record["stream"]
+            if not record.get("maybe_repeated"):
+                searched.add(stream)
+            elif stream in searched:
+                continue
+            if code := record.get("error"):
+                message = f"the stream {stream} cannot be searched from {record['offset']} to {record['next']} ({code})"
+                return found, TrimmedError(message, code=code)
+            found.append(events.from_record(record, stream))
+            found[-1].joined = record.get("joined")
+    return found, None
+
+
+def checked_count(name: str, count: int) -> int:
+    if not isinstance(count, int) or isinstance(count, bool):
+        raise TypeError(f"{name} is a number of events, not {type(count).__name__}")
+    if count < 1:
+        raise ValueError(f"{name} must be at least 1, not {count}")
+    return count

@@ -1,0 +1,1 @@
+"""Changes to streams: appends, shared requests, the queues of writers, attributes, timers and keepalive."""
