@@ -19,6 +19,7 @@ from typing import Any, Literal, TypeVar
 from ..aio import AsyncUrsula
 from ..aio_stream import AsyncStream, Shared
 from ..sync import Ursula
+from ..transport.cancellation import shield_cleanup
 from ..transport.errors import NotFoundError, UrsulaError
 from ..transport.portal import portal
 from ..transport.session import IS_IN_RUN
@@ -186,7 +187,8 @@ class Connection:
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Waits for the result in any event loop. A cancellation reaches the coroutine."""
-        return await asyncio.wrap_future(_context_of_run().run(portal.submit, work))
+        with shield_cleanup():
+            return await asyncio.wrap_future(_context_of_run().run(portal.submit, work))
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
         """Returns at once. The coroutine reports its own errors."""

@@ -1,8 +1,48 @@
-"""What the library does when a task is cancelled."""
+"""Lets the cleanup after a cancellation run, whether asyncio or AnyIO has cancelled the task.
+
+asyncio raises `CancelledError` once, so `await writer.finish()` in a `finally` works. AnyIO, with which Starlette cancels the route
+of a closed page, raises it again at every `await` until the task has left the cancelled scope. Only a shielded scope stops that.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import math
+import sys
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from typing import Any
+
+# How long messages are still sent after a cancellation.
+LAST_ATTEMPT_SECONDS = 3.0
+
+NO_SHIELD = nullcontext()
+
+
+def shield_cleanup(seconds: float | None = None) -> AbstractContextManager[None]:
+    """Holds off a cancellation by AnyIO for some time, but only in code that already handles one. The block must not `yield`.
+
+    Any other call must stay cancellable, or a loop of such calls would never end.
+    """
+    if not isinstance(sys.exc_info()[1], (asyncio.CancelledError, GeneratorExit)):
+        return NO_SHIELD
+
+    # A program that has not imported AnyIO has no scopes, so the library need not depend on it.
+    anyio = sys.modules.get("anyio")
+    if anyio is None or anyio.current_effective_deadline() > -math.inf:
+        return NO_SHIELD
+
+    return shield_for(anyio.CancelScope(shield=True), seconds or LAST_ATTEMPT_SECONDS)
+
+
+@contextmanager
+def shield_for(scope: Any, seconds: float) -> Iterator[None]:
+    lowering = asyncio.get_running_loop().call_later(seconds, setattr, scope, "shield", False)
+    try:
+        with scope:
+            yield
+    finally:
+        lowering.cancel()
 
 
 def uncancel() -> None:

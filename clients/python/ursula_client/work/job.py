@@ -14,10 +14,9 @@ from urllib.parse import quote
 
 from ..read.events import Event
 from ..read.reader import Reader
-from ..transport.cancellation import uncancel
+from ..transport.cancellation import LAST_ATTEMPT_SECONDS, uncancel
 from ..transport.errors import FencedError, NotFoundError, TrimmedError, UrsulaError, log
 from ..transport.session import Session
-from ..write.outbox import LAST_ATTEMPT_SECONDS
 from .event import Delivery, LeasedEvent
 from .interrupts import Interrupts, Watch
 from .lease import Lease, Link

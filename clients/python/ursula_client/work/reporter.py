@@ -13,10 +13,10 @@ import time
 from typing import Protocol
 
 from ..transport import retries
+from ..transport.cancellation import LAST_ATTEMPT_SECONDS
 from ..transport.errors import log
 from ..transport.retries import Failure
 from ..transport.session import Session
-from ..write.outbox import LAST_ATTEMPT_SECONDS
 from . import renewals
 from .lease import Lease, Report
 from .renewals import Result

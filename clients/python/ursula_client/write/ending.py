@@ -9,9 +9,10 @@ import threading
 from collections.abc import Awaitable, Callable
 
 from ..transport import generation
+from ..transport.cancellation import LAST_ATTEMPT_SECONDS
 from ..transport.session import Session
 from . import losses
-from .outbox import LAST_ATTEMPT_SECONDS, Outbox, busy, reports
+from .outbox import Outbox, busy, reports
 
 # How long the end of the program waits for messages that are not stored yet.
 EXIT_SECONDS = 60.0

@@ -17,7 +17,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, replace
 
 from ..transport import generation
-from ..transport.cancellation import uncancel
+from ..transport.cancellation import LAST_ATTEMPT_SECONDS, shield_cleanup, uncancel
 from ..transport.encoding import body_of
 from ..transport.errors import UnavailableError, UrsulaError, log, result_of
 from ..transport.media import is_json, is_text
@@ -33,8 +33,6 @@ from .wire import REQUEST_BYTES, Append, Result, Stored
 BUFFER_BYTES = 8 << 20
 # The messages of a batch with their commas. The body also has two brackets.
 BATCH_BYTES = REQUEST_BYTES - 2
-# How long messages are still sent after a cancellation.
-LAST_ATTEMPT_SECONDS = 3.0
 
 # The outboxes with messages that are not stored yet, for the end of their client or of the program.
 busy: set[Outbox] = set()
@@ -166,7 +164,8 @@ class Outbox:
     async def wait(self, future: Future[str]) -> str:
         """The result of a future of this outbox."""
         try:
-            return await asyncio.wrap_future(future)
+            with shield_cleanup():
+                return await asyncio.wrap_future(future)
         except BaseException as error:
             self._leave(future, error)
             raise

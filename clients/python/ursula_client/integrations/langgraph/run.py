@@ -11,6 +11,7 @@ from contextlib import suppress
 
 from langchain_core.messages import BaseMessage
 
+from ...transport.cancellation import shield_cleanup
 from ...transport.errors import ClosedError, ConflictError, UrsulaError, log
 from ...transport.media import JSON
 from ...transport.portal import portal
@@ -88,7 +89,8 @@ class Run:
 
     async def end_async(self, error: BaseException | None) -> None:
         if not sys.is_finalizing():
-            await asyncio.wait([ended := asyncio.wrap_future(self.stop(error))], timeout=patience_after(error))
+            with shield_cleanup():
+                await asyncio.wait([ended := asyncio.wrap_future(self.stop(error))], timeout=patience_after(error))
             if error is None:
                 ended.result()
 

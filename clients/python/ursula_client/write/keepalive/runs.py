@@ -14,11 +14,11 @@ import weakref
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from ...transport.cancellation import LAST_ATTEMPT_SECONDS
 from ...transport.encoding import Encoder
 from ...transport.errors import UnavailableError, UrsulaError
 from ...transport.portal import portal
 from .. import attributes, ending, timers
-from ..outbox import LAST_ATTEMPT_SECONDS
 from ..target import Target
 from .renewal import ABANDONED, FINAL_CODES, ID, RETRY_SECONDS, Keepalive
 
