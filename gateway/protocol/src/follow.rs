@@ -1,9 +1,9 @@
-//! GET of a bucket with `live=sse`: one connection follows many streams.
+//! A bucket with `live=sse`: one connection follows many streams. A `POST` names them in its body, because proxies refuse long URLs.
 
 pub mod events;
 mod position;
 
-use http::HeaderMap;
+use http::{HeaderMap, Method};
 use ursula_common::limits::SELECTED_MAX;
 use ursula_common::selection::Part;
 use ursula_common::{BucketName, Millis, Selection, StreamName};
@@ -15,11 +15,16 @@ use crate::{Filter, ProtocolError, at, query, sse};
 use events::EventChoice;
 pub use position::{FollowPosition, Origin, SearchProgress};
 
+/// The most bytes of a body with names.
+pub const NAMES_BYTES_MAX: usize = 64 << 10;
+
 /// The head of a request that follows many streams.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FollowParts {
     /// The streams.
     pub selection: Selection,
+    /// Whether the body selects further streams.
+    pub takes_body: bool,
     /// Their events.
     pub choice: EventChoice,
     /// Where the events begin.
@@ -49,9 +54,31 @@ impl FollowParts {
         self.selection.parts().iter().all(|part| part.is_name)
     }
 
+    /// Adds the streams that a body selects, which has the form of a query.
+    ///
+    /// # Errors
+    /// If it has no names or prefixes, too many, or anything else.
+    pub fn select_from(&mut self, body: &[u8]) -> Result<(), ProtocolError> {
+        let wrong = || invalid("stream", "and prefix must be the only content of the body, as in stream=a&stream=b");
+        let text = str::from_utf8(body).map_err(|_| wrong())?.trim_ascii_end();
+        let mut parts = selected(Some(text))?;
+        if parts.is_empty() || query::has_other(Some(text), &["stream", "prefix"]) {
+            return Err(wrong());
+        }
+
+        parts.extend_from_slice(self.selection.parts());
+        self.selection = selection(self.selection.bucket().clone(), parts)?;
+        Ok(())
+    }
+
     /// Parses a query that has `live`.
-    pub(crate) fn parse(bucket: BucketName, text: Option<&str>, headers: &HeaderMap) -> Result<Self, ProtocolError> {
-        let (mut parts, mut from, mut last_event) = (Vec::new(), None, None);
+    pub(crate) fn parse(
+        method: &Method,
+        bucket: BucketName,
+        text: Option<&str>,
+        headers: &HeaderMap,
+    ) -> Result<Self, ProtocolError> {
+        let (mut from, mut last_event) = (None, None);
         for (name, value) in query::pairs(text) {
             match name {
                 "live" if value == "sse" => {}
@@ -62,8 +89,6 @@ impl FollowParts {
                 "after" if value == "start" => from = Some(FollowFrom::Start),
                 "after" => from = Some(FollowFrom::Event(value.into_owned())),
                 "at" => from = Some(FollowFrom::Time(at::parse(&value)?)),
-                "stream" => parts.push(Part::name(StreamName::parse(&value)?.as_str())),
-                "prefix" => parts.push(Part::prefix(value)),
                 "limit" | "last" | "before" | "until" => {
                     return Err(invalid(name, "cannot be used while many streams are followed"));
                 }
@@ -72,12 +97,14 @@ impl FollowParts {
                 _ => {}
             }
         }
-        if parts.len() > SELECTED_MAX {
-            return Err(invalid("stream", "must be given at most 4096 times: use a prefix"));
-        }
-        if parts.is_empty() {
+
+        let takes_body = method == Method::POST;
+        let mut parts = selected(text)?;
+        if parts.is_empty() && !takes_body {
             parts.push(Part::prefix(""));
         }
+        let selection = selection(bucket, parts)?;
+
         // A browser that reconnects repeats its first URL and adds the header, or a polyfill adds a parameter.
         let header = headers::single(headers, LAST_EVENT_ID)?.filter(|seen| !seen.is_empty());
         let mut reconnect = Reconnect::No;
@@ -92,11 +119,36 @@ impl FollowParts {
                 };
             }
         }
-        let selection = Selection::new(bucket, parts);
+
         let choice = EventChoice { filter: Filter::parse(text)?, has_attributes: query::flag(text, "attributes")? };
         let heartbeat = sse::Heartbeat::parse(text)?;
-        Ok(FollowParts { selection, choice, from: from.unwrap_or(FollowFrom::Now), reconnect, heartbeat })
+        Ok(FollowParts { selection, takes_body, choice, from: from.unwrap_or(FollowFrom::Now), reconnect, heartbeat })
     }
+}
+
+/// The names and prefixes of a query.
+fn selected(text: Option<&str>) -> Result<Vec<Part>, ProtocolError> {
+    let mut parts = Vec::new();
+    for (name, value) in query::pairs(text) {
+        match name {
+            "stream" => parts.push(Part::name(StreamName::parse(&value)?.as_str())),
+            "prefix" => parts.push(Part::prefix(value)),
+            _ => {}
+        }
+    }
+    Ok(parts)
+}
+
+fn selection(bucket: BucketName, parts: Vec<Part>) -> Result<Selection, ProtocolError> {
+    if parts.len() > SELECTED_MAX {
+        return Err(invalid("stream", "must be given at most 4096 times: use a prefix"));
+    }
+    Ok(Selection::new(bucket, parts))
+}
+
+/// Refuses a body beyond [`NAMES_BYTES_MAX`].
+pub fn too_many_names() -> ProtocolError {
+    invalid("stream", "must be in a body of at most 64 KiB: use a prefix")
 }
 
 #[cfg(test)]

@@ -41,9 +41,13 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
         check_framing(headers)?;
     }
     let is_about_streams = || ["live", "list", "where", "contains"].iter().any(|name| query::has(uri.query(), name));
+    let is_live = || query::has(uri.query(), "live");
     let route = match route(uri.path()) {
         // The streams of the default bucket can be followed, listed and searched at the address under which they are read.
         Err(_) if method == Method::GET && path::is_mount(uri.path()) && is_about_streams() => {
+            Route::Bucket(BucketName::default_bucket())
+        }
+        Err(_) if method == Method::POST && path::is_mount(uri.path()) && is_live() => {
             Route::Bucket(BucketName::default_bucket())
         }
         // The paths of the console name nothing else, so other requests pay nothing for them.
@@ -66,9 +70,13 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
         Route::Bucket(name) => match *method {
             Method::PUT => CreateBucketParts::parse(name, headers).map(Request::CreateBucket),
             Method::PATCH => Ok(Request::ChangeBucket(name, bucket::change(headers)?)),
-            Method::GET if query::has(uri.query(), "live") => {
-                FollowParts::parse(name, uri.query(), headers).map(Request::Follow)
+            Method::GET | Method::POST if is_live() => {
+                FollowParts::parse(method, name, uri.query(), headers).map(Request::Follow)
             }
+            Method::POST => Err(query::invalid(
+                "live",
+                "is needed in a POST to a bucket, which follows many streams: to append, send it to /<bucket>/<name>",
+            )),
             Method::GET => describe_or_list(name, uri.query()),
             Method::HEAD => Ok(Request::DescribeBucket(name)),
             Method::DELETE => Ok(Request::DeleteBucket(name)),

@@ -11,7 +11,7 @@ fn parse(query: &str, last: Option<&str>, accept: &str) -> Result<FollowParts, P
     let bucket = BucketName::parse("logs").expect("a name");
     let mut headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_str(accept).expect("a value"))]);
     headers.extend(last.map(|last| (LAST_EVENT_ID, HeaderValue::from_str(last).expect("a value"))));
-    FollowParts::parse(bucket, Some(query), &headers)
+    FollowParts::parse(&Method::GET, bucket, Some(query), &headers)
 }
 
 fn selected(query: &str) -> Vec<(String, bool)> {
@@ -77,4 +77,24 @@ fn refuses_what_has_no_meaning_for_many_streams() {
     let many = |count: usize| format!("live=sse{}", (0..count).map(|i| format!("&stream={i}")).collect::<String>());
     assert_eq!(selected(&many(SELECTED_MAX)).len(), SELECTED_MAX);
     assert!(parse(&many(SELECTED_MAX + 1), None, "*/*").is_err());
+}
+
+#[test]
+fn a_post_selects_the_streams_of_its_body() {
+    let select = |query: &str, body: &str| {
+        let bucket = BucketName::parse("logs").expect("a name");
+        let mut parts = FollowParts::parse(&Method::POST, bucket, Some(query), &HeaderMap::new())?;
+        parts.select_from(body.as_bytes()).map(|()| parts.selection)
+    };
+    let of_get = |query| parse(query, None, "*/*").map(|parts| parts.selection);
+
+    assert_eq!(select("live=sse", "stream=a%2Fb&stream=c+d\r\n"), of_get("live=sse&stream=a/b&stream=c%20d"));
+    assert_eq!(select("live=sse&prefix=x", "stream=a"), of_get("live=sse&prefix=x&stream=a"));
+
+    for wrong in ["", r#"{"stream":["a"]}"#, "stream=a&after=start", "stream=a&streams=b", &"stream=a&".repeat(4097)] {
+        assert!(
+            matches!(select("live=sse", wrong), Err(ProtocolError::InvalidQuery { name: "stream", .. })),
+            "{wrong}"
+        );
+    }
 }

@@ -50,6 +50,7 @@ async fn handle_any(
         Ok(Request::PatchAttributes(_) | Request::MultiAppend(_) | Request::Otlp(_)) => true,
         Ok(Request::SetTimer(_) | Request::RenewTimer(_) | Request::Delete(_) | Request::Trim(..)) => true,
         Ok(Request::Control(parts)) if parts.takes_body() => true,
+        Ok(Request::Follow(parts)) if parts.takes_body => true,
         _ => skip_body(gateway, caller, &head.headers, std::mem::take(&mut body)).await,
     };
     let answer = match parsed {
@@ -73,7 +74,7 @@ async fn handle_any(
         Ok(Request::SetTimer(parts)) => respond_with(Box::pin(timers::set(gateway, parts, &head, body)).await),
         Ok(Request::CancelTimer(parts)) => respond_with(timers::cancel(gateway, &parts).await),
         Ok(Request::RenewTimer(parts)) => respond_with(timers::renew(gateway, &parts, &head, body).await),
-        Ok(Request::Follow(parts)) => respond_with(follow::events(gateway, parts, caller).await),
+        Ok(Request::Follow(parts)) => respond_with(follow::events(gateway, parts, caller, body).await),
         Ok(Request::Create(parts)) => respond_with(streams::create(gateway, parts, caller, &head, body).await),
         Ok(Request::Append(parts)) => respond_with(streams::append(gateway, parts, &head, body).await),
         Ok(Request::MultiAppend(parts)) => respond_with(multi_append::serve(gateway, parts, caller, &head, body).await),

@@ -9,12 +9,13 @@ use tokio::time::timeout;
 use ursula_common::error::Retry;
 use ursula_common::{Error, Millis, Selection};
 use ursula_protocol::follow::events::{Events, Skipped};
-use ursula_protocol::follow::{FollowFrom, FollowParts, FollowPosition, Origin};
+use ursula_protocol::follow::{FollowFrom, FollowParts, FollowPosition, NAMES_BYTES_MAX, Origin, too_many_names};
 use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{Format, ProtocolError, Reconnect};
 
-use super::answer::Answer;
+use super::answer::{Answer, HandlerError};
 use super::event_stream::{self, End, EventSink, reconnect_delay};
+use super::upload;
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::live::changes::{Reader, Start};
@@ -23,11 +24,14 @@ use crate::live::changes::{Reader, Start};
 const FEEDS_WAIT: Duration = Duration::from_secs(1);
 
 /// Follows the selected streams that the caller can read.
-pub(super) async fn events(gateway: &Arc<App>, parts: FollowParts, caller: &Caller) -> Answer<Body> {
+pub(super) async fn events(gateway: &Arc<App>, mut parts: FollowParts, caller: &Caller, body: Body) -> Answer<Body> {
+    if parts.takes_body {
+        select_from_body(gateway, &mut parts, caller, body).await?;
+    }
     if let Reconnect::AfterEnd { is_polyfill } = parts.reconnect {
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
-    let FollowParts { selection, choice, from, reconnect, heartbeat } = parts;
+    let FollowParts { selection, choice, from, reconnect, heartbeat, .. } = parts;
     if let Some(answer) = event_stream::turn_away(gateway, heartbeat, reconnect) {
         return answer;
     }
@@ -63,6 +67,24 @@ pub(super) async fn events(gateway: &Arc<App>, parts: FollowParts, caller: &Call
     // Not an `async fn`, whose future would contain the reader a second time.
     let source = |mut sink| async move { send_changes(&mut sink, &mut reader, opening).await };
     Ok(event_stream::respond(gateway, admission, heartbeat, DataKind::Text, Format::Records, source))
+}
+
+/// Adds the streams of the body. That has the limit of a request head, so it needs no share of the memory for uploads, which
+/// the readers of a public bucket must not take from its writers.
+async fn select_from_body(
+    gateway: &App,
+    parts: &mut FollowParts,
+    caller: &Caller,
+    body: Body,
+) -> Result<(), HandlerError> {
+    let names = upload::read_short(NAMES_BYTES_MAX, body, gateway.config.body_timeout()).await?;
+    parts.select_from(&names.ok_or_else(|| HandlerError::from(too_many_names()).closing())?)?;
+
+    // The head has shown no prefix, and a public bucket does not reveal its names.
+    if matches!(caller, Caller::Public(_)) && !parts.is_by_name() {
+        return Err(ProtocolError::TokenMissing.into());
+    }
+    Ok(())
 }
 
 /// The response to a request that fails now. An `EventSource` that reconnects shows no status to its program, and would give up

@@ -37,6 +37,16 @@ pub(super) async fn read(budget: &Budget, body: Body, time: Duration) -> Result<
     if body.has_more() { Err(HandlerError::from(ProtocolError::BodyTooLarge).closing()) } else { Ok(whole) }
 }
 
+/// Reads a whole body that needs no shared budget. `None` if it is longer than `bytes_max`.
+///
+/// # Errors
+/// Those of [`BodyReader::next`].
+pub(super) async fn read_short(bytes_max: usize, body: Body, time: Duration) -> Result<Option<Bytes>, HandlerError> {
+    let mut body = BodyReader::new(&Budget::new(bytes_max), body, time);
+    let whole = body.next(bytes_max).await?;
+    Ok((!body.has_more()).then_some(whole.bytes))
+}
+
 /// Reads a body in pieces. If a part of the body stays unread, the connection has to be closed.
 pub(super) struct BodyReader {
     budget: Budget,

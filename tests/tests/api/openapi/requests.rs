@@ -368,6 +368,8 @@ fn finds() -> Vec<Request> {
         in_bucket("list&delimiter=/"),
         in_bucket("contains=L&ignore-case=true&join=none&having=!/b&last=1&until=2100-01-31T12:00:00Z&limit=1"),
         request("describeBucket", "/shop?live=sse&attributes=true&heartbeat=idle", 204).with("Last-Event-ID: end"),
+        request("followStreams", "/shop?live=sse", 204).with("Last-Event-ID: end").body("stream=old"),
+        request("followStreams", "/missing?live=sse", 404).body("stream=old"),
     ];
     requests.extend(on_attributes("missing", 404));
     requests
