@@ -1314,6 +1314,29 @@ paths:
         "404": { $ref: "#/components/responses/NotFound" }
         4XX: { $ref: "#/components/responses/InvalidRequest" }
         5XX: { $ref: "#/components/responses/Failure" }
+    post:
+      operationId: followStreams
+      tags: [Buckets]
+      summary: Follow many streams whose names are too long for a URL
+      description: Takes the other parameters and headers of `GET` with `live`, and has the same response.
+      parameters:
+        - { name: live, in: query, required: true, schema: { type: string, enum: [sse] } }
+        - { name: Last-Event-ID, in: header, schema: { type: string } }
+      requestBody:
+        description: The parameters `stream` and `prefix`, in at most 64 KiB.
+        required: true
+        content: { application/x-www-form-urlencoded: { schema: { type: string } } }
+      responses:
+        "204":
+          description: The client has received the last event.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+        2XX:
+          description: The events of the streams.
+          content: { text/event-stream: { schema: { type: string } } }
+        "404": { $ref: "#/components/responses/NotFound" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
     head:
       operationId: checkBucket
       tags: [Buckets]
@@ -2592,5 +2615,6 @@ components:
             current_holder: { type: string, description: The worker that has the lease of a subscription. }
             generation: { type: integer, description: The generation of its wake. }
             forks: { type: array, items: { type: string }, description: "Forks that keep streams from being erased, as `bucket/stream`." }
+            namesake: { type: string, description: "The stream that the reader of a missing one may mean, as `bucket/stream`." }
             earliest_offset: { $ref: "#/components/schemas/Offset" }
             snapshot_offset: { $ref: "#/components/schemas/Offset" }

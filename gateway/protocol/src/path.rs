@@ -62,7 +62,7 @@ pub enum Route {
 pub const ROUTES: [(&str, &str); 36] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
-    ("/{bucket}", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS"),
+    ("/{bucket}", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"),
     ("/{bucket}/{stream}", "GET, HEAD, PUT, POST, DELETE, OPTIONS"),
     ("/{bucket}/{stream}/snapshot", "GET, HEAD, OPTIONS"),
     ("/{bucket}/{stream}/snapshot/{offset}", "GET, HEAD, PUT, DELETE, OPTIONS"),
@@ -191,6 +191,11 @@ pub(crate) fn stream_key(bucket: &BucketName, name: &str) -> Result<StreamKey, P
 /// Whether a path is the mount itself, which names no stream.
 pub(crate) fn is_mount(path: &str) -> bool {
     path.strip_prefix('/').and_then(below_mount) == Some("")
+}
+
+/// Whether a path leaves the choice of the bucket to the server.
+pub(crate) fn is_below_mount(path: &str) -> bool {
+    path.strip_prefix('/').and_then(below_mount).is_some()
 }
 
 /// What follows a mount in a path without its first slash.

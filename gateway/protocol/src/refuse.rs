@@ -15,7 +15,7 @@ use crate::headers::{
 };
 use crate::rejection::CODINGS;
 use crate::response::{self, JSON, NO_STORE, TRUE};
-use crate::{Context, ProtocolError, etag, status};
+use crate::{Context, Namesake, ProtocolError, etag, status};
 
 #[derive(Serialize)]
 struct Body<'a> {
@@ -37,6 +37,9 @@ pub(crate) struct Detail<'a> {
     /// The forks that keep streams from being erased.
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     forks: &'a [String],
+    /// The stream that the reader of a missing one may mean, as `bucket/stream`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    namesake: Option<String>,
     /// The worker that has claimed a subscription, and its generation.
     #[serde(skip_serializing_if = "Option::is_none")]
     current_holder: Option<&'a str>,
@@ -54,6 +57,7 @@ struct Parts {
     /// More specific than that of the cause.
     message: Option<String>,
     forks: Vec<String>,
+    namesake: Option<Namesake>,
 }
 
 #[derive(Debug)]
@@ -96,7 +100,7 @@ impl Refusal {
     }
 
     fn new(cause: Cause) -> Refusal {
-        Refusal(Box::new(Parts { cause, message: None, forks: Vec::new() }))
+        Refusal(Box::new(Parts { cause, message: None, forks: Vec::new(), namesake: None }))
     }
 
     pub(crate) fn with_message(mut self, message: String) -> Refusal {
@@ -107,6 +111,13 @@ impl Refusal {
     pub(crate) fn with_forks(mut self, forks: Vec<String>) -> Refusal {
         self.0.forks = forks;
         self
+    }
+
+    /// Points from a missing stream or bucket to the stream that the client may mean. The usual advice would create another one.
+    pub fn point_to(&mut self, namesake: Namesake) {
+        let missing = if self.error() == Some(&Error::BucketNotFound) { "bucket" } else { "stream" };
+        self.0.message = Some(format!("the {missing} does not exist, but {}", namesake.advice()));
+        self.0.namesake = Some(namesake);
     }
 
     /// The error of the cluster, unless the gateway itself has refused the request.
@@ -203,6 +214,7 @@ impl Refusal {
         };
         let mut detail =
             Detail { code: self.code(), message: self.message(), retry, forks: &self.0.forks, ..Detail::default() };
+        detail.namesake = self.0.namesake.as_ref().map(|Namesake(key)| format!("{}/{}", key.bucket, key.name.as_str()));
         match &self.0.cause {
             Cause::Cluster(Error::OffsetGone { earliest, snapshot }, _) => {
                 detail.earliest_offset = Some(earliest.to_string());

@@ -29,6 +29,9 @@ const TEMPORARY = new Set([429, 502, 503, 504])
 
 /** The server has refused a request, or could not be reached (status 0). */
 export class ApiError extends Error {
+  /** The stream that the reader of a missing one may mean, as `bucket/stream`. */
+  namesake = ""
+
   /** @param {number} status @param {string} code @param {string} message @param {number} retryAfterMs */
   constructor(status, code, message, retryAfterMs = 0) {
     super(message)
@@ -49,7 +52,9 @@ export class ApiError extends Error {
     }
     const reason = /error_description="([^"]*)"/.exec(headers?.get("www-authenticate") ?? "")?.[1]
     const message = error?.message ?? reason ?? `the server answered with status ${status}`
-    return new ApiError(status, error?.code ?? "", message, Number(headers?.get("retry-after")) * 1000 || 0)
+    const refusal = new ApiError(status, error?.code ?? "", message, Number(headers?.get("retry-after")) * 1000 || 0)
+    refusal.namesake = error?.namesake ?? ""
+    return refusal
   }
 }
 

@@ -1,13 +1,11 @@
-// Points from an absent stream to the one that the user probably means. `PUT /demo/hello` creates `hello` in the bucket `demo`
-// if that exists, while `/v1/stream/demo/hello` is the stream `demo/hello` in the bucket `default`.
+// Points from an absent stream to its namesake in another bucket, which the gateway names when it refuses a read.
 
+import { ApiError } from "../api/server.js"
 import { Stream } from "../api/stream.js"
 import { detach } from "../lib/tasks.js"
 import { div, h, render, span } from "../ui/dom.js"
 import { streamLink } from "../ui/links.js"
 import { userText } from "../ui/parts.js"
-
-const DEFAULT_BUCKET = "default"
 
 /**
  * An element that stays empty unless the other stream exists. Each call sends a request, so keep the element out of `render`.
@@ -16,28 +14,15 @@ const DEFAULT_BUCKET = "default"
  */
 export function elsewhere({ server, signal }, absent) {
   const element = div("elsewhere")
-  const other = otherReading(absent)
-  if (!other) return element
+  const read = async () => server.send({ path: new Stream(server, absent.bucket, absent.name).path, query: { limit: "1" }, isOptional: true }, signal)
 
-  const look = async () => {
-    const { path } = new Stream(server, other.bucket, other.name)
-    await server.send({ path, method: "HEAD", isOptional: true }, signal)
+  detach(read(), (error) => {
+    if (!(error instanceof ApiError) || !error.namesake) return
 
-    const name = h("a", { href: streamLink(other) }, userText(other.name))
-    const bucket = h("strong", {}, userText(other.bucket))
-    render(element, div("callout", span("", "The bucket ", bucket, " has a stream ", name, ".")))
-  }
-
-  // The other stream is absent too, or the token may not see it.
-  detach(look(), () => undefined)
+    const [bucket = "", ...folders] = error.namesake.split("/")
+    const name = folders.join("/")
+    const link = h("a", { href: streamLink({ bucket, name }) }, userText(name))
+    render(element, div("callout", span("", "The bucket ", h("strong", {}, userText(bucket)), " has a stream ", link, ".")))
+  })
   return element
-}
-
-/** The same path, with its first segment as a bucket instead of a folder, or the reverse. @param {{ bucket: string, name: string }} stream */
-function otherReading({ bucket, name }) {
-  if (bucket !== DEFAULT_BUCKET) return { bucket: DEFAULT_BUCKET, name: `${bucket}/${name}` }
-
-  const slash = name.indexOf("/")
-  if (slash < 0) return undefined
-  return { bucket: name.slice(0, slash), name: name.slice(slash + 1) }
 }

@@ -69,7 +69,7 @@ impl Caller {
         self.permit_on(Permission::Read, &key.bucket, key.name.as_str()).is_ok()
     }
 
-    /// Whether the client may learn the name of the source of a fork. A public bucket does not reveal its names.
+    /// Whether the client may learn the name of another stream, such as the source of a fork. A public bucket does not reveal its names.
     pub(crate) fn may_name(&self, source: &StreamKey) -> bool {
         !matches!(self, Caller::Public(_)) && self.may_read(source)
     }

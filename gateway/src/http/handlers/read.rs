@@ -17,9 +17,9 @@ use tower::{ServiceExt, service_fn};
 use tower_http::compression::predicate::{NotForContentType, Predicate, SizeAbove};
 use tower_http::compression::{Compression, CompressionLevel};
 use ursula_common::budget::Budget;
-use ursula_protocol::{Live, ReadParts};
+use ursula_protocol::{Live, Namesake, ReadParts};
 
-use super::answer::{Answer, respond_with};
+use super::answer::{Answer, HandlerError, respond_with};
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::quotas::RequestQuotas;
@@ -35,21 +35,31 @@ const GZIP_BYTES: usize = 512 << 10;
 /// For gzip and zstd. Higher levels take several times as long, and gain little on events.
 const LEVEL: CompressionLevel = CompressionLevel::Precise(2);
 
-/// Serves every kind of read. Bodies are compressed if the client accepts that, but not events, which a compressor
-/// would delay.
+/// Serves every kind of read.
 pub(super) async fn serve(
     gateway: &Arc<App>,
     parts: ReadParts,
     caller: &Caller,
     head: http::request::Parts,
 ) -> Answer<Body> {
+    let key = parts.key.clone();
+    let mut answer = read(gateway, parts, caller, head).await;
+
+    if let Err(HandlerError { refusal, .. }) = &mut answer {
+        Box::pin(missing::add_advice(gateway, refusal, caller, &key)).await;
+    }
+    answer
+}
+
+/// Bodies are compressed if the client accepts that, but not events, which a compressor would delay.
+async fn read(gateway: &Arc<App>, parts: ReadParts, caller: &Caller, head: http::request::Parts) -> Answer<Body> {
     parts.check_until(gateway.clock.system_time())?;
     let quotas: Option<RequestQuotas> = head.extensions.get().cloned();
     if parts.live == Live::Sse {
-        let (session, outlet) = (ReadSession::new(gateway, parts, quotas), head.extensions.get().cloned());
-        return respond_with(
-            events::serve(session, gateway.access.admission(caller, gateway.clock.system_time()), outlet).await,
-        );
+        let namesake = Namesake::while_waiting(head.uri.path(), &parts.key).filter(|other| caller.may_name(&other.0));
+        let admission = gateway.access.admission(caller, gateway.clock.system_time());
+        let session = ReadSession::new(gateway, parts, quotas);
+        return respond_with(events::serve(session, admission, head.extensions.get().cloned(), namesake).await);
     }
 
     let share = head.headers.contains_key(ACCEPT_ENCODING).then(|| gateway.compressors.share(&parts.key.bucket));

@@ -244,3 +244,81 @@ fn a_token_for_other_streams_is_named_as_the_cause_whether_the_stream_exists_or_
         assert_eq!(server.ask(&token, "PUT", &path, &[], "").text(), missing.text());
     }
 }
+
+/// The status of a follower, and its response up to this text.
+fn follow_until(server: &Guarded, bearer: &str, request: (&str, &str, &str), end: &str) -> (u16, String) {
+    let (method, path, body) = request;
+    let headers = [("Authorization", bearer)];
+    let mut client = server.server.connect();
+    client.send_request(method, path, if bearer.is_empty() { &[] } else { &headers }, body);
+
+    let status = client.try_head(false).expect("a response").status;
+    let mut text = String::new();
+    while !text.contains(end)
+        && let Some(part) = client.body_part().expect("a body")
+    {
+        text += &String::from_utf8_lossy(&part);
+    }
+    (status, text)
+}
+
+#[test]
+fn names_in_a_body_need_the_permissions_of_those_in_a_query() {
+    let server = Guarded::start("");
+    server.must("PUT", "/open", &[("Bucket-Public", "true")], "");
+    server.must("PUT", "/open/news", &[], "1");
+    server.must("PUT", "/default/own/a", &[], "1");
+    let tenant = bearer(json!({ "bucket": "default", "prefix": "own/", "permissions": ["read"] }));
+    let follow = |bearer: &str, bucket: &str, body: &str| {
+        follow_until(&server, bearer, ("POST", &format!("{bucket}?live=sse&after=start"), body), "upToDate")
+    };
+
+    let longest = format!("{:&<65536}", "stream=own/a");
+    for bucket in ["/default", "/v1/stream"] {
+        assert!(follow(&tenant, bucket, &longest).1.contains(r#""stream":"own/a""#));
+    }
+    assert!(follow(&tenant, "/default", &format!("{longest}&")).1.contains("at most 64 KiB"));
+    assert_eq!(follow(&tenant, "/default", "stream=other").0, 403);
+    assert_eq!(follow("", "/default", "stream=own/a").0, 401);
+
+    for stranger in ["", &tenant] {
+        assert!(follow(stranger, "/open", "stream=news").1.contains(r#""stream":"news""#));
+        assert_eq!(follow(stranger, "/open", "stream=news&prefix=n").0, 401);
+    }
+}
+
+#[test]
+fn a_reader_learns_of_a_namesake_that_its_token_can_read() {
+    let server = Guarded::start("");
+    server.must("PUT", "/demo", &[], "");
+    server.must("PUT", "/demo/hello", &[], "1");
+    server.must("PUT", "/default/runs/1", &[], "1");
+    let namesake = |bearer: &str, path: &str| {
+        let refused = server.ask(bearer, "GET", path, &[], "");
+        assert_eq!(refused.status, 404);
+        serde_json::from_slice::<Value>(&refused.body).expect("JSON")["error"]["namesake"].take()
+    };
+
+    assert_eq!(namesake(&admin(), "/v1/stream/demo/hello"), "demo/hello");
+    assert_eq!(namesake(&admin(), "/runs/1"), "default/runs/1");
+    for path in ["/demo/demo/hello", "/v1/stream/demo/other", "/v1/stream/other/hello", "/runs/2"] {
+        assert_eq!(namesake(&admin(), path), Value::Null, "{path}");
+    }
+
+    let tenant = bearer(json!({ "bucket": "default", "permissions": ["read"] }));
+    assert_eq!(namesake(&tenant, "/v1/stream/demo/hello"), Value::Null);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_reader_that_waits_learns_of_a_namesake() {
+    let server = Guarded::start("");
+    server.must("PUT", "/demo", &[], "");
+    server.must("PUT", "/demo/hello", &[], "1");
+    let request = ("GET", "/v1/stream/demo/hello?live=sse&offset=-1&missing=wait", "");
+
+    let (_, text) = follow_until(&server, &admin(), request, "this name\n");
+
+    let hint = r#":hint=still waiting for the stream "demo/hello" in the bucket default, but the bucket demo has a stream "hello""#;
+    assert!(text.contains(hint), "{text}");
+}

@@ -4,7 +4,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use ursula_common::{Offset, pieces};
 use ursula_protocol::sse::{self, DataKind};
-use ursula_protocol::{Format, Reconnect, cursor, records};
+use ursula_protocol::{Format, Namesake, Reconnect, cursor, records};
 
 use super::missing::{await_stream, is_reported};
 use super::session::{Batch, ReadSession};
@@ -21,7 +21,12 @@ const ITEMS: usize = 1024;
 
 /// Sends stored and new records as server-sent events. An `EventSource` gives up after any status but 200, so
 /// transient errors are waited out within the response.
-pub(super) async fn serve(mut session: ReadSession, admission: Admission, outlet: Option<Outlet>) -> Answer<Body> {
+pub(super) async fn serve(
+    mut session: ReadSession,
+    admission: Admission,
+    outlet: Option<Outlet>,
+    namesake: Option<Namesake>,
+) -> Answer<Body> {
     if let Reconnect::AfterEnd { is_polyfill } = session.parts.reconnect {
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
     }
@@ -31,9 +36,9 @@ pub(super) async fn serve(mut session: ReadSession, admission: Admission, outlet
     }
     let first = match session.read().await {
         Err(error) if is_reported(&error, &session.parts) => return Err(error.into()),
-        first => Box::new(first),
+        first => first,
     };
-    let coverage = match &*first {
+    let coverage = match &first {
         Ok(Batch::Page(_, coverage)) => *coverage,
         Ok(Batch::Matches(_, matches)) => session.parts.last.map(|_| matches.coverage),
         Err(_) => None,
@@ -41,9 +46,10 @@ pub(super) async fn serve(mut session: ReadSession, admission: Admission, outlet
     let outlet = outlet.filter(|_| session.left.is_none() && !session.scans());
     let (gateway, Form { kind, format }) = (session.gateway.clone(), session.form);
     let lineage = session.lineage.clone();
+    let opening = Box::new(Opening { first, namesake });
     let mut response = event_stream::respond(&gateway, admission, heartbeat, kind, format, |sink| {
         let mut source = StreamSource { session, sink, outlet };
-        async move { source.run(first).await }
+        async move { source.run(opening).await }
     });
     coverage.inspect(|coverage| coverage.add_to(response.headers_mut(), &lineage));
     Ok(response)
@@ -57,10 +63,16 @@ struct StreamSource {
     outlet: Option<Outlet>,
 }
 
+/// What only the beginning of a response needs.
+struct Opening {
+    first: Result<Batch, SpanError>,
+    namesake: Option<Namesake>,
+}
+
 impl StreamSource {
     /// The futures that read batches are boxed, because this one is most of the memory of a reader that waits.
-    async fn run(&mut self, first: Box<Result<Batch, SpanError>>) -> Result<(), End> {
-        let mut reader = Box::pin(self.begin(first)).await?;
+    async fn run(&mut self, opening: Box<Opening>) -> Result<(), End> {
+        let mut reader = Box::pin(self.begin(opening)).await?;
         loop {
             self.follow(&mut reader).await?;
             drop(reader);
@@ -69,13 +81,14 @@ impl StreamSource {
     }
 
     /// Sends the stream from its first batch to the tail. Waits for the stream if it is not readable yet.
-    async fn begin(&mut self, first: Box<Result<Batch, SpanError>>) -> Result<Reader, End> {
-        let mut first = *first;
+    async fn begin(&mut self, opening: Box<Opening>) -> Result<Reader, End> {
+        let Opening { mut first, mut namesake } = *opening;
         let batch = loop {
             match first {
                 Ok(batch) => break batch,
                 Err(error) => {
-                    await_stream(&self.session.gateway, &mut self.sink, &mut self.session.parts, error).await?
+                    let ReadSession { gateway, parts, .. } = &mut self.session;
+                    await_stream(gateway, &mut self.sink, parts, error, namesake.take()).await?;
                 }
             }
             first = self.sink.wait(Box::pin(self.session.read())).await?;
