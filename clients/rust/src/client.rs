@@ -5,19 +5,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderValue, Method, Uri};
+use http::{HeaderValue, Uri};
 use hyper::body::Incoming;
 use rustls::ClientConfig;
-use serde::Deserialize;
 
-use crate::address::Address;
-use crate::error::code;
-use crate::request::{Repeat, Request, Response, encoded};
-use crate::stream::Appends;
-use crate::tls::TlsFiles;
-use crate::token::{self, Tokens};
+use crate::Error;
+use crate::transport::address::Address;
+use crate::transport::error::code;
+use crate::transport::order::CallOrder;
+use crate::transport::request::{Request, Response, encoded};
+use crate::transport::tls::TlsFiles;
+use crate::transport::token::{self, Tokens};
 use crate::transport::{Options, Transport};
-use crate::{Error, Follow, ManyEvents, Stream, Subscription};
 
 /// The bucket of `/v1/stream/`.
 const DEFAULT_BUCKET: &str = "default";
@@ -31,29 +30,8 @@ const FIRST_PATIENCE: Duration = Duration::from_secs(5);
 pub struct Client {
     transport: Transport,
     bucket: Option<Arc<str>>,
-    appends: Arc<Appends>,
+    order: Arc<CallOrder>,
     has_default_patience: bool,
-}
-
-/// One page of a list of streams.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Names {
-    /// The names, in the order of their bytes.
-    pub names: Vec<String>,
-    /// Where the list continues.
-    pub next: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct NamesBody {
-    streams: Vec<NameBody>,
-    next: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct NameBody {
-    name: String,
 }
 
 impl Client {
@@ -90,53 +68,6 @@ impl Client {
     #[must_use]
     pub fn without_renewal(&self) -> Client {
         Client { transport: self.transport.without_renewal(), ..self.clone() }
-    }
-
-    /// A stream, which may not exist yet.
-    pub fn stream(&self, name: &str) -> Stream {
-        Stream::new(self.clone(), name.into())
-    }
-
-    /// Follows many streams on one connection.
-    pub fn follow(&self, streams: Follow) -> ManyEvents {
-        ManyEvents::new(self.clone(), streams)
-    }
-
-    /// A subscription, which may not exist yet.
-    pub fn subscription(&self, id: &str) -> Subscription {
-        Subscription::new(self.clone(), id)
-    }
-
-    /// The names of all streams that begin with `prefix`, in the order of their bytes. [`Client::names`] returns them in pages.
-    ///
-    /// # Errors
-    /// Those of [`Client::names`].
-    pub async fn list(&self, prefix: &str) -> Result<Vec<String>, Error> {
-        let (mut names, mut after) = (Vec::new(), Some(String::new()));
-        while let Some(last) = after {
-            let page = self.names(prefix, &last).await?;
-            names.extend(page.names);
-            after = page.next;
-        }
-        Ok(names)
-    }
-
-    /// A page of the names of streams that begin with `prefix`, after the name `after`.
-    ///
-    /// # Errors
-    /// The bucket does not exist, the token does not permit it, or the server was away for too long.
-    pub async fn names(&self, prefix: &str, after: &str) -> Result<Names, Error> {
-        let path = format!("{}?list&prefix={}&after={}", self.bucket_path().await?, encoded(prefix), encoded(after));
-        let response = self.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
-        let NamesBody { streams, next } = serde_json::from_slice(&response.body).map_err(|error| {
-            Error::malformed(format!("the server did not return a list of streams: {error}; check the URL"))
-        })?;
-        if next.as_deref().is_some_and(|next| next <= after) {
-            return Err(Error::malformed(format!(
-                "the list of streams does not advance beyond {after:?}: check the URL"
-            )));
-        }
-        Ok(Names { names: streams.into_iter().map(|stream| stream.name).collect(), next })
     }
 
     /// Sends a request, with retries, and reads the whole response.
@@ -197,8 +128,8 @@ impl Client {
         Client { transport: self.transport.without_retries(), ..self.clone() }
     }
 
-    pub(crate) fn appends(&self) -> &Appends {
-        &self.appends
+    pub(crate) fn order(&self) -> &CallOrder {
+        &self.order
     }
 
     /// The bucket that the caller named beside the address.
@@ -308,7 +239,7 @@ impl ClientBuilder {
         };
         let transport = Transport::new(Address { url: base, bucket: self.bucket.clone() }, options);
         let has_default_patience = self.patience.is_none();
-        Ok(Client { transport, bucket: self.bucket, appends: Arc::new(Appends::new()), has_default_patience })
+        Ok(Client { transport, bucket: self.bucket, order: Arc::new(CallOrder::new()), has_default_patience })
     }
 }
 

@@ -12,57 +12,51 @@
 //!
 //! Depends on the protocol only, not on code of the server.
 
-mod address;
-mod attributes;
-mod bucket;
+// Each folder uses only those before it: `transport`, `write`, `read`, `admin`, `work`. They add the methods of the handles in
+// `client` and `stream`.
+mod admin;
 mod client;
-mod deleted;
-mod erasure;
-mod error;
-mod event;
-mod exact;
-mod filter;
-mod find;
-mod many;
-mod message;
-mod offset;
-mod reader;
+mod read;
 pub mod request;
 #[cfg(test)]
 mod scripted;
-mod snapshot;
-mod state;
 mod stream;
 mod subscription;
-mod time;
-mod timer;
-mod tls;
-mod token;
 mod transport;
-mod writer;
+mod work;
+mod write;
 
-pub use attributes::{Attributes, TaggedAttributes};
-pub use bucket::{Ack, BucketOptions, BucketSettings};
-pub use client::{Client, ClientBuilder, Names, base_url};
-pub use deleted::{DeletedPage, DeletedStream, UndeleteOptions};
-pub use erasure::{Erase, Erasure, SelectedStream};
-pub use error::{ConflictError, Error, ErrorKind};
-pub use event::{Event, EventData};
-pub use filter::Filter;
-pub use find::{Folder, Found, Last, LastOptions, List, Search, SearchProgress, StreamDetails};
-pub use many::{Follow, ManyEvents};
-pub use offset::{Offset, Position};
-pub use reader::{Content, ContentKind, Contents, Events};
-pub use snapshot::{Snapshot, SnapshotInfo};
-pub use state::{Difference, PathPart, State};
-pub use stream::{CreateOptions, Created, Folded, Info, Properties, Settings, Stream, TrimOptions};
-pub use subscription::{
-    DeadLetter, DeadLetters, EndOnError, ErrorPolicy, LastDeadLetter, Leases, LinkedStream, RetryOnError, Subscription,
-    SubscriptionInfo, SubscriptionOptions,
-};
-pub use timer::{PendingTimer, Timer, Timers};
-pub use tls::TlsProblem;
-pub use writer::{Progress, Writer, WriterOptions};
+pub use admin::bucket::{Ack, BucketOptions, BucketSettings};
+pub use admin::deleted::{DeletedPage, DeletedStream, UndeleteOptions};
+pub use admin::erasure::{Erase, Erasure, SelectedStream};
+pub use admin::removal::TrimOptions;
+pub use admin::subscription::SubscriptionOptions;
+pub use admin::subscription::info::{DeadLetter, DeadLetters, LastDeadLetter, Leases, LinkedStream, SubscriptionInfo};
+pub use client::{Client, ClientBuilder, base_url};
+pub use read::contents::{Content, Contents};
+pub use read::event::{Event, EventData};
+pub use read::events::Events;
+pub use read::filter::Filter;
+pub use read::folded::Folded;
+pub use read::found::Found;
+pub use read::info::{Info, Properties};
+pub use read::last::{Last, LastOptions};
+pub use read::list::{Folder, List, StreamDetails};
+pub use read::many::{Follow, ManyEvents};
+pub use read::names::Names;
+pub use read::search::{Search, SearchProgress};
+pub use read::snapshot::{Snapshot, SnapshotInfo};
+pub use read::state::{Difference, PathPart, State};
+pub use stream::{Settings, Stream};
+pub use subscription::{EndOnError, ErrorPolicy, RetryOnError, Subscription};
+pub use transport::content::ContentKind;
+pub use transport::error::{ConflictError, Error, ErrorKind, TlsProblem};
+pub use transport::offset::Offset;
+pub use transport::position::Position;
+pub use write::attributes::{Attributes, TaggedAttributes};
+pub use write::create::{CreateOptions, Created};
+pub use write::timer::{PendingTimer, Timer, Timers};
+pub use write::writer::{Progress, Writer, WriterOptions};
 
 /// The largest append, in bytes.
 pub const APPEND_BYTES_MAX: usize = 16 << 20;

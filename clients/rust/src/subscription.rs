@@ -1,19 +1,4 @@
 //! The handle of a subscription, with the options of its workers.
-//!
-//! A `worker` gets a `lease` for each free slot from its `claimer`. `handler` passes the events to the program, each
-//! with a `delivery`, and one `reporter` renews and ends all leases. `api` has their requests.
-
-mod api;
-mod checks;
-mod claimer;
-mod delivery;
-mod handler;
-mod info;
-mod lease;
-mod reporter;
-mod settings;
-mod steps;
-mod worker;
 
 use std::fmt::Display;
 use std::future::pending;
@@ -23,12 +8,11 @@ use std::sync::{Arc, PoisonError};
 use futures_util::FutureExt;
 use tokio::sync::Mutex;
 
-use self::api::Api;
-pub(crate) use self::delivery::Delivery;
-use self::handler::{Handler, Predicate, Stop};
-pub use self::info::{DeadLetter, DeadLetters, LastDeadLetter, Leases, LinkedStream, SubscriptionInfo};
-pub use self::settings::SubscriptionOptions;
-use crate::{Client, Error, Event};
+use crate::admin::subscription as settings;
+use crate::work::api::Api;
+use crate::work::handler::{Handler, Predicate, Stop};
+use crate::work::worker;
+use crate::{Client, Error, Event, SubscriptionInfo, SubscriptionOptions};
 
 /// A subscription: its settings, and its workers. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -42,12 +26,15 @@ pub struct Subscription<P = EndOnError> {
     policy: PhantomData<fn() -> P>,
 }
 
-impl Subscription {
-    pub(crate) fn new(client: Client, id: &str) -> Subscription {
-        let id = id.into();
+impl Client {
+    /// A subscription, which may not exist yet.
+    pub fn subscription(&self, id: &str) -> Subscription {
+        let (client, id) = (self.clone(), id.into());
         Subscription { client, id, worker: None, until_idle: false, concurrency: 1, filter: None, policy: PhantomData }
     }
+}
 
+impl Subscription {
     /// Keeps the worker running after an error of the handler, a failed read, and an outage of any length. The error
     /// goes to standard error, and to the server as the reason of the failure. The event comes again, and later events
     /// of its stream wait.

@@ -1,11 +1,23 @@
-//! Sends requests to one server, with or without TLS. Retries and hedges them if that is safe.
+//! Sends requests to one server, with or without TLS. Retries and hedges them if that is safe. The folder also has what every
+//! request needs: addresses, tokens, errors and offsets.
 
+pub(crate) mod address;
 mod connector;
+pub(crate) mod content;
+pub(crate) mod error;
+pub(crate) mod exact;
 mod hedge;
+pub(crate) mod offset;
+pub(crate) mod order;
 mod policy;
 mod pools;
+pub(crate) mod position;
+pub(crate) mod request;
 mod retry;
 mod silence;
+pub(crate) mod time;
+pub(crate) mod tls;
+pub(crate) mod token;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -21,19 +33,19 @@ use rustls::ClientConfig;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
+use self::address::{Address, Root};
 use self::connector::CONNECT_TIMEOUT;
+use self::error::{Refusal, code};
 pub(crate) use self::hedge::{GRACE, Hedger};
 pub(crate) use self::policy::Permit;
 pub(crate) use self::pools::peer;
 use self::pools::{Pools, Protocol, Route};
+use self::request::{Repeat, Request, Response, is_web_page};
 use self::retry::{AttemptError, Next, QUICK_FOR_REFUSED_READER};
 pub(crate) use self::retry::{Retries, quick_retries};
 pub(crate) use self::silence::Silence;
-use crate::address::{Address, Root};
-use crate::error::{Refusal, code};
-use crate::request::{Repeat, Request, Response, is_web_page};
-use crate::token::Tokens;
-use crate::{Error, ErrorKind, tls};
+use self::token::Tokens;
+use crate::{Error, ErrorKind};
 
 /// Timeout of a response, longer than that of a long poll at the server.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);

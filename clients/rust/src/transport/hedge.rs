@@ -16,7 +16,7 @@ use super::policy::{Permit, Policy, prompt_latency, upload_time};
 use super::pools::{Pools, Route};
 use super::retry::AttemptError;
 use super::silence::Silence;
-use crate::request::Request;
+use crate::transport::request::Request;
 
 /// An original counts as silent if it still is this long after the answer to its copy. A server that resumes after a
 /// pause answers both, in any order.

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use http::StatusCode;
 
-use crate::error::{Refusal, Retry, code};
-use crate::request::Repeat;
+use crate::transport::error::{Refusal, Retry, code};
+use crate::transport::request::Repeat;
 use crate::{Error, ErrorKind};
 
 /// The largest backoff of the first retry, which doubles each time, and that of any retry.

@@ -7,7 +7,8 @@ use super::{assert_none, files, read};
 
 /// Modules from the lowest to the highest, a layer on each line. An entry below a module, such as `http/origin`, gives a file
 /// a place of its own. Modules that `+` joins may import each other.
-const LAYERS: [(&str, &[&str]); 3] = [
+const LAYERS: [(&str, &[&str]); 4] = [
+    ("clients/rust/src", &["transport client stream", "write request read admin work", "subscription scripted"]),
     (
         "storage-node/src",
         &[
@@ -44,7 +45,8 @@ const LAYERS: [(&str, &[&str]); 3] = [
         "gateway/protocol/src",
         &[
             // Headers, queries, paths and errors.
-            "rejection headers query at status content fold_name path etag encoding body json_check response refuse",
+            "rejection headers query at status content fold_name path etag encoding body json_check response",
+            "namesake refuse",
             // Features, each with its parser and its responses.
             "access cors quota cursor sse records filter multipart attributes exists create append read describe snapshot",
             "multi_append otlp bootstrap bucket list search follow fold deletion erasure timers control console health",
@@ -55,8 +57,8 @@ const LAYERS: [(&str, &[&str]); 3] = [
 ];
 
 /// Folders of crates, and the modules in each whose files must not import each other in a circle, even within a layer.
-const WITHOUT_CYCLES: [(&str, &str); 3] =
-    [("gateway/protocol/src", ""), ("gateway/subscriptions/src", ""), ("gateway/src", "http/handlers")];
+const WITHOUT_CYCLES: [(&str, &str); 4] =
+    [("clients/rust/src", ""), ("gateway/protocol/src", ""), ("gateway/subscriptions/src", ""), ("gateway/src", "http/handlers")];
 
 #[test]
 fn files_import_only_from_lower_layers() {

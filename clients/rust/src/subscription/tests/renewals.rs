@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use super::*;
 use crate::scripted::{soon, then_silent};
-use crate::subscription::api::Api;
-use crate::subscription::claimer::Claimer;
+use crate::work::api::Api;
+use crate::work::claimer::Claimer;
 
 /// A claim of the stream `a` from offset 1 on.
 pub(super) fn claim(tail: u32, attempt: u32, lease_ttl_ms: u32) -> String {

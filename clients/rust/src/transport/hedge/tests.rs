@@ -9,10 +9,10 @@ use rand::{RngExt as _, SeedableRng};
 use tokio::time::{advance, sleep};
 
 use super::*;
-use crate::error::Refusal;
-use crate::request::Repeat;
-use crate::tls::TlsFiles;
+use crate::transport::error::Refusal;
 use crate::transport::pools::Protocol;
+use crate::transport::request::Repeat;
+use crate::transport::tls::TlsFiles;
 
 const SEEDS: u64 = 8;
 /// The latency of a silent connection.
