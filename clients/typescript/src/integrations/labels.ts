@@ -27,13 +27,22 @@ export function defaultsOf(own: object = {}, text = ""): Attributes {
 }
 
 /**
- * Brings the attributes of a stream up to date, and returns them. The patch is conditional, so a concurrent rename lasts.
+ * Brings the attributes of a stream up to date, and returns them.
  * @param known the result of an earlier call, which saves a request unless the attributes have changed since
  */
-export async function label(stream: Stream<any, any>, labels: Labels, known?: StoredAttributes): Promise<StoredAttributes> {
+export function label(stream: Stream<any, any>, labels: Labels, known?: StoredAttributes): Promise<StoredAttributes> {
+  return changeAttributes(stream, (present) => patchOf(present, labels), known)
+}
+
+/** Applies the patch that follows from the present attributes. It is conditional, so a concurrent rename lasts. */
+export async function changeAttributes(
+  stream: Stream<any, any>,
+  patchFor: (present: Attributes) => Attributes,
+  known?: StoredAttributes,
+): Promise<StoredAttributes> {
   for (; ; known = undefined) {
     const present = known ?? (await attributes(stream))
-    const patch = patchOf(present.attributes, labels)
+    const patch = patchFor(present.attributes)
     if (Object.keys(patch).length === 0) {
       if (known) continue
       return present

@@ -3,9 +3,8 @@
 // Each part is appended on the condition that it follows the one before, and a value counts only with its last part. So a writer
 // that fails or is interrupted leaves nothing that a reader takes for a change.
 
-import { UrsulaError, isOneOf } from "../transport/errors.js"
+import { UrsulaError } from "../transport/errors.js"
 import { toJson } from "../transport/json.js"
-import { pause } from "../transport/waking.js"
 
 /** The texts of the parts 0 to `count - 1` are the JSON of the value. */
 export interface Part {
@@ -18,11 +17,6 @@ export interface Part {
 const PART_LENGTH = 2 << 20
 /** Readers hold all parts in memory. */
 export const VALUE_LENGTH_MAX = 64 << 20
-const YIELD_MS = 1000
-
-export function isTooLarge(error: unknown): boolean {
-  return isOneOf(error, ["body_too_large"])
-}
 
 export function tooLarge(what: string, length: number): UrsulaError {
   return new UrsulaError("body_too_large", `${what} has at most 64 Mi characters of JSON, not ${length}`, { status: 413 })
@@ -45,38 +39,22 @@ export function split(what: string, value: unknown): Part[] {
 export class Joiner {
   #texts: string[] = []
   #count = 0
-  #length = 0
 
   /** Whether the last record was a part of an incomplete value. */
   get isPending(): boolean {
     return this.#texts.length > 0
   }
 
-  /** The text of that part. */
-  get last(): string | undefined {
-    return this.#texts.at(-1)
-  }
-
   /** Returns the value at its last part, unless a part is missing. */
   add({ number, count, text }: Part): { value: unknown } | undefined {
-    if (number === 0) [this.#texts, this.#count, this.#length] = [[], count, 0]
+    if (number === 0) [this.#texts, this.#count] = [[], count]
     if (number !== this.#texts.length || count !== this.#count || typeof text !== "string") return void this.drop()
     this.#texts.push(text)
-    this.#length += text.length
     return this.#texts.length < count ? undefined : { value: JSON.parse(this.#texts.splice(0).join("")) }
   }
 
   /** Any other record ends the parts before it. */
   drop(): void {
     this.#texts = []
-  }
-
-  /** Waits while the parts of another writer arrive. Otherwise two writers could interrupt each other for ever. */
-  async yield(catchUp: () => Promise<unknown>): Promise<void> {
-    for (let before = -1; this.isPending && this.#length !== before; ) {
-      before = this.#length
-      await pause(YIELD_MS * (1 + Math.random()))
-      await catchUp()
-    }
   }
 }

@@ -197,7 +197,7 @@ export class UrsulaAgent extends AbstractAgent {
     operation: (work: Work) => Promise<void>,
   ): Observable<BaseEvent> {
     return new Observable((subscriber) => {
-      const stream = this.streamOf<unknown, unknown>(threadId)
+      const stream = this.streamOf<BaseEvent, unknown>(threadId)
       const thread = this.idle?.stream.name === stream.name ? this.idle : new Thread(stream)
       this.idle = undefined
       const controller = new AbortController()

@@ -19,7 +19,7 @@ export async function clear(thread: Thread, threadId: string): Promise<void> {
 
   for (;;) {
     try {
-      await thread.refresh()
+      await thread.catchUp()
     } catch (error) {
       // A thread that has lost its start can still be cleared.
       if (!isOneOf(error, ["offset_gone"])) throw error

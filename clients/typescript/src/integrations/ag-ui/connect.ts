@@ -29,7 +29,7 @@ export async function connect(reading: Reading): Promise<void> {
     hasSeen ||= events.length > 0
     reading.deliver(events.flatMap((event) => verified.pass(event)))
   }
-  await thread.refresh(signal)
+  await thread.catchUp(signal)
   for (;;) {
     const { transcript } = thread
     if (hasSeen || transcript.isRunning || transcript.end) deliver(await introduction(thread, reading.threadId, messages))
@@ -42,7 +42,7 @@ export async function connect(reading: Reading): Promise<void> {
       const { next } = thread
       await thread.watch({ signal, until: () => thread.next !== next })
     }
-    await thread.refresh(signal)
+    await thread.catchUp(signal)
   }
 }
 

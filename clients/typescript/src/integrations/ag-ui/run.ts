@@ -4,17 +4,16 @@ import { EventType } from "@ag-ui/client"
 import type { AbstractAgent, BaseEvent, Message, RunAgentInput, TokenUsage } from "@ag-ui/client"
 
 import { UrsulaError, isOneOf } from "../../transport/errors.js"
-import { attributes as readAttributes, updateAttributes } from "../../write/attributes.js"
 import type { Keepalive } from "../../write/keepalive.js"
-import { defaultsOf, isAbandoned, label } from "../labels.js"
+import { changeAttributes, defaultsOf, isAbandoned, label } from "../labels.js"
 import { extendPatience, keepAlive } from "../liveness.js"
+import { Recorder } from "../recorder.js"
 import { outcome, sum, textOf } from "../runs.js"
 import type { Status } from "../runs.js"
 import { withoutCleared } from "./cleared.js"
-import { isEnd, isEqual, replace, replaceMessages, runError } from "./events.js"
+import { heartbeat, isEnd, isEqual, replace, replaceMessages, runError } from "./events.js"
 import type { View } from "./events.js"
 import { merge } from "./merge.js"
-import { Recorder } from "./recorder.js"
 import type { Thread } from "./thread.js"
 import { withThread } from "./wrapped.js"
 
@@ -43,7 +42,7 @@ export async function record(run: Run): Promise<void> {
   extendPatience(thread.stream)
   const { started, view } = await claim(run)
   run.deliver([started, ...replace({ messages: run.messages, state: input.state ?? {} }, view)])
-  const recorder = new Recorder(thread, run.leaseMs, run.deliver)
+  const recorder = new Recorder({ store: (events) => store(run, events), heartbeat: heartbeat(), timeoutMs: run.leaseMs })
   const failures: unknown[] = []
   let keepalive: Keepalive | undefined
   let end: BaseEvent
@@ -52,7 +51,7 @@ export async function record(run: Run): Promise<void> {
     const maintained = { framework: "ag-ui", status: "running", run: input.runId, error: null }
     await label(thread.stream, { maintained, defaults: defaultsOf(run.attributes, text) })
     keepalive = keepAlive(thread.stream, input.runId, run.leaseMs)
-    const ended = AbortSignal.any([signal, recorder.failure.signal])
+    const ended = AbortSignal.any([signal, recorder.stopped.signal])
     end = await withThread(run.agent, input.threadId, view, (agent) => drive(agent, input, recorder, ended))
   } catch (error) {
     failures.push(error)
@@ -65,7 +64,7 @@ export async function record(run: Run): Promise<void> {
     void keepalive?.stop()
     // If only one event was refused, readers need not wait for the lease to expire.
     const isRefused = !(error instanceof UrsulaError) || ["body_too_large", "writer_full"].includes(error.code)
-    if (isRefused) await thread.append([failed(error)]).then(run.deliver).then(() => setStatus(run, failed(error))).catch(() => {})
+    if (isRefused) await store(run, [failed(error)]).then(() => setStatus(run, failed(error))).catch(() => {})
     throw error
   }
   try {
@@ -79,6 +78,19 @@ export async function record(run: Run): Promise<void> {
   if (failures.length > 0) throw failures[0]
 }
 
+/** Each append is conditional, so any other writer fences the run. */
+async function store({ thread, deliver }: Run, events: BaseEvent[]): Promise<void> {
+  try {
+    const added = await thread.append(events)
+    deliver(added.flat())
+  } catch (error) {
+    if (!isOneOf(error, ["offset_mismatch", "stream_not_found"])) throw error
+
+    const message = `another process has taken over, cleared or deleted ${thread.stream.name}: the rest of this run is not stored`
+    throw new UrsulaError("lease_lost", message, { cause: error })
+  }
+}
+
 function failed(error: unknown): BaseEvent {
   return { type: EventType.RUN_ERROR, message: error instanceof Error ? error.message : String(error) }
 }
@@ -87,10 +99,15 @@ function failed(error: unknown): BaseEvent {
 async function claim(run: Run): Promise<{ started: BaseEvent; view: View }> {
   const { thread, input, isOwn, seen, instructions, leaseMs, signal } = run
 
+  await thread.catchUp(signal)
   for (;;) {
-    await thread.refresh(signal)
     await thread.yield(signal)
-    if ((await thread.watch({ signal, leaseMs, until: () => !thread.transcript.isRunning })) === "lost") continue
+    const watched = await thread.watch({ signal, leaseMs, until: () => !thread.transcript.isRunning })
+    if (watched === "lost") {
+      await thread.catchUp(signal)
+      continue
+    }
+
     const stored = await thread.transcript.view()
     const known = stored.messages.length > 0 ? seen.messages : seen.messages.filter(({ id }) => !instructions.has(id))
     const given = isOwn ? input : await withoutCleared(run)
@@ -103,19 +120,15 @@ async function claim(run: Run): Promise<{ started: BaseEvent; view: View }> {
     const metadata = { ursula: { leaseMs } }
     const started = { type: EventType.RUN_STARTED, threadId, runId, parentRunId, input: { ...rest, messages }, metadata }
     const changes = replace(isExtended ? { ...stored, messages: view.messages } : stored, view)
+    const ends = thread.transcript.isRunning ? [runError("abandoned")] : []
+
     signal.throwIfAborted()
-    try {
-      await thread.append([...(thread.transcript.isRunning ? [runError("abandoned")] : []), started, ...changes])
-      return { started, view }
-    } catch (error) {
-      const isDeleted = isOneOf(error, ["stream_not_found"]) && thread.next !== "start"
-      if (!isDeleted && !isOneOf(error, ["offset_mismatch"])) throw error
-    }
+    if (await thread.tryAppend([...ends, started, ...changes], { signal })) return { started, view }
   }
 }
 
 /** Runs the wrapped agent with its middleware and subscribers. Returns the last event of the run, which is not stored yet. */
-async function drive(agent: AbstractAgent, input: RunAgentInput, recorder: Recorder, signal: AbortSignal): Promise<BaseEvent> {
+async function drive(agent: AbstractAgent, input: RunAgentInput, recorder: Recorder<BaseEvent>, signal: AbortSignal): Promise<BaseEvent> {
   if (signal.aborted) return runError("abort")
   let end: BaseEvent | undefined
   const onEvent = ({ event, messages }: { event: BaseEvent; messages: readonly Message[] }) => {
@@ -154,18 +167,13 @@ function statusOf(end: BaseEvent): Status {
 async function setStatus({ thread: { stream }, input }: Run, end: BaseEvent): Promise<void> {
   const [status, usage] = [statusOf(end), (end["usage"] ?? []) as TokenUsage[]]
   const used = usage.flatMap(({ inputTokens, outputTokens }) => [inputTokens, outputTokens])
-  for (;;) {
-    try {
-      const { attributes, etag } = await readAttributes(stream)
-      if (attributes["run"] !== input.runId) return
-      // After a lost response, the status shows that the tokens were added.
-      if (attributes["status"] === status && !isAbandoned(attributes, input.runId)) return
-      const error = status === "failed" ? String(end["message"]) : undefined
-      const patch = { status, ...outcome(usage.at(-1)?.model, sum([attributes["tokens"], ...used]), error) }
-      await updateAttributes(stream, patch, { ifMatch: etag })
-      return
-    } catch (error) {
-      if (!isOneOf(error, ["attributes_mismatch"])) throw error
-    }
-  }
+  const error = status === "failed" ? String(end["message"]) : undefined
+
+  await changeAttributes(stream, (present) => {
+    // After a lost response, the status shows that the tokens were added.
+    const isSet = present["status"] === status && !isAbandoned(present, input.runId)
+    if (isSet || present["run"] !== input.runId) return {}
+
+    return { status, ...outcome(usage.at(-1)?.model, sum([present["tokens"], ...used]), error) }
+  })
 }

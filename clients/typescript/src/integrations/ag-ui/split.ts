@@ -7,7 +7,8 @@ import { EventType } from "@ag-ui/client"
 import type { BaseEvent, Message } from "@ag-ui/client"
 
 import { UrsulaError } from "../../transport/errors.js"
-import { Joiner, split } from "../parts.js"
+import { split } from "../parts.js"
+import type { Joiner } from "../parts.js"
 import { notesOf } from "./events.js"
 
 const PART = "ursula.part"
@@ -23,9 +24,9 @@ export function canSplit(event: BaseEvent): boolean {
   return event.type === EventType.MESSAGES_SNAPSHOT || event.type === EventType.STATE_SNAPSHOT
 }
 
-/** The records of a change: the parts, which need an append each, and the last append. */
-export function splitEvents(events: BaseEvent[]): { parts: BaseEvent[]; last: BaseEvent[] } {
-  const parts = split("an input or a snapshot", events.filter(canSplit)).map((value) => ({ type: EventType.CUSTOM, name: PART, value }))
+/** The appends of a change: one for each part, and the last. */
+export function splitEvents(events: BaseEvent[]): BaseEvent[][] {
+  const parts = split("an input or a snapshot", events.filter(canSplit)).map((value) => [{ type: EventType.CUSTOM, name: PART, value }])
   let index = 0
   const last = events.map((event): BaseEvent => {
     if (!canSplit(event)) return event
@@ -33,23 +34,22 @@ export function splitEvents(events: BaseEvent[]): { parts: BaseEvent[]; last: Ba
     if (event.type !== EventType.RUN_STARTED) return { type: EventType.MESSAGES_SNAPSHOT, messages, metadata }
     return { ...event, input: { threadId: event["threadId"], runId: event["runId"], messages, tools: [], context: [] }, metadata }
   })
-  return { parts, last }
+  return [...parts, last]
 }
 
 /** Turns the records of a thread back into its events. */
 export class Splits {
-  readonly joiner = new Joiner()
   /** Whether the fold has the notice. A plain `MESSAGES_SNAPSHOT` would remove it. */
   hasOccurred = false
   #joined: (BaseEvent | undefined)[] = []
 
   /** Nothing for a part. @throws `offset_gone` for a stand-in whose parts lie before the records that were read */
-  eventOf(record: BaseEvent | null): unknown {
+  eventOf(record: BaseEvent | null, joiner: Joiner): unknown {
     if (record?.type === EventType.CUSTOM && record["name"] === PART) {
-      this.#joined = (this.joiner.add(Object(record["value"]))?.value as BaseEvent[] | undefined) ?? []
+      this.#joined = (joiner.add(Object(record["value"]))?.value as BaseEvent[] | undefined) ?? []
       return undefined
     }
-    this.joiner.drop()
+    joiner.drop()
     const { standsFor, cleared } = notesOf(record ?? undefined)
     if (cleared) this.hasOccurred = false
     if (typeof standsFor !== "number") return record

@@ -1,16 +1,15 @@
-// A copy of one stored thread, with the offset up to which it is complete. It reads, follows, and appends at that offset only.
+// The conditional log of one thread: loads it from the fold or from its records, and follows it while a run is open.
 
 import { EventType } from "@ag-ui/client"
 import type { BaseEvent, Message } from "@ag-ui/client"
 
-import type { Stream } from "../../stream.js"
+import type { Event } from "../../read/events.js"
 import { UrsulaError, isOneOf } from "../../transport/errors.js"
 import { START } from "../../transport/position.js"
-import { pause } from "../../transport/waking.js"
 import { attributes } from "../../write/attributes.js"
 import { isAbandoned } from "../labels.js"
-import { isTooLarge } from "../parts.js"
-import { confirmsSilence } from "../silence.js"
+import { ConditionalLog, MISSING } from "../log.js"
+import { SilenceWatch } from "../silence.js"
 import { notesOf } from "./events.js"
 import { Splits, canSplit, hasNotice, splitEvents } from "./split.js"
 import { Transcript } from "./transcript.js"
@@ -25,7 +24,7 @@ export interface ThreadState {
   end: BaseEvent | null
 }
 
-/** Why `watch` has ended: its condition holds, the lease of the open run has expired, or the copy needs a `refresh`. */
+/** Why `watch` has ended: its condition holds, the lease of the open run has expired, or the copy must catch up. */
 export type Watched = "reached" | "abandoned" | "lost"
 
 export interface WatchOptions {
@@ -36,29 +35,23 @@ export interface WatchOptions {
   leaseMs?: number
 }
 
-/** A run stores something, and a reader looks for it, so many times in one lease. */
-export const BEATS_PER_LEASE = 3
-
-const MISSING = ["stream_not_found", "stream_gone"]
 const LOST = [...MISSING, "offset_gone"]
 
-export class Thread {
+/** A record adds the events that a client needs for it. */
+export class Thread extends ConditionalLog<BaseEvent, unknown, BaseEvent[]> {
   transcript = new Transcript()
-  /** The offset after the last record of the copy. */
-  next = "start"
   /** Whether the stream accepts no more records. */
   isClosed = false
   #splits = new Splits()
 
-  constructor(readonly stream: Stream<unknown, unknown>) {}
-
-  /** Reads up to the tail: only the new records if possible, else the state of the fold, else all records. */
-  async refresh(signal?: AbortSignal): Promise<void> {
+  /** Reads only the new records if possible, else the state of the fold, else all records. */
+  override async catchUp(signal?: AbortSignal): Promise<void> {
     try {
-      if (this.next !== "start" && (await this.#readOn(signal))) return
+      if (this.next !== "start") return await this.readOn(signal)
     } catch (error) {
       if (!isOneOf(error, LOST)) throw error
     }
+
     try {
       await this.#load(signal)
     } catch (error) {
@@ -71,23 +64,8 @@ export class Thread {
     this.next = next
     this.transcript = transcript
     this.isClosed = false
+    this.joiner.drop()
     this.#splits = new Splits()
-  }
-
-  /** Returns false if records are missing. */
-  async #readOn(signal?: AbortSignal): Promise<boolean> {
-    for await (const record of this.stream.read({ from: this.next, signal })) {
-      // `clear` trims all records before its own.
-      if (record.afterTrim && !notesOf(record.data as BaseEvent).cleared) return false
-      this.#add(record.data, record.next)
-    }
-    return true
-  }
-
-  #add(record: unknown, next: string): BaseEvent[] {
-    const events = this.transcript.add(this.#splits.eventOf(record as BaseEvent))
-    this.next = next
-    return events
   }
 
   async #load(signal?: AbortSignal): Promise<void> {
@@ -96,45 +74,54 @@ export class Thread {
       const { messages, state, open, end } = folded.data as ThreadState
       this.reset(folded.next, new Transcript({ messages, state }, open, end))
       try {
-        if (await this.#readOn(signal)) return
+        return await this.readOn(signal)
       } catch (error) {
         if (!isOneOf(error, ["offset_gone"])) throw error
       }
     }
+
     // The fold is missing, incomplete, or has stopped before a trim. The records are complete only from the start, or from `clear`.
-    const { earliest } = await this.stream.info({ signal })
-    const isTrimmed = earliest !== undefined && earliest !== START
-    const [first] = isTrimmed ? await this.stream.read({ from: earliest, limit: 1, signal }) : []
-    this.reset(isTrimmed ? earliest : "start")
-    if ((!isTrimmed || (first && notesOf(first.data as BaseEvent).cleared)) && (await this.#readOn(signal))) return
-    throw new UrsulaError("offset_gone", `the start of ${this.stream.name} was trimmed, and the fold \`ag-ui\` does not have it`)
-  }
-
-  /** Stores all events or none. Fails with a `ConflictError` if the stream has records that this copy lacks. */
-  async append(events: BaseEvent[]): Promise<BaseEvent[]> {
-    try {
-      const removesNotice = this.#splits.hasOccurred && events.some(({ type }) => type === EventType.MESSAGES_SNAPSHOT)
-      if (!removesNotice) return await this.appendWhole(events)
-    } catch (error) {
-      if (!isTooLarge(error) || !events.some(canSplit)) throw error
+    const { earliest = START } = await this.stream.info({ signal })
+    if (earliest !== START) {
+      const [first] = await this.stream.read({ from: earliest, limit: 1, signal })
+      if (!notesOf(first?.data).cleared) throw this.#trimmed()
     }
-    const { parts, last } = splitEvents(events)
-    for (const part of parts) await this.appendWhole([part])
-    return this.appendWhole(last)
+
+    this.reset(earliest === START ? "start" : earliest)
+    await this.readOn(signal)
   }
 
-  /** Waits while another process stores parts. */
-  yield(signal: AbortSignal): Promise<void> {
-    return this.#splits.joiner.yield(() => this.refresh(signal))
+  #trimmed(): UrsulaError {
+    return new UrsulaError("offset_gone", `the start of ${this.stream.name} was trimmed, and the fold \`ag-ui\` does not have it`)
   }
 
-  /** Like `append`, for events that fit into one append. */
-  async appendWhole(events: BaseEvent[]): Promise<BaseEvent[]> {
-    const from = this.next
-    const after = await this.stream.appendMany(events, { ifMatch: from })
-    // After a lost response the offset can be unknown. Reading on from the old one would add these events twice.
-    const next = after === from || after === START ? "start" : after
-    return events.flatMap((event) => this.#add(event, next))
+  override take(event: Event<BaseEvent, unknown>): Promise<BaseEvent[]> {
+    // `clear` trims all records before its own.
+    if (event.kind === "data" && event.afterTrim && !notesOf(event.data).cleared) throw this.#trimmed()
+    return super.take(event)
+  }
+
+  protected override apply(record: BaseEvent): BaseEvent[] {
+    return this.transcript.add(this.#splits.eventOf(record, this.joiner))
+  }
+
+  override append(events: BaseEvent[]): Promise<BaseEvent[][]> {
+    const removesNotice = this.#splits.hasOccurred && events.some(({ type }) => type === EventType.MESSAGES_SNAPSHOT)
+    return removesNotice ? this.appendInOrder(splitEvents(events)) : super.append(events)
+  }
+
+  /** Like `append`, for events that the fold must understand. */
+  async appendWhole(events: BaseEvent[]): Promise<void> {
+    await this.appendInOrder([events])
+  }
+
+  protected override split(events: BaseEvent[]): BaseEvent[][] | undefined {
+    return events.some(canSplit) ? splitEvents(events) : undefined
+  }
+
+  /** Reading on from the old offset would add these events twice, so the next read loads the thread. */
+  protected override advanceWithoutOffset(events: BaseEvent[]): Promise<BaseEvent[][]> {
+    return this.advance(events, "start")
   }
 
   /** Follows the stream. */
@@ -142,40 +129,35 @@ export class Thread {
     if (until()) return "reached"
     // If this check fails, the wait decides.
     if (leaseMs !== undefined && (await this.#isMarked(leaseMs, signal).catch(() => false))) return "abandoned"
-    const done = new AbortController()
-    const both = AbortSignal.any([signal, done.signal])
-    const follow = async (): Promise<Watched> => {
+
+    const expired = new AbortController()
+    const both = AbortSignal.any([signal, expired.signal])
+    const silence = new SilenceWatch(() => expired.abort())
+    const renewLease = () => {
+      silence.cancel()
+      if (leaseMs !== undefined && this.transcript.isRunning) silence.start(this, this.#leaseMs(leaseMs))
+    }
+
+    try {
+      renewLease()
       for await (const record of this.stream.follow({ from: this.next, signal: both })) {
         both.throwIfAborted()
         if (record.afterTrim) return "lost"
-        const events = this.#add(record.data, record.next)
+
+        const events = await this.take(record)
         onEvents?.(events)
         if (until()) return "reached"
+        renewLease()
       }
       this.isClosed = true
       return "abandoned"
-    }
-    try {
-      return await Promise.race([follow(), ...(leaseMs === undefined ? [] : [this.#expiry(leaseMs, both)])])
     } catch (error) {
+      if (expired.signal.aborted) return "abandoned"
       if (isOneOf(error, LOST)) return "lost"
       throw error
     } finally {
-      done.abort()
+      silence.cancel()
     }
-  }
-
-  /** Resolves when an open run has stored nothing for a whole lease in which the server has responded. It compares no clocks. */
-  async #expiry(defaultMs: number, signal: AbortSignal): Promise<Watched> {
-    for (let silent = 0; silent < BEATS_PER_LEASE; ) {
-      const beatMs = this.#leaseMs(defaultMs) / BEATS_PER_LEASE
-      const { next } = this
-      await pause(beatMs, signal)
-      const seemsSilent = this.transcript.isRunning && this.next === next
-      const isSilent = seemsSilent && (await confirmsSilence(this.stream, next, beatMs, signal))
-      silent = isSilent ? silent + 1 : 0
-    }
-    return "abandoned"
   }
 
   /** Whether the server has seen the lease of the open run expire, so that no reader need wait for that again. */

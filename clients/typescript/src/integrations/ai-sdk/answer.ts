@@ -3,9 +3,10 @@
 import type { UIMessage, UIMessageChunk } from "ai"
 
 import { follow } from "../../read/filtered.js"
-import { JSON_TYPE, byteLength } from "../../transport/content.js"
+import { JSON_TYPE } from "../../transport/content.js"
 import { toJson } from "../../transport/json.js"
-import { Encoder, REQUEST_BYTES_MAX } from "../../write/encode.js"
+import { Encoder } from "../../write/encode.js"
+import { Recorder } from "../recorder.js"
 import { messagesOf } from "./assemble.js"
 import type { ChatRecord, Log, Turn } from "./log.js"
 
@@ -21,48 +22,48 @@ export type Generate<M extends UIMessage = UIMessage> = (
   options: GenerateOptions<M>,
 ) => ReadableStream<UIMessageChunk> | PromiseLike<ReadableStream<UIMessageChunk>>
 
-/** The model waits while so much waits to be stored. The rest of a request is for the records that end a turn. */
-const BATCH_BYTES = REQUEST_BYTES_MAX - 1024
 /** Backends and pages hold the chunks of a running answer in memory. */
 const ANSWER_CHARS_MAX = 64 << 20
-const HEARTBEATS_PER_TIMEOUT = 3
+const HEARTBEAT: ChatRecord = { type: "chat-heartbeat" }
 /** The text of an exception is for the operator, not for pages. */
 const FAILURE: UIMessageChunk = { type: "error", errorText: "An error occurred." }
 const ENCODER = new Encoder(JSON_TYPE, false)
 
 export class Answer {
   readonly #abort = new AbortController()
-  #batch: ChatRecord[] = []
-  #batchBytes = 0
+  readonly #recorder: Recorder<ChatRecord>
+  readonly #ended = Promise.withResolvers<void>()
   /** Why a chunk could not be stored, although the turn could end. */
   #refused: { error: unknown } | undefined
-  #wakeWriter = () => {}
-  #wakeModel = () => {}
 
   constructor(
     private readonly log: Log,
     private readonly turn: Turn,
     private readonly messageId: string,
     private readonly report: (error: unknown) => void,
-  ) {}
+  ) {
+    this.#recorder = new Recorder({ store: (records) => this.#store(records), heartbeat: HEARTBEAT, timeoutMs: turn.timeoutMs })
+
+    const { signal } = this.#recorder.stopped
+    signal.addEventListener("abort", () => this.#ended.reject(signal.reason))
+  }
 
   /** Resolves when the turn has ended. Rejects if the answer was not stored. */
   async run(generate: Generate): Promise<void> {
-    const watch = new AbortController()
+    const { stopped } = this.#recorder
     // With a heartbeat, the writer meets the same error, or the clear whose trim has overtaken the watch.
-    this.#watch(watch.signal).catch(() => this.#push({ type: "chat-heartbeat" }))
+    this.#watch(stopped.signal).catch(() => this.#recorder.push(HEARTBEAT))
     void this.#generate(generate)
     try {
-      await this.#write()
+      await this.#ended.promise
     } catch (error) {
       this.#abort.abort(error)
       // If only these chunks were refused, pages need not wait for the timeout.
       if (this.log.running === this.turn) await this.log.tryAppend([FAILURE, this.#end("failed")]).catch(() => {})
       throw error
     } finally {
-      watch.abort()
+      stopped.abort()
       if (this.turn.status === "stopped") this.#abort.abort()
-      this.#wakeModel()
     }
     if (this.#refused) throw this.#refused.error
   }
@@ -73,7 +74,7 @@ export class Answer {
     for await (const { data } of follow(this.log.stream, { from: this.log.next, where, signal })) {
       if (data.type === "chat-clear" || (data.type === "chat-end" && data.turn === this.turn.id)) {
         // The heartbeat conflicts, so the writer reads the end.
-        return this.#push({ type: "chat-heartbeat" })
+        return this.#recorder.push(HEARTBEAT)
       }
     }
   }
@@ -91,65 +92,45 @@ export class Answer {
       signal.addEventListener("abort", cancel)
       for (let { value: chunk, done } = await reader.read(); !done; { value: chunk, done } = await reader.read()) {
         if (typeof chunk?.type !== "string" || /^(chat|ursula)-/.test(chunk.type)) throw new TypeError("expected a chunk of a UI message")
-        // The copy is what readers get, and the program cannot change it while it waits.
-        const json = toJson(chunk.type === "start" ? { ...chunk, messageId: this.messageId } : chunk, false)
+        const stored = chunk.type === "start" ? { ...chunk, messageId: this.messageId } : chunk
+        const json = toJson(stored, false)
         if ((chars += json.length) > ANSWER_CHARS_MAX) throw new RangeError(`an answer has at most ${ANSWER_CHARS_MAX} characters`)
         if (chunk.type === "error") status = "failed"
         if (chunk.type === "abort" && status === "done") status = "stopped"
         if (chunk.type === "start" && chunk.messageMetadata === undefined) continue
-        const copy: UIMessageChunk = JSON.parse(json)
-        chunks.push(copy)
-        await this.#add(copy, byteLength(json) + 1)
+
+        this.#check(stored)
+        chunks.push(...(this.#recorder.pushJson(json) as UIMessageChunk[]))
+        await this.#recorder.ready()
       }
       if (status !== "failed" && !signal.aborted) await assertAssembles({ ...this.turn, chunks })
+      this.#recorder.push(this.#end(status))
     } catch (error) {
       if (signal.aborted) return
       this.#abort.abort(error)
       if (!this.#refused) this.report(error)
-      this.#push(FAILURE)
-      status = "failed"
+      this.#recorder.push(FAILURE, this.#end("failed"))
     }
-    this.#push(this.#end(status))
   }
 
-  /** Queues a chunk. One that no append can hold must not take the others of its batch with it. */
-  async #add(chunk: UIMessageChunk, bytes: number): Promise<void> {
+  /** A chunk that no append can hold must not take the others of its batch with it. */
+  #check(chunk: UIMessageChunk): void {
     try {
       ENCODER.one(chunk)
     } catch (error) {
       this.#refused = { error }
       throw error
     }
-    if (this.#batchBytes + bytes > BATCH_BYTES && this.#batch.length > 0) await this.#batchTaken()
-    this.#push(chunk, bytes)
-    if (this.#batchBytes >= BATCH_BYTES) await this.#batchTaken()
   }
 
-  async #batchTaken(): Promise<void> {
-    if (!this.#abort.signal.aborted) await new Promise<void>((resolve) => (this.#wakeModel = resolve))
-  }
-
-  /** Keeps one conditional append in flight, with all that has arrived during the one before. */
-  async #write(): Promise<void> {
+  /** Repeats an append after each conflict, unless the other record has ended the turn. */
+  async #store(records: ChatRecord[]): Promise<void> {
     const { log, turn } = this
     while (log.running === turn) {
-      if (this.#batch.length === 0) {
-        const timer = setTimeout(() => this.#push({ type: "chat-heartbeat" }), turn.timeoutMs / HEARTBEATS_PER_TIMEOUT)
-        await new Promise<void>((resolve) => (this.#wakeWriter = resolve))
-        clearTimeout(timer)
-      }
-      const batch = this.#batch
-      this.#batch = []
-      this.#batchBytes = 0
-      this.#wakeModel()
-      while (log.running === turn && !(await log.tryAppend(batch)));
+      if (await log.tryAppend(records)) break
     }
-  }
 
-  #push(record: ChatRecord, bytes = 0): void {
-    this.#batch.push(record)
-    this.#batchBytes += bytes
-    this.#wakeWriter()
+    if (log.running !== turn) this.#ended.resolve()
   }
 
   #end(status: "done" | "failed" | "stopped"): ChatRecord {

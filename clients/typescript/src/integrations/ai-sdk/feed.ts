@@ -4,13 +4,11 @@ import type { Ursula } from "../../client.js"
 import { isOneOf } from "../../transport/errors.js"
 import { pause } from "../../transport/waking.js"
 import { RUN_PATIENCE_MS } from "../../write/keepalive.js"
-import { confirmsSilence } from "../silence.js"
+import { SilenceWatch } from "../silence.js"
 import { Log } from "./log.js"
 import type { ChatStream, Turn } from "./log.js"
 
 const RETRY_MS = 2000
-/** The server must confirm a silence so many times in a row. */
-const CHECKS_PER_TIMEOUT = 3
 /** How far the clock of a page may be ahead of the server's before a new page takes a running answer for dead. */
 const CLOCK_SKEW_MS = 60_000
 /** A page looks for its own turn among so many, because the turn can end before the response of the backend arrives. */
@@ -27,8 +25,10 @@ export class Feed {
   recent: Turn[] = []
   readonly #closed = new AbortController()
   readonly #waiters = new Set<() => void>()
-  #timer: ReturnType<typeof setTimeout> | undefined
-  #checking: AbortController | undefined
+  readonly #silence = new SilenceWatch(() => {
+    this.isSilent = true
+    this.#notify()
+  })
 
   constructor(
     private readonly client: Ursula,
@@ -58,7 +58,7 @@ export class Feed {
 
   close(): void {
     this.#closed.abort()
-    this.#cancelCheck()
+    this.#silence.cancel()
     for (const check of this.#waiters) check()
   }
 
@@ -89,7 +89,7 @@ export class Feed {
         return
       } catch (error) {
         if (signal.aborted) return
-        if (log?.next !== undefined && isOneOf(error, DELETED)) continue
+        if (log && log.next !== "start" && isOneOf(error, DELETED)) continue
         if (this.failure === undefined) this.onError(error)
         this.failure = error
         for (const check of this.#waiters) check()
@@ -102,39 +102,17 @@ export class Feed {
     if (this.recent.at(-1) !== turn) this.recent = [...this.recent.slice(1 - RECENT_TURNS_MAX), turn]
   }
 
-  #changed({ running }: Log, silenceMs: number): void {
+  #changed(log: Log, silenceMs: number): void {
     if (this.#closed.signal.aborted) return
-    this.#cancelCheck()
+    this.#silence.cancel()
     this.isSilent = false
+
+    const { running } = log
     if (running) {
       this.#remember(running)
-      const intervalMs = running.timeoutMs / CHECKS_PER_TIMEOUT
-      const isOverdue = silenceMs >= running.timeoutMs
-      const checks = isOverdue ? 1 : CHECKS_PER_TIMEOUT
-      this.#timer = setTimeout(() => this.#check(checks, intervalMs), isOverdue ? 0 : intervalMs)
+      this.#silence.start(log, running.timeoutMs, silenceMs >= running.timeoutMs)
     }
     this.#notify()
-  }
-
-  /** Makes the first of the remaining checks. After an outage, they all begin again. */
-  async #check(remaining: number, intervalMs: number): Promise<void> {
-    this.#checking = new AbortController()
-    const { signal } = this.#checking
-    const isConfirmed = await confirmsSilence(this.stream, this.log?.next, intervalMs, signal).catch(() => false)
-    if (signal.aborted) return
-    const checks = isConfirmed ? remaining - 1 : CHECKS_PER_TIMEOUT
-    if (checks > 0) {
-      this.#timer = setTimeout(() => this.#check(checks, intervalMs), intervalMs)
-    } else {
-      this.isSilent = true
-      this.#notify()
-    }
-  }
-
-  #cancelCheck(): void {
-    clearTimeout(this.#timer)
-    this.#checking?.abort()
-    this.#checking = undefined
   }
 
   #notify(): void {

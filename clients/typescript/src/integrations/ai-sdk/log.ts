@@ -10,7 +10,8 @@ import type { Event, Snapshot } from "../../read/events.js"
 import type { Stream } from "../../stream.js"
 import { ConflictError, UrsulaError, isOneOf } from "../../transport/errors.js"
 import { START } from "../../transport/position.js"
-import { Joiner, isTooLarge, split } from "../parts.js"
+import { ConditionalLog } from "../log.js"
+import { split } from "../parts.js"
 import type { Part } from "../parts.js"
 import { segment, streamOf, textOf } from "../runs.js"
 import type { Id, Status } from "../runs.js"
@@ -66,8 +67,8 @@ export function firstQuestion(messages: UIMessage[]): string {
   return textOf(messages.find(({ role }) => role === "user")?.parts)
 }
 
-/** A chat up to one position of its stream. Its methods must not run concurrently. */
-export class Log {
+/** The conditional log of one chat. */
+export class Log extends ConditionalLog<ChatRecord, Saved, void> {
   /** The messages without the running answer. A change replaces the array. */
   messages: UIMessage[] = []
   running: Turn | undefined
@@ -76,20 +77,16 @@ export class Log {
   status: Status | undefined
   /** The text of the last error in the chunks that were read. */
   error: string | undefined
-  /** The offset after the last record, unless there is none. */
-  next: string | undefined
   /** The first question before the latest clear. A late patch can have made it the title again. */
   clearedQuestion = ""
   /** The chunks since the last turn has ended. */
   #between: UIMessageChunk[] = []
-  readonly #joiner = new Joiner()
   #charsSinceSnapshot = 0
   /** Whether trimmed records come before the messages, and neither a snapshot nor a clear stands for them. */
   #isCut = false
   /** The snapshot that a fork has taken from its source, until it is published in the fork. */
   #inherited: Snapshot<Saved> | undefined
-
-  private constructor(readonly stream: ChatStream) {}
+  protected override readonly takesSnapshots = true
 
   /**
    * Reads the newest snapshot, and what follows it. A missing stream is an empty chat.
@@ -107,12 +104,12 @@ export class Log {
       const snapshot = await stream.snapshot(undefined, { signal })
       if (snapshot) await (isOfFold(snapshot) ? log.#skipTrimmed(signal) : log.take(snapshot))
       await log.catchUp(signal, onEvent)
-      if (log.#isCut || log.next === undefined) {
+      if (log.#isCut || log.next === "start") {
         const start = await inherited(client, stream, log.messages[0]?.id, signal)
         if (start === "lost") throw new Error(`The fork ${stream.name} lacks its earlier messages: ${LOST}`)
         if (!start) {
           // Otherwise a page would load again at the next record, and could miss a short turn.
-          if (log.next === undefined) await log.#skipTrimmed(signal)
+          if (log.next === "start") await log.#skipTrimmed(signal)
           return log
         }
         log = new Log(stream)
@@ -149,57 +146,33 @@ export class Log {
     if (this.#isCut) this.next = earliest
   }
 
-  async catchUp(signal?: AbortSignal, onEvent?: OnEvent): Promise<void> {
-    for await (const event of this.stream.read({ from: this.next, snapshots: true, signal })) {
-      await this.take(event)
-      onEvent?.(event, this)
-    }
+  override catchUp(signal?: AbortSignal, onEvent?: OnEvent): Promise<void> {
+    return this.readOn(signal, (event) => onEvent?.(event, this))
   }
 
-  /** Appends unless the stream has grown. If it has, reads the new records and returns false. */
-  async tryAppend(records: ChatRecord[]): Promise<boolean> {
-    try {
-      return await this.#tryAppendWhole(records)
-    } catch (error) {
-      if (!isTooLarge(error)) throw error
-    }
-    for (const part of split("a request", records)) {
-      if (!(await this.#tryAppendWhole([{ type: "ursula-part", ...part }]))) return false
-      // After a lost response, the log has read on, and another record may have ended the parts.
-      if (part.number < part.count - 1 && this.#joiner.last !== part.text) return false
-    }
-    return true
+  /** A deletion is an error, because it ends the answer. */
+  protected override async recover(error: unknown): Promise<void> {
+    if (!(error instanceof ConflictError)) throw error
+
+    const before = this.next
+    await this.catchUp()
+    // The records up to the tail were trimmed.
+    if (this.next === before) this.next = error.tail
   }
 
-  /** Waits while another process stores parts. */
-  yield(): Promise<void> {
-    return this.#joiner.yield(() => this.catchUp())
+  protected override split(records: ChatRecord[]): ChatRecord[][] {
+    return split("a request", records).map((part) => [{ type: "ursula-part", ...part }])
   }
 
-  async #tryAppendWhole(records: ChatRecord[]): Promise<boolean> {
-    const from = this.next
-    try {
-      const next = await this.stream.appendMany(records, { ifMatch: from ?? START })
-      if (next === (from ?? START)) {
-        // The response was lost, and the client has not found the offset after these records.
-        await this.catchUp()
-      } else {
-        for (const record of records) await this.#apply(record)
-        this.next = next
-      }
-      return true
-    } catch (error) {
-      if (!(error instanceof ConflictError)) throw error
-      await this.catchUp()
-      // The records up to the tail were trimmed.
-      if (this.next === from) this.next = error.tail
-      return false
-    }
+  /** The turn goes on from the tail, unless a record there has ended it. */
+  protected override async advanceWithoutOffset(): Promise<void[]> {
+    await this.catchUp()
+    return []
   }
 
   /** Publishes a snapshot once the records after the last one are as large, so that all snapshots cost no more than the log. */
   async save(): Promise<void> {
-    if (this.running || this.#joiner.isPending || this.next === undefined || this.#charsSinceSnapshot < SNAPSHOT_AFTER_CHARS) return
+    if (this.running || this.joiner.isPending || this.next === "start" || this.#charsSinceSnapshot < SNAPSHOT_AFTER_CHARS) return
     const saved = { messages: this.messages, turn: this.turn, status: this.status }
     if (JSON.stringify(saved).length > Math.min(this.#charsSinceSnapshot, SNAPSHOT_CHARS_MAX)) return
     await this.#publish(this.next, saved)
@@ -218,10 +191,10 @@ export class Log {
     })
   }
 
-  async take(event: Event<ChatRecord, Saved>): Promise<void> {
+  override async take(event: Event<ChatRecord, Saved>): Promise<void> {
     if (event.kind === "data") {
       if (event.afterTrim) this.#isCut = true
-      await this.#apply(event.data)
+      await this.apply(event.data)
     } else {
       if (isOfFold(event)) throw new UrsulaError("offset_gone", `${this.stream.name} was trimmed while it was read`)
       if (!Array.isArray(event.data?.messages)) throw new TypeError(`the snapshot of ${this.stream.name} is not that of a chat`)
@@ -229,19 +202,19 @@ export class Log {
       // The snapshot can stand for a clear.
       if (this.messages[0]?.id !== event.data.messages[0]?.id) this.clearedQuestion = firstQuestion(this.messages) || this.clearedQuestion
       ;({ messages: this.messages, turn: this.turn, status: this.status } = event.data)
-      this.#joiner.drop()
+      this.joiner.drop()
       this.#isCut = false
       this.#charsSinceSnapshot = 0
     }
     this.next = event.next
   }
 
-  async #apply(record: ChatRecord): Promise<void> {
+  protected override async apply(record: ChatRecord): Promise<void> {
     if (record?.type === "ursula-part") {
-      for (const joined of (this.#joiner.add(record)?.value as ChatRecord[] | undefined) ?? []) await this.#apply(joined)
+      for (const joined of (this.joiner.add(record)?.value as ChatRecord[] | undefined) ?? []) await this.apply(joined)
       return
     }
-    this.#joiner.drop()
+    this.joiner.drop()
     this.#charsSinceSnapshot += JSON.stringify(record).length
     if (typeof record?.type !== "string" || record.type === "chat-heartbeat") return
     if (record.type === "chat-turn") {

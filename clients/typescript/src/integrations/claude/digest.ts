@@ -1,21 +1,13 @@
-// What the store knows about the entries of a stream up to an offset. No I/O.
+// What the entries of a transcript add up to. No I/O.
 
-import { Joiner } from "../parts.js"
-import type { Part } from "../parts.js"
 import { outcome, sum, textOf, title } from "../runs.js"
 import type { Status } from "../runs.js"
 import type { Entry, FoldSummary, SessionKey, Summary } from "./sdk.js"
 
-/** The type of the parts of an entry that exceeds an append. The store for Python has the same format. */
-export const PART = "ursula-part"
 const TOKENS = ["input_tokens", "cache_creation_input_tokens", "cache_read_input_tokens", "output_tokens"]
 
 export class Digest {
-  tail = "start"
-  /** Whether entries before the first known one were trimmed. */
-  isPartial = false
   readonly uuids = new Set<string>()
-  readonly joiner = new Joiner()
   title = ""
   status: Status | undefined
   /** The `uuid` of the last prompt, or else of the first entry that made the status `running`. */
@@ -34,16 +26,7 @@ export class Digest {
     readonly fold: FoldSummary,
   ) {}
 
-  /** Returns the entry that this record is or completes. */
-  add(record: Entry, tail: string): Entry | undefined {
-    this.tail = tail
-    if (record?.type !== PART) this.joiner.drop()
-    const entry = record?.type === PART ? (this.joiner.add(record as Entry & Part)?.value as Entry | undefined) : record
-    if (isObject(entry)) this.#note(entry)
-    return entry
-  }
-
-  #note(entry: Entry): void {
+  add(entry: Entry): void {
     const uuid = uuidOf(entry)
     if (uuid) this.uuids.add(uuid)
     if (isMessage(entry)) this.#count(entry)

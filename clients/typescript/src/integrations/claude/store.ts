@@ -6,12 +6,14 @@ import type { StreamDetails } from "../../read/lists.js"
 import { UrsulaError, isOneOf } from "../../transport/errors.js"
 import { acknowledge, release, report } from "../../write/unstored.js"
 import { defaultsOf } from "../labels.js"
+import { MISSING } from "../log.js"
 import { clientOf, idOf, idText, segment, streamOf } from "../runs.js"
 import type { Client } from "../runs.js"
+import { Log } from "./log.js"
 import { loadFold } from "./sdk.js"
 import type { Entry, FoldSummary, SessionKey, Summary } from "./sdk.js"
 import { summaryOf } from "./summaries.js"
-import { MISSING_STREAM, Transcript, jsonOf } from "./transcript.js"
+import { Transcript, jsonOf } from "./transcript.js"
 
 /** What all backlogs may hold after a failure, in characters. */
 const BACKLOG_LENGTH_MAX = 64 << 20
@@ -92,10 +94,10 @@ export class UrsulaSessionStore {
     const work = async () => {
       for (const [sessionId, details] of children) {
         try {
-          const data = await summaryOf(streamOf(this.#client, details.name), keyOf({ projectKey, sessionId }), details, fold)
-          summaries.push({ sessionId, mtime: mtimeOf(details), data })
+          const log = new Log(streamOf(this.#client, details.name), keyOf({ projectKey, sessionId }), fold)
+          summaries.push({ sessionId, mtime: mtimeOf(details), data: await summaryOf(log, details) })
         } catch (error) {
-          if (!isOneOf(error, MISSING_STREAM)) throw error
+          if (!isOneOf(error, MISSING)) throw error
         }
       }
     }
@@ -189,9 +191,9 @@ export class UrsulaSessionStore {
   #evict(): void {
     let count = 0
     let uuids = 0
-    for (const [name, { users, backlog, digest, liveness }] of [...this.#transcripts].toReversed()) {
+    for (const [name, { users, backlog, log, liveness }] of [...this.#transcripts].toReversed()) {
       if (users > 0 || backlog.length > 0 || liveness.isActive) continue
-      uuids += digest.uuids.size
+      uuids += log.digest.uuids.size
       if (++count > IDLE_TRANSCRIPTS_MAX || uuids > IDLE_UUIDS_MAX) this.#transcripts.delete(name)
     }
   }

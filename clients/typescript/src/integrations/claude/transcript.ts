@@ -1,33 +1,25 @@
 // The stream of one key, and the entries that wait for it.
 //
-// Each append has the condition that the stream ends where the digest does, so no two processes store the same `uuid`.
-//
 // The SDK drops a batch after three failures and continues with the next. The session would then resume without those messages, and
 // without an error. Therefore a failed batch stays in a backlog, and no later entry overtakes it.
 
 import type { Stream } from "../../stream.js"
 import { byteLength } from "../../transport/content.js"
-import { UrsulaError, isOneOf } from "../../transport/errors.js"
+import { UrsulaError } from "../../transport/errors.js"
 import { toJson } from "../../transport/json.js"
-import { START } from "../../transport/position.js"
-import type { StoredAttributes } from "../../write/attributes.js"
 import { REQUEST_BYTES_MAX } from "../../write/encode.js"
 import { hold, release } from "../../write/unstored.js"
 import { defaultsOf, label, runLabel } from "../labels.js"
-import { VALUE_LENGTH_MAX, isTooLarge, split, tooLarge } from "../parts.js"
-import { Digest, PART, isMessage, isObject } from "./digest.js"
+import { VALUE_LENGTH_MAX, tooLarge } from "../parts.js"
+import { isMessage, isObject } from "./digest.js"
 import { Liveness } from "./liveness.js"
+import { Log } from "./log.js"
+import type { Batch } from "./log.js"
 import type { Entry, FoldSummary, SessionKey } from "./sdk.js"
-import { STALE_OFFSET, patchOf } from "./summaries.js"
+import { patchOf } from "./summaries.js"
 
-export const MISSING_STREAM = ["stream_not_found", "stream_gone"]
-
-/** The entries of one append. */
-interface Chunk {
-  entries: Entry[]
+interface Chunk extends Batch {
   length: number
-  /** An attempt whose outcome is unknown. */
-  inDoubt?: { condition: string; entries: Entry[] }
   /** Set for an entry that cannot be stored. It keeps its place, so that no later entry follows a gap. */
   error?: UrsulaError
 }
@@ -36,14 +28,13 @@ interface Chunk {
 export class Transcript {
   /** How many calls of `exclusively` run or wait. */
   users = 0
-  digest: Digest
+  readonly log: Log
   readonly liveness: Liveness
   backlog: Chunk[] = []
   /** The JSON of the batch of the last append, if that has failed. The SDK sends it again. */
   failedBatch: string | undefined
   /** Set if the backlog was dropped. Later entries would follow a gap. */
   loss: UrsulaError | undefined
-  #labelled: StoredAttributes | undefined
   #hasWarned = false
   #last: Promise<unknown> = Promise.resolve()
 
@@ -53,7 +44,7 @@ export class Transcript {
     private readonly attributes: { maintained: Record<string, string>; own: object },
     fold: FoldSummary,
   ) {
-    this.digest = new Digest(key, fold)
+    this.log = new Log(stream, key, fold)
     this.liveness = new Liveness(stream, this)
   }
 
@@ -89,7 +80,8 @@ export class Transcript {
     if (this.backlog.length === 0) return
     let hasMessage = false
     for (let chunk; (chunk = this.backlog[0]); this.backlog.shift()) {
-      await this.#store(chunk)
+      if (chunk.error) throw chunk.error
+      await this.log.store(chunk)
       hasMessage ||= chunk.entries.some(isMessage)
     }
     release(this)
@@ -100,8 +92,8 @@ export class Transcript {
 
   /** Only a message shows that the agent runs here: any process can add a title or a tag. */
   #updateTimer(hasMessage: boolean): void {
-    const stored = this.#labelled?.attributes
-    if (this.digest.status === "running") {
+    const stored = this.log.labelled?.attributes
+    if (this.log.digest.status === "running") {
       if (hasMessage && stored) this.liveness.keep(stored["run"])
     } else if (stored && stored["status"] !== "running") {
       this.liveness.stop()
@@ -113,10 +105,10 @@ export class Transcript {
   async load(partial: boolean): Promise<Entry[] | null> {
     this.loss = undefined
     await this.drain()
-    this.#forget()
+    this.log.reset()
     const entries: Entry[] = []
-    await this.#catchUp(entries)
-    if (this.digest.isPartial && !partial) {
+    await this.log.catchUp(undefined, entries)
+    if (this.log.isPartial && !partial) {
       const advice = "give the store `partial: true` to resume without its beginning"
       throw new UrsulaError("offset_gone", `${this.stream.name} was trimmed: ${advice}`, { status: 410 })
     }
@@ -131,105 +123,23 @@ export class Transcript {
     this.backlog = this.backlog.filter((chunk) => !earlier.includes(chunk))
     if (this.backlog.length === 0) release(this)
     this.failedBatch = this.loss = undefined
-    this.#forget()
-  }
-
-  #forget(): void {
-    this.digest = new Digest(this.key, this.digest.fold)
-    this.#labelled = undefined
-  }
-
-  async #store(chunk: Chunk): Promise<void> {
-    if (chunk.error) throw chunk.error
-    for (let isCurrent = false; !(await this.#hasLanded(chunk)); isCurrent = true) {
-      const entries = this.digest.unseen(chunk.entries)
-      if (entries.length > 0 ? await this.#tryAppend(chunk, entries) : isCurrent) return
-      // Another process has appended or deleted. A chunk of known entries also comes here, because the latter makes them new.
-      await this.#catchUp()
-      await this.digest.joiner.yield(() => this.#catchUp())
-    }
-    await this.#catchUp()
-  }
-
-  async #tryAppend(chunk: Chunk, entries: Entry[]): Promise<boolean> {
-    try {
-      return await this.#tryAppendWhole(entries, chunk)
-    } catch (error) {
-      if (!isTooLarge(error) || entries.length > 1) throw error
-    }
-    for (const part of split("an entry", entries[0])) {
-      // Only the last part can store the entry.
-      if (!(await this.#tryAppendWhole([{ type: PART, ...part }], part.number === part.count - 1 ? chunk : {}))) return false
-    }
-    return true
-  }
-
-  async #tryAppendWhole(entries: Entry[], chunk: Pick<Chunk, "inDoubt">): Promise<boolean> {
-    const condition = this.digest.tail
-    let tail: string
-    try {
-      tail = await this.stream.appendMany(entries, { ifMatch: condition })
-    } catch (error) {
-      if (!(error instanceof UrsulaError) || error.mayBeApplied) chunk.inDoubt = { condition, entries }
-      if (isOneOf(error, condition === "start" ? ["offset_mismatch"] : ["offset_mismatch", "stream_not_found"])) return false
-      throw error
-    }
-    for (const entry of entries) this.digest.add(entry, tail)
-    return true
-  }
-
-  async #hasLanded({ inDoubt }: Chunk): Promise<boolean> {
-    if (!inDoubt) return false
-    try {
-      const events = await this.stream.read({ from: inDoubt.condition, limit: inDoubt.entries.length })
-      return jsonOf(events.map((event) => event.data)) === jsonOf(inDoubt.entries)
-    } catch (error) {
-      if (isOneOf(error, [...MISSING_STREAM, ...STALE_OFFSET])) return false
-      throw error
-    }
-  }
-
-  /** Reads what follows the digest, or all of a stream that was trimmed or replaced. */
-  async #catchUp(entries?: Entry[]): Promise<void> {
-    for (;;) {
-      try {
-        return await this.#read(entries)
-      } catch (error) {
-        if (!isOneOf(error, [...MISSING_STREAM, ...STALE_OFFSET])) throw error
-        this.#forget()
-        entries?.splice(0)
-        if (MISSING_STREAM.includes(error.code)) return
-      }
-    }
-  }
-
-  async #read(entries: Entry[] | undefined): Promise<void> {
-    for await (const event of this.stream.read({ from: this.digest.tail })) {
-      if (event.afterTrim) this.digest.isPartial = true
-      const entry = this.digest.add(event.data, event.next)
-      if (entry !== undefined) entries?.push(entry)
-    }
-    if (this.digest.tail !== "start") return
-
-    // A stream that was trimmed completely has no event that tells its tail.
-    const { earliest } = await this.stream.info()
-    this.digest.tail = earliest ?? "start"
-    this.digest.isPartial = (earliest ?? START) !== START
+    this.log.reset()
   }
 
   /** Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again. */
   async #label(hasMessage: boolean): Promise<void> {
-    const { title, run } = this.digest
-    const maintained = { ...this.attributes.maintained, ...this.digest.outcome(), ...patchOf(this.digest) }
+    const { log } = this
+    const { title, run, status } = log.digest
+    const maintained = { ...this.attributes.maintained, ...log.digest.outcome(), ...patchOf(log) }
     if (run) Object.assign(maintained, runLabel(this.attributes.own, run))
-    if (this.digest.status === "running" && !hasMessage) {
+    if (status === "running" && !hasMessage) {
       // Renaming a session must not undo what its timer has set.
       delete maintained["status"]
       delete maintained["error"]
     }
 
     try {
-      this.#labelled = await label(this.stream, { maintained, defaults: defaultsOf(this.attributes.own, title) }, this.#labelled)
+      log.labelled = await label(this.stream, { maintained, defaults: defaultsOf(this.attributes.own, title) }, log.labelled)
     } catch (error) {
       // The cause usually lasts, and each turn would repeat the warning.
       if (!this.#hasWarned) console.warn(`ursula: the entries of ${this.stream.name} are stored, but not its attributes: ${error}`)
