@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
@@ -12,8 +11,8 @@ from typing import Any
 from claude_agent_sdk import SessionKey, SessionSummaryEntry, fold_session_summary
 
 from .. import runs
+from .entries import Entry, begins_turn, ends_turn, field_of, has_result, is_unfinished, question_of, status_after, time_of, uuid_of
 
-Entry = Any
 # The type of the records that store an entry which exceeds an append. They count only if all follow each other.
 PART = "ursula-part"
 TOKENS = ("input_tokens", "cache_creation_input_tokens", "cache_read_input_tokens", "output_tokens")
@@ -30,7 +29,7 @@ class Digest:
     run: str | None = None
     """The `uuid` of the entry that has begun the last turn."""
     expects_more: bool = False
-    """Whether the turn cannot be complete. An answer without a stop reason may be its end."""
+    """Whether a running turn cannot be complete. An answer without a stop reason may be its end."""
     model: str = ""
     tokens: dict[str, int] = field(default_factory=dict)
     """By the id of an answer, each of whose blocks is an entry that repeats them."""
@@ -57,40 +56,55 @@ class Digest:
     def _note(self, entry: Entry) -> None:
         if not isinstance(entry, dict):
             return
+
         if uuid := uuid_of(entry):
             self.uuids.add(uuid)
-        self._count(entry)
+        if entry.get("type") in ("user", "assistant"):
+            self._count(entry)
         # Some versions of the SDK write the entries of subagents into their session.
         if "subpath" in self.key or not entry.get("isSidechain"):
-            if prompt := prompt_of(entry):
-                self.title, self.prompts = self.title or runs.title(prompt), self.prompts + 1
-            if ends_turn(entry):
-                if self.status == "running":
-                    self.status = "stopped" if self.expects_more else "done"
-                self.expects_more = False
-            elif "tool_result" in _block_types(entry):
-                self.expects_more = self.status == "running"
-            if status := status_after(entry):
-                if prompt or (status == "running" and self.run is None):
-                    self.run = uuid
-                self.expects_more = status == "running" and (bool(prompt) or is_unfinished(entry))
-                self.status, self.error = status, runs.text_of(_field(entry, "message", "content")) if status == "failed" else None
+            self._follow_turn(entry)
         if "subpath" not in self.key:
             self.summary = fold_session_summary(self.summary, self.key, [entry])  # type: ignore[list-item]
 
-    def _count(self, entry: Entry) -> None:
-        if entry.get("type") not in ("user", "assistant"):
-            return
-        if isinstance(usage := _field(entry, "message", "usage"), dict):
+    def _follow_turn(self, entry: Entry) -> None:
+        is_prompt = begins_turn(entry)
+        if is_prompt:
+            self.title = self.title or runs.title(question_of(entry))
+            self.prompts += 1
+
+        if ends_turn(entry):
+            self.status = self.final_status
+        elif has_result(entry):
+            self.expects_more = True
+
+        if status := status_after(entry):
+            if is_prompt or (status == "running" and self.run is None):
+                self.run = uuid_of(entry)
+            self.status = status
+            self.expects_more = is_prompt or is_unfinished(entry)
+            self.error = runs.text_of(field_of(entry, "message", "content")) if status == "failed" else None
+
+    def _count(self, message: Entry) -> None:
+        if isinstance(usage := field_of(message, "message", "usage"), dict):
             counts = (usage.get(kind) for kind in TOKENS)
-            self.tokens[str(_field(entry, "message", "id") or len(self.tokens))] = sum(count for count in counts if type(count) is int)
+            answer = str(field_of(message, "message", "id") or len(self.tokens))
+            self.tokens[answer] = sum(count for count in counts if type(count) is int)
+
         # The SDK's own messages have the model `<synthetic>`.
-        if isinstance(model := _field(entry, "message", "model"), str) and not model.startswith("<"):
+        if isinstance(model := field_of(message, "message", "model"), str) and not model.startswith("<"):
             self.model = model
-        with suppress(TypeError, ValueError):
-            time = datetime.strptime(entry.get("timestamp"), "%Y-%m-%dT%H:%M:%S.%f%z")
+
+        if time := time_of(message):
             first, last = self.times or (time, time)
             self.times = min(first, time), max(last, time)
+
+    @property
+    def final_status(self) -> runs.Status | None:
+        """The status if no entry follows."""
+        if self.status != "running":
+            return self.status
+        return "stopped" if self.expects_more else "done"
 
     def outcome(self) -> dict[str, Any]:
         """The attributes that follow from the entries."""
@@ -108,54 +122,3 @@ class Digest:
                 seen.add(uuid)
                 result.append(entry)
         return result
-
-
-def uuid_of(entry: Entry) -> str | None:
-    uuid = entry.get("uuid")
-    return uuid if uuid and isinstance(uuid, str) else None
-
-
-def _field(entry: Entry, outer: str, inner: str) -> Any:
-    return entry[outer].get(inner) if isinstance(entry.get(outer), dict) else None
-
-
-def _user_text(entry: Entry) -> str:
-    is_typed = entry.get("type") == "user" and not entry.get("isMeta") and not entry.get("isCompactSummary")
-    return runs.text_of(_field(entry, "message", "content")) if is_typed else ""
-
-
-def prompt_of(entry: Entry) -> str:
-    """The text that a user has sent to the model. The SDK also writes commands and notes as messages of the user."""
-    text = _user_text(entry)
-    return "" if text.startswith(("<command-", "<local-command-", "[Request interrupted")) else text
-
-
-def is_message(entry: Entry) -> bool:
-    """Whether the entry shows an agent at work, which a new title or a command does not."""
-    return status_after(entry) is not None or "tool_result" in _block_types(entry)
-
-
-def ends_turn(entry: Entry) -> bool:
-    """The SDK's program writes its costs when it exits in order."""
-    attachment: object = _field(entry, "attachment", "type")
-    return entry.get("type") == "cost-state" or attachment == "hook_stopped_continuation"
-
-
-def is_unfinished(answer: Entry) -> bool:
-    return any(kind in ("tool_use", "thinking", "redacted_thinking") for kind in _block_types(answer))
-
-
-def _block_types(entry: Entry) -> list[object]:
-    content = _field(entry, "message", "content")
-    return [block.get("type") for block in content if isinstance(block, dict)] if isinstance(content, list) else []
-
-
-def status_after(entry: Entry) -> runs.Status | None:
-    """`None` if the entry does not tell."""
-    if entry.get("type") == "assistant":
-        if entry.get("isApiErrorMessage"):
-            return "failed"
-        return "done" if _field(entry, "message", "stop_reason") in ("end_turn", "stop_sequence", "refusal") else "running"
-    if _user_text(entry).startswith("[Request interrupted") or _field(entry, "attachment", "type") == "max_turns_reached":
-        return "stopped"
-    return "running" if prompt_of(entry) else None

@@ -16,6 +16,7 @@ import weakref
 from collections import deque
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from datetime import datetime, timezone
 from typing import Any
 
 from claude_agent_sdk import SessionKey
@@ -28,7 +29,8 @@ from ...write.keepalive import runs as keepalive
 from ...write.outbox import BATCH_BYTES
 from .. import parts, runs
 from . import summaries
-from .digest import PART, Digest, Entry, is_message
+from .digest import PART, Digest
+from .entries import Entry, is_live, is_message
 from .summaries import STALE_OFFSET
 
 FRAMEWORK = "claude-agent-sdk"
@@ -47,6 +49,8 @@ class Chunk:
 
     entries: list[Entry] = field(default_factory=list)
     bytes: int = 0
+    is_live: bool = False
+    """Whether a message was recent when the store got it."""
     in_doubt: tuple[str, list[Entry]] | None = None
     """The condition and the entries of an attempt whose outcome is unknown."""
     error: UrsulaError | None = None
@@ -70,6 +74,8 @@ class Transcript:
         self._store_ref = weakref.ref(store)
         self._has_new_message = False
         """Whether this process has stored a message since it has written the status."""
+        self._is_live = False
+        """Whether the agent of the last turn has worked for this process. Its later messages may be old, as after an outage."""
         self._labelled: int | None = None
         """The number of prompts when all attributes were last checked."""
         self._is_cut = False
@@ -88,9 +94,9 @@ class Transcript:
             raise self.loss.again()
         if self.backlog:
             while self.backlog:
-                await self._store(self.backlog[0])
-                stored = self.backlog.popleft()
-                self._has_new_message |= any(map(is_message, stored.entries))
+                added = await self._store(self.backlog[0])
+                self._is_live |= self.backlog.popleft().is_live
+                self._has_new_message |= any(map(is_message, added))
             await self._label()
 
     async def load(self, partial: bool) -> list[Entry] | None:
@@ -121,20 +127,22 @@ class Transcript:
         self.digest, self._labelled = Digest(self.key), None
         self._is_cut = False
 
-    async def _store(self, chunk: Chunk) -> None:
+    async def _store(self, chunk: Chunk) -> list[Entry]:
+        """Returns the entries that the stream has lacked."""
         if chunk.error:
             raise chunk.error.again()
         is_current = False
         while not (chunk.in_doubt and await self._has_landed(*chunk.in_doubt)):
             if entries := self.digest.unseen(chunk.entries):
                 if await self._try_append(chunk, entries):
-                    return
+                    return entries
             elif is_current:
-                return
+                return []
             # Another process has appended or deleted. A chunk of known entries also comes here, because the latter makes them new.
             await self._catch_up()
             is_current = True
         await self._catch_up()
+        return chunk.entries
 
     async def _try_append(self, chunk: Chunk, entries: list[Entry]) -> bool:
         pieces = parts.split(self.stream._shared.encoder.encode(JSON, entries[0])) if len(entries) == 1 else []
@@ -199,10 +207,17 @@ class Transcript:
         """Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again."""
         patch = self.digest.outcome() | summaries.patch_of(self.digest)
         if self.digest.status == "running" and not self._has_new_message:
-            # Renaming the session of a dead agent must not remove its mark.
+            # A rename or a repeated import must not remove the mark of a dead agent, or stop a live one.
             del patch["status"], patch["error"]
-        elif self.digest.status and "run" not in self._attributes:
-            patch["run"] = self.digest.run
+        elif self.digest.status:
+            patch["status"] = self.digest.status if self._is_live else self.digest.final_status
+            if "run" not in self._attributes:
+                patch["run"] = self.digest.run
+
+        has_ended = patch.get("status", "running") != "running"
+        if has_ended:
+            self._is_live = False
+
         try:
             if self._labelled != self.digest.prompts:
                 wanted = runs.attributes(FRAMEWORK, self._attributes, text=self.digest.title)
@@ -213,15 +228,15 @@ class Transcript:
         except UrsulaError as error:
             self._warn_once("the entries of %s are stored, but not its attributes: %s", error)
         else:
-            self._note_labelled()
+            self._note_labelled(has_ended)
         finally:
-            if self.digest.status not in (None, "running"):
+            if has_ended:
                 keepalive.conclude(self.stream, patch)
 
-    def _note_labelled(self) -> None:
-        if self.digest.status != "running":
+    def _note_labelled(self, has_ended: bool) -> None:
+        if has_ended:
             keepalive.stop(self.stream)
-        elif self._has_new_message:
+        elif self._has_new_message and self.digest.status:
             run = self._attributes.get("run", self.digest.run)
             keepalive.begin(self.stream, run, self._store_ref, stops_with_owner=True)
         self._has_new_message = False
@@ -234,6 +249,7 @@ class Transcript:
 
 
 def chunks_of(batch: list[Entry]) -> Iterator[Chunk]:
+    now = datetime.now(timezone.utc)
     chunk = Chunk()
     for entry in batch:
         try:
@@ -250,4 +266,5 @@ def chunks_of(batch: list[Entry]) -> Iterator[Chunk]:
             chunk = Chunk()
         chunk.entries.append(entry)
         chunk.bytes += size
+        chunk.is_live |= is_live(entry, now)
     yield chunk
