@@ -10,6 +10,7 @@ import { UrsulaError, amended, foreign, located, lost, redirected, refusal, unse
 import { HedgePolicy } from "./hedge-policy.js"
 import { hedge, longPoll } from "./hedge.js"
 import type { Hedged, Sent } from "./hedge.js"
+import { RENDER_ON_REQUEST } from "./nextjs.js"
 import { NodeHttp } from "./node-http.js"
 import type { Post, Reply } from "./node-http.js"
 import type { Pool } from "./node-pools.js"
@@ -253,6 +254,7 @@ export class Http {
     if (token) headers.set("authorization", `Bearer ${token}`)
     const init: RequestInit = { method, headers, body: body as BodyInit }
     if (isLive) init.cache = "no-store"
+    if (isRead(request)) Object.assign(init, RENDER_ON_REQUEST)
     if (method === "POST" && (body?.length ?? 0) < KEEP_ALIVE_LENGTH) init.keepalive = true
     const onResponse = watch(origin, connection, isLive)
     const check = async (response: Response) => {

@@ -4,6 +4,7 @@ import { Connection, SILENT } from "./connection.js"
 import { amended, lost } from "./errors.js"
 import type { UrsulaError } from "./errors.js"
 import type { HedgePolicy } from "./hedge-policy.js"
+import { endsPrerendering } from "./nextjs.js"
 import { PREEMPTED, PREEMPTED_MS } from "./sharing.js"
 import { pause } from "./waking.js"
 
@@ -70,6 +71,7 @@ export class Retries {
     if (thrown instanceof SyntaxError || thrown instanceof RangeError) throw thrown
     const { address, options } = this.http
     const error = lost(address.origin, thrown)
+    if (endsPrerendering(error.cause)) throw error.cause
     // Only a request with a method changes something.
     this.#isUncertain ||= method !== undefined && error.mayBeApplied
     const isRenewable = typeof options.token === "function" && !this.#isRenewed
