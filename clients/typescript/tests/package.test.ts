@@ -1,4 +1,4 @@
-// The package as users get it: small, without dependencies, and with all that it needs.
+// The package as users get it: small, and with all that it needs.
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
@@ -14,11 +14,12 @@ import { bundle, install } from "./lib/guides.js"
 import { Server, clientOf, freshName } from "./lib/processes.js"
 
 const folder = fileURLToPath(new URL("..", import.meta.url))
+const DEPENDENCIES = Object.keys(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies)
 /** Erasures, timers and workers are reached through methods of the client, so no bundler can leave them out. */
-const MAIN_BYTES_MAX = 40_499
+const MAIN_BYTES_MAX = 41_999
 const BUNDLE_BYTES_MAX = 12_000
 /** Alone, with the readers that it shares with the main entry; and what it adds to a program that has these. */
-const FIND_BYTES_MAX = 11_500
+const FIND_BYTES_MAX = 13_000
 const FIND_ADDED_BYTES_MAX = 3000
 
 function temporary(t: TestContext): string {
@@ -30,12 +31,12 @@ function temporary(t: TestContext): string {
 suite("package", () => {
   before(install)
 
-  test("is small and has no dependencies", () => {
+  test("is small, with its two dependencies", () => {
     const size = (...args: Parameters<typeof bundle>) => gzipSync(bundle(...args)).length
     const [main, yjs] = [size("ursula-client"), size("ursula-client/yjs", "--external:yjs", "--external:y-protocols")]
     assert.ok(main < MAIN_BYTES_MAX, `ursula-client has ${main} bytes`)
     assert.ok(yjs < BUNDLE_BYTES_MAX, `ursula-client/yjs has ${yjs} bytes`)
-    assert.equal(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies, undefined)
+    assert.deepEqual(DEPENDENCIES, ["@noble/hashes", "eventsource-parser"])
   })
 
   test("the reference of each module for a framework has all its names, and no other entry imports a framework", () => {
@@ -72,7 +73,9 @@ suite("package", () => {
   /** An empty folder with the files of the installed package. */
   const app = (t: TestContext) => {
     const path = temporary(t)
-    cpSync(join(folder, "guides/node_modules/ursula-client"), join(path, "node_modules/ursula-client"), { recursive: true })
+    for (const name of ["ursula-client", ...DEPENDENCIES]) {
+      cpSync(join(folder, "guides/node_modules", name), join(path, "node_modules", name), { recursive: true })
+    }
     return path
   }
   const node = (cwd: string, ...args: string[]) =>
@@ -84,15 +87,18 @@ suite("package", () => {
       join(path, "main.cts"),
       `import { ursula } from "ursula-client"
       import { last } from "ursula-client/find"
+      import { UrsulaSessionStore } from "ursula-client/claude"
       const run = ursula("${server.url}").stream<number>("a")
-      run.writer().append(7).catch(console.error).then(() => Promise.all([run.read(), last(run, 1)]))
-        .then(([[first], [newest]]) => console.log(first.data, newest.data.toFixed(1)))`,
+      const live = run.follow()
+      run.writer().append(7).catch(console.error).then(() => Promise.all([run.read(), last(run, 1), live.next()]))
+        .then(([[first], [newest], { value }]) => console.log(first.data, newest.data.toFixed(1), value?.data, UrsulaSessionStore.name))
+        .finally(() => live.return())`,
     )
     const flags = ["--module", "node16", "--target", "es2022", "--strict", "main.cts"]
     execFileSync(join(folder, "node_modules/.bin/tsc"), flags, { cwd: path, encoding: "utf8" })
     const hasFlag = process.allowedNodeEnvironmentFlags.has("--experimental-require-module")
-    assert.equal(node(path, ...(hasFlag ? ["--no-experimental-require-module"] : []), "main.cjs"), "7 7.0\n")
-    assert.equal(node(path, "main.cjs"), "7 7.0\n")
+    assert.equal(node(path, ...(hasFlag ? ["--no-experimental-require-module"] : []), "main.cjs"), "7 7.0 7 UrsulaSessionStore\n")
+    assert.equal(node(path, "main.cjs"), "7 7.0 7 UrsulaSessionStore\n")
   })
 
   test("a package that was not built names the cause", (t) => {

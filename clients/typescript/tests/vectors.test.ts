@@ -2,7 +2,7 @@
 import assert from "node:assert/strict"
 import { suite, test } from "node:test"
 
-import { EventParser } from "../dist/read/lines.js"
+import { EventParser } from "../dist/read/sse.js"
 import { lost, refusal, unsent } from "../dist/transport/errors.js"
 import { isComparable, place } from "../dist/transport/position.js"
 import { decide, pauseMs, retryAfterMs } from "../dist/transport/retries.js"

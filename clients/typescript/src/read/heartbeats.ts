@@ -4,7 +4,7 @@ import { Alarm } from "../transport/alarm.js"
 import { SILENCE_MS, SILENT } from "../transport/connection.js"
 import type { Connection } from "../transport/connection.js"
 import type { Requests } from "../transport/http.js"
-import type { EventParser } from "./lines.js"
+import type { EventParser } from "./sse.js"
 
 const ACTIVE_INTERVAL_MAX_MS = 1000
 const MISSED_MAX = 3

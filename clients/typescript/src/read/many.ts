@@ -10,10 +10,10 @@ import { pause } from "../transport/waking.js"
 import { message, recordOf } from "./events.js"
 import type { Message } from "./events.js"
 import { Heartbeats } from "./heartbeats.js"
-import { EventParser } from "./lines.js"
 import { pages } from "./pages.js"
 import { isEventStream, read, reconnectMs, reported } from "./reader.js"
 import { Received } from "./received.js"
+import { EventParser } from "./sse.js"
 
 export interface FollowManyOptions {
   /** Only streams whose names begin with this text, also among `streams`. */

@@ -15,9 +15,10 @@ import { hintAtBucket } from "./bucket-hint.js"
 import { message, parseRecord, recordOf } from "./events.js"
 import type { Event, RecordJson } from "./events.js"
 import { Heartbeats } from "./heartbeats.js"
-import { EventParser, Lines } from "./lines.js"
+import { Lines } from "./lines.js"
 import { RAW_RECORDS, RawRecords } from "./raw-records.js"
 import { readSnapshot } from "./snapshots.js"
+import { EventParser } from "./sse.js"
 
 /** Messages of one response. */
 const PAGE = 1_000_000
