@@ -9,7 +9,8 @@ import { ConditionalLog, MISSING, STALE_OFFSET } from "../log.js"
 import type { Doubt } from "../log.js"
 import { split } from "../parts.js"
 import type { Part } from "../parts.js"
-import { Digest, isObject } from "./digest.js"
+import { Digest } from "./digest.js"
+import { isObject } from "./entries.js"
 import type { Entry, FoldSummary, SessionKey } from "./sdk.js"
 
 /** The type of the parts of an entry that exceeds an append. The store for Python has the same format. */
@@ -43,19 +44,22 @@ export class Log extends ConditionalLog<Entry, unknown, Entry | undefined> {
     this.labelled = undefined
   }
 
-  /** Stores the entries that the stream lacks. */
-  async store(batch: Batch): Promise<void> {
+  /** Stores the entries that the stream lacks, and returns them. */
+  async store(batch: Batch): Promise<Entry[]> {
     const onDoubt = (doubt: Doubt<Entry>) => void (batch.doubt = doubt)
     let isCurrent = false
 
     for (;;) {
-      if (batch.doubt && (await this.isStored(batch.doubt))) return this.catchUp()
+      if (batch.doubt && (await this.isStored(batch.doubt))) {
+        await this.catchUp()
+        return batch.entries
+      }
 
       const entries = this.digest.unseen(batch.entries)
       if (entries.length > 0) {
-        if (await this.tryAppend(entries, { onDoubt })) return
+        if (await this.tryAppend(entries, { onDoubt })) return entries
       } else {
-        if (isCurrent) return
+        if (isCurrent) return []
         // A deletion by another process would make the entries new.
         await this.catchUp()
       }

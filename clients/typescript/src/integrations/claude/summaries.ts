@@ -7,7 +7,7 @@ import type { StreamDetails } from "../../read/lists.js"
 import { isOneOf } from "../../transport/errors.js"
 import { updateAttributes } from "../../write/attributes.js"
 import { STALE_OFFSET } from "../log.js"
-import { isObject } from "./digest.js"
+import { isObject } from "./entries.js"
 import type { Log } from "./log.js"
 import type { Summary } from "./sdk.js"
 

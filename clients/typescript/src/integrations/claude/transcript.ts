@@ -11,7 +11,8 @@ import { REQUEST_BYTES_MAX } from "../../write/encode.js"
 import { hold, release } from "../../write/unstored.js"
 import { defaultsOf, label, runLabel } from "../labels.js"
 import { VALUE_LENGTH_MAX, tooLarge } from "../parts.js"
-import { isMessage, isObject } from "./digest.js"
+import type { Status } from "../runs.js"
+import { isLive, isMessage, isObject } from "./entries.js"
 import { Liveness } from "./liveness.js"
 import { Log } from "./log.js"
 import type { Batch } from "./log.js"
@@ -20,6 +21,8 @@ import { patchOf } from "./summaries.js"
 
 interface Chunk extends Batch {
   length: number
+  /** Whether a message was recent when the store got it. */
+  isLive?: boolean
   /** Set for an entry that cannot be stored. It keeps its place, so that no later entry follows a gap. */
   error?: UrsulaError
 }
@@ -35,6 +38,10 @@ export class Transcript {
   failedBatch: string | undefined
   /** Set if the backlog was dropped. Later entries would follow a gap. */
   loss: UrsulaError | undefined
+  /** Whether a message is stored that the attributes do not show yet. */
+  #hasNewMessage = false
+  /** Whether the agent of the last turn works for this process. Its later messages may be old, as after an outage. */
+  #isLive = false
   #hasWarned = false
   #last: Promise<unknown> = Promise.resolve()
 
@@ -78,28 +85,38 @@ export class Transcript {
   async drain(): Promise<void> {
     if (this.loss) throw this.loss
     if (this.backlog.length === 0) return
-    let hasMessage = false
+
     for (let chunk; (chunk = this.backlog[0]); this.backlog.shift()) {
       if (chunk.error) throw chunk.error
-      await this.log.store(chunk)
-      hasMessage ||= chunk.entries.some(isMessage)
+
+      const added = await this.log.store(chunk)
+      this.#hasNewMessage ||= added.some(isMessage)
+      this.#isLive ||= chunk.isLive === true
     }
     release(this)
 
-    await this.#label(hasMessage)
-    this.#updateTimer(hasMessage)
+    const status = this.#status()
+    await this.#label(status)
+    if (status) this.#updateTimer(status)
   }
 
-  /** Only a message shows that the agent runs here: any process can add a title or a tag. */
-  #updateTimer(hasMessage: boolean): void {
+  /** Nothing after a rename or a repeated import, which must neither undo what a timer has set nor stop a live agent. */
+  #status(): Status | undefined {
+    const { status, finalStatus } = this.log.digest
+    if (status === "running" && !this.#hasNewMessage) return undefined
+    return this.#isLive ? status : finalStatus
+  }
+
+  #updateTimer(status: Status): void {
     const stored = this.log.labelled?.attributes
-    if (this.log.digest.status === "running") {
-      if (hasMessage && stored) this.liveness.keep(stored["run"])
-    } else if (stored && stored["status"] !== "running") {
-      this.liveness.stop()
-    } else {
-      void this.liveness.cancel()
+    if (status === "running") {
+      if (stored) this.liveness.keep(stored["run"])
+      return
     }
+
+    this.#isLive = false
+    if (stored && stored["status"] !== "running") this.liveness.stop()
+    else void this.liveness.cancel()
   }
 
   async load(partial: boolean): Promise<Entry[] | null> {
@@ -123,23 +140,21 @@ export class Transcript {
     this.backlog = this.backlog.filter((chunk) => !earlier.includes(chunk))
     if (this.backlog.length === 0) release(this)
     this.failedBatch = this.loss = undefined
+    this.#isLive = false
     this.log.reset()
   }
 
   /** Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again. */
-  async #label(hasMessage: boolean): Promise<void> {
+  async #label(status: Status | undefined): Promise<void> {
     const { log } = this
-    const { title, run, status } = log.digest
+    const { title, run } = log.digest
     const maintained = { ...this.attributes.maintained, ...log.digest.outcome(), ...patchOf(log) }
-    if (run) Object.assign(maintained, runLabel(this.attributes.own, run))
-    if (status === "running" && !hasMessage) {
-      // Renaming a session must not undo what its timer has set.
-      delete maintained["status"]
-      delete maintained["error"]
-    }
+    if (status) Object.assign(maintained, { status }, run && runLabel(this.attributes.own, run))
+    else delete maintained["error"]
 
     try {
       log.labelled = await label(this.stream, { maintained, defaults: defaultsOf(this.attributes.own, title) }, log.labelled)
+      this.#hasNewMessage = false
     } catch (error) {
       // The cause usually lasts, and each turn would repeat the warning.
       if (!this.#hasWarned) console.warn(`ursula: the entries of ${this.stream.name} are stored, but not its attributes: ${error}`)
@@ -179,6 +194,7 @@ function chunksOf(batch: Entry[]): Chunk[] {
     const chunk = chunks.at(-1)!
     chunk.entries.push(entry)
     chunk.length += length
+    chunk.isLive ||= isLive(entry)
   }
   return chunks
 }
