@@ -25,7 +25,7 @@ from langgraph.types import Command, Send
 from langgraph_agent import Graph, agent, filler, nested, question, texts, thread
 
 from ursula_client import AsyncUrsula, TrimmedError, UrsulaError
-from ursula_client.integrations.langgraph.thread import Thread
+from ursula_client.integrations.langgraph.records import Records
 from ursula_client.langgraph import UrsulaSaver
 
 
@@ -235,7 +235,7 @@ class SaverTest(FrameworkTest):
             self.ask(nested(warm), *"abcdef")
         self.assertGreater(len(data_of(self.client.stream(self.prefix + "t").read())), 30)
         for saver, records_max in ((warm, 0), (self.saver(), 10)):
-            with mock.patch.object(Thread, "_apply", autospec=True, side_effect=Thread._apply) as applied:
+            with mock.patch.object(Records, "_apply", autospec=True, side_effect=Records._apply) as applied:
                 self.assertEqual(texts(nested(saver).get_state(thread()).values), answered(*"abcdef"))
                 self.assertIsNone(saver.get_tuple({"configurable": {"thread_id": "t", "checkpoint_ns": "inner:new"}}))
             self.assertLessEqual(applied.call_count, records_max)

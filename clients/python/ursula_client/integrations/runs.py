@@ -12,12 +12,13 @@ import functools
 import hashlib
 import re
 import weakref
-from collections.abc import Collection, Coroutine, Mapping
+from collections.abc import Callable, Collection, Coroutine, Mapping
 from contextlib import suppress
 from typing import Any, Literal, TypeVar
 
 from ..aio import AsyncUrsula
 from ..aio_stream import AsyncStream, Shared
+from ..read.descriptions import StreamDetails
 from ..sync import Ursula
 from ..transport.cancellation import shield_cleanup
 from ..transport.errors import NotFoundError, UrsulaError
@@ -145,21 +146,36 @@ async def check_readable(client: AsyncUrsula, prefix: str) -> None:
         await client.stream(prefix + segment("")).info()
 
 
-async def places_of(client: AsyncUrsula, conversation: str) -> dict[str, str]:
-    """The bucket for each prefix that has recorded runs of a stream."""
-    try:
+async def delete_recorded(
+    client: AsyncUrsula,
+    conversation: str,
+    usual_places: Mapping[str, str],
+    where: Mapping[str, Any],
+    folder: str = "",
+    selects: Callable[[StreamDetails], bool] = lambda _: True,
+) -> None:
+    """Deletes recorded runs, which have the messages of their conversation, too. They lie in a `folder` below the prefix of a place.
+
+    The stream `conversation` names its places, so a process without the recorder finds them. A deleted one names none.
+    """
+    places: dict[str, str] = {}
+    with suppress(NotFoundError):
         stored = await client.stream(conversation).attributes()
-    except NotFoundError:
-        return {}
+        places = {key.removeprefix(PLACE): str(bucket) for key, bucket in stored.data.items() if key.startswith(PLACE)}
 
-    return {key.removeprefix(PLACE): str(bucket) for key, bucket in stored.data.items() if key.startswith(PLACE)}
+    found = []
+    for prefix, bucket in {**usual_places, **places}.items():
+        in_bucket = copy.copy(client)
+        in_bucket.bucket = bucket
+        # A program that records no runs needs no permission for them.
+        if prefix in places:
+            await check_readable(in_bucket, prefix + folder)
+        with suppress(NotFoundError):
+            found += [in_bucket.stream(run.name) async for run in in_bucket.streams(prefix + folder, where=where) if selects(run)]
 
-
-def in_bucket(client: AsyncUrsula, bucket: str) -> AsyncUrsula:
-    """The same client for another bucket."""
-    other = copy.copy(client)
-    other.bucket = bucket
-    return other
+    for stream in found:
+        with suppress(NotFoundError):
+            await stream.delete()
 
 
 def missing(package: str, extra: str) -> ImportError:

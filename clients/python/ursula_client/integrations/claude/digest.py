@@ -1,16 +1,19 @@
-"""What the store knows about the entries of a stream up to an offset. No I/O."""
+"""What the store knows about the entries of a stream up to an offset."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
 from claude_agent_sdk import SessionKey, SessionSummaryEntry, fold_session_summary
 
+from ...aio_stream import AsyncStream
+from ...read.events import Event
 from .. import runs
+from ..conditional_log import ConditionalLog
+from ..parts import Joiner
 from .entries import Entry, begins_turn, ends_turn, field_of, has_result, is_unfinished, question_of, status_after, time_of, uuid_of
 
 # The type of the records that store an entry which exceeds an append. They count only if all follow each other.
@@ -18,40 +21,57 @@ PART = "ursula-part"
 TOKENS = ("input_tokens", "cache_creation_input_tokens", "cache_read_input_tokens", "output_tokens")
 
 
-@dataclass
-class Digest:
-    key: SessionKey
-    tail: str = "start"
-    uuids: set[str] = field(default_factory=set)
-    title: str = ""
-    prompts: int = 0
-    status: runs.Status | None = None
-    run: str | None = None
-    """The `uuid` of the entry that has begun the last turn."""
-    expects_more: bool = False
-    """Whether a running turn cannot be complete. An answer without a stop reason may be its end."""
-    model: str = ""
-    tokens: dict[str, int] = field(default_factory=dict)
-    """By the id of an answer, each of whose blocks is an entry that repeats them."""
-    error: str | None = None
-    times: tuple[datetime, datetime] | None = None
-    summary: SessionSummaryEntry | None = None
-    parts: list[str] = field(default_factory=list)
-    """The texts of an entry whose last part has not come yet."""
+class Digest(ConditionalLog):
+    def __init__(self, stream: AsyncStream, key: SessionKey) -> None:
+        self.key = key
+        super().__init__(stream)
 
-    def add(self, record: Any, tail: str) -> list[Entry]:
-        """Returns the entry that the record is or completes."""
-        self.tail = tail
-        parts, self.parts = self.parts, []
-        if isinstance(record, dict) and record.get("type") == PART:
-            if record.get("number") not in (0, len(parts)):
-                return []
-            self.parts = [*parts[: record["number"]], record["text"]]
-            if len(self.parts) < record["count"]:
-                return []
-            record, self.parts = json.loads("".join(self.parts)), []
-        self._note(record)
-        return [record]
+    def forget(self) -> None:
+        super().forget()
+        self.joiner = Joiner()
+        self.uuids: set[str] = set()
+        self.title = ""
+        self.prompts = 0
+        self.labelled_prompts: int | None = None
+        """Their number when all attributes were last checked."""
+        self.status: runs.Status | None = None
+        self.run: str | None = None
+        """The `uuid` of the entry that has begun the last turn."""
+        self.expects_more = False
+        """Whether a running turn cannot be complete. An answer without a stop reason may be its end."""
+        self.model = ""
+        self.tokens: dict[str, int] = {}
+        """By the id of an answer, each of whose blocks is an entry that repeats them."""
+        self.error: str | None = None
+        self.times: tuple[datetime, datetime] | None = None
+        self.summary: SessionSummaryEntry | None = None
+        self._loaded: list[Entry] | None = None
+
+    async def load(self) -> list[Entry]:
+        """Reads all entries again."""
+
+        async def read() -> None:
+            self._loaded = []
+            await self.read_on()
+
+        self.forget()
+        try:
+            await self.catch_up(read)
+            return self._loaded or []
+        finally:
+            self._loaded = None
+
+    def _apply(self, event: Event) -> None:
+        entry = event.data
+        if isinstance(entry, dict) and entry.get("type") == PART:
+            if (text := self.joiner.add(entry)) is None:
+                return
+            entry = json.loads(text)
+        self.joiner.interrupt()
+
+        self._note(entry)
+        if self._loaded is not None:
+            self._loaded.append(entry)
 
     def _note(self, entry: Entry) -> None:
         if not isinstance(entry, dict):

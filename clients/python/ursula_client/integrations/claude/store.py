@@ -11,12 +11,12 @@ from typing import Any
 from claude_agent_sdk import SessionKey, SessionListSubkeysKey, SessionStore, SessionStoreEntry, SessionStoreListEntry, SessionSummaryEntry
 
 from ...read.descriptions import StreamDetails
-from ...transport.errors import UnavailableError, UrsulaError
+from ...transport.errors import UnavailableError, UrsulaError, log
 from ...write.keepalive import runs as keepalive
 from ...write.losses import Loss
 from .. import runs
 from .summaries import summary_of
-from .transcript import FRAMEWORK, MISSING_STREAM, Transcript, log
+from .transcript import FRAMEWORK, Transcript
 
 # What all backlogs may hold after a failure.
 BACKLOG_BYTES_MAX = 64 << 20
@@ -154,12 +154,9 @@ class UrsulaSessionStore(SessionStore):
         async def work() -> None:
             for id, details in children:
                 key: SessionKey = {"project_key": project_key, "session_id": id}
-                try:
-                    data = await summary_of(self._connection.client.stream(details.name), key, details)
+                data = await summary_of(self._connection.client.stream(details.name), key, details)
+                if data is not None:
                     summaries.append({"session_id": id, "mtime": mtime_of(details), "data": data})
-                except UrsulaError as error:
-                    if error.code not in MISSING_STREAM:
-                        raise
 
         await asyncio.gather(*(work() for _ in range(SUMMARIES_IN_FLIGHT_MAX)))
         return summaries

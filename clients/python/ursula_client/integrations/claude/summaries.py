@@ -20,45 +20,32 @@ from .digest import Digest
 ATTRIBUTE = "summary_python"
 # The summaries of both languages leave a quarter of the 4 KiB to other attributes.
 BYTES_MAX = 1500
-# The offset is trimmed, or of another stream with this name.
-STALE_OFFSET = ("offset_gone", "offset_invalid")
 
 
 def patch_of(digest: Digest) -> dict[str, str]:
     """Empty if there is no summary, if it is too large, or if a read from its offset would miss the first parts of an entry."""
-    if digest.summary is None or digest.parts:
+    if digest.summary is None or digest.joiner.texts:
         return {}
     text = json.dumps([digest.tail, digest.summary["data"]], ensure_ascii=False, separators=(",", ":"))
     encoded = text.encode(errors="backslashreplace")
     return {ATTRIBUTE: encoded.decode()} if len(encoded) + text.count('"') + text.count("\\") <= BYTES_MAX else {}
 
 
-async def summary_of(stream: AsyncStream[Any], key: SessionKey, details: StreamDetails) -> dict[str, Any]:
-    """Sends no request if the cached summary is current."""
-    digest = _cached(key, details.attributes.get(ATTRIBUTE))
+async def summary_of(stream: AsyncStream[Any], key: SessionKey, details: StreamDetails) -> dict[str, Any] | None:
+    """`None` if the stream is gone. Sends no request if the cached summary is current."""
+    digest = Digest(stream, key)
+    with suppress(TypeError, ValueError):
+        tail, data = json.loads(details.attributes.get(ATTRIBUTE, ""))
+        if isinstance(tail, str) and isinstance(data, dict):
+            digest.tail = tail
+            digest.summary = SessionSummaryEntry(session_id=key["session_id"], mtime=0, data=data)
+
     if digest.tail != details.tail:
-        try:
-            await _fold(stream, digest)
-        except UrsulaError as error:
-            if error.code not in STALE_OFFSET:
-                raise
-            digest = Digest(key)
-            await _fold(stream, digest)
+        if not await digest.catch_up():
+            return None
         if patch := patch_of(digest):
             # A program that may only read lists without the cache.
             with suppress(UrsulaError):
                 await stream.update_attributes(patch)
+
     return digest.summary["data"] if digest.summary else {}
-
-
-def _cached(key: SessionKey, text: Any) -> Digest:
-    with suppress(TypeError, ValueError):
-        tail, data = json.loads(text)
-        if isinstance(tail, str) and isinstance(data, dict):
-            return Digest(key, tail, summary=SessionSummaryEntry(session_id=key["session_id"], mtime=0, data=data))
-    return Digest(key)
-
-
-async def _fold(stream: AsyncStream[Any], digest: Digest) -> None:
-    async for event in stream.read(digest.tail):
-        digest.add(event.data, event.next)

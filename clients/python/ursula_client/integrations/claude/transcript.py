@@ -10,8 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
-import random
 import weakref
 from collections import deque
 from collections.abc import Iterator, Mapping
@@ -22,25 +20,19 @@ from typing import Any
 from claude_agent_sdk import SessionKey
 
 from ...aio import AsyncStream
-from ...transport.errors import ConflictError, TrimmedError, UrsulaError
+from ...transport.errors import TrimmedError, UrsulaError, log
 from ...transport.media import JSON
-from ...transport.offsets import is_start
 from ...write.keepalive import runs as keepalive
 from ...write.outbox import BATCH_BYTES
 from .. import parts, runs
+from ..conditional_log import Doubt
 from . import summaries
 from .digest import PART, Digest
 from .entries import Entry, is_live, is_message
-from .summaries import STALE_OFFSET
 
 FRAMEWORK = "claude-agent-sdk"
 # A batch is split into appends of this size. A larger entry has an append of its own, or several.
 CHUNK_BYTES = BATCH_BYTES
-# Without a pause, two processes could interrupt each other's parts for ever.
-BACKOFF_SECONDS_MAX = 0.5
-MISSING_STREAM = ("stream_not_found", "stream_gone")
-
-log = logging.getLogger("ursula_client")
 
 
 @dataclass(eq=False)
@@ -51,8 +43,7 @@ class Chunk:
     bytes: int = 0
     is_live: bool = False
     """Whether a message was recent when the store got it."""
-    in_doubt: tuple[str, list[Entry]] | None = None
-    """The condition and the entries of an attempt whose outcome is unknown."""
+    doubt: Doubt = field(default_factory=Doubt)
     error: UrsulaError | None = None
     """Set for an entry that has no JSON. It keeps its place, so that no later entry follows a gap."""
 
@@ -64,7 +55,7 @@ class Transcript:
         self.stream, self.key = stream, key
         self.lock = asyncio.Lock()
         self.users = 0
-        self.digest = Digest(key)
+        self.digest = Digest(stream, key)
         self.backlog: deque[Chunk] = deque()
         self.failed_batch: list[Entry] | None = None
         """The batch of the last append, if that has failed. The SDK sends it again."""
@@ -76,10 +67,6 @@ class Transcript:
         """Whether this process has stored a message since it has written the status."""
         self._is_live = False
         """Whether the agent of the last turn has worked for this process. Its later messages may be old, as after an outage."""
-        self._labelled: int | None = None
-        """The number of prompts when all attributes were last checked."""
-        self._is_cut = False
-        """Whether a trim has removed the beginning of what the digest has."""
         self._warned: set[str] = set()
 
     def enqueue(self, batch: list[Entry]) -> None:
@@ -102,106 +89,43 @@ class Transcript:
     async def load(self, partial: bool) -> list[Entry] | None:
         self.loss = None
         await self.drain()
-        self._forget()
-        entries: list[Entry] = []
-        await self._catch_up(entries)
+        entries = await self.digest.load()
 
-        if self._is_cut and not partial:
+        if self.digest.is_cut and not partial:
             advice = "give the store partial=True to resume without its beginning"
             raise TrimmedError(f"the session {self.stream.name} was trimmed: {advice} (offset_gone)", code="offset_gone")
         return entries or None
 
     async def delete(self, earlier: list[Chunk]) -> None:
         """Also drops the chunks that were in the backlog when the caller asked."""
-        try:
-            await self.stream.delete()
-        except UrsulaError as error:
-            if error.code not in MISSING_STREAM:
-                raise
+        await self.digest.delete()
         keepalive.stop(self.stream)
         self.backlog = deque(chunk for chunk in self.backlog if chunk not in earlier)
         self.failed_batch = self.loss = None
-        self._forget()
-
-    def _forget(self) -> None:
-        self.digest, self._labelled = Digest(self.key), None
-        self._is_cut = False
 
     async def _store(self, chunk: Chunk) -> list[Entry]:
         """Returns the entries that the stream has lacked."""
         if chunk.error:
             raise chunk.error.again()
+
         is_current = False
-        while not (chunk.in_doubt and await self._has_landed(*chunk.in_doubt)):
-            if entries := self.digest.unseen(chunk.entries):
-                if await self._try_append(chunk, entries):
-                    return entries
-            elif is_current:
+        while not await self.digest.has_landed(chunk.doubt):
+            entries = self.digest.unseen(chunk.entries)
+            if entries and await self.digest.append(self._batches_of(entries), chunk.doubt):
+                return entries
+            if not entries and is_current:
                 return []
+
             # Another process has appended or deleted. A chunk of known entries also comes here, because the latter makes them new.
-            await self._catch_up()
+            await self.digest.catch_up()
             is_current = True
-        await self._catch_up()
+
+        await self.digest.catch_up()
         return chunk.entries
 
-    async def _try_append(self, chunk: Chunk, entries: list[Entry]) -> bool:
+    def _batches_of(self, entries: list[Entry]) -> list[list[Entry]]:
         pieces = parts.split(self.stream._shared.encoder.encode(JSON, entries[0])) if len(entries) == 1 else []
-        if not pieces:
-            return await self._try_records(chunk, entries)
-        for piece in pieces:
-            # Only the last part stores the entry, so only its outcome can be in doubt.
-            if not await self._try_records(chunk if piece is pieces[-1] else Chunk(), [{"type": PART, **piece}]):
-                await asyncio.sleep(random.uniform(0, BACKOFF_SECONDS_MAX) if piece["number"] else 0)
-                return False
-        return True
-
-    async def _try_records(self, chunk: Chunk, entries: list[Entry]) -> bool:
-        condition, earlier = self.digest.tail, chunk.in_doubt
-        chunk.in_doubt = condition, entries
-        try:
-            tail = await self.stream.append_many(entries, if_match=condition)
-        except UrsulaError as error:
-            if not error.may_be_applied:
-                chunk.in_doubt = earlier
-            if isinstance(error, ConflictError) or (error.code == "stream_not_found" and condition != "start"):
-                return False
-            raise
-        for entry in entries:
-            self.digest.add(entry, tail)
-        return True
-
-    async def _has_landed(self, offset: str, entries: list[Entry]) -> bool:
-        try:
-            return [event.data async for event in self.stream.read(offset, limit=len(entries))] == entries
-        except UrsulaError as error:
-            if error.code in MISSING_STREAM + STALE_OFFSET:
-                return False
-            raise
-
-    async def _catch_up(self, entries: list[Entry] | None = None) -> None:
-        """Reads what follows the digest, or all of a stream that was trimmed or replaced."""
-        while True:
-            try:
-                return await self._read(entries)
-            except UrsulaError as error:
-                if error.code not in MISSING_STREAM + STALE_OFFSET:
-                    raise
-                self._forget()
-                if entries:
-                    entries.clear()
-                if error.code in MISSING_STREAM:
-                    return None
-
-    async def _read(self, entries: list[Entry] | None) -> None:
-        async for event in self.stream.read(self.digest.tail):
-            self._is_cut |= event.after_trim
-            added = self.digest.add(event.data, event.next)
-            if entries is not None:
-                entries += added
-        if self.digest.tail == "start":
-            # A stream that was trimmed completely has no event that tells its tail.
-            self.digest.tail = (await self.stream.info()).earliest
-            self._is_cut = not is_start(self.digest.tail)
+        return [[{"type": PART, **piece}] for piece in pieces] or [entries]
 
     async def _label(self) -> None:
         """Updates the attributes. The entries are stored, so a failure is a warning, and the next append tries again."""
@@ -219,10 +143,10 @@ class Transcript:
             self._is_live = False
 
         try:
-            if self._labelled != self.digest.prompts:
+            if self.digest.labelled_prompts != self.digest.prompts:
                 wanted = runs.attributes(FRAMEWORK, self._attributes, text=self.digest.title)
                 await runs.label(self.stream, wanted | patch, ["long_id", *patch])
-                self._labelled = self.digest.prompts
+                self.digest.labelled_prompts = self.digest.prompts
             elif patch:
                 await self.stream.update_attributes(patch)
         except UrsulaError as error:

@@ -18,11 +18,11 @@ from langgraph.pregel import Pregel
 from langgraph.types import Command
 
 from .. import runs
-from . import messages, recordings
+from . import messages
 from .events import Translator
 from .history import digest
 from .listener import Listener
-from .run import Run
+from .run import CHECKPOINT_RUN, DEFAULT_PREFIX, Run
 from .saver import UrsulaSaver
 from .threads import text_of
 
@@ -43,7 +43,7 @@ class RecordedGraph(Pregel[Any, Any, Any, Any]):
         graph: Pregel[Any, Any, Any, Any],
         client: runs.Client = "http://127.0.0.1:4437",
         *,
-        prefix: str = recordings.DEFAULT_PREFIX,
+        prefix: str = DEFAULT_PREFIX,
         attributes: Mapping[str, Any] | None = None,
         plain_text: bool = False,
     ) -> None:
@@ -114,7 +114,7 @@ class RecordedGraph(Pregel[Any, Any, Any, Any]):
         if isinstance(saver, UrsulaSaver):
             own["parent"] = saver.stream_name(thread_id)
             named = ((source.get(part) or {}).get("run_id") for source in sources for part in ("metadata", "configurable"))
-            own[recordings.CHECKPOINT_RUN] = next((digest(str(id)) for id in named if id is not None), None)
+            own[CHECKPOINT_RUN] = next((digest(str(id)) for id in named if id is not None), None)
         attributes = runs.attributes(messages.FRAMEWORK, own | self._attributes, text=messages.first_question(given), status="running")
 
         run = Run(self._connection, self._prefix, self.stream_name(thread_id, run_id), attributes, Translator(thread_id, run_id))

@@ -23,6 +23,9 @@ from .events import Translator, in_pieces, shortened
 from .listener import Listener
 from .values import Json
 
+DEFAULT_PREFIX = "langgraph-runs/"
+# The attribute of a run with the digest of the id that its checkpoints have.
+CHECKPOINT_RUN = "checkpoint_run"
 # How long a run that was stopped waits for the server. The rest is sent in the background.
 STOP_SECONDS = 3
 

@@ -26,11 +26,11 @@ from langgraph.checkpoint.serde.base import SerializerProtocol
 
 from ...read.descriptions import StreamDetails
 from .. import runs
-from . import messages, recordings
+from . import messages
 from .compaction import compact, early_writes
 from .group import LINGER_SECONDS
 from .history import History, Place, digest, place_of
-from .run import Run
+from .run import CHECKPOINT_RUN, DEFAULT_PREFIX, Run
 from .thread import Thread
 from .threads import Threads, in_worker, text_of
 from .values import Codec, Json
@@ -88,7 +88,7 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
         with self._threads.use(self.stream_name(thread_id), self._codec, thread_id) as thread:
             if ns == "":
                 # Each run begins here.
-                thread.labelled = None
+                thread.records.labelled = None
             return thread.read(find)
 
     def list(
@@ -113,10 +113,11 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
             for name in self._threads.names() if thread_id is None else [self.stream_name(thread_id)]:
                 with self._threads.use(name, self._codec, thread_id) as thread:
                     history, records = thread.read(lambda history: (history, history.visible()), needs_all=True)
+                owner = thread.records.thread_id if thread_id is None else thread_id
                 for record in records:
-                    if thread.id is not None and matches(record):
+                    if owner is not None and matches(record):
                         with thread.lock:
-                            result = self._tuple(thread.id if thread_id is None else thread_id, history, record)
+                            result = self._tuple(owner, history, record)
                         yield result
 
         return itertools.islice(found(), None if limit is None else max(limit, 0))
@@ -173,8 +174,8 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
             return record
 
         with self._threads.use(self.stream_name(thread_id), codec, thread_id) as thread:
-            attributes = thread.labelled or self._described()
-            if is_shown and (thread.labelled is None or "title" not in attributes):
+            attributes = thread.records.labelled or self._described()
+            if is_shown and (thread.records.labelled is None or "title" not in attributes):
                 attributes = self._described(messages.question_in(values))
             if run := self._recorded.get(thread.name):
                 attributes = {**attributes, runs.PLACE + run.prefix: run.bucket}
@@ -193,7 +194,7 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
         thread = self._threads.get(self.stream_name(thread_id), thread_id)
         stored = thread.group.join(lambda history: history.writes_record(codec, place, task_id, task_path, numbered))
         # With a `DeltaChannel`, LangGraph stores the checkpoint only after its writes.
-        if "replays" not in thread.history.checkpoints.get(place, {}):
+        if "replays" not in thread.records.history.checkpoints.get(place, {}):
             wait([stored], LINGER_SECONDS)
         if not stored.done():
             with self._threads.lock(thread, codec):
@@ -214,7 +215,7 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
         if batch is not None:
             with self._threads.use(name, self._codec, target_thread_id) as target:
                 target.append(lambda _: batch, attributes := self._described_by(batch))
-                target.labelled = None
+                target.records.labelled = None
                 target.label(attributes, self._warned)
 
     def _described(self, question: str = "") -> Json:
@@ -240,8 +241,11 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
             thread.delete()
 
     def _delete_recorded(self, thread: Thread, selects: Callable[[StreamDetails], bool]) -> None:
-        segment = thread.name.removeprefix(self._prefix)
-        self._connection.call(recordings.delete(self._connection.client, thread.name, segment, selects))
+        client = self._connection.client
+        folder = f"{thread.name.removeprefix(self._prefix)}/"
+        # Savers with other prefixes can have a thread with the same id, so a run must name its parent.
+        where = {"/parent": thread.name}
+        self._connection.call(runs.delete_recorded(client, thread.name, {DEFAULT_PREFIX: client.bucket}, where, folder, selects))
 
     def prune(self, thread_ids: Sequence[str], *, strategy: str = "keep_latest") -> None:
         if strategy not in STRATEGIES:
@@ -260,7 +264,7 @@ class UrsulaSaver(BaseCheckpointSaver[Any]):
         segments = set(map(runs.segment, ids))
 
         def is_selected(run: StreamDetails) -> bool:
-            return run.attributes.get(recordings.CHECKPOINT_RUN) in digests or run.name.rpartition("/")[2] in segments
+            return run.attributes.get(CHECKPOINT_RUN) in digests or run.name.rpartition("/")[2] in segments
 
         for name in self._threads.containing(digests):
             with self._threads.use(name, self._codec) as thread:

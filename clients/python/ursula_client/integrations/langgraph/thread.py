@@ -1,26 +1,21 @@
-"""Keeps the history of one thread in step with its stream. It blocks, so it runs in the caller's thread or a worker, never in a loop.
-
-Every append is conditional on the tail that its record was computed from. Every record has a random `key`. A record that exceeds one
-append is stored as `part` records, and counts only if they follow each other without a gap.
-"""
+"""Reads, writes and shortens one thread. It blocks, so it runs in the caller's thread or a worker, never in an event loop."""
 
 from __future__ import annotations
 
 import json
-import random
 import threading
-import time
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import aclosing, suppress
+from collections.abc import Callable, Coroutine, Iterable, Mapping
+from contextlib import suppress
 from typing import Any, TypeVar
 
-from ...read.events import Event
-from ...transport.errors import ConflictError, NotFoundError, TrimmedError, UrsulaError, log
+from ...transport.errors import NotFoundError, TrimmedError, UrsulaError, log
 from ...transport.offsets import START, ZERO
 from .. import runs
+from ..conditional_log import is_stale
 from .compaction import head_of
 from .group import Group
 from .history import History
+from .records import Records, size_of
 from .values import Codec, Json, MissingError, new_key
 
 T = TypeVar("T")
@@ -29,21 +24,6 @@ T = TypeVar("T")
 PART_BYTES = 6 << 20
 # A new snapshot is due when the records after the last one exceed both its size and this.
 SNAPSHOT_AFTER_BYTES = 256 << 10
-# A last record up to this size is read again, to notice a stream that was replaced by one with the same offsets.
-OVERLAP_BYTES_MAX = 16 << 10
-# How often in a row a read or an append can fail because of other processes, without any progress in the stream.
-STALLS_MAX = 8
-BACKOFF_SECONDS_MAX = 0.2
-KINDS = ("checkpoint", "writes", "batch")
-
-
-def size_of(record: object) -> int:
-    return len(json.dumps(record, separators=(",", ":")))
-
-
-def is_stale(error: UrsulaError) -> bool:
-    """Whether the stream is not the one that was read, or no longer has the position."""
-    return isinstance(error, TrimmedError) or error.code in ("stream_not_found", "offset_invalid")
 
 
 class Thread:
@@ -52,27 +32,23 @@ class Thread:
     def __init__(self, connection: runs.Connection, name: str, id: str | None) -> None:
         self.lock = threading.RLock()
         self.group = Group()
-        self.name, self.id = name, id
+        self.name = name
         self._connection = connection
         self._stream = connection.client.stream(name)
-        self._forget()
-
-    def _forget(self) -> None:
-        self.history = History()
-        self._is_loaded = False
-        self._is_cut = False
-        """Whether a trim has removed records that no later one replaces."""
-        self._tail = START
-        self._last: tuple[str, object] | None = None
-        """The offset and the key of the last record."""
-        self._parts: list[str] = []
-        self.labelled: Mapping[str, Any] | None = None
-        """The attributes that the current run has checked."""
-        self._record_bytes = self._head_bytes = self._bytes_after_head = 0
+        self.records = Records(self._stream, id)
 
     @property
     def cached_bytes(self) -> int:
-        return self._record_bytes + self.history.blobs.recent_bytes
+        return self.records.bytes + self.records.history.blobs.recent_bytes
+
+    def _update(self, work: Coroutine[Any, Any, T]) -> T:
+        """Runs a coroutine of `records`. After Ctrl-C it can go on for a moment, so it keeps that object for itself."""
+        try:
+            return self._connection.call(work)
+        except BaseException as error:
+            if not isinstance(error, UrsulaError):
+                self.records = Records(self._stream, self.records.thread_id)
+            raise
 
     # Reading
 
@@ -82,98 +58,17 @@ class Thread:
         return self._ask(question)
 
     def _ask(self, question: Callable[[History], T]) -> T:
-        if self.history.omitted is not None:
+        if self.records.history.omitted is not None:
             with suppress(MissingError):
-                return question(self.history)
+                return question(self.records.history)
             self._refresh(needs_all=True)
         try:
-            return question(self.history)
+            return question(self.records.history)
         except MissingError as missing:
             raise UrsulaError(f"the stream {self.name} lacks {missing}: another program has changed it") from None
 
     def _refresh(self, needs_all: bool = False) -> None:
-        if needs_all and self.history.omitted is not None:
-            self._forget()
-        for stalls in range(STALLS_MAX + 1):
-            try:
-                if not self._is_loaded and not needs_all and stalls < 2:
-                    self._load_head()
-                if self._read_on():
-                    break
-            except BaseException as error:
-                if not isinstance(error, UrsulaError) or (isinstance(error, NotFoundError) and error.code == "bucket_not_found"):
-                    self._forget()
-                    raise
-                if isinstance(error, NotFoundError):
-                    self._forget()
-                    break
-                if not is_stale(error) or stalls == STALLS_MAX:
-                    raise
-            self._forget()
-        if self._is_cut:
-            self._forget()
-            message = f"the stream {self.name} was trimmed, and its checkpoints need what is gone: only prune may shorten a thread"
-            raise TrimmedError(message, code="offset_gone")
-        self._is_loaded = True
-
-    def _load_head(self) -> None:
-        snapshot = self._connection.call(self._stream.snapshot())
-        if snapshot and isinstance(snapshot.data, dict) and snapshot.data.get("type") == "batch" and "omitted" in snapshot.data:
-            self._keep_only(snapshot.data, size_of(snapshot.data))
-            self._tail, self._is_loaded = snapshot.next, True
-
-    def _keep_only(self, head: Json, size: int) -> None:
-        self.history = History(head["omitted"])
-        self.history.apply(head)
-        self._record_bytes = self._head_bytes = size
-        self._note_id(head)
-
-    def _read_on(self) -> bool:
-        """Applies the new records. False if the stream is another one."""
-
-        async def fetch(start: str) -> list[Event]:
-            async with aclosing(self._stream.read(start)) as events:
-                return [event async for event in events]
-
-        events = self._connection.call(fetch(self._last[0] if self._last else self._tail))
-        if self._last and not (events and (events[0].next, key_of(events.pop(0).data)) == (self._tail, self._last[1])):
-            return False
-        for event in events:
-            self._is_cut |= event.after_trim
-            self._apply(event.data, size_of(event.data), event.offset, event.next)
-        if self._tail == START:
-            # A stream that was trimmed completely has no event that tells so.
-            self._is_cut = self._connection.call(self._stream.info()).earliest != ZERO
-        return True
-
-    def _apply(self, record: Any, size: int, offset: str, end: str) -> None:
-        self._tail = end
-        self._last = (offset, key_of(record)) if size <= OVERLAP_BYTES_MAX and offset != end else None
-        self._record_bytes += size
-        self._bytes_after_head += size
-        # Other programs may add records of their own, such as notes.
-        kind = record.get("type") if key_of(record) else None
-        parts, self._parts = self._parts, []
-        if kind == "part" and record["number"] in (0, len(parts)):
-            self._parts = [*parts[: record["number"]], record["text"]]
-            if len(self._parts) == record["count"]:
-                text, self._parts = "".join(self._parts), []
-                record, size = json.loads(text), len(text)
-                kind = record["type"]
-        if kind in KINDS:
-            if record.get("replaces"):
-                self.history, self._is_cut = History(), False
-                self._record_bytes = self._head_bytes = size
-                self._bytes_after_head = 0
-            self.history.apply(record)
-            self._note_id(record)
-            # Only the console needs them.
-            record.pop("messages", None)
-
-    def _note_id(self, record: Json) -> None:
-        """A long id is not in the name of its stream. A fork has the records of another thread, so the id must fit the name."""
-        if self.id is None and "thread" in record and self.name.endswith(runs.segment(id := json.loads(record["thread"]))):
-            self.id = id
+        self._update(self.records.refresh(needs_all))
 
     # Writing
 
@@ -182,38 +77,28 @@ class Thread:
 
         `attributes` are those of a new stream.
         """
-        if not self._is_loaded:
+        if not self.records.is_loaded:
             self._refresh()
-        stalls = conflicts = 0
+
         while (record := self._ask(build)) is not None:
-            offset = self._tail
-            try:
-                self._store(record, attributes)
+            offset = self.records.tail
+            creator = self._connection.client.stream(self.name, attributes=attributes) if offset == START else None
+            batches = [[piece] for piece in pieces(self._with_id(record))]
+            if self._update(self.records.append(batches, creator=creator)):
                 return offset
-            except UrsulaError as error:
-                if not (isinstance(error, ConflictError) or is_stale(error)) or stalls == STALLS_MAX:
-                    raise
-            # Without the pause, two processes could interrupt each other's parts for ever.
-            time.sleep(random.uniform(0, min(BACKOFF_SECONDS_MAX, 0.001 * conflicts**2)))
             self._refresh()
-            stalls, conflicts = stalls + 1 if self._tail == offset else 0, conflicts + 1
         return None
 
-    def _store(self, record: Json, attributes: Mapping[str, Any]) -> None:
-        stream = self._connection.client.stream(self.name, attributes=attributes) if self._tail == START else self._stream
-        for piece, size in pieces(self._with_id(record)):
-            offset = self._tail
-            self._apply(piece, size, offset, self._connection.call(stream.append(piece, if_match=offset)))
-
     def _with_id(self, record: Json) -> Json:
-        is_in_name = self.id is None or runs.id_of(runs.segment(self.id)) is not None
-        return {**record, "key": new_key(), **({} if is_in_name else {"thread": json.dumps(self.id)})}
+        id = self.records.thread_id
+        is_in_name = id is None or runs.id_of(runs.segment(id)) is not None
+        return {**record, "key": new_key(), **({} if is_in_name else {"thread": json.dumps(id)})}
 
     def label(self, attributes: Mapping[str, Any], warned: set[str | None]) -> None:
         """The records are stored, so a failure is a warning, and the next run tries again."""
-        if attributes == self.labelled:
+        if attributes == self.records.labelled:
             return
-        self.labelled = attributes
+        self.records.labelled = attributes
         try:
             self._connection.call(runs.label(self._stream, attributes))
         except UrsulaError as error:
@@ -233,28 +118,28 @@ class Thread:
 
         `warned` has the codes of the errors that are in the log.
         """
-        if self._bytes_after_head <= max(SNAPSHOT_AFTER_BYTES, self._head_bytes):
+        if self.records.bytes_after_head <= max(SNAPSHOT_AFTER_BYTES, self.records.head_bytes):
             return
         try:
             head = self._with_id(self._ask(lambda history: head_of(history, codec)))
-            self._head_bytes = size_of(head)
-            if not self._parts:
-                self._connection.call(self._stream.publish(head, self._tail))
+            self.records.head_bytes = size_of(head)
+            if not self.records.joiner.texts:
+                self._connection.call(self._stream.publish(head, self.records.tail))
         except UrsulaError as error:
             if error.code not in ("snapshot_stale", "snapshot_differs") and not is_stale(error) and error.code not in warned:
                 warned.add(error.code)
                 log.warning("the snapshot of %s was not stored, so a new process reads more of the stream: %s", self.name, error)
-        self._bytes_after_head = 0
+        self.records.bytes_after_head = 0
 
     def shrink(self, codec: Codec) -> None:
         """Forgets all but the head, if that frees much."""
-        if self._record_bytes > 2 * self._head_bytes:
+        if self.records.bytes > 2 * self.records.head_bytes:
             try:
-                head = head_of(self.history, codec)
+                head = head_of(self.records.history, codec)
             except MissingError:
-                self._forget()
+                self.records.forget()
             else:
-                self._keep_only(head, size_of(head))
+                self.records.keep_only(head)
 
     # Removing
 
@@ -276,7 +161,7 @@ class Thread:
 
     def check_may_free(self) -> None:
         """Needs the permissions of `_free` and removes no record, so that a refusal comes before the change."""
-        if self.history.checkpoints:
+        if self.records.history.checkpoints:
             self._connection.call(self._check_may_free())
 
     async def _check_may_free(self) -> None:
@@ -294,25 +179,16 @@ class Thread:
                     await self._stream.delete_snapshot(snapshot)
 
     def delete(self) -> None:
-        self._forget()
-        try:
-            self._connection.call(self._stream.delete())
-        except NotFoundError as error:
-            if error.code == "bucket_not_found":
-                raise
+        self._update(self.records.delete())
 
 
-def key_of(record: object) -> object:
-    return record.get("key") if isinstance(record, dict) else None
-
-
-def pieces(record: Json) -> list[tuple[Json, int]]:
-    """The messages that store a record, with their sizes."""
+def pieces(record: Json) -> list[Json]:
+    """The messages that store a record."""
     text = json.dumps(record, separators=(",", ":"))
     if len(text) <= 2 * PART_BYTES:
-        return [(record, len(text))]
+        return [record]
     texts = [text[start : start + PART_BYTES] for start in range(0, len(text), PART_BYTES)]
     parts: list[Json] = [{"type": "part", "key": new_key(), "number": n, "count": len(texts), "text": t} for n, t in enumerate(texts)]
     # A search for a run must find it also where the text is cut.
     parts[0]["runs"] = sorted({inner["run"] for inner in record.get("records", [record]) if "run" in inner})
-    return [(part, len(part["text"])) for part in parts]
+    return parts

@@ -52,7 +52,7 @@ class Threads:
                 self._cached[name] = Thread(self._connection, name, runs.id_of(name.removeprefix(self._prefix))), 0
             thread, _ = self._cached[name]
         if thread_id is not None:
-            thread.id = str(thread_id)
+            thread.records.thread_id = str(thread_id)
         return thread
 
     @contextmanager

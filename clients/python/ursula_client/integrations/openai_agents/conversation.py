@@ -21,8 +21,9 @@ from ...aio_stream import AsyncStream
 from ...transport.errors import ConflictError, NotFoundError, TrimmedError, UrsulaError, log
 from ...transport.media import JSON
 from .. import parts, runs
+from ..conditional_log import append_at, is_missing, is_stale
 from . import links
-from .history import History, is_stale
+from .history import History
 from .items import FRAMEWORK, first_user_text, is_compaction
 
 # How often the parts are stored again because another process has cleared or deleted the session in between.
@@ -102,7 +103,7 @@ class Conversation:
                         found += record.get("key") == key
                 if found < len(pieces):
                     return False
-                if await self._append_at(offset, *first, {"type": "add", "parts": key}):
+                if await append_at(self._stream, offset, [*first, {"type": "add", "parts": key}]):
                     return True
         except UrsulaError as error:
             if error.may_be_applied or not is_stale(error):
@@ -133,7 +134,7 @@ class Conversation:
             if pieces := parts.split(encoded, beside=len(json.dumps(first))):
                 is_stored = await self._store_parts(self._stream, pieces, tail, first, voided_by=["add", "pop", "clear"])
             else:
-                is_stored = await self._append_at(tail, *first, record)
+                is_stored = await append_at(self._stream, tail, [*first, record]) is not None
             if is_stored and begins_anew:
                 # The items are replaced, so this must not fail the run.
                 try:
@@ -145,7 +146,7 @@ class Conversation:
     async def pop(self) -> TResponseInputItem | None:
         async with self._lock:
             while newest := await self._history.newest(1):
-                if await self._append_at(self._history.tail, {"type": "pop"}):
+                if await append_at(self._stream, self._history.tail, [{"type": "pop"}]):
                     item: TResponseInputItem = json.loads(newest[0])
                     return item
             return None
@@ -159,25 +160,22 @@ class Conversation:
                 with suppress(NotFoundError):
                     await self._stream.trim("start")
                 if not keeps_traces:
-                    await links.delete_traces(self._client, self.name, local_places)
+                    places = {links.DEFAULT_PREFIX: self._client.bucket, **local_places}
+                    await runs.delete_recorded(self._client, self.name, places, {f"/{self.link}": True})
 
-                while not await self._append_at(tail := (await self._stream.info()).tail, {"type": "clear"}):
-                    pass
+                tail = await self._append_clear()
                 # The stream may have been replaced since.
                 with suppress(TrimmedError):
                     await self._stream.trim(tail, lose_state=True)
                 self._cleared_title = (await self._stream.attributes()).data.get("title")
                 await self._stream.update_attributes({"title": self._attributes.get("title")})
-            except NotFoundError as error:
-                if error.code == "bucket_not_found":
+            except UrsulaError as error:
+                if not is_missing(error):
                     raise
 
-    async def _append_at(self, tail: str, *records: Record) -> bool:
-        """Whether the stream still ended there, and has the records now."""
-        try:
-            await self._stream.append_many(records, if_match=tail)
-        except (ConflictError, NotFoundError) as error:
-            if error.may_be_applied:
-                raise
-            return False
-        return True
+    async def _append_clear(self) -> str:
+        """Returns the offset before the record, which only a condition tells."""
+        while True:
+            tail = (await self._stream.info()).tail
+            if await append_at(self._stream, tail, [{"type": "clear"}]):
+                return tail

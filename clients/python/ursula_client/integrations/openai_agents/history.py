@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import sys
 from collections import deque
-from contextlib import aclosing
+from functools import partial
 from typing import Any
 
-from ...aio_stream import AsyncStream
 from ...read.events import Event
-from ...transport.errors import NotFoundError, TrimmedError, UrsulaError
-from ...transport.offsets import ZERO, is_start
+from ...transport.errors import TrimmedError
+from ...transport.offsets import is_start
+from ..conditional_log import ConditionalLog
 
 # What a session keeps between two calls. Older items are read again when they are needed.
 CACHE_BYTES_MAX = 32 << 20
@@ -19,23 +19,7 @@ CACHE_BYTES_MAX = 32 << 20
 RELOADS_MAX = 5
 
 
-def is_stale(error: UrsulaError) -> bool:
-    """Whether the stream no longer has the position of a read."""
-    return isinstance(error, (NotFoundError, TrimmedError)) or error.code == "offset_invalid"
-
-
-class History:
-    """One caller at a time. A cancelled call leaves it valid."""
-
-    def __init__(self, stream: AsyncStream) -> None:
-        self._stream = stream
-        self._forget()
-
-    @property
-    def tail(self) -> str:
-        """The offset after the last record that `newest` has read."""
-        return self._last.next if self._last else ZERO
-
+class History(ConditionalLog):
     async def newest(self, count: int | None) -> list[str]:
         """The last `count` items, or all, each as JSON.
 
@@ -43,8 +27,7 @@ class History:
             TrimmedError: if a trim has removed some of them.
         """
         try:
-            if not (await self._catch_up() and self._has(count)):
-                await self._reload(count)
+            await self.catch_up(partial(self._read, count), RELOADS_MAX)
         finally:
             # Their writer may have died. If it has not, they are read again.
             self._parts.clear()
@@ -54,12 +37,12 @@ class History:
             self._is_complete = False
         return items if count is None else items[-count:]
 
-    def _forget(self) -> None:
+    def forget(self) -> None:
+        super().forget()
         self._items: deque[str] = deque()
         self._bytes = 0
         self._is_complete = False
         """Whether the conversation has no earlier items."""
-        self._last: Event | None = None
         self._parts: dict[str, list[dict[str, Any]]] = {}
         """By their key, until an `add` names it."""
 
@@ -94,49 +77,28 @@ class History:
         self._bytes, self._is_complete = 0, False
         return {}
 
-    async def _catch_up(self) -> bool:
-        """Applies the new records. False if the stream does not continue the known ones."""
-        if (known := self._last) is None:
-            return False
-        try:
-            # A stream without checks can have the offsets of an earlier one, so only the last known record shows that it is the same.
-            async with aclosing(self._stream.read(known.offset)) as events:
-                first = await anext(events, None)
-                if first is None or (first.next, first.time, first.data) != (known.next, known.time, known.data):
-                    return False
-                async for event in events:
-                    self._apply(event)
-        except UrsulaError as error:
-            if is_stale(error):
-                return False
-            raise
-        return True
-
-    async def _reload(self, count: int | None) -> None:
-        for _ in range(RELOADS_MAX):
-            try:
-                if await self._read_backwards(count):
-                    return
-            except TrimmedError:
-                continue
-            except NotFoundError as error:
-                if error.code == "bucket_not_found":
-                    raise
-                self._forget()
+    async def _read(self, count: int | None) -> None:
+        if self._last:
+            await self.read_on()
+            if self._has(count):
                 return
-        advice = "ask for fewer items with a limit, or call clear_session()"
-        raise TrimmedError(f"the first items of the session {self._stream.name} were trimmed: {advice} (offset_gone)", code="offset_gone")
 
-    async def _read_backwards(self, count: int | None) -> bool:
-        """Reads more and more of the last records. False if the stream has too few."""
+        await self._read_backwards(count)
+        if not self._has(count):
+            advice = "ask for fewer items with a limit, or call clear_session()"
+            message = f"the first items of the session {self.stream.name} were trimmed: {advice} (offset_gone)"
+            raise TrimmedError(message, code="offset_gone")
+
+    async def _read_backwards(self, count: int | None) -> None:
+        """Reads more and more of the last records, until they have enough items or are all."""
         wanted = sys.maxsize if count is None else count
         while True:
-            events, tail = await self._stream._last(wanted, None, "")
-            self._forget()
-            beginning = events[0].offset if events else tail
-            self._is_complete = is_start(beginning)
+            events, tail = await self.stream._last(wanted, None, "")
+            self.forget()
+            self._is_complete = is_start(events[0].offset if events else tail)
             for event in events:
-                self._apply(event)
+                self._take(event)
+
             if self._has(count) or len(events) < wanted:
-                return self._has(count)
+                return
             wanted *= 4
