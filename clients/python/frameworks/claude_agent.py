@@ -12,7 +12,7 @@ import sys
 from claude_agent_sdk import ClaudeAgentOptions, ClaudeSDKClient, MirrorErrorMessage, ResultMessage, list_sessions_from_store
 
 from ursula_client.claude import UrsulaSessionStore
-from ursula_client.write.keepalive import runs as keepalive
+from ursula_client.integrations import liveness
 
 
 async def main(url: str, session: str, *prompts: str) -> None:
@@ -51,5 +51,5 @@ async def turn(client: ClaudeSDKClient, prompt: str) -> None:
 if __name__ == "__main__":
     # A test kills the group: this process and the SDK's program.
     os.setpgid(0, 0)
-    keepalive.IDLE_SECONDS = float(os.environ.get("IDLE_SECONDS", keepalive.IDLE_SECONDS))
+    liveness.IDLE_SECONDS = float(os.environ.get("IDLE_SECONDS", liveness.IDLE_SECONDS))
     asyncio.run(main(*sys.argv[1:]))

@@ -16,9 +16,9 @@ from waiting_agents import AGENTS, CALL, KEY, PROMPT
 from tests.test_timers import HOUR, TIMERS, await_renewal, ids
 from ursula_client import Stream
 from ursula_client.claude import UrsulaSessionStore
+from ursula_client.integrations import liveness
 from ursula_client.openai_agents import UrsulaTracingProcessor
-from ursula_client.write.keepalive import renewal
-from ursula_client.write.keepalive import runs as keepalive
+from ursula_client.write import keepalive
 
 ABANDONED = ("failed", "abandoned")
 TEXT: Any = {"type": "assistant", "message": {"content": [{"type": "text", "text": "Fine."}]}}
@@ -48,7 +48,7 @@ class KilledRuns(FrameworkTest):
         super().setUp()
         self.prefix = f"{self.name()}/"
         # Renewals are frequent, and no pause of a busy machine fires a timer.
-        for module, name, value in ((keepalive, "IDLE_SECONDS", HOUR), (renewal, "RENEWALS", HOUR * 20)):
+        for module, name, value in ((liveness, "IDLE_SECONDS", HOUR), (keepalive, "RENEWALS", HOUR * 20)):
             patch = mock.patch.object(module, name, value)
             patch.start()
             self.addCleanup(patch.stop)
@@ -64,8 +64,11 @@ class KilledRuns(FrameworkTest):
     def await_timer(self) -> None:
         eventually(lambda: ids(self.recorded()))
 
+    def is_covered(self) -> bool:
+        return any(target.name.startswith(self.prefix) for target in liveness._runs.copy())
+
     def assert_has_ended(self, status: str) -> None:
-        eventually(lambda: not any(target.name.startswith(self.prefix) for target in keepalive._runs.copy()))
+        eventually(lambda: not self.is_covered())
         self.assertEqual((self.status(), ids(self.recorded())), ((status, None), []))
 
     def run_all(self, url: str, tool: Callable[[], object]) -> None:
@@ -90,6 +93,20 @@ class KilledRuns(FrameworkTest):
                 eventually(lambda: self.status() == ABANDONED)
                 self.assertEqual(child.errors(), "")
 
+    def test_a_run_takes_back_only_its_own_mark(self) -> None:
+        for run, status in (("1", ("running", None)), ("later", ABANDONED)):
+            self.prefix = f"{self.name()}/"
+            proxy = self.proxy()
+            store = UrsulaSessionStore(proxy.url, prefix=self.prefix)
+            asyncio.run(store.append(KEY, [PROMPT]))
+            self.await_timer()
+
+            # That needs no permission to read.
+            proxy.script({**refusal(403, "forbidden"), "method": "GET", "times": 1000})
+            self.recorded().update_attributes({**keepalive.ABANDONED, "run": run})
+            eventually(lambda: ids(self.recorded()) or not self.is_covered())
+            self.assertEqual(self.status(), status)
+
     def test_a_run_is_renewed_while_its_tool_blocks_the_loop(self) -> None:
         def tool() -> None:
             gc.collect()
@@ -102,9 +119,9 @@ class KilledRuns(FrameworkTest):
     def test_a_final_status_removes_the_mark(self) -> None:
         def tool() -> None:
             self.await_timer()
-            self.recorded().update_attributes(renewal.ABANDONED)
+            self.recorded().update_attributes(keepalive.ABANDONED)
 
-        with mock.patch.object(renewal, "RENEWALS", 1):
+        with mock.patch.object(keepalive, "RENEWALS", 1):
             self.run_all(self.server.url, tool)
 
     def test_a_refused_timer_is_neither_retried_nor_reported(self) -> None:
@@ -122,21 +139,21 @@ class KilledRuns(FrameworkTest):
     def test_a_trace_that_is_never_finished_fails(self) -> None:
         set_trace_processors([UrsulaTracingProcessor(self.client, prefix=self.prefix)])
         self.addCleanup(set_trace_processors, [])
-        with mock.patch.object(keepalive, "IDLE_SECONDS", 0.5), mock.patch.object(renewal, "RENEWALS", 10):
+        with mock.patch.object(liveness, "IDLE_SECONDS", 0.5), mock.patch.object(keepalive, "RENEWALS", 10):
             dropped = trace("dropped")
             dropped.start()
             self.await_timer()
             del dropped
             gc.collect()
 
-            eventually(lambda: not any(target.name.startswith(self.prefix) for target in keepalive._runs.copy()))
+            eventually(lambda: not self.is_covered())
             eventually(lambda: self.status() == ABANDONED)
 
     def test_the_end_of_the_program_leaves_the_timer_of_an_unfinished_trace(self) -> None:
         process = self.python(UNFINISHED, self.server.url, self.prefix)
         self.await_timer()
         self.assertEqual(self.output_of(process, "\n"), ("", ""))
-        self.assertEqual([timer.attributes for timer in self.recorded().timers().timers], [renewal.ABANDONED])
+        self.assertEqual([timer.attributes for timer in self.recorded().timers().timers], [keepalive.ABANDONED])
 
     def test_the_timer_sets_a_final_status_that_was_refused(self) -> None:
         proxy = self.proxy()
@@ -163,7 +180,7 @@ class KilledRuns(FrameworkTest):
         asyncio.run(store.append(KEY, [PROMPT, TEXT]))
         self.await_timer()
 
-        with mock.patch.object(keepalive, "IDLE_SECONDS", 0.1):
+        with mock.patch.object(liveness, "IDLE_SECONDS", 0.1):
             asyncio.run(store.flush())
         eventually(lambda: self.status() == ("stopped", None))
 
@@ -172,7 +189,7 @@ class KilledRuns(FrameworkTest):
         asyncio.run(store.append(KEY, [PROMPT, CALL]))
         self.await_timer()
 
-        with mock.patch.object(keepalive, "IDLE_SECONDS", 0.1):
+        with mock.patch.object(liveness, "IDLE_SECONDS", 0.1):
             asyncio.run(store.flush())
         eventually(lambda: self.status() == ("stopped", None))
 
@@ -184,6 +201,17 @@ class KilledRuns(FrameworkTest):
         self.await_timer()
         self.assertEqual(self.status(), ("running", None))
 
+    def test_a_flush_before_the_next_renewal_takes_back_the_mark(self) -> None:
+        store = UrsulaSessionStore(self.client, prefix=self.prefix)
+        with mock.patch.object(keepalive, "RENEWALS", 1):
+            asyncio.run(store.append(KEY, [PROMPT]))
+            self.await_timer()
+        self.recorded().update_attributes(keepalive.ABANDONED)
+
+        with mock.patch.object(liveness, "IDLE_SECONDS", 0.1):
+            asyncio.run(store.flush())
+        eventually(lambda: self.status() == ("stopped", None))
+
     def test_the_end_of_the_program_stops_a_turn(self) -> None:
         process = self.python(LEAVING, self.server.url, self.prefix)
         self.await_timer()
@@ -192,21 +220,21 @@ class KilledRuns(FrameworkTest):
 
     def test_the_end_of_a_turn_leaves_the_timer_of_a_later_one(self) -> None:
         store = UrsulaSessionStore(self.client, prefix=self.prefix)
-        with mock.patch.object(renewal, "RENEWALS", 1):
+        with mock.patch.object(keepalive, "RENEWALS", 1):
             asyncio.run(store.append(KEY, [PROMPT]))
             self.await_timer()
 
         # Another process begins the next turn.
         later = {"status": "running", "run": "later"}
         self.recorded().update_attributes(later)
-        self.recorded().set_timer("alive", idle=HOUR, attributes=renewal.ABANDONED, while_=later)
+        self.recorded().set_timer("alive", idle=HOUR, attributes=keepalive.ABANDONED, while_=later)
         asyncio.run(store.flush())
 
-        self.assertEqual([timer.attributes for timer in self.recorded().timers().timers], [renewal.ABANDONED])
+        self.assertEqual([timer.attributes for timer in self.recorded().timers().timers], [keepalive.ABANDONED])
 
     def test_a_new_turn_removes_the_mark_and_a_rename_does_not(self) -> None:
         store = UrsulaSessionStore(self.client, prefix=self.prefix)
-        self.client.stream(store.stream_name(KEY), attributes=renewal.ABANDONED).append(PROMPT)
+        self.client.stream(store.stream_name(KEY), attributes=keepalive.ABANDONED).append(PROMPT)
         rename: Any = {"type": "custom-title", "customTitle": "Mine"}
         asyncio.run(store.append(KEY, [rename]))
         self.assertEqual(self.status(), ABANDONED)

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from ursula_client.write.keepalive import runs as keepalive
+from ursula_client.integrations import liveness
 
 Tool = Callable[[], object]
 
@@ -65,6 +65,6 @@ async def claude(url: str, prefix: str, tool: Tool) -> None:
 AGENTS = {"langgraph": langgraph, "openai": openai, "claude": claude}
 
 if __name__ == "__main__":
-    keepalive.IDLE_SECONDS = 1
+    liveness.IDLE_SECONDS = 1
     name, url, prefix = sys.argv[1:]
     asyncio.run(AGENTS[name](url, prefix, lambda: input("waiting\n")))

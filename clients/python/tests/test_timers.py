@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import math
 import signal
 from contextlib import ExitStack, suppress
@@ -13,7 +14,7 @@ from unittest import mock
 from ursula_client import MISSING, AsyncUrsula, ClosedError, NotFoundError, Stream, UnavailableError, UnsupportedError, Ursula, UrsulaError
 from ursula_client.integrations import runs
 from ursula_client.transport import session
-from ursula_client.write.keepalive import renewal
+from ursula_client.write import keepalive
 
 from .support import ServerTest, data_of, eventually, refusal
 
@@ -114,7 +115,7 @@ class Writers(ServerTest):
     def setUp(self) -> None:
         super().setUp()
         # Renewals are frequent, and no pause of a busy machine fires the timer.
-        patch = mock.patch.object(renewal, "RENEWALS", HOUR * 20)
+        patch = mock.patch.object(keepalive, "RENEWALS", HOUR * 20)
         patch.start()
         self.addCleanup(patch.stop)
 
@@ -147,7 +148,7 @@ class Writers(ServerTest):
 
     def test_a_new_or_recovered_writer_takes_back_the_mark(self) -> None:
         running = {"status": "running"}
-        for before, after in ((renewal.ABANDONED, {}), (running, running)):
+        for before, after in ((keepalive.ABANDONED, {}), (running, running)):
             proxy = self.proxy()
             stream = self.stream()
             stream.create(attributes=before)
@@ -156,11 +157,25 @@ class Writers(ServerTest):
                 put = {"path": TIMERS, "method": "PUT"}
                 # The answer to the request that takes back the mark is lost.
                 proxy.script({**put, "fault": "delay", "delay_ms": 1}, {**put, "fault": "drop-after"})
-                stream.set_timer("alive", after=0, attributes=renewal.ABANDONED)
+                stream.set_timer("alive", after=0, attributes=keepalive.ABANDONED)
                 await_renewal(stream)
                 self.assertEqual(stream.attributes().data, after)
                 condition = stream.timers().timers[0].while_ or {}
                 self.assertEqual(condition.get("status"), after.get("status"))
+
+    def test_a_writer_that_ends_before_its_next_renewal_takes_back_the_mark(self) -> None:
+        for before, finishes in itertools.product(({}, {"status": "running"}), (False, True)):
+            stream = self.stream()
+            stream.create(attributes=before)
+
+            # No renewal comes, as in a frozen process.
+            with mock.patch.object(keepalive, "RENEWALS", 1 / HOUR), stream.writer(abandon_after=0.1) as writer:
+                next(stream.follow())
+                self.assertEqual(stream.attributes().data, keepalive.ABANDONED)
+                if finishes:
+                    writer.finish("last")
+
+            self.assertEqual((ids(stream), stream.attributes().data, stream.info().is_closed), ([], before, finishes))
 
     def test_an_orderly_end_cancels_the_timer(self) -> None:
         stream = self.stream("text/plain")
@@ -203,7 +218,7 @@ class Writers(ServerTest):
             stream.create(attributes=before)
 
             # A renewal would hide the loss of the timer.
-            with mock.patch.object(renewal, "RENEWALS", 1), ExitStack() as successor:
+            with mock.patch.object(keepalive, "RENEWALS", 1), ExitStack() as successor:
                 with stream.writer(abandon_after=HOUR):
                     successor.enter_context(stream.writer(abandon_after=2 * HOUR))
 
@@ -225,7 +240,7 @@ class Writers(ServerTest):
     def test_a_writer_leaves_the_timer_of_an_earlier_library(self) -> None:
         stream = self.stream()
         with stream.writer(abandon_after=HOUR):
-            stream.set_timer("alive", idle=HOUR, attributes=renewal.ABANDONED)
+            stream.set_timer("alive", idle=HOUR, attributes=keepalive.ABANDONED)
 
         self.assertEqual(ids(stream), ["alive"])
 
@@ -243,7 +258,7 @@ class Writers(ServerTest):
 
     def test_the_end_of_a_turn_leaves_the_status_to_a_later_one(self) -> None:
         chat = self.stream()
-        with mock.patch.object(renewal, "RENEWALS", 1), ExitStack() as second:
+        with mock.patch.object(keepalive, "RENEWALS", 1), ExitStack() as second:
             with chat.writer(abandon_after=HOUR, sets_status=True):
                 self.assertEqual(chat.attributes().data["status"], "running")
                 second.enter_context(chat.writer(abandon_after=HOUR, sets_status=True))
@@ -254,9 +269,9 @@ class Writers(ServerTest):
 
     def test_the_end_of_a_turn_replaces_its_mark_but_no_status_of_the_program(self) -> None:
         own = {"status": "failed", "error": "own"}
-        for during, after in ((renewal.ABANDONED, {"status": "done", "error": None}), (own, own)):
+        for during, after in ((keepalive.ABANDONED, {"status": "done", "error": None}), (own, own)):
             chat = self.stream()
-            with mock.patch.object(renewal, "RENEWALS", 1), chat.writer(abandon_after=HOUR, sets_status=True):
+            with mock.patch.object(keepalive, "RENEWALS", 1), chat.writer(abandon_after=HOUR, sets_status=True):
                 chat.update_attributes(during)
 
             self.assertEqual({key: chat.attributes().data.get(key) for key in after}, after)

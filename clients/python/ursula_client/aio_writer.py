@@ -8,9 +8,10 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Generic
 
 from .read.events import T
+from .transport.cancellation import shield_cleanup
 from .transport.encoding import MISSING, Missing
 from .write import ending
-from .write.keepalive.writers import WriterKeepalive
+from .write.keepalive import WriterKeepalive
 from .write.outbox import Entry, Outbox
 from .write.timers import Duration
 
@@ -49,22 +50,24 @@ class AsyncWriter(Generic[T]):
         if flushed := self._outbox.flushed():
             await self._outbox.wait(flushed)
         elif self._keepalive:
-            await self._keepalive.begun()
+            with shield_cleanup():
+                await self._keepalive.begun()
         return self._outbox.offset
 
     async def finish(self, data: T | Missing = MISSING) -> None:
         """Stores everything, with a last message if there is one, and closes the stream."""
-        if self._keepalive and self._keepalive.sets_status:
-            # The status must follow the last message, and a closed stream refuses the timer that sets it.
-            if not isinstance(data, Missing):
-                await self.append(data)
-            await self.flush()
-            await self._keepalive.cancel()
-            data = MISSING
+        with shield_cleanup():
+            if self._keepalive and self._keepalive.has_status_to_set:
+                # The status must follow the last message, and a closed stream refuses the timer that sets it.
+                if not isinstance(data, Missing):
+                    await self.append(data)
+                await self.flush()
+                await self._keepalive.cancel()
+                data = MISSING
 
-        await self._write(self.stream._last_entry(data))
-        await self.flush()
-        self._stop_renewing()
+            await self._write(self.stream._last_entry(data))
+            await self.flush()
+            self._stop_renewing()
 
     async def __aenter__(self) -> AsyncWriter[T]:
         if self._keepalive is None:
@@ -72,7 +75,8 @@ class AsyncWriter(Generic[T]):
         if self._keepalive.has_ended:
             raise ValueError("this writer with abandon_after has ended: open another one")
         try:
-            await self._keepalive.begun()
+            with shield_cleanup():
+                await self._keepalive.begun()
         except BaseException:
             self._stop_renewing()
             raise
@@ -85,7 +89,8 @@ class AsyncWriter(Generic[T]):
             else:
                 await ending.or_last_attempt(self.flush(), [self._outbox])
             if self._keepalive and kind is None:
-                await self._keepalive.cancel()
+                with shield_cleanup():
+                    await self._keepalive.cancel()
         finally:
             self._stop_renewing()
 
@@ -100,4 +105,5 @@ class AsyncWriter(Generic[T]):
         if self._burst == BURST:
             # A loop of appends must not keep the event loop from sending them.
             self._burst = 0
-            await asyncio.sleep(0)
+            with shield_cleanup():
+                await asyncio.sleep(0)

@@ -138,9 +138,8 @@ class Stream(Generic[T]):
 
         Survives restarts of the server, and waits for a stream that does not exist yet. Snapshots are those of `read`.
         """
-        return portal.iterate(
-            self._stream._follow(start, snapshots, checked_last(last, start), self._stream._filter(filter)), self._stream._convert
-        )
+        batches = self._stream._follow(start, snapshots, checked_last(last, start), self._stream._filter(filter))
+        return portal.iterate(batches, self._stream._convert, is_live=True)
 
     def last(self, count: int, before: Position | None = None, **filter: Unpack[Filter]) -> list[Event[T]]:
         """The newest `count` events or matches, oldest first. There are fewer only if the stream has no more.
@@ -256,7 +255,7 @@ class Writer(Generic[T]):
     def finish(self, data: T | Missing = MISSING) -> None:
         """Stores everything, with a last message if there is one, and closes the stream."""
         keepalive = self._writer._keepalive
-        if keepalive and keepalive.sets_status:
+        if keepalive and keepalive.has_status_to_set:
             portal.call(self._writer.finish(data))
             return
 

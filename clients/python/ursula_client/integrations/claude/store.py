@@ -12,9 +12,8 @@ from claude_agent_sdk import SessionKey, SessionListSubkeysKey, SessionStore, Se
 
 from ...read.descriptions import StreamDetails
 from ...transport.errors import UnavailableError, UrsulaError, log
-from ...write.keepalive import runs as keepalive
 from ...write.losses import Loss
-from .. import runs
+from .. import liveness, runs
 from .summaries import summary_of
 from .transcript import FRAMEWORK, Transcript
 
@@ -93,7 +92,7 @@ class UrsulaSessionStore(SessionStore):
         if error is None or isinstance(error, Exception):
             await self.flush()
         else:
-            self._connection.start(keepalive.cancel_owned(self))
+            self._connection.start(liveness.leave(self))
 
     def _folder(self, project_key: str) -> str:
         return f"{self._prefix}{runs.segment(project_key)}/"
@@ -185,7 +184,7 @@ class UrsulaSessionStore(SessionStore):
         keys = [transcript.key for transcript in self._transcripts.values() if transcript.backlog]
         results = await asyncio.gather(*map(drain, keys), return_exceptions=True)
         # The entries do not show the end of a turn that the program has left, or whose budget is spent.
-        await keepalive.cancel_owned(self)
+        await liveness.leave(self)
         loss, self._loss = self._loss, None
         if error := loss or next(filter(None, results), None):
             self._note_reported()

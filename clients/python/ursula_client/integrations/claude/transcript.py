@@ -22,9 +22,8 @@ from claude_agent_sdk import SessionKey
 from ...aio import AsyncStream
 from ...transport.errors import TrimmedError, UrsulaError, log
 from ...transport.media import JSON
-from ...write.keepalive import runs as keepalive
 from ...write.outbox import BATCH_BYTES
-from .. import parts, runs
+from .. import liveness, parts, runs
 from ..conditional_log import Doubt
 from . import summaries
 from .digest import PART, Digest
@@ -99,7 +98,7 @@ class Transcript:
     async def delete(self, earlier: list[Chunk]) -> None:
         """Also drops the chunks that were in the backlog when the caller asked."""
         await self.digest.delete()
-        keepalive.stop(self.stream)
+        liveness.stop(self.stream)
         self.backlog = deque(chunk for chunk in self.backlog if chunk not in earlier)
         self.failed_batch = self.loss = None
 
@@ -155,14 +154,14 @@ class Transcript:
             self._note_labelled(has_ended)
         finally:
             if has_ended:
-                keepalive.conclude(self.stream, patch)
+                liveness.conclude(self.stream, patch)
 
     def _note_labelled(self, has_ended: bool) -> None:
         if has_ended:
-            keepalive.stop(self.stream)
+            liveness.stop(self.stream)
         elif self._has_new_message and self.digest.status:
             run = self._attributes.get("run", self.digest.run)
-            keepalive.begin(self.stream, run, self._store_ref, stops_with_owner=True)
+            liveness.begin(self.stream, run, self._store_ref, stops_with_owner=True)
         self._has_new_message = False
 
     def _warn_once(self, message: str, *details: object) -> None:

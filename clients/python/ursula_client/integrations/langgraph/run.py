@@ -16,9 +16,8 @@ from ...transport.errors import ClosedError, ConflictError, UrsulaError, log
 from ...transport.media import JSON
 from ...transport.portal import portal
 from ...write import ending
-from ...write.keepalive import runs as keepalive
 from ...write.outbox import BATCH_BYTES
-from .. import parts, runs
+from .. import liveness, parts, runs
 from .events import Translator, in_pieces, shortened
 from .listener import Listener
 from .values import Json
@@ -71,7 +70,7 @@ class Run:
         self._connection.start(self._keep_alive())
 
     async def _keep_alive(self) -> None:
-        keepalive.begin(self._stream, self._attributes.get("run"), weakref.ref(self))
+        liveness.begin(self._stream, self._attributes.get("run"), weakref.ref(self))
 
     def keep_up(self) -> concurrent.futures.Future[str] | None:
         """Raises if an event was not stored. Returns what to wait for if the buffer is full."""
@@ -112,7 +111,7 @@ class Run:
                 raise
             log.error("the end of the run in %s was not stored: %s", self._stream.name, failure)
         finally:
-            keepalive.stop(self._stream)
+            liveness.stop(self._stream)
 
     async def _finish(self, attributes: Json) -> None:
         try:

@@ -17,10 +17,9 @@ from ...aio_stream import AsyncStream
 from ...transport import generation
 from ...transport.errors import UnavailableError, UrsulaError, log
 from ...write import ending
-from ...write.keepalive import runs as keepalive
 from ...write.losses import Loss
 from ...write.outbox import BATCH_BYTES, Outbox
-from .. import parts, runs
+from .. import liveness, parts, runs
 from . import links
 
 # Streams with something to store, and how many of them have a request in flight.
@@ -238,12 +237,12 @@ class Spool:
         try:
             await runs.label(stream, {"error": None, **batch.attributes}, maintained, batch.provisional)
             if batch.owner is None:
-                keepalive.stop(stream)
+                liveness.stop(stream)
         finally:
             if batch.owner:
-                keepalive.begin(stream, batch.attributes.get("run"), batch.owner)
+                liveness.begin(stream, batch.attributes.get("run"), batch.owner)
             else:
-                keepalive.conclude(stream, batch.attributes)
+                liveness.conclude(stream, batch.attributes)
 
 
 async def _wait_for(batches: list[Batch]) -> None:

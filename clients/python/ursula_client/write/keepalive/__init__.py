@@ -1,1 +1,0 @@
-"""The idle timer that marks a stream as abandoned when its process has died."""
