@@ -49,6 +49,7 @@ fn routes_support_exactly_the_methods_in_the_table() {
         let headers = HeaderMap::from_iter(headers.map(|(name, value)| (name, value.parse().expect("a value"))));
         for method in ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS", "PATCH"] {
             let query = if method == "PUT" && path.contains("/folds/") { "?prefix=" } else { "" };
+            let query = if method == "POST" && path.matches('/').count() == 1 { "?live=sse" } else { query };
             let uri = format!("{path}{query}").parse().expect("a path");
             let parsed = parse(&Method::from_bytes(method.as_bytes()).expect("a method"), &uri, &headers);
             if let Err(ProtocolError::Method { allow: named }) = parsed {

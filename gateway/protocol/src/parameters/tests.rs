@@ -12,7 +12,8 @@ const OFFSET: &str = "0000000000000000_0000000000000004";
 const IGNORING: [&str; 5] = ["/{bucket}/{stream}", "/v1/stream/{stream}", "/health", "/ready", "/console/{file}"];
 
 /// The queries that a route needs, or that make it another kind of request. All others have none.
-const FORMS: [(&str, &str, &[&str]); 9] = [
+const FORMS: [(&str, &str, &[&str]); 10] = [
+    ("POST", "/{bucket}", &["live=sse"]),
     ("GET", "/{bucket}", &["", "list", "list&order=recent", "contains=x", "where=/x", "live=sse"]),
     ("DELETE", "/{bucket}/{stream}", &["before=0000000000000000_0000000000000009"]),
     ("GET HEAD", "/{bucket}/{stream}/snapshot", &["", "list", "at=9"]),

@@ -67,13 +67,13 @@ fn parses_each_method_of_each_route() {
 
 #[test]
 fn refuses_unsupported_methods() {
-    let (read, bucket) = ("GET, HEAD, OPTIONS", "GET, HEAD, PUT, PATCH, DELETE, OPTIONS");
+    let (read, bucket) = ("GET, HEAD, OPTIONS", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS");
     let snapshot = "GET, HEAD, PUT, DELETE, OPTIONS";
     let stream = "GET, HEAD, PUT, POST, DELETE, OPTIONS";
     let table = [
         ("POST", "/health", read),
         ("DELETE", "/ready", read),
-        ("POST", "/logs", bucket),
+        ("TRACE", "/logs", bucket),
         ("PATCH", "/logs/a", stream),
         ("get", "/logs/a", stream),
         ("TRACE", "/v1/stream/a", stream),
@@ -86,6 +86,7 @@ fn refuses_unsupported_methods() {
         assert_eq!(ask(method, uri), Err(ProtocolError::Method { allow }), "{method} {uri}");
     }
     assert_eq!(ask("GET", "/"), Err(ProtocolError::NotFound));
+    assert!(matches!(ask("POST", "/logs"), Err(ProtocolError::InvalidQuery { name: "live", .. })));
     for path in ["/logs/a/snapshot", "/logs/a/snapshot/x", "/logs/a/bootstrap"] {
         assert_eq!(ask("PUT", path), Err(ProtocolError::SnapshotPath), "{path}");
     }

@@ -8,7 +8,7 @@ const NEWEST_SNAPSHOT: &str = "/v1/stream/bad/text/snapshot";
 const BOOTSTRAP: &str = "/v1/stream/bad/text/bootstrap";
 
 const PROBE: &str = "GET, HEAD, OPTIONS";
-const BUCKETS: &str = "GET, HEAD, PUT, PATCH, DELETE, OPTIONS";
+const BUCKETS: &str = "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS";
 const STREAMS: &str = "GET, HEAD, PUT, POST, DELETE, OPTIONS";
 
 pub(crate) fn rows() -> Vec<Row> {
@@ -53,7 +53,7 @@ const REFUSED: [(&str, &str, &str); 24] = [
     ("POST", "/ready", PROBE),
     ("PATCH", "/ready", PROBE),
     ("TRACE", "/ready", PROBE),
-    ("POST", BUCKET, BUCKETS),
+    ("PROPFIND", BUCKET, BUCKETS),
     ("TRACE", BUCKET, BUCKETS),
     ("CONNECT", BUCKET, BUCKETS),
     ("LIST", BUCKET, BUCKETS),

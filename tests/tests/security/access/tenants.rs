@@ -273,7 +273,7 @@ fn names_in_a_body_need_the_permissions_of_those_in_a_query() {
         follow_until(&server, bearer, ("POST", &format!("{bucket}?live=sse&after=start"), body), "upToDate")
     };
 
-    let longest = format!("{:&<65536}", "stream=own/a");
+    let longest = "stream=own/a".to_owned() + &"&".repeat((64 << 10) - 12);
     for bucket in ["/default", "/v1/stream"] {
         assert!(follow(&tenant, bucket, &longest).1.contains(r#""stream":"own/a""#));
     }
