@@ -22,8 +22,6 @@ use crate::transport::{Options, Transport};
 const DEFAULT_BUCKET: &str = "default";
 /// How long a request is retried.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// How long a connection is retried if the server has never responded: the address may be wrong.
-const FIRST_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A client for the streams of one bucket. Cheap to clone; clones share connections.
 #[derive(Debug, Clone)]
@@ -54,7 +52,7 @@ impl Client {
             certificate: None,
             tls: None,
             patience: None,
-            first_patience: FIRST_PATIENCE,
+            first_patience: None,
         }
     }
 
@@ -113,6 +111,11 @@ impl Client {
         &self.transport
     }
 
+    /// A client for a live reader.
+    pub(crate) fn following(&self) -> Client {
+        Client { transport: self.transport.following(), ..self.clone() }
+    }
+
     /// A client that retries without a time limit.
     pub(crate) fn patient(&self) -> Client {
         Client { transport: self.transport.patient(), ..self.clone() }
@@ -158,7 +161,7 @@ pub struct ClientBuilder {
     certificate: Option<(PathBuf, PathBuf)>,
     tls: Option<ClientConfig>,
     patience: Option<Duration>,
-    first_patience: Duration,
+    first_patience: Option<Duration>,
 }
 
 impl ClientBuilder {
@@ -206,9 +209,10 @@ impl ClientBuilder {
         ClientBuilder { patience: Some(patience), ..self }
     }
 
-    /// How long a connection is retried if the server has never responded, so that the address may be wrong; 5 seconds by default.
+    /// How long a connection is retried if the server has never responded, so that the address may be wrong. By default that is
+    /// 5 seconds, and for a live reader the whole patience.
     pub fn first_patience(self, first_patience: Duration) -> ClientBuilder {
-        ClientBuilder { first_patience, ..self }
+        ClientBuilder { first_patience: Some(first_patience), ..self }
     }
 
     /// The client. Connections are opened by requests.

@@ -9,12 +9,14 @@ pub(crate) mod exact;
 mod hedge;
 pub(crate) mod offset;
 pub(crate) mod order;
+mod persist;
 mod policy;
 mod pools;
 pub(crate) mod position;
 pub(crate) mod request;
 mod retry;
 mod silence;
+mod sleep;
 pub(crate) mod time;
 pub(crate) mod tls;
 pub(crate) mod token;
@@ -24,14 +26,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Version};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use rustls::ClientConfig;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 use self::address::{Address, Root};
 use self::connector::CONNECT_TIMEOUT;
@@ -41,16 +42,15 @@ pub(crate) use self::policy::Permit;
 pub(crate) use self::pools::peer;
 use self::pools::{Pools, Protocol, Route};
 use self::request::{Repeat, Request, Response, is_web_page};
-use self::retry::{AttemptError, Next, QUICK_FOR_REFUSED_READER};
+use self::retry::AttemptError;
 pub(crate) use self::retry::{Retries, quick_retries};
 pub(crate) use self::silence::Silence;
+pub(crate) use self::sleep::SleepWatch;
 use self::token::Tokens;
 use crate::{Error, ErrorKind};
 
-/// Timeout of a response, longer than that of a long poll at the server.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// A read of old history can be slow. After a timeout, its retry gets this much more time, or the patience if less.
-const SLOW_READ_EXTRA: Duration = Duration::from_secs(120);
+/// How long a connection is retried if the server has never responded: the address may be wrong.
+const FIRST_PATIENCE: Duration = Duration::from_secs(5);
 /// The largest response that is read as a whole: a page and one record, with an escape of JSON for each byte.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
@@ -60,8 +60,8 @@ pub(crate) struct Options {
     pub(crate) tokens: Tokens,
     /// How long a request is retried.
     pub(crate) patience: Duration,
-    /// The same for connections to a server that has never responded.
-    pub(crate) first_patience: Duration,
+    /// The same for connections to a server that has never responded, if the program has chosen it.
+    pub(crate) first_patience: Option<Duration>,
 }
 
 /// A client for one gateway. Cheap to clone; clones share connections.
@@ -71,6 +71,7 @@ pub(crate) struct Transport {
     mode: Mode,
     retries: bool,
     patience: Duration,
+    is_follower: bool,
     renews_ttl: bool,
     shared: Arc<Shared>,
 }
@@ -94,7 +95,7 @@ struct Shared {
     root: OnceLock<Root>,
     hedger: Hedger,
     tokens: Tokens,
-    first_patience: Duration,
+    first_patience: Option<Duration>,
     /// Whether the gateway has ever responded.
     has_responded: AtomicBool,
     /// `None` until a writer has asked.
@@ -122,6 +123,7 @@ impl Transport {
             mode: Mode::Plain,
             retries: true,
             patience,
+            is_follower: false,
             renews_ttl: true,
             shared: Arc::new(shared),
         }
@@ -148,6 +150,15 @@ impl Transport {
 
     pub(crate) fn hedger(&self) -> &Hedger {
         &self.shared.hedger
+    }
+
+    pub(crate) fn watch_sleeps(&self) -> SleepWatch {
+        self.hedger().pools.sleeps.watch()
+    }
+
+    /// A transport for a live reader, which may begin while the server is down.
+    pub(crate) fn following(&self) -> Transport {
+        Transport { is_follower: true, ..self.clone() }
     }
 
     /// A transport that retries without a time limit.
@@ -243,76 +254,17 @@ impl Transport {
         sent.map_err(|error| self.error(error, false))
     }
 
-    async fn persist<T>(&self, url: &str, request: &Request, take: Take<T>) -> Result<T, Error> {
-        let mut begin = Instant::now();
-        let mut limit = RESPONSE_TIMEOUT;
-        let mut retries = Retries::default();
-        let mut uncertain = false;
-        let mut may_hide_copy = false;
-        let mut refused = None;
-        let mut needs_new_connection = self.mode == Mode::Live { after_alarm: true };
-        let last = loop {
-            let mut attempts = 0;
-            let (token, error) = match self.shared.tokens.get(refused.as_deref(), self.patience).await {
-                Ok(token) => {
-                    let send = |route| {
-                        attempts += 1;
-                        self.checked_attempt(route, url, request, token.as_deref())
-                    };
-                    // The box keeps the futures of all callers small.
-                    let once = self.once(request, self.route(needs_new_connection), send, take).boxed();
-                    match timeout(limit, once).await {
-                        Ok(Ok(taken)) => return Ok(taken),
-                        Ok(Err(error)) => (token, error),
-                        Err(_) => {
-                            let error = AttemptError::Lost(format!("no response within {} s", limit.as_secs()));
-                            if request.method == Method::GET && limit == RESPONSE_TIMEOUT {
-                                limit += self.patience.min(SLOW_READ_EXTRA);
-                                begin = Instant::now();
-                            }
-                            (token, error)
-                        }
-                    }
-                }
-                Err(why) => (None, AttemptError::NoToken(why)),
-            };
-            let was_copied = attempts > 1;
-            uncertain |= (was_copied || error.may_be_applied()) && request.repeat != Repeat::Read;
-            may_hide_copy |= error.may_follow_copy() && request.is_append();
-            needs_new_connection |= error.blames_gateway();
-            let can_renew = self.shared.tokens.can_renew() && refused.is_none() && !request.has_own_token();
-            match error.next(request.repeat, can_renew) {
-                Next::Renew => refused = Some(token.unwrap_or_default()),
-                Next::Retry(least) => {
-                    let is_refused_reader = matches!(self.mode, Mode::Live { .. }) && error.is_unavailable();
-                    let pause = if is_refused_reader && retries.is_next_quick(QUICK_FOR_REFUSED_READER) {
-                        // `Retry-After` speaks for one gateway, and the retry looks for another.
-                        retries.pause(QUICK_FOR_REFUSED_READER, rand::random())
-                    } else {
-                        retries.pause(error.quick_retries(), rand::random()).max(least)
-                    };
-                    if !self.retries || begin.elapsed() + pause > self.patience_after(&error) {
-                        break error;
-                    }
-                    sleep(pause).await;
-                    refused = None;
-                }
-                Next::Fail => break error,
-            }
-        };
-        let hides_copy = may_hide_copy && last.is_turned_away();
-        let error = self.error(last, uncertain);
-        Err(if hides_copy { error.hiding_copy() } else { error })
-    }
-
-    fn patience_after(&self, error: &AttemptError) -> Duration {
-        self.patience(matches!(error, AttemptError::Unreachable(_)))
-    }
-
     /// How long a request is retried. `is_unreachable`: its last attempt got no connection.
     pub(crate) fn patience(&self, is_unreachable: bool) -> Duration {
-        let may_be_wrong = is_unreachable && !self.shared.has_responded.load(Ordering::Relaxed);
-        if may_be_wrong { self.patience.min(self.shared.first_patience) } else { self.patience }
+        let first_patience = self.shared.first_patience.or((!self.is_follower).then_some(FIRST_PATIENCE));
+        match first_patience {
+            Some(first_patience) if is_unreachable && !self.has_responded() => self.patience.min(first_patience),
+            _ => self.patience,
+        }
+    }
+
+    fn has_responded(&self) -> bool {
+        self.shared.has_responded.load(Ordering::Relaxed)
     }
 
     fn route(&self, needs_new_connection: bool) -> Arc<Route> {

@@ -65,7 +65,7 @@ enum Source {
 impl Stream {
     /// The stored content from a position on, without the boundaries of records, until the stream is closed.
     pub fn contents(&self, from: impl Into<Position>) -> Contents {
-        let (transport, path, position) = (self.transport().clone(), self.path(), from.into());
+        let (transport, path, position) = (self.transport().following(), self.path(), from.into());
         Contents { transport, path, position, source: Source::Pages, watchdog: Box::default() }
     }
 }

@@ -200,6 +200,7 @@ enum Connection {
 impl Reader {
     fn new(transport: Transport, mut plan: Plan) -> Reader {
         plan.follows &= plan.to != Some(Position::Now);
+        let transport = if plan.follows { transport.following() } else { transport };
         let position = plan.from.clone();
         let is_live = plan.follows && position == Position::Now;
         let waits_for_stream = plan.follows && !matches!(position, Position::Offset(_));
@@ -377,7 +378,7 @@ impl Reader {
             return Err(Error::malformed("the server did not send records: check the URL"));
         }
 
-        self.connection = Connection::Records(Records::new(response, is_scanned)?);
+        self.connection = Connection::Records(Records::new(response, is_scanned, self.transport.watch_sleeps())?);
         Ok(None)
     }
 

@@ -1,4 +1,5 @@
-//! A connection with server-sent events. It ends when the server plans so, when it is lost, or when it is silent for too long.
+//! A connection with server-sent events. It ends when the server plans so, when it is lost, when it is silent for too long,
+//! or when this process has slept.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,8 +15,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::heartbeats::{Heartbeats, SILENCE};
 use super::sse::{Parser, ServerEvent};
 use crate::Error;
+use crate::transport::error::warn;
 use crate::transport::request::{Repeat, Request, text};
-use crate::transport::{GRACE, Permit, Silence, Transport, peer};
+use crate::transport::{GRACE, Permit, Silence, SleepWatch, Transport, peer};
 
 /// The type of a response with server-sent events.
 const EVENT_STREAM: &str = "text/event-stream";
@@ -48,6 +50,8 @@ pub(crate) struct Control {
 pub(crate) struct Watchdog {
     heartbeats: Heartbeats,
     alarm: Option<Alarm>,
+    /// Whether the program was told a hint of the server.
+    has_hinted: bool,
 }
 
 /// A connection that was silent for too long. It stays open during the reconnect, which shows whether it was dead.
@@ -71,6 +75,7 @@ pub(crate) struct Live {
     address: Option<SocketAddr>,
     /// `None` while the reader does not wait for bytes.
     silence: Option<Silence>,
+    sleeps: SleepWatch,
     parser: Parser,
     content_type: Option<String>,
     in_base64: bool,
@@ -80,8 +85,15 @@ pub(crate) struct Live {
 
 impl Live {
     pub(crate) async fn open(transport: &Transport, path: &str, watchdog: &mut Watchdog) -> Result<Live, Error> {
-        let path = format!("{path}&heartbeat={}", watchdog.heartbeats.mode());
-        let request = Request::new(Method::GET, path, Repeat::Read);
+        Live::request(transport, Request::new(Method::GET, path.to_owned(), Repeat::Read), watchdog).await
+    }
+
+    pub(crate) async fn request(
+        transport: &Transport,
+        mut request: Request,
+        watchdog: &mut Watchdog,
+    ) -> Result<Live, Error> {
+        request.path += &format!("&heartbeat={}", watchdog.heartbeats.mode());
         let alarm = watchdog.alarm.take();
         let hedge_delay = transport.hedger().delay();
         let sent_at = Instant::now();
@@ -99,6 +111,7 @@ impl Live {
             address: peer(response.extensions()),
             body: Some(response.into_body()),
             silence: None,
+            sleeps: transport.watch_sleeps(),
             parser: Parser::default(),
             content_type,
             in_base64,
@@ -135,12 +148,16 @@ impl Live {
             if let Some(interval) = self.parser.heartbeat_interval {
                 watchdog.heartbeats.announced(interval);
             }
+            if let Some(hint) = self.parser.hint.take().filter(|_| !watchdog.has_hinted) {
+                watchdog.has_hinted = true;
+                warn(&hint);
+            }
         }
         self.has_delivered = true;
         Ok(events)
     }
 
-    /// The next bytes; `None` at the end of the connection, or after an alarm.
+    /// The next bytes; `None` at the end of the connection, after an alarm, or after a sleep.
     async fn read(&mut self, watchdog: &mut Watchdog) -> Option<Bytes> {
         let body = self.body.as_mut()?;
         let hedger = self.transport.hedger();
@@ -155,6 +172,10 @@ impl Live {
             frame = body.frame() => {
                 self.silence = None;
                 Some(frame?.ok()?.into_data().unwrap_or_default())
+            }
+            () = self.sleeps.woke() => {
+                self.body = None;
+                None
             }
             permit = alarm => {
                 hedger.avoid(self.address);

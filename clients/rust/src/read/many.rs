@@ -62,7 +62,7 @@ impl Follow {
         Follow::new(Some(prefix.into()))
     }
 
-    /// These streams, which may not exist yet. If their names do not fit into a URL, the reader follows prefixes of them and leaves
+    /// These streams, which may not exist yet. If their names do not fit into a request, the reader follows prefixes of them and leaves
     /// out the other streams.
     pub fn streams<N: Into<String>>(names: impl IntoIterator<Item = N>) -> Follow {
         Follow::new(None).and_streams(names)
@@ -125,7 +125,7 @@ impl Client {
     /// Follows many streams on one connection.
     pub fn follow(&self, streams: Follow) -> ManyEvents {
         let resume = if let Begin::After(resume) = &streams.from { Resume::parse(resume) } else { Resume::default() };
-        ManyEvents { batches: Batches::new((self.clone(), streams)), resume }
+        ManyEvents { batches: Batches::new((self.following(), streams)), resume }
     }
 }
 
@@ -268,10 +268,8 @@ impl Reader {
                 ));
             }
         };
-        let streams = names::query(&self.streams.streams, choice.len());
-        let path = format!("{}?live=sse{streams}{from}{choice}", self.client.bucket_path().await?);
-        let transport = self.client.transport();
-        let live = Live::open(transport, &path, &mut self.watchdog).await?.checked()?;
+        let request = names::request(&self.client.bucket_path().await?, &self.streams.streams, &(from + &choice));
+        let live = Live::request(self.client.transport(), request, &mut self.watchdog).await?.checked()?;
 
         self.client = self.client.patient();
         self.received.reconnect();

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use super::heartbeats::SILENCE;
 use crate::read::event::{lines, record};
+use crate::transport::SleepWatch;
 use crate::transport::request::{is, next_offset};
 use crate::{APPEND_BYTES_MAX, Error, Event, Offset};
 
@@ -18,6 +19,7 @@ const LINE_BYTES_MAX: usize = 7 * APPEND_BYTES_MAX;
 /// A response with one record on each line.
 pub(super) struct Records {
     body: Incoming,
+    sleeps: SleepWatch,
     buffer: BytesMut,
     /// Whether the whole response was received.
     pub(super) is_complete: bool,
@@ -30,17 +32,26 @@ pub(super) struct Records {
 }
 
 impl Records {
-    pub(super) fn new(response: http::Response<Incoming>, is_scanned: bool) -> Result<Records, Error> {
+    pub(super) fn new(
+        response: http::Response<Incoming>,
+        is_scanned: bool,
+        sleeps: SleepWatch,
+    ) -> Result<Records, Error> {
         let (head, body) = response.into_parts();
         let (is_tail, is_closed) = (is(&head.headers, "stream-up-to-date"), is(&head.headers, "stream-closed"));
         let next = next_offset(&head.headers)?;
-        Ok(Records { body, buffer: BytesMut::new(), is_complete: false, next, is_tail, is_closed, is_scanned })
+        Ok(Records { body, sleeps, buffer: BytesMut::new(), is_complete: false, next, is_tail, is_closed, is_scanned })
     }
 
     /// The next events; `None` at the end of the response, or of the connection.
     pub(super) async fn read(&mut self, stream: &Arc<str>) -> Result<Option<Vec<Event>>, Error> {
         loop {
-            let bytes = match timeout(SILENCE, self.body.frame()).await {
+            let frame = tokio::select! {
+                biased;
+                frame = timeout(SILENCE, self.body.frame()) => frame,
+                () = self.sleeps.woke() => return Ok(None),
+            };
+            let bytes = match frame {
                 Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
                 // The last line may have no line feed. A part of a record means that the connection was lost.
                 Ok(None) => {

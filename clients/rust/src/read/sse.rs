@@ -34,6 +34,8 @@ pub(crate) struct Parser {
     id: Vec<u8>,
     /// The interval of heartbeats that the server has announced last.
     pub(crate) heartbeat_interval: Option<Duration>,
+    /// Advice of the server for the user.
+    pub(crate) hint: Option<String>,
 }
 
 impl Parser {
@@ -98,7 +100,10 @@ impl Parser {
             }
             b"id" if !value.contains(&0) => self.id = value.to_vec(),
             // Comments have an empty name.
-            b"" => self.heartbeat_interval = announced_interval(value).or(self.heartbeat_interval),
+            b"" => match value.strip_prefix(b"hint=") {
+                Some(hint) => self.hint = Some(String::from_utf8_lossy(hint).into_owned()),
+                None => self.heartbeat_interval = announced_interval(value).or(self.heartbeat_interval),
+            },
             // Reconnection times are meant for browsers: this library has its own.
             _ => {}
         }

@@ -445,6 +445,7 @@ impl Refusal {
                 };
                 let advice = match status.as_u16() {
                     413 => "raise the body limit of the proxy in front of it",
+                    414 | 431 => "the request is too long for a proxy in front of it",
                     502..=504 => "a proxy has reached none",
                     _ => "check the URL",
                 };

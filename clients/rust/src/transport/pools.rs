@@ -16,10 +16,13 @@ use rustls::ClientConfig;
 use tokio::time::Instant;
 
 use super::connector::Connector;
+use super::sleep::Sleeps;
 
 /// An HTTP/2 connection is probed after this time without a response, and given up after this time without an answer.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// An HTTP/1 connection is closed after this time without a request. It has no probes, and may die without a word.
+const HTTP1_IDLE_MAX: Duration = Duration::from_secs(5);
 /// The HTTP/1 pool is retired at most this often. Its successor holds connections that have answered after the fault,
 /// and a balancer could lead new ones to the dead gateway again.
 const HTTP1_TRUST: Duration = Duration::from_secs(10);
@@ -40,6 +43,7 @@ pub(super) enum Protocol {
 #[derive(Debug)]
 pub(super) struct Pools {
     pub(super) connector: Connector,
+    pub(super) sleeps: Arc<Sleeps>,
     http1: PoolHolder,
     http2: PoolHolder,
 }
@@ -49,6 +53,7 @@ pub(super) struct Pools {
 struct PoolHolder {
     https: HttpsConnector<Connector>,
     is_http2_only: bool,
+    idle_max: Option<Duration>,
     trust: Duration,
     current: Mutex<Current>,
 }
@@ -58,6 +63,8 @@ struct Current {
     /// Built by the first request.
     pool: Option<Pool>,
     trusted_at: Option<Instant>,
+    /// The number of [`Sleeps::gaps`] at the last request.
+    gaps: u64,
 }
 
 /// The way of one attempt: its pool, and then its connection.
@@ -75,6 +82,7 @@ impl Pools {
         let http1 = PoolHolder {
             https: builder().enable_http1().wrap_connector(connector.clone()),
             is_http2_only: false,
+            idle_max: Some(HTTP1_IDLE_MAX),
             trust: HTTP1_TRUST,
             current: Mutex::default(),
         };
@@ -82,16 +90,22 @@ impl Pools {
             https: builder().enable_all_versions().wrap_connector(connector.clone()),
             // With TLS, the version is negotiated.
             is_http2_only: !uses_tls,
+            idle_max: None,
             trust: HTTP2_TRUST,
             current: Mutex::default(),
         };
-        Pools { connector, http1, http2 }
+        Pools { connector, sleeps: Arc::new(Sleeps::new()), http1, http2 }
     }
 
-    /// A route through the shared pool.
+    /// A route through the shared pool, which is a new one after a sleep.
     pub(super) fn shared(&self, protocol: Protocol) -> Arc<Route> {
-        let slot = self.slot(protocol);
-        Route::new(protocol, slot.current().pool.get_or_insert_with(|| slot.build()).clone())
+        let (slot, gaps) = (self.slot(protocol), self.sleeps.gaps());
+        let mut current = slot.current();
+        if current.gaps < gaps {
+            *current = Current { gaps, ..Current::default() };
+        }
+
+        Route::new(protocol, current.pool.get_or_insert_with(|| slot.build()).clone())
     }
 
     /// A route through a new connection.
@@ -161,6 +175,9 @@ impl PoolHolder {
     fn build(&self) -> Pool {
         let mut builder = Client::builder(TokioExecutor::new());
         builder.timer(TokioTimer::new()).pool_timer(TokioTimer::new());
+        if let Some(idle_max) = self.idle_max {
+            builder.pool_idle_timeout(idle_max);
+        }
         builder.http2_only(self.is_http2_only);
         builder.http2_keep_alive_interval(PROBE_INTERVAL).http2_keep_alive_timeout(PROBE_TIMEOUT);
         Arc::new(builder.build(self.https.clone()))

@@ -5,8 +5,10 @@ use std::future::ready;
 
 use http::{HeaderMap, HeaderName, StatusCode};
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
-use super::retry::backoff;
+use super::persist::RESPONSE_TIMEOUT;
+use super::retry::{Next, backoff};
 use super::*;
 use crate::scripted::{Scripted, described, error, response, soon, then_silent, vectors};
 use crate::{Client, Offset, Position, Settings};
@@ -30,7 +32,7 @@ fn failure(failure: &Value) -> AttemptError {
 
 fn transport() -> Transport {
     let tls = tls::TlsFiles::default().config(false).expect("no certificates");
-    let options = Options { tls, tokens: Tokens::None, patience: Duration::MAX, first_patience: Duration::ZERO };
+    let options = Options { tls, tokens: Tokens::None, patience: Duration::MAX, first_patience: None };
     Transport::new(Address { url: "http://127.0.0.1:1".to_owned(), bucket: None }, options)
 }
 
@@ -85,11 +87,13 @@ fn the_backoff_grows_up_to_a_limit() {
 
 #[test]
 fn a_server_that_never_responded_may_be_a_wrong_address() {
-    let (transport, unreachable) = (transport(), AttemptError::Unreachable(String::new()));
-    assert_eq!(transport.patience_after(&unreachable), Duration::ZERO);
-    assert_eq!(transport.patience_after(&AttemptError::Lost(String::new())), Duration::MAX);
+    let transport = transport();
+    assert_eq!(transport.patience(true), FIRST_PATIENCE);
+    assert_eq!(transport.patience(false), Duration::MAX);
+    assert_eq!(transport.following().patience(true), Duration::MAX);
+
     transport.shared.has_responded.store(true, Ordering::Relaxed);
-    assert_eq!(transport.patience_after(&unreachable), Duration::MAX);
+    assert_eq!(transport.patience(true), Duration::MAX);
 }
 
 #[tokio::test]
@@ -243,7 +247,7 @@ async fn a_read_gets_more_time_after_a_timeout() {
                 sleep(Duration::from_millis(5)).await;
             }
             tokio::time::pause();
-            tokio::time::advance(RESPONSE_TIMEOUT * attempt).await;
+            sleep(RESPONSE_TIMEOUT * attempt).await;
             tokio::time::resume();
         }
         std::future::pending().await

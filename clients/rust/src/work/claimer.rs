@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::api::{Api, Claim};
 use super::checks::Checks;
 use crate::transport::error::{code, warn};
-use crate::transport::{Retries, quick_retries};
+use crate::transport::{Retries, SleepWatch, quick_retries};
 use crate::{Error, ErrorKind};
 
 /// The longest time between claims while a slot is free.
@@ -39,6 +39,7 @@ pub(crate) struct Claimer<'a> {
 /// Decides when the next claim is due.
 struct Schedule<'a> {
     api: &'a Api,
+    sleeps: SleepWatch,
     outlasts_outages: bool,
     wait: Option<BoxFuture<'a, Result<Waited, Elapsed>>>,
     checks: Checks,
@@ -65,6 +66,7 @@ impl<'a> Claimer<'a> {
         let now = Instant::now();
         let schedule = Schedule {
             api,
+            sleeps: api.client.transport().watch_sleeps(),
             outlasts_outages,
             checks: Checks::new(),
             wait: None,
@@ -215,7 +217,8 @@ impl Schedule<'_> {
         }
         let is_unreachable = error.kind() == ErrorKind::Unreachable && !error.has_code(code::TOKEN_UNAVAILABLE);
         let patience = self.api.client.transport().patience(is_unreachable);
-        if outage.retry_at - outage.since > patience { Err(error) } else { Ok(()) }
+        let tried = self.sleeps.awake_since(outage.since) + (outage.retry_at - now);
+        if tried > patience { Err(error) } else { Ok(()) }
     }
 }
 

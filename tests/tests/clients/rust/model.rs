@@ -1,13 +1,17 @@
-//! Appends, writers and readers in a random order behind faults, while their stream is trimmed, deleted and expires.
+//! Appends, writers and readers in a random order behind faults, while their stream is trimmed, deleted and expires, and
+//! their process sleeps.
 //! `URSULA_SEEDS` is the number of seeds, and `URSULA_SEED` picks one. A seed decides the steps and the faults, not their timing.
 
 mod finding;
 mod ledger;
 
+use std::sync::mpsc;
+use std::thread;
 use std::time::Duration;
 
 use time::format_description::well_known::Rfc3339;
-use tokio::time::{sleep, timeout};
+use tokio::runtime::Builder;
+use tokio::time::{advance, pause, resume, sleep, timeout};
 use ursula_client::{Events, Writer};
 use ursula_tests::PATIENCE;
 
@@ -34,20 +38,25 @@ fn below(random: &mut u64, end: usize) -> usize {
 #[ignore = "needs Python"]
 fn nothing_is_lost_repeated_or_reordered_silently() {
     let server = Server::dev();
-    block(async {
-        let mut lanes = tokio::task::JoinSet::new();
+    thread::scope(|lanes| {
         for lane in 0..LANES {
-            let (seeds, url) = (seeds().filter(move |seed| seed % LANES == lane), server.base_url.clone());
-            let proxy = Arc::new(FaultyProxy::start(&server));
-            lanes.spawn(async move {
-                for seed in seeds {
-                    let world = tokio::spawn(timeout(PATIENCE * 2, World::new(seed, &url, proxy.clone()).run()));
-                    assert!(matches!(world.await, Ok(Ok(()))), "URSULA_SEED={seed} fails or hangs");
-                }
-            });
+            let (url, proxy) = (&server.base_url, Arc::new(FaultyProxy::start(&server)));
+            let seeds = seeds().filter(move |seed| seed % LANES == lane);
+            lanes.spawn(move || seeds.for_each(|seed| run_seed(seed, World::new(seed, url, proxy.clone()))));
         }
-        lanes.join_all().await;
     });
+}
+
+/// Each seed has a runtime of its own, whose clock it can advance.
+fn run_seed(seed: u64, world: World) {
+    let (done, result) = mpsc::channel();
+    #[expect(clippy::disallowed_methods, reason = "a seed that hangs must not hold up the test")]
+    thread::spawn(move || {
+        Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(world.run());
+        done.send(())
+    });
+
+    assert!(result.recv_timeout(PATIENCE * 2).is_ok(), "URSULA_SEED={seed} fails or hangs");
 }
 
 struct World {
@@ -105,7 +114,7 @@ impl World {
             if self.below(3) == 0 {
                 self.script_faults();
             }
-            match self.below(40) {
+            match self.below(42) {
                 0..6 => self.append().await,
                 6..11 => self.append_if_match().await,
                 11..13 => self.cancel_append().await,
@@ -117,7 +126,8 @@ impl World {
                 31 => (self.position, self.follower) = (None, None),
                 32..37 => self.trim_or_publish().await,
                 37..39 => self.delete().await,
-                _ => self.expire().await,
+                39 => self.expire().await,
+                _ => self.freeze().await,
             }
         }
         self.proxy.set(&json!([]));
@@ -204,6 +214,21 @@ impl World {
                 self.flush().await;
             }
         }
+    }
+
+    /// The process sleeps for ten minutes while the writer waits for an answer or a retry, and all connections die.
+    async fn freeze(&mut self) {
+        let fault = ["hang", "hang-before", "drop-before"][self.below(3)];
+        let (before, after) = (1 + self.below(5), 1 + self.below(2));
+        self.proxy.set(&json!([{ "fault": fault, "method": "POST", "times": before }]));
+        self.write().await;
+        self.follow().await;
+
+        Http::connect(&self.proxy.url).request("PUT", "/_silence", &[], "");
+        self.proxy.set(&json!([{ "fault": "drop-before", "times": after }]));
+        pause();
+        advance(Duration::from_secs(600)).await;
+        resume();
     }
 
     async fn flush(&mut self) {

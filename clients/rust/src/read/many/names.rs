@@ -2,13 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use http::Method;
+
 use crate::Event;
-use crate::transport::request::encoded;
+use crate::transport::request::{Repeat, Request, encoded};
 
 /// The most names and prefixes of a request.
 const SELECTED_MAX: usize = 4096;
-/// Their size. A server takes 64 KiB for the URL and the headers together.
-const QUERY_BYTES_MAX: usize = 60 << 10;
+/// Their size. A server takes a body of 64 KiB.
+const SELECTED_BYTES_MAX: usize = 60 << 10;
+/// More go into the body, because many proxies refuse a URL above 8 KiB.
+const IN_URL_BYTES_MAX: usize = 4 << 10;
 
 #[derive(Debug, Clone)]
 pub(super) struct Selection {
@@ -24,10 +28,23 @@ impl Selection {
     }
 }
 
+/// The request that follows these streams of a bucket, with further parameters.
+pub(super) fn request(bucket_path: &str, streams: &Selection, further: &str) -> Request {
+    let selected = query(streams);
+    if selected.len() <= IN_URL_BYTES_MAX {
+        return Request::new(Method::GET, format!("{bucket_path}?live=sse{selected}{further}"), Repeat::Read);
+    }
+
+    let mut request = Request::new(Method::POST, format!("{bucket_path}?live=sse{further}"), Repeat::Read);
+    request.headers.push(("content-type", "application/x-www-form-urlencoded".to_owned()));
+    request.body = selected.into();
+    request
+}
+
 /// The parameters that select these streams. If they do not fit into a request, long names are cut to prefixes, which select
-/// other streams too. The other parameters have `other_bytes`.
-pub(super) fn query(streams: &Selection, other_bytes: usize) -> String {
-    let cut = |length| cut_after(streams, length, QUERY_BYTES_MAX.saturating_sub(other_bytes));
+/// other streams too.
+fn query(streams: &Selection) -> String {
+    let cut = |length| cut_after(streams, length);
     let longest = streams.names.iter().map(|name| name.chars().count()).max().unwrap_or_default();
     cut(longest).unwrap_or_else(|| {
         let lengths: Vec<usize> = (1..longest).collect();
@@ -37,7 +54,7 @@ pub(super) fn query(streams: &Selection, other_bytes: usize) -> String {
 }
 
 /// The parameters with at most `length` characters of each name; `None` if they do not fit.
-fn cut_after(streams: &Selection, length: usize, bytes_max: usize) -> Option<String> {
+fn cut_after(streams: &Selection, length: usize) -> Option<String> {
     let part = |name: &String| match name.char_indices().nth(length) {
         Some((end, _)) => format!("&prefix={}", encoded(&name[..end])),
         None => format!("&stream={}", encoded(name)),
@@ -46,5 +63,5 @@ fn cut_after(streams: &Selection, length: usize, bytes_max: usize) -> Option<Str
     let mut parts: Vec<String> = prefix.chain(streams.names.iter().map(part)).collect();
     parts.dedup();
     let query = parts.concat();
-    (parts.len() <= SELECTED_MAX && query.len() <= bytes_max).then_some(query)
+    (parts.len() <= SELECTED_MAX && query.len() <= SELECTED_BYTES_MAX).then_some(query)
 }

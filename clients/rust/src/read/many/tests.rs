@@ -217,14 +217,15 @@ async fn continues_between_any_two_events() {
 }
 
 #[tokio::test]
-async fn follows_more_names_than_fit_into_a_url() {
+async fn follows_more_names_than_fit_into_a_request() {
     let name = |number: u32| format!("run/{number:04}/{}", "\u{e4}".repeat(20));
     let sent = [("data", of("run/0007/other", &record(1, "1"))), ("data", of(&name(7), &record(2, "2")))];
     let server = Scripted::start([events(70, &sent)]).await;
     let mut events = server.client.follow(Follow::streams((0..5000).map(name).chain(["a".to_owned()])));
     assert_eq!(next(&mut events).await, format!(r#"{} 3 Json(b"2")"#, name(7)));
     let prefixes: String = (0..500).map(|number| format!("&prefix=run%2F{number:03}")).collect();
-    assert_eq!(server.requests(), [format!("GET /default?live=sse&stream=a{prefixes}&heartbeat=active")]);
+    assert_eq!(server.requests(), ["POST /default?live=sse&heartbeat=active"]);
+    assert_eq!(server.bodies(), [format!("&stream=a{prefixes}")]);
 }
 
 #[test]

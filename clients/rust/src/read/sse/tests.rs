@@ -37,3 +37,12 @@ fn refuses_an_event_without_end() {
     let mebibyte = vec![b'x'; 1 << 20];
     assert!((0..=128).any(|_| parser.push(&mebibyte).is_err()));
 }
+
+#[test]
+fn a_hint_is_kept_for_the_user() {
+    let mut parser = Parser::default();
+    parser.push(b":heartbeat=500\n:hint=look: elsewhere\n").expect("it is short");
+
+    assert_eq!(parser.next(), None);
+    assert_eq!(parser.hint.as_deref(), Some("look: elsewhere"));
+}
