@@ -80,17 +80,19 @@ export class Stream<T = unknown, S = never> {
 
   /** Appends a message, and creates a missing stream. Resolves when the message is stored, with an offset after it. */
   async append(message: T, options: AppendOptions = {}): Promise<string> {
-    return this.#appender.append(this.#target.encoder.one(message), options)
+    const part = this.#target.encoder.one(message)
+    return this.#appender.use((appender) => appender.append(this.#target, part, options))
   }
 
   /** The same for several messages, which are stored together: all or none, and nothing between them. */
   async appendMany(messages: Iterable<T>, options: AppendOptions = {}): Promise<string> {
-    return this.#appender.append(this.#target.encoder.many(messages), options)
+    const part = this.#target.encoder.many(messages)
+    return this.#appender.use((appender) => appender.append(this.#target, part, options))
   }
 
-  /** Closes the stream after the earlier appends of this handle. Resolves with its end. */
+  /** Closes the stream after the earlier appends of this client. Resolves with its end. */
   close(): Promise<string> {
-    return this.#appender.close()
+    return this.#appender.use((appender) => appender.close())
   }
 
   /** Sets a timer, in place of a pending one with this id. The stream must exist. */
@@ -254,7 +256,7 @@ export class Stream<T = unknown, S = never> {
   /** Deletes the stream after the earlier appends of this client, if it exists. */
   async delete(): Promise<void> {
     try {
-      await this.#appender.delete()
+      await this.#appender.use((appender) => appender.delete())
     } catch (error) {
       // An earlier attempt may have deleted it. A stream with forks is then `stream_gone`.
       const isDeleted = isOneOf(error, ["stream_gone"]) && error.mayBeApplied

@@ -1,47 +1,11 @@
 // What the client tells a program that has chosen the wrong bucket or the wrong type.
 import assert from "node:assert/strict"
 import { before, suite, test } from "node:test"
-import type { TestContext } from "node:test"
 
 import { ursula } from "ursula-client"
-import type { ClientOptions } from "ursula-client"
 import { follow } from "ursula-client/find"
 
 import { Proxy, Server, clientOf, eventually, freshName, suiteOwner } from "./lib/processes.js"
-
-const HINT_AFTER_MS = 3000
-
-/** Holds back the timers of waiting readers until the test fires them, and records warnings. */
-function watchHints(t: TestContext) {
-  const [start, stop] = [setTimeout, clearTimeout]
-  const pending = new Map<NodeJS.Timeout, () => Promise<void>>()
-
-  t.mock.method(globalThis, "setTimeout", (callback: () => Promise<void>, ms?: number, ...more: []) => {
-    // The limit for a silent connection can have the same time.
-    if (ms !== HINT_AFTER_MS || callback.name !== "warn") return start(callback, ms, ...more)
-
-    const handle = start(() => {}, 0)
-    pending.set(handle, callback)
-    return handle
-  })
-  t.mock.method(globalThis, "clearTimeout", (handle: NodeJS.Timeout) => {
-    pending.delete(handle)
-    stop(handle)
-  })
-  const warn = t.mock.method(console, "warn", () => {})
-
-  return {
-    pending,
-    warnings: () => warn.mock.calls.map((call) => String(call.arguments[0])),
-    /** Waits for a timer, fires it, and waits for its request. */
-    async fire(): Promise<void> {
-      await eventually(() => pending.size > 0)
-      const callbacks = [...pending.values()]
-      pending.clear()
-      await Promise.all(callbacks.map((callback) => callback()))
-    },
-  }
-}
 
 suite("advice", () => {
   const owner = suiteOwner()
@@ -59,107 +23,61 @@ suite("advice", () => {
     return bucket
   }
 
-  async function pathsOf(proxy: Proxy, method: string): Promise<string[]> {
-    const { requests } = await proxy.report()
-    return requests.filter((request) => request.method === method).map(({ path }) => path)
-  }
-
-  test("a waiting reader names the bucket once, and keeps waiting", async (t) => {
-    const bucket = await bucketWithHello()
-    const proxy = await Proxy.start(t, server.url)
-    await proxy.fail({ path: "live=sse", fault: "cut", bytes: 12, times: 2 })
-    const hints = watchHints(t)
-    const timers = t.mock.method(hints.pending, "set")
-    const events = clientOf(proxy).stream(`${bucket}/hello`).follow()
-    const first = events.next()
-    await hints.fire()
-
-    // The wait outlasts the two broken connections.
-    await eventually(async () => (await pathsOf(proxy, "GET")).length >= 3)
-    await clientOf(server).stream(`${bucket}/hello`).append("in the default bucket")
-
-    assert.equal((await first).value?.data, "in the default bucket")
-    assert.equal(timers.mock.callCount(), 1)
-    assert.deepEqual(await pathsOf(proxy, "HEAD"), [`/${bucket}/hello`])
-    assert.equal(hints.warnings().length, 1)
-    assert.ok(hints.warnings()[0]?.endsWith(`ursula(url, { bucket: "${bucket}" }).stream("hello")`))
-    await events.return()
-  })
-
-  test("a reader with a filter from now, behind a prefix, is warned too", async (t) => {
+  test("a waiting reader passes on the hint of the server, and keeps waiting", async (t) => {
     const bucket = await bucketWithHello()
     const proxy = await Proxy.start(t, server.url, "/streams")
-    const hints = watchHints(t)
-    const events = follow(ursula(`${proxy.url}/streams`).stream(`${bucket}/hello`), { from: "now", contains: "x" })
-    void events.next()
+    const warn = t.mock.method(console, "warn", () => {})
+    const hints = () => warn.mock.calls.map((call) => String(call.arguments[0])).filter((text) => text.includes(bucket))
+    const events = follow(ursula(`${proxy.url}/streams/v1/stream`).stream(`${bucket}/hello`), { from: "now", contains: "default" })
+    const first = events.next()
 
-    await hints.fire()
-    assert.equal(hints.warnings().length, 1)
-    await events.return()
-  })
-
-  test("a missing stream or a refusal is ignored after one request", async (t) => {
-    const bucket = await bucketWithHello()
-    const hints = watchHints(t)
-
-    for (const name of ["other", "hello"]) {
-      const proxy = await Proxy.start(t, server.url)
-      if (name === "hello") await proxy.fail({ method: "HEAD", fault: "status", status: 503 })
-      const events = clientOf(proxy).stream(`${bucket}/${name}`).follow()
-      void events.next()
-
-      await hints.fire()
-      assert.deepEqual(await pathsOf(proxy, "HEAD"), [`/${bucket}/${name}`])
-      await events.return()
-    }
-    assert.deepEqual(hints.warnings(), [])
-  })
-
-  test("no wait begins if a bucket was chosen, or the name has none", async (t) => {
-    const hints = watchHints(t)
-    const timers = t.mock.method(hints.pending, "set")
-    const cases: [string, ClientOptions, string][] = [
-      [server.url, { bucket: "default" }, freshName()],
-      [`${server.url}/default`, {}, freshName()],
-      [server.url, {}, freshName().replace("/", "-")],
-      [server.url, {}, freshName("v1/stream")],
-    ]
-
-    for (const [url, options, name] of cases) {
-      const stream = ursula(url, options).stream(name)
-      await stream.append(1)
-      const events = stream.follow()
-      await events.next()
-      await events.return()
-    }
-    assert.equal(timers.mock.callCount(), 0)
-  })
-
-  test("the wait ends with the first event, and with the reader", async (t) => {
-    const hints = watchHints(t)
-    const empty = clientOf(server).stream(freshName())
-    const events = empty.follow()
-    void events.next()
-    await eventually(() => hints.pending.size === 1)
-    await empty.create()
-    await eventually(() => hints.pending.size === 0)
+    await eventually(() => hints().length > 0)
+    await clientOf(server).stream(`${bucket}/hello`).append("in the default bucket")
+    assert.equal((await first).value?.data, "in the default bucket")
     await events.return()
 
-    const never = clientOf(server).stream(freshName()).follow()
-    void never.next()
-    await eventually(() => hints.pending.size === 1)
-    await never.return()
-    assert.equal(hints.pending.size, 0)
+    assert.match(hints()[0]!, new RegExp(`^ursula: still waiting .* the bucket ${bucket} has a stream "hello"`))
+    assert.deepEqual((await proxy.report()).requests.filter(({ method }) => method !== "GET"), [])
   })
 
-  test("a read names the default bucket without another request", async (t) => {
+  test("a reader warns of one hint only, whatever its connections repeat", async (t) => {
+    const warn = t.mock.method(console, "warn", () => {})
+    const bodies = [":hint=first\n:hint=again\n", ":hint=later\n", 'event: control\ndata: {"streamClosed":true}\n\n']
+    const fetch = async () => new Response(bodies.shift(), { headers: { "content-type": "text/event-stream" } })
+
+    assert.deepEqual(await Array.fromAsync(ursula("http://127.0.0.1", { fetch }).stream("demo/hello").follow()), [])
+    assert.deepEqual(warn.mock.calls.flatMap((call) => call.arguments), ["ursula: first"])
+  })
+
+  test("a read names the other bucket and the option, without another request", async (t) => {
     const bucket = await bucketWithHello()
     const proxy = await Proxy.start(t, server.url)
-    const advice = /looked in the bucket default, and its option `bucket` chooses another$/
+    const advice = new RegExp(`the bucket ${bucket} has a stream "hello".* its option \`bucket\` chooses another$`)
 
     await assert.rejects(async () => clientOf(proxy).stream(`${bucket}/hello`).read(), { code: "stream_not_found", message: advice })
     assert.equal((await proxy.report()).requests.length, 1)
+    await assert.rejects(async () => clientOf(server).stream("other").read(), { message: /\/other; the client looked in the bucket default/ })
     await assert.rejects(async () => ursula(server.url, { bucket }).stream("other").read(), { message: /\/other$/ })
+  })
+
+  test("a position of another type says what a position is", async () => {
+    const client = clientOf(server)
+    const stream = client.stream(freshName())
+    await stream.append(1)
+
+    for (const position of [1000, null, true, {}, ["start"]] as never[]) {
+      const calls = [
+        () => stream.read({ from: position }),
+        () => stream.read({ to: position }),
+        () => stream.follow({ from: position }).next(),
+        () => client.follow({ from: position }).next(),
+        () => stream.state(() => 0, 0).at(position),
+        () => stream.fork(freshName(), position),
+        () => stream.trim(position),
+        () => stream.snapshot(position),
+      ]
+      for (const call of calls) await assert.rejects(async () => call(), { name: "TypeError", message: /^a position is an offset/ })
+    }
   })
 
   test("the option `bucket` belongs to the client, and must be a name", async () => {

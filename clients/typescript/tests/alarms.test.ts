@@ -1,42 +1,8 @@
 // When copies, reconnects and retries are sent. Responses are scripted, and only the test advances the clock.
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import type { TestContext } from "node:test"
-import { setImmediate as settle } from "node:timers/promises"
 
-import { ursula } from "ursula-client"
-
-import { refusal } from "./lib/chance.js"
-import { Clock } from "./lib/clock.js"
-
-const TAIL = "0000000000000000_0000000000000009"
-const success = (status = 200) => new Response(null, { status, headers: { "stream-next-offset": TAIL } })
-const refused = (code: string) =>
-  Response.json(refusal(code, "later"), { status: 503, headers: { "retry-after": "1" } })
-
-function eventStream(text: string): Response {
-  const body = new ReadableStream({ start: (controller) => controller.enqueue(new TextEncoder().encode(text)) })
-  return new Response(body, { headers: { "content-type": "text/event-stream" } })
-}
-
-function stage(t: TestContext) {
-  t.mock.method(performance, "now", () => 0)
-  const clock = new Clock(t, 0)
-  const requests: { url: string; signal: AbortSignal; answer(response: Response): void }[] = []
-  const pauses: number[] = []
-  const client = ursula("http://127.0.0.1", {
-    fetch: (url, init) => new Promise((answer) => requests.push({ url: String(url), signal: init!.signal!, answer })),
-    onRetry: (_, ms) => pauses.push(ms),
-  })
-  const pass = async (ms: number) => {
-    for (let left = ms; left > 0; left -= 25) {
-      await settle()
-      clock.advance(25)
-    }
-    await settle()
-  }
-  return { run: client.stream("a"), requests, pauses, clock, pass }
-}
+import { TAIL, eventStream, refused, stage, success } from "./lib/stage.js"
 
 test("two copies are in flight at most, and the original wins after the failure of a copy", async (t) => {
   const { run, requests, pauses, pass } = stage(t)
@@ -64,10 +30,10 @@ test("a blocked event loop causes no copy, but timers that are always late do", 
   const { run, requests, clock, pass } = stage(t)
   void run.info()
   await pass(100)
-  clock.advance(5000)
+  clock.freeze(5000)
   await pass(500)
   assert.equal(requests.length, 1)
-  for (let n = 0; n < 3; n += 1) clock.advance(5000)
+  for (let n = 0; n < 3; n += 1) clock.freeze(5000)
   assert.equal(requests.length, 2)
 })
 

@@ -25,6 +25,28 @@ suite("appends", () => {
     direct = clientOf(server)
   })
 
+  test("the calls of all handles of a client keep their order, and share requests", async () => {
+    const name = freshName()
+    let posts = 0
+    const client = clientOf(server, { fetch: (url, init) => ((posts += Number(init?.method === "POST")), fetch(url, init)) })
+
+    const stored = range(200).map((n) => client.stream(name, { attributes: { user: "ada" } }).append(n))
+    await Promise.all([...stored, client.stream(name).close()])
+    assert.deepEqual(await contents(direct.stream(name)), range(200))
+    assert.ok(posts < 10, `${posts} requests`)
+  })
+
+  test("handles with other settings keep the order, and one with another type fails alone", async () => {
+    const name = freshName()
+    const stored = range(12).map((n) => direct.stream(name, { maxAgeSeconds: 1000 + (n % 3) }).append(n))
+    const refused = direct.stream(name, { type: "text/plain" }).append("text")
+    stored.push(direct.stream(name).append(12))
+
+    await Promise.all([...stored, assert.rejects(refused, { code: "content_type_mismatch" })])
+    assert.deepEqual(await contents(direct.stream(name)), range(13))
+    assert.equal((await direct.stream(name).info()).maxAgeSeconds, 1000)
+  })
+
   const type = "application/octet-stream"
   const isMissing = (name: string) => direct.stream(name).info().then(() => false, () => true)
   const changes: Record<string, (name: string) => Promise<unknown>> = {

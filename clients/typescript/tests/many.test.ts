@@ -6,6 +6,7 @@ import type { TestContext } from "node:test"
 
 import type { StreamMessage } from "ursula-client"
 
+import { Clock } from "./lib/clock.js"
 import { Proxy, Server, bufferedFetch, clientOf, eventually, freshName, serve, suiteOwner } from "./lib/processes.js"
 
 /** A client of a server that sends these event streams, and the queries that the server gets. */
@@ -27,6 +28,28 @@ suite("many streams", () => {
     server = await Server.start(owner)
     proxy = await Proxy.start(owner, server.url)
   })
+
+  test("a long list of names is the body of a request, which is repeated and hedged like a read", async (t) => {
+    const streams = Array.from({ length: 400 }, () => freshName("a name & more of it"))
+    for (const name of [streams[399]!, `${streams[0]}/other`]) await clientOf(server).stream(name).append(name)
+    const faulty = await Proxy.start(t, server.url)
+    await faulty.fail({ fault: "drop-after" }, { fault: "hang-before" })
+    void new Clock(t, 44_000)
+
+    const events = clientOf(faulty).follow({ streams, from: "start" })
+    assert.equal((await events.next()).value?.data, streams[399])
+    await events.return()
+
+    const live = (await faulty.report()).requests.filter(({ path }) => path.includes("live=sse"))
+    assert.deepEqual(new Set(live.map(({ method, path }) => `${method} ${path}`)), new Set(["POST /default?live=sse&after=start&heartbeat=active"]))
+  })
+
+  for (const status of [414, 431]) {
+    test(`status ${status} names the limit of a proxy`, async (t) => {
+      const url = await serve(t, (_, response) => response.writeHead(status).end("<html>"))
+      await assert.rejects(clientOf({ url }).follow().next(), { code: "foreign_response", message: /too long for a proxy/ })
+    })
+  }
 
   test("marks the first message after trimmed ones", async () => {
     const stream = clientOf(server).stream<number>(freshName())

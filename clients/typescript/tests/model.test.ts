@@ -5,11 +5,11 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 
-import { ConflictError, UrsulaError } from "ursula-client"
-import type { Stream, Ursula, Writer } from "ursula-client"
-import { follow, last, read } from "ursula-client/find"
+import type { Stream, Ursula, UrsulaError, Writer } from "ursula-client"
+import * as find from "ursula-client/find"
 
 import { FAULTS, generator, seedsOf } from "./lib/chance.js"
+import { copy } from "./lib/copy.js"
 import { History } from "./lib/history.js"
 import type { Call, Trace } from "./lib/history.js"
 import { Proxy, Server, clientOf, eventually, freshName } from "./lib/processes.js"
@@ -40,6 +40,9 @@ interface Reader {
 class World {
   readonly #random: (limit: number) => number
   readonly #client: Ursula
+  readonly #otherClient: Ursula
+  /** With every second seed, from another copy of the package than the client. The classes of errors always are. */
+  readonly #find: typeof find
   readonly #stream: Stream<number, string>
   readonly #direct: Stream<number, string>
   readonly #history: History
@@ -63,12 +66,14 @@ class World {
     private readonly lifeMs: number,
   ) {
     this.#random = generator(seed)
+    this.#find = seed % 2 ? find : copy
     const token = () => {
       if (this.#tokenFailures === 0) return "token"
       this.#tokenFailures -= 1
       return this.#tokenFailures % 2 ? "<html>\n502" : Promise.reject(new Error("away"))
     }
     this.#client = clientOf(proxy, { token, fetch: (url, init) => this.#fetch(url, init) })
+    this.#otherClient = copy.ursula(proxy.url, { token, fetch: (url, init) => this.#fetch(url, init) })
     this.#stream = this.#client.stream(freshName("model"))
     this.#direct = clientOf(server).stream(this.#stream.name)
     this.#history = new History(this.#direct.url)
@@ -142,7 +147,7 @@ class World {
         call.outcome = "stored"
       } catch (error) {
         this.#expect(kind, error)
-        if (error instanceof ConflictError) call.tail = error.tail
+        if (error instanceof copy.ConflictError) call.tail = error.tail
         call.outcome = isAccepted && (error === CANCELLED || (error as UrsulaError).mayBeApplied) ? "unknown" : "refused"
       }
     }
@@ -150,13 +155,14 @@ class World {
   }
 
   #expect(kind: keyof typeof CODES, error: unknown): void {
-    if (error !== CANCELLED && !(error instanceof UrsulaError && CODES[kind].includes(error.code))) {
+    if (error !== CANCELLED && !(error instanceof copy.UrsulaError && CODES[kind].includes(error.code))) {
       this.#unexpected.push([kind, error])
     }
   }
 
   #append(): void {
-    this.#call("handle", "handle", (all) => (all.length > 1 ? this.#stream.appendMany(all) : this.#stream.append(all[0]!)))
+    const stream = this.#random(2) === 0 ? this.#stream : this.#client.stream<number, string>(this.#stream.name)
+    this.#call("handle", "handle", (all) => (all.length > 1 ? stream.appendMany(all) : stream.append(all[0]!)))
   }
 
   async #appendIf(): Promise<void> {
@@ -164,7 +170,7 @@ class World {
     // Half of them do not queue behind other appends, so that their conditions hold more often.
     const isQueued = this.#random(2) === 0
     const source = isQueued ? "handle" : `handle ${this.#count}`
-    const stream = isQueued ? this.#stream : this.#client.stream<number, string>(this.#stream.name)
+    const stream = isQueued ? this.#stream : this.#otherClient.stream<number, string>(this.#stream.name)
     this.#call("conditional", source, (messages) => stream.appendMany(messages, { ifMatch }), ifMatch)
   }
 
@@ -190,12 +196,12 @@ class World {
       try {
         const stream = this.#stream
         const all = () => (isLive ? stream.follow(options) : stream.read({ ...options, limit }))
-        const matches = () => (isLive ? follow(stream, { ...options, contains }) : read(stream, { ...options, contains, limit }))
+        const matches = () => (isLive ? this.#find.follow(stream, { ...options, contains }) : this.#find.read(stream, { ...options, contains, limit }))
         for await (const event of contains ? matches() : all()) trace.push(event)
         return true
       } catch (error) {
         this.#expect("reader", error)
-        if (error instanceof UrsulaError && error.code !== "token_expired") trace.push("restart")
+        if (error instanceof copy.UrsulaError && error.code !== "token_expired") trace.push("restart")
         return false
       }
     }
@@ -207,7 +213,7 @@ class World {
     return this.#alone(async () => {
       const { earliest = "" } = await this.#direct.info().catch(() => ({ earliest: undefined }))
       const kept = this.#history.current.filter(({ offset, data }) => offset >= earliest && `${data}`.includes(text))
-      const found = await last(this.#stream, count, { contains: text || undefined }).catch((error) => {
+      const found = await this.#find.last(this.#stream, count, { contains: text || undefined }).catch((error) => {
         if (error.code === "stream_not_found") return []
         return this.#expect("handle", error)
       })

@@ -52,7 +52,7 @@ suite("addresses", () => {
         await assert.rejects(u.stream("a").append(1), { code: refused, mayBeApplied: false })
         return assert.deepEqual(asked, expected)
       }
-      await Promise.all([u.stream("a").append(1), u.stream("a").append(2)])
+      await Promise.all([u.stream("a").append(1), u.stream("a").info()])
       const path = `${root}/${address.includes("/v1/stream") ? "v1/stream" : uses}/a`
       assert.deepEqual(asked, [...expected, path, path])
       assert.equal(u.stream("a").url, `http://host${path}`)

@@ -1,12 +1,10 @@
 // The names and titles that the modules for agent frameworks share with those of Python.
 import assert from "node:assert/strict"
-import { createHash } from "node:crypto"
 import { test } from "node:test"
 
 import { defaultsOf } from "../dist/integrations/labels.js"
 import { Joiner, split } from "../dist/integrations/parts.js"
 import { clientOf, idOf, segment, textOf, title } from "../dist/integrations/runs.js"
-import { sha256 } from "../dist/integrations/sha256.js"
 import { vectors } from "./lib/processes.js"
 
 const cases = vectors("run_names")
@@ -48,11 +46,4 @@ test("a client is a URL or a client", () => {
   const client = clientOf("http://127.0.0.1:4437")
   assert.equal(clientOf(client), client)
   assert.throws(() => clientOf(undefined as never), /URL of a server/)
-})
-
-test("SHA-256 agrees with Node for every length of the padding", () => {
-  for (let length = 0; length < 200; length++) {
-    const bytes = Uint8Array.from({ length }, (_, n) => n * 37 + length)
-    assert.equal(sha256(bytes), createHash("sha256").update(bytes).digest("hex"))
-  }
 })

@@ -17,7 +17,9 @@ async function tokensAt(t: TestContext, seconds: number[], claimsOf: (now: numbe
     return `header.${Buffer.from(claims).toString("base64url")}.${calls}`
   }
   const used: number[] = []
-  const answer: typeof fetch = async (_, init) => {
+  const answer: typeof fetch = async (url, init) => {
+    if (String(url).endsWith("/health")) return new Response("ok")
+
     used.push(Number(new Headers(init?.headers).get("authorization")?.split(".")[2]))
     return new Response(null, { status: 204 })
   }

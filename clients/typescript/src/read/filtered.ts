@@ -12,6 +12,7 @@ import { filterQuery } from "./filter.js"
 import type { Filter } from "./filter.js"
 import { Content, Events } from "./iterable.js"
 import { readLast } from "./last.js"
+import { liveRetries } from "./live.js"
 import { followMany } from "./many.js"
 import type { FollowManyOptions, StreamEvent, StreamMessage } from "./many.js"
 import * as reader from "./reader.js"
@@ -90,13 +91,13 @@ async function* followMatches(source: Source, options: FindFollowOptions): Async
   try {
     if (count !== undefined) {
       // A live request returns fewer messages if they are large, or lie beyond the budget of a scan.
-      const { messages, next } = await readLast(source, count, options)
+      const { messages, next } = await readLast(source, count, options, liveRetries(http, options.signal))
       yield* messages
       from = next
     }
   } catch (error) {
     // All messages of a stream that is missing are new.
-    if (!isOneOf(error, ["stream_not_found", "bucket_not_found"])) throw error
+    if (!isOneOf(error, reader.MISSING)) throw error
   }
   yield* reader.follow({ ...source, http }, { ...options, from })
 }

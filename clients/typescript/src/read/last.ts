@@ -4,6 +4,7 @@ import type { RequestOptions, Stream } from "../stream.js"
 import { isOneOf, malformed } from "../transport/errors.js"
 import type { Answer } from "../transport/http.js"
 import type { Position } from "../transport/position.js"
+import type { Retries } from "../transport/retries.js"
 import { checkStream, query, sourceFor } from "../transport/sources.js"
 import type { Source } from "../transport/sources.js"
 import { message, recordOf } from "./events.js"
@@ -29,6 +30,7 @@ export async function readLast<T>(
   { http, path }: Source,
   count: number,
   options: LastOptions,
+  retries: Retries = http.retries(options.signal),
 ): Promise<{ messages: Message<T>[]; next: string }> {
   checkCount("last", count, 1)
   const { before, until, signal } = options
@@ -38,7 +40,9 @@ export async function readLast<T>(
   let left = count
   const ask = () => {
     const parameters = { last: Math.min(left, COUNT_MAX), [typeof bound === "number" ? "until" : "before"]: bound }
-    return http.send(`${path}?format=records&${query(parameters)}${filter}`, { signal, isHedged: !filter })
+    const target = `${path}?format=records&${query(parameters)}${filter}`
+    retries.reset()
+    return retries.run(() => http.attempt(target, { signal, isHedged: !filter }, retries.connect()))
   }
   let answer: Answer = await ask()
   const next = checkStream(answer)

@@ -1,24 +1,23 @@
 // Follows many streams of a bucket on one connection.
 
-import { UrsulaError, foreign } from "../transport/errors.js"
-import type { Requests } from "../transport/http.js"
+import { UrsulaError } from "../transport/errors.js"
+import type { Request, Requests } from "../transport/http.js"
 import { parseObject } from "../transport/json.js"
-import { place } from "../transport/position.js"
+import { isEvent, place } from "../transport/position.js"
 import { sourceOf } from "../transport/sources.js"
 import { BUFFERED } from "../transport/streaming.js"
 import { pause } from "../transport/waking.js"
 import { message, recordOf } from "./events.js"
 import type { Message } from "./events.js"
-import { Heartbeats } from "./heartbeats.js"
+import { Live } from "./live.js"
 import { pages } from "./pages.js"
-import { isEventStream, read, reconnectMs, reported } from "./reader.js"
+import { read } from "./reader.js"
 import { Received } from "./received.js"
-import { EventParser } from "./sse.js"
 
 export interface FollowManyOptions {
   /** Only streams whose names begin with this text, also among `streams`. */
   prefix?: string
-  /** Only these streams; none if the list is empty. If their names do not fit into a URL, the reader follows prefixes of them and leaves out the others. */
+  /** Only these streams; none if the list is empty. If their names do not fit into a request, the reader follows prefixes of them and leaves out the others. */
   streams?: string[]
   /** Where to begin: `"now"` by default, `"start"`, a time, or after an event: the event or its `resume`. */
   from?: string | Date | { resume: string }
@@ -52,9 +51,11 @@ export interface StreamChange {
 
 export type StreamEvent<T> = StreamMessage<T> | StreamChange
 
-/** The most names and prefixes of a request, and their size. A server takes 64 KiB for the URL and the headers together. */
+/** The most names and prefixes of a request, and their size. */
 const SELECTED_MAX = 4096
 const SELECTION_BYTES_MAX = 60 << 10
+/** Proxies refuse long URLs, so a longer selection is the body of a `POST`. */
+const QUERY_BYTES_MAX = 4 << 10
 /** How often streams are read without an event stream. */
 const POLL_MS = 1000
 
@@ -68,7 +69,7 @@ export async function* followMany<T>(
   const streams = options.streams?.filter((name) => name.startsWith(prefix))
   const selection = streams ? select(streams) : `&prefix=${encodeURIComponent(prefix)}`
   const wanted = streams && new Set(streams)
-  const start = typeof from === "object" && "resume" in from ? from.resume : from
+  const start = isEvent(from, "resume") ? from.resume : from
   // A `resume` is an id of the server, and perhaps marks and open gaps.
   let [, last = start, marks = "{}"] = (!isList(start) && /^([^{]*)({.*)$/s.exec(String(start))) || []
   let after = isList(last) ? "" : begin(last)
@@ -101,23 +102,19 @@ export async function* followMany<T>(
     }
     return undefined
   }
-  const retries = http.retries(signal)
-  retries.isLive = true
-  const heartbeats = new Heartbeats(http)
+  const live = new Live(http, signal)
+  const [inQuery, request] = selection.length > QUERY_BYTES_MAX ? ["", asBody(selection)] : [selection]
+
   // Only polling can continue from its own positions.
   for (let mustPoll = isList(start); !mustPoll;) {
-    const connection = retries.connect()
-    let waitMs = 0
+    const connection = live.retries.connect()
     try {
-      const response = await heartbeats.open(`?live=sse${selection}${after}`, connection)
-      if (!isEventStream(response)) throw foreign(response.status, response.headers)
-      retries.patienceMs = Infinity
+      const response = await live.open(`?live=sse${inQuery}${after}`, connection, request)
       received.open()
-      const parser = new EventParser()
-      for await (const chunk of heartbeats.body(response, connection, parser)) {
-        for (const { event, data, id } of parser.push(chunk)) {
-          retries.reset()
-          if (event === "error") throw reported(http, connection, data)
+
+      for await (const events of live.events(response, connection)) {
+        for (const { event, data, id } of events) {
+          if (event === "error") throw live.errorOf(data, connection)
           const found = parse(event, data)
           // The last of several events that are sent together has a new id.
           if (id && id !== last) {
@@ -128,18 +125,22 @@ export async function* followMany<T>(
           if (found) yield received.resume(found, last)
         }
       }
-      waitMs = reconnectMs(parser)
     } catch (error) {
+      connection.end()
       const hasId = /^&after=(?!start$)/.test(after)
       mustPoll = error === BUFFERED
-      if (!mustPoll) await retries.after(error)
+      if (!mustPoll) await live.retries.after(error)
       else if (hasId || options.changes) throw needsStreams()
     } finally {
       connection.end()
     }
-    await pause(waitMs, signal)
   }
+
   yield* poll<T>(http, { ...options, streams }, start)
+}
+
+function asBody(selection: string): Request {
+  return { method: "POST", isRead: true, headers: { "content-type": "application/x-www-form-urlencoded" }, body: selection.slice(1) }
 }
 
 function needsStreams(): UrsulaError {

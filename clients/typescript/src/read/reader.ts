@@ -1,8 +1,7 @@
 // Reads one stream, up to its tail or live. Continues after lost connections, restarts and trims.
 
 import type { Connection } from "../transport/connection.js"
-import { UrsulaError, foreign, isOneOf, malformed, refusal } from "../transport/errors.js"
-import type { Requests } from "../transport/http.js"
+import { UrsulaError, foreign, isOneOf, malformed } from "../transport/errors.js"
 import { parseObject } from "../transport/json.js"
 import { START, begin, end, isComparable, place, query, text } from "../transport/position.js"
 import type { Place, Position } from "../transport/position.js"
@@ -11,23 +10,18 @@ import { checkStream, describe, nextOffset } from "../transport/sources.js"
 import type { Source } from "../transport/sources.js"
 import { BUFFERED } from "../transport/streaming.js"
 import { pause } from "../transport/waking.js"
-import { hintAtBucket } from "./bucket-hint.js"
 import { message, parseRecord, recordOf } from "./events.js"
 import type { Event, RecordJson } from "./events.js"
-import { Heartbeats } from "./heartbeats.js"
 import { Lines } from "./lines.js"
+import { Live } from "./live.js"
 import { RAW_RECORDS, RawRecords } from "./raw-records.js"
 import { readSnapshot } from "./snapshots.js"
-import { EventParser } from "./sse.js"
 
 /** Messages of one response. */
 const PAGE = 1_000_000
-/** The longest pause after a planned end, unless the server names another. */
-const RECONNECT_MS = 150
-const RECONNECT_MAX_MS = 30_000
 /** How often a reader without event streams looks for a missing stream. */
 const MISSING_POLL_MS = 1000
-const MISSING = ["stream_not_found", "bucket_not_found"]
+export const MISSING = ["stream_not_found", "bucket_not_found"]
 
 export interface FollowOptions {
   /** Where to begin: at the start by default. Pass the last event, or its `next`, to continue after it. */
@@ -237,93 +231,62 @@ async function* recover<T, S>(
 export async function* follow<T, S>(source: Source, options: FollowOptions): AsyncGenerator<Event<T, S>, void, void> {
   const { http, path, bigInts = http.options.bigInts } = source
   const { signal } = options
-  const retries = http.retries(signal)
-  retries.isLive = true
-  const heartbeats = new Heartbeats(http)
+  const live = new Live(http, signal)
   const cursor = new Cursor(options)
-
-  try {
-    // An event stream does not tell whether a time was trimmed, so a plain read gets the first message.
-    if ("at" in cursor.at) yield* read<T, S>(source, { signal, limit: 1 }, undefined, cursor)
-  } catch (error) {
-    if (!isOneOf(error, MISSING)) throw error
-    cursor.rewind()
-  }
-
   // A reader may come before the writer that creates the stream.
   let isWaiting = cursor.isAt("-1") || cursor.isAt("now")
-  let endWait: (() => void) | undefined
-  try {
-    for (;;) {
-      const connection = retries.connect()
-      let waitMs = 0
-      let mustPoll = false
-      // Only a stream that exists has a "now". All messages of one that is missing are new.
-      const isNow = cursor.isAt("now")
-      try {
-        // With `-1`, an event stream does not tell that the beginning was trimmed.
-        const from = cursor.isAt("-1") ? `offset=${START}` : query(cursor.at)
-        const target = `${path}?${from}&live=sse&format=records${isWaiting && !isNow ? "&missing=wait" : ""}`
-        const response = await heartbeats.open(target, connection)
-        if (response.status === 204) return
-        if (!isEventStream(response)) throw foreign(response.status, response.headers)
-        // From now on, the address is known to be right.
-        retries.patienceMs = Infinity
-        if (isWaiting && !isNow) endWait ??= hintAtBucket(http, path)
-        const parser = new EventParser()
-        let hasContent = false
-        for await (const chunk of heartbeats.body(response, connection, parser)) {
-          hasContent = true
-          for (const { event, data } of parser.push(chunk)) {
-            retries.reset()
-            if (event === "error") throw reported(http, connection, data)
-            // Even an empty stream has a first event.
-            if (isWaiting) endWait?.()
-            isWaiting = false
-            if (event === "data") {
-              const record = recordOf(data, bigInts)
-              cursor.at = { offset: record.next }
-              yield cursor.take<T, S>(record)
-            } else if (event === "control") {
-              const { streamClosed, streamNextOffset: offset } = parseObject(data)
-              if (streamClosed) return
-              if (typeof offset !== "string") throw malformed("a control event without an offset")
-              cursor.at = { offset }
-            }
+
+  for (;;) {
+    const connection = live.retries.connect()
+    // Only a stream that exists has a "now" or a time. All messages of one that is missing are new.
+    const needsStream = cursor.isAt("now") || "at" in cursor.at
+    try {
+      if ("at" in cursor.at) {
+        // An event stream does not tell whether a time was trimmed, so a plain read gets the first message.
+        yield* read<T, S>(source, { signal, limit: 1 }, 0, cursor)
+        continue
+      }
+
+      // With `-1`, an event stream does not tell that the beginning was trimmed.
+      const from = cursor.isAt("-1") ? `offset=${START}` : query(cursor.at)
+      const missing = isWaiting && !needsStream ? "&missing=wait" : ""
+      const response = await live.open(`${path}?${from}&live=sse&format=records${missing}`, connection)
+      if (response.status === 204) return
+
+      for await (const events of live.events(response, connection)) {
+        for (const { event, data } of events) {
+          if (event === "error") throw live.errorOf(data, connection)
+          // Even an empty stream has a first event.
+          isWaiting = false
+
+          if (event === "data") {
+            const record = recordOf(data, bigInts)
+            cursor.at = { offset: record.next }
+            yield cursor.take<T, S>(record)
+          } else if (event === "control") {
+            const { streamClosed, streamNextOffset: offset } = parseObject(data)
+            if (streamClosed) return
+            if (typeof offset !== "string") throw malformed("a control event without an offset")
+            cursor.at = { offset }
           }
         }
-        if (!hasContent) throw new Error("the event stream was empty")
-        waitMs = reconnectMs(parser)
-      } catch (error) {
-        connection.end()
-        if (error === BUFFERED) mustPoll = true
-        else if (isNow && isOneOf(error, MISSING)) cursor.rewind()
-        else yield* recover<T, S>(source, cursor, error, retries)
-      } finally {
-        connection.end()
       }
-      if (mustPoll) return yield* poll<T, S>(source, cursor, isWaiting, signal)
-      if (waitMs) await pause(waitMs, signal)
+    } catch (error) {
+      connection.end()
+      if (error === BUFFERED) break
+
+      if (needsStream && isOneOf(error, MISSING)) {
+        cursor.rewind()
+        isWaiting = true
+      } else {
+        yield* recover<T, S>(source, cursor, error, live.retries)
+      }
+    } finally {
+      connection.end()
     }
-  } finally {
-    endWait?.()
   }
-}
 
-export function isEventStream({ headers }: Response): boolean {
-  return headers.get("content-type")?.startsWith("text/event-stream") ?? false
-}
-
-/** The error in the last event of a response. */
-export function reported(http: Requests, connection: Connection, data: string): UrsulaError {
-  const error = refusal(0, new Headers(), data)
-  if (error.code.startsWith("token_")) http.forget(connection)
-  return error
-}
-
-/** The pause after a planned end. Other readers come back at the same time. */
-export function reconnectMs({ retryMs = RECONNECT_MS }: EventParser): number {
-  return Math.random() * Math.min(retryMs, RECONNECT_MAX_MS)
+  yield* poll<T, S>(source, cursor, isWaiting, signal)
 }
 
 /**

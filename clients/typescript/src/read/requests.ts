@@ -48,10 +48,9 @@ export function adding(http: Requests, parameters: string): Requests {
     policy: http.policy,
     streaming: http.streaming,
     send: http.send.bind(http),
+    attempt: http.attempt.bind(http),
     retries: http.retries.bind(http),
     forget: http.forget.bind(http),
-    address: http.address,
-    hasStream: http.hasStream.bind(http),
     // A page with a filter can take long.
     open: (path, request, connection) => http.open(path + parameters, { ...request, isHedged: request.isLive ?? false }, connection),
   }

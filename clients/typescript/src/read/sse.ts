@@ -7,6 +7,7 @@ import { malformed } from "../transport/errors.js"
 /** The longest event, in characters. One message has at most 16 MiB. */
 const LENGTH_MAX = 128 << 20
 const HEARTBEAT = /^heartbeat=([1-9]\d{0,8})$/
+const HINT = "hint="
 
 export interface ServerEvent {
   /** The type. */
@@ -35,6 +36,8 @@ export class EventParser {
     },
   })
 
+  constructor(private readonly onHint?: (sentence: string) => void) {}
+
   /** The events that end in this piece. */
   push(bytes: Uint8Array): ServerEvent[] {
     this.#parser.feed(this.#decoder.decode(bytes, { stream: true }))
@@ -44,5 +47,6 @@ export class EventParser {
   #onComment(text: string): void {
     const [, ms] = HEARTBEAT.exec(text) ?? []
     if (ms) this.heartbeatMs = Number(ms)
+    else if (text.startsWith(HINT)) this.onHint?.(text.slice(HINT.length))
   }
 }

@@ -1,10 +1,17 @@
 // One attempt of a request: its time limits, and its end. Sends nothing, and decides no retry.
 
+import { shared } from "./copies.js"
+import { unref } from "./runtime.js"
+import { WOKE, waking } from "./waking.js"
+
 /** A body that is silent for this time has lost its connection: event streams contain comments more often. */
 export const SILENCE_MS = 45_000
 
 /** The reason with which a live reader leaves a connection without heartbeats. It reconnects at once. */
-export const SILENT = new Error("the heartbeats have stopped")
+export const SILENT = shared("silent", () => new Error("the heartbeats have stopped"))
+
+/** A request that cannot be repeated gets this time after a sleep. Its connection may be alive. */
+const LAST_CHANCE_MS = 2500
 
 /** One attempt, which ends with its caller, in time, or when `abort` is called. */
 export class Connection {
@@ -13,19 +20,33 @@ export class Connection {
   isSlow = false
   readonly #caller: AbortSignal | undefined
   #controller = new AbortController()
-  #abort = () => this.abort(this.#caller?.reason)
+  #unwatch: (() => void) | undefined
 
   constructor(caller?: AbortSignal) {
     this.#caller = caller
     caller?.throwIfAborted()
-    caller?.addEventListener("abort", this.#abort)
+    caller?.addEventListener("abort", this)
   }
 
   get signal(): AbortSignal {
     return this.#controller.signal
   }
 
+  /** The signal of the caller calls this. */
+  handleEvent(): void {
+    this.abort(this.#caller?.reason)
+  }
+
+  /** Ends the attempt when the process wakes. */
+  endAtWaking(isRepeatable = true): void {
+    if (this.signal.aborted) return
+
+    const end = () => this.abort(WOKE)
+    this.#unwatch = waking.watch(isRepeatable ? end : () => unref(setTimeout(end, LAST_CHANCE_MS)))
+  }
+
   abort(reason: unknown): void {
+    this.#unwatch?.()
     this.#controller.abort(reason)
   }
 
@@ -40,12 +61,21 @@ export class Connection {
     })
   }
 
-  /** Ends the connection if `work` takes too long. */
+  /** Ends the connection if `work` takes too long. After a sleep, the time begins anew. */
   async within<R>(ms: number, work: Promise<R>, onTimeout?: () => void): Promise<R> {
-    const timer = setTimeout(() => {
-      onTimeout?.()
-      this.abort(new Error(`nothing within ${ms / 1000} s`))
-    }, ms)
+    let { sleeps } = waking.look()
+    const expire = () => {
+      const before = sleeps
+      sleeps = waking.look().sleeps
+      if (sleeps === before) {
+        onTimeout?.()
+        this.abort(new Error(`nothing within ${ms / 1000} s`))
+      } else {
+        timer = setTimeout(expire, ms)
+      }
+    }
+
+    let timer = setTimeout(expire, ms)
     try {
       return await this.during(work)
     } finally {
@@ -78,7 +108,7 @@ export class Connection {
   }
 
   end(): void {
-    this.#caller?.removeEventListener("abort", this.#abort)
+    this.#caller?.removeEventListener("abort", this)
     // Without a reason, each connection would create an exception with a stack.
     this.abort(null)
   }

@@ -1,5 +1,7 @@
 // Errors of the library, and how responses and failures of `fetch` become errors. Knows no connection and no clock.
 
+import { brand } from "./copies.js"
+
 const RETRY_AFTER_MAX_MS = 86_400_000
 /** Where the server names the type of a stream, in the errors for a request with another one. Only messages depend on this wording. */
 const TYPE_IN_MESSAGE = /(?:has the type(?: of its source,)?|Content-Type is) (.+?)(?:: send this|: omit| there and) /
@@ -23,6 +25,8 @@ export interface ErrorBody {
   message?: string
   retry?: string
   forks?: string[]
+  /** The stream in another bucket that the reader of a missing one may mean. */
+  namesake?: string
 }
 
 interface Details {
@@ -37,6 +41,10 @@ interface Details {
 
 /** Why an operation failed. The library has already repeated what is safe to repeat. */
 export class UrsulaError extends Error {
+  static {
+    brand(this, "UrsulaError")
+  }
+
   override readonly name = "UrsulaError"
   /** The code of the server, such as `stream_closed`, or one of this library, such as `unreachable`. */
   readonly code: string
@@ -66,6 +74,10 @@ export class UrsulaError extends Error {
 
 /** A conditional append was refused, because the stream does not end at the offset of its condition. */
 export class ConflictError extends UrsulaError {
+  static {
+    brand(this, "ConflictError")
+  }
+
   /** Where the stream ends. */
   readonly tail: string
 
@@ -80,6 +92,10 @@ export class ConflictError extends UrsulaError {
  * It is a constant because the type `Retry` is the advice of an error.
  */
 export const Retry = class extends Error {
+  static {
+    brand(this, "Retry")
+  }
+
   override readonly name = "Retry"
   /** The pause before the next attempt, up to a day. The server chooses it by default. */
   readonly afterMs: number | undefined
@@ -127,11 +143,13 @@ export function amended(error: UrsulaError, changes: Details & { message?: strin
   return errorOf(error.code, changes.message ?? error.message, { ...error, cause: error.cause, ...changes })
 }
 
-/** Names what is missing, instead of the server's advice to send a `PUT`. */
-export function located(error: UrsulaError, path: string, advice = ""): UrsulaError {
-  if (error.code !== "stream_not_found" && error.code !== "SUBSCRIPTION_NOT_FOUND") return error
-  const what = error.code === "stream_not_found" ? "stream" : "subscription"
-  return amended(error, { message: `the ${what} does not exist: ${path}${advice}` })
+/** Names what is missing, instead of the server's advice to send a `PUT`. Its advice of another stream stays. */
+export function located(body: ErrorBody, path: string, advice = ""): ErrorBody {
+  if (body.code !== "stream_not_found" && body.code !== "SUBSCRIPTION_NOT_FOUND") return body
+
+  const what = body.code === "stream_not_found" ? "stream" : "subscription"
+  const message = body.namesake ? body.message : `the ${what} does not exist: ${path}`
+  return { ...body, message: message + advice }
 }
 
 /** A handler for `catch`, which throws the error again with this outcome of the append. */
@@ -156,10 +174,13 @@ export function foreign(status: number, headers: Headers): UrsulaError {
 
   // A proxy has answered. Only a rate limit says that the server did not get the request.
   const retry = status === 429 ? "later" : status >= 500 || status === 408 ? "if_idempotent" : "no"
-  const text = [502, 503, 504].includes(status)
-    ? `a proxy has reached no gateway, and answers with status ${status}`
-    : `the response with status ${status} does not come from Ursula: check the URL`
-  return new UrsulaError("foreign_response", text, { status, headers, retry })
+  return new UrsulaError("foreign_response", foreignText(status), { status, headers, retry })
+}
+
+function foreignText(status: number): string {
+  if ([502, 503, 504].includes(status)) return `a proxy has reached no gateway, and answers with status ${status}`
+  if ([414, 431].includes(status)) return `the request is too long for a proxy, which answers with status ${status}: raise its limit`
+  return `the response with status ${status} does not come from Ursula: check the URL`
 }
 
 /** The error of a change that `fetch` has taken elsewhere, or may have repeated as a GET. */
@@ -203,7 +224,7 @@ function withOwnOption(code: string, message: string): string {
   return message
 }
 
-function errorIn(body: string): ErrorBody {
+export function errorIn(body: string): ErrorBody {
   try {
     return JSON.parse(body).error ?? {}
   } catch {

@@ -6,23 +6,24 @@ import { Address } from "./address.js"
 import type { Paths } from "./address.js"
 import { Connection } from "./connection.js"
 import { byteLength, headersOf } from "./content.js"
-import { UrsulaError, amended, foreign, located, lost, redirected, refusal, unsent } from "./errors.js"
+import { shared } from "./copies.js"
+import { UrsulaError, amended, errorIn, foreign, located, lost, redirected, refusalOf, unsent } from "./errors.js"
 import { HedgePolicy } from "./hedge-policy.js"
 import { hedge, longPoll } from "./hedge.js"
 import type { Hedged, Sent } from "./hedge.js"
+import { IdleConnections } from "./idle.js"
 import { RENDER_ON_REQUEST } from "./nextjs.js"
 import { NodeHttp } from "./node-http.js"
 import type { Post, Reply } from "./node-http.js"
 import type { Pool } from "./node-pools.js"
 import { Redirects } from "./redirects.js"
 import { Retries, blamesGateway } from "./retries.js"
+import { isolatesRequests } from "./runtime.js"
 import { watch } from "./sharing.js"
 import { Streaming } from "./streaming.js"
 import { Tokens } from "./tokens.js"
 
 const PATIENCE_MS = 300_000
-/** The patience before a server has ever responded: its address may be wrong. */
-const FIRST_PATIENCE_MS = 5000
 /** The time until the head of a response, longer than that of a long poll at the server. */
 const RESPONSE_MS = 60_000
 /** A read of old history can be slow. After a timeout, its retries get more time. */
@@ -54,7 +55,7 @@ export interface ClientOptions {
 }
 
 /** What readers need of a client. They ask for messages with `open`, and for everything else with `send`. */
-export type Requests = Pick<Http, "options" | "policy" | "streaming" | "send" | "open" | "retries" | "forget" | "address" | "hasStream">
+export type Requests = Pick<Http, "options" | "policy" | "streaming" | "send" | "attempt" | "open" | "retries" | "forget">
 
 export interface Request {
   method?: string
@@ -66,6 +67,8 @@ export interface Request {
   patienceMs?: number | undefined
   /** The request concerns the bucket itself, which `/v1/stream` does not stand for. */
   isBucket?: boolean
+  /** A `POST` that changes nothing. */
+  isRead?: boolean
   /** A success has no body, and no header of the protocol. */
   isEmpty?: boolean
   /** Whether a second copy of the request has no effect, which is the default. */
@@ -92,12 +95,13 @@ export interface Answer {
 /** A client for one bucket. Paths of requests are relative to it. */
 export class Http {
   readonly address: Address
+  hasResponded = false
   readonly policy: HedgePolicy = new HedgePolicy()
   readonly streaming: Streaming = new Streaming((signal) => this.attempt("", { isBucket: true, isHedged: false, signal }))
   readonly #tokens: Tokens
   readonly #node: NodeHttp | undefined
+  readonly #idle: IdleConnections
   readonly #redirects = new Redirects()
-  #hasResponded = false
 
   constructor(
     url: string | URL,
@@ -105,19 +109,16 @@ export class Http {
   ) {
     this.address = new Address(new URL(url, globalThis.location?.href), options.bucket)
     this.#tokens = new Tokens(options.token, options.patienceMs ?? PATIENCE_MS)
-    if (!options.fetch) this.#node = NodeHttp.to(this.address.origin)
+
+    const { origin } = this.address
+    if (!options.fetch) this.#node = NodeHttp.to(origin)
+    this.#idle = options.fetch ? new IdleConnections() : shared(`idle ${origin}`, () => new IdleConnections())
   }
 
   /** Sends a request until a successful response is complete. */
   async send(path: string, request: Request = {}): Promise<Answer> {
     const retries = this.retries(request.signal, request.patienceMs)
-    for (;;) {
-      try {
-        return await this.attempt(path, request, retries.connect())
-      } catch (error) {
-        await retries.after(error, request)
-      }
-    }
+    return retries.run(() => this.attempt(path, request, retries.connect()), request)
   }
 
   /** Sends a request once, and reads the whole response. */
@@ -145,12 +146,14 @@ export class Http {
     const fullPath = root + streams + path
     const pendingToken = this.#tokens.get()
     const token = await pendingToken
+    this.#noteRequest()
+
     const check = (reply: Reply | undefined) => {
       if (!reply) return undefined
-      this.#hasResponded = true
+      this.hasResponded = true
       if (reply.status < 300) return reply
       if (reply.status === 401) this.#tokens.forget(pendingToken)
-      throw explained(refusal(reply.status, new Headers(reply.headers), reply.text), fullPath, post)
+      throw explained(reply.status, new Headers(reply.headers), reply.text, fullPath, post)
     }
     const send = (pool = node.pools.usual) => {
       const { result, cancel } = node.post(fullPath, post, token, limitMs(post), pool)
@@ -201,29 +204,9 @@ export class Http {
     throw response.redirected && !isRead(request) ? redirected(response) : foreign(status, headers)
   }
 
-  /** Asks once whether a path below the root of the server is a stream. Any failure counts as no. */
-  async hasStream(path: string, signal: AbortSignal): Promise<boolean> {
-    const connection = new Connection(signal)
-    try {
-      const { root } = await this.paths()
-      const { headers } = await this.#fetch(root + path, { method: "HEAD", isHedged: false }, connection)
-      return headers.has("stream-next-offset") && !headers.has("stream-fold-version")
-    } catch {
-      return false
-    } finally {
-      connection.end()
-    }
-  }
-
   /** What the address means. */
-  async paths(): Promise<Paths> {
-    for (const retries = this.retries(); ; ) {
-      try {
-        return this.address.known ?? (await this.#resolve())
-      } catch (error) {
-        await retries.after(error)
-      }
-    }
+  paths(): Promise<Paths> {
+    return this.retries().run(async () => this.address.known ?? this.#resolve())
   }
 
   #resolve(): Promise<Paths> {
@@ -252,27 +235,39 @@ export class Http {
     const headers = headersOf(request.headers)
     const token = await connection.during((connection.token = this.#tokens.get()))
     if (token) headers.set("authorization", `Bearer ${token}`)
+
+    this.#noteRequest()
+    const isHedged = request.isHedged ?? isRead(request)
+    // After mere idleness, a hedged request is its own first probe.
+    const { suspicion } = this.#idle
+    if (suspicion === "sleep" || (suspicion && !isHedged)) await connection.during(this.#probe())
+    connection.endAtWaking(request.isRepeatable)
+
     const init: RequestInit = { method, headers, body: body as BodyInit }
     if (isLive) init.cache = "no-store"
     if (isRead(request)) Object.assign(init, RENDER_ON_REQUEST)
-    if (method === "POST" && (body?.length ?? 0) < KEEP_ALIVE_LENGTH) init.keepalive = true
+    if (method === "POST" && !isRead(request) && (body?.length ?? 0) < KEEP_ALIVE_LENGTH) init.keepalive = true
     const onResponse = watch(origin, connection, isLive)
     const check = async (response: Response) => {
       onResponse()
-      this.streaming.note(response, method)
-      this.#hasResponded = true
+      this.#idle.onResponse()
+      this.streaming.note(response, method === "GET" || request.isRead === true)
+      this.hasResponded = true
       if (response.ok) return response
       const text = await response.text()
       if (response.status === 401) this.forget(connection)
       const advice = method === "GET" && !this.address.hasChosenBucket ? DEFAULT_BUCKET_ADVICE : ""
-      throw explained(refusal(response.status, response.headers, text), path, request, advice)
+      throw explained(response.status, response.headers, text, path, request, advice)
     }
     const send = (pool: Pool | undefined, isCopy: boolean): Sent<Response> => {
       const attempt = new Connection(connection.signal)
       const own: RequestInit = { ...init, signal: attempt.signal }
       // The cache of a browser would make the copy wait for the original.
       if (isCopy) own.cache = "no-store"
-      const result = attempt.during(this.#fetchOnce(origin + path, own, pool).then(check)).catch((cause) => {
+
+      const fetchOnce = () => this.#fetchOnce(origin + path, own, isRead(request), pool).then(check)
+      const answer = isCopy && this.#idle.suspicion ? attempt.during(this.#probe()).then(fetchOnce) : fetchOnce()
+      const result = attempt.during(answer).catch((cause) => {
         attempt.end()
         return this.#fail(cause, pool)
       })
@@ -296,11 +291,31 @@ export class Http {
     return isRead(request) ? hedge(hedged, this.policy, pools) : this.#hedgeChange(hedged, request)
   }
 
-  async #fetchOnce(url: string, init: RequestInit, pool: Pool | undefined): Promise<Response> {
+  async #fetchOnce(url: string, init: RequestInit, isRead: boolean, pool: Pool | undefined): Promise<Response> {
     const send = this.options.fetch ?? fetch
     const dispatcher = pool && this.#node?.dispatcherOf(pool)
     if (dispatcher) init = { ...init, dispatcher } as RequestInit
-    return isRead(init) ? send(url, init) : this.#redirects.send(send, url, init)
+    return isRead ? send(url, init) : this.#redirects.send(send, url, init)
+  }
+
+  /** Node leaves connections that may be dead. Elsewhere the suspicion stays until probes have found them. */
+  #noteRequest(): void {
+    this.#idle.onRequest()
+    if (!this.#idle.suspicion) return
+
+    const pools = this.#node?.hasDefaultFetch() ? this.#node.pools : undefined
+    pools?.renew()
+    if (pools || isolatesRequests()) this.#idle.suspicion = undefined
+  }
+
+  #probe(): Promise<void> {
+    const { origin, known } = this.address
+    const send = async (signal: AbortSignal) => {
+      const response = await this.#fetchOnce(`${origin}${known?.root ?? ""}/health`, { method: "GET", cache: "no-store", signal }, true, undefined)
+      // Only then is the connection free.
+      await response.arrayBuffer()
+    }
+    return this.#idle.probe(send, this.policy.delayMs(performance.now()))
   }
 
   /** The next request does not use the token of this connection. */
@@ -312,14 +327,10 @@ export class Http {
   retries(signal?: AbortSignal, patienceMs: number = this.options.patienceMs ?? PATIENCE_MS): Retries {
     return new Retries(this, signal, patienceMs)
   }
-
-  patienceMs(wanted: number): number {
-    return this.#hasResponded ? wanted : Math.min(wanted, FIRST_PATIENCE_MS)
-  }
 }
 
-function isRead({ method = "GET" }: { method?: string }): boolean {
-  return method === "GET" || method === "HEAD"
+function isRead({ method = "GET", isRead = false }: Request): boolean {
+  return isRead || method === "GET" || method === "HEAD"
 }
 
 /** The time until the response to a request. */
@@ -331,11 +342,10 @@ function extraMsOf({ body, extraMs = 0 }: Request): number {
   return extraMs + Math.floor((body?.length ?? 0) / USUAL_BYTES_PER_MS)
 }
 
-/** Adds to a refusal what only the client knows. */
-function explained(error: UrsulaError, path: string, { body = "" }: Request, ifMissing?: string): UrsulaError {
-  if (error.code === "foreign_response" && error.status === 413) {
-    const message = `a proxy has refused a request of ${byteLength(body)} bytes with status 413: raise its body limit`
-    return amended(error, { message })
-  }
-  return located(error, path.split("?")[0]!, ifMissing)
+/** The error of a response, with what only the client knows. */
+function explained(status: number, headers: Headers, text: string, path: string, { body = "" }: Request, ifMissing?: string): UrsulaError {
+  const error = refusalOf(status, headers, located(errorIn(text), path.split("?")[0]!, ifMissing))
+  if (error.code !== "foreign_response" || status !== 413) return error
+
+  return amended(error, { message: `a proxy has refused a request of ${byteLength(body)} bytes with status 413: raise its body limit` })
 }

@@ -2,11 +2,13 @@
 //
 // It imports no module of Node, so every bundler and runtime can load it. It leaves all that is unusual to `fetch`.
 
+import { shared } from "./copies.js"
 import type { Sent } from "./hedge.js"
 import { Pools } from "./node-pools.js"
 import type { AgentClass, Pool } from "./node-pools.js"
 import { keepsMethod } from "./redirects.js"
 import { builtin } from "./runtime.js"
+import { WOKE, waking } from "./waking.js"
 
 /** A request with one append or many. A second copy has no effect. */
 export interface Post {
@@ -51,9 +53,6 @@ const CONNECT_MS = 10_000
 /** Where undici, which implements `fetch`, keeps the global dispatcher. */
 const DISPATCHER = Symbol.for("undici.globalDispatcher.2")
 
-/** The connections of all clients. The key is the origin. */
-const allPools = new Map<string, Pools>()
-
 export class NodeHttp {
   readonly pools: Pools
   readonly #module: HttpModule
@@ -74,8 +73,7 @@ export class NodeHttp {
 
   private constructor(module: HttpModule, { origin, hostname, port }: URL) {
     this.#module = module
-    this.pools = allPools.get(origin) ?? new Pools()
-    allPools.set(origin, this.pools)
+    this.pools = shared(`pools ${origin}`, () => new Pools())
     // A URL has brackets around an IPv6 address.
     this.#host = hostname.replace(/[[\]]/g, "")
     this.#port = port
@@ -83,17 +81,18 @@ export class NodeHttp {
 
   /** Whether `fetch` would send the same request on the same route. A program can change that at any time. */
   canSend({ headers }: Post): boolean {
-    if (this.#needsFetch || !this.#hasDefaultFetch()) return false
+    if (this.#needsFetch || !this.hasDefaultFetch()) return false
     return Object.values(headers).every((value) => /^[ -~]*$/.test(value))
   }
 
   /** What makes `fetch` use a pool. Nothing if the program has its own route. */
   dispatcherOf(pool: Pool): object | undefined {
-    if (!this.#hasDefaultFetch()) return undefined
+    if (!this.hasDefaultFetch()) return undefined
     return this.#dispatcher && pool.dispatcher(this.#dispatcher.constructor as AgentClass)
   }
 
-  #hasDefaultFetch(): boolean {
+  /** Whether the pools apply. */
+  hasDefaultFetch(): boolean {
     if (fetch !== this.#fetch) return false
 
     const dispatcher = Reflect.get(globalThis, DISPATCHER)
@@ -117,6 +116,7 @@ export class NodeHttp {
       signal?.throwIfAborted()
       const fail = (error: unknown) => {
         clearTimeout(timer)
+        unwatch()
         request.destroy()
         reject(error)
       }
@@ -128,6 +128,7 @@ export class NodeHttp {
         response.on("error", fail)
         response.on("end", () => {
           clearTimeout(timer)
+          unwatch()
           // A proxy can refuse a body, and never read its rest.
           if (!request.writableFinished) request.destroy()
           resolve(this.#replyOf(response, text))
@@ -137,6 +138,7 @@ export class NodeHttp {
         if (request.socket?.connecting) fail(Object.assign(new Error("no connection"), { code: "CONNECT_TIMEOUT" }))
         else timer = setTimeout(() => fail(new Error(`nothing within ${limitMs / 1000} s`)), limitMs - CONNECT_MS)
       }, CONNECT_MS)
+      const unwatch = waking.watch(() => fail(WOKE))
       request.on("error", fail)
       request.end(body)
       cancel = fail

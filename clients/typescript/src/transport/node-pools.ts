@@ -28,7 +28,7 @@ const IDLE_MS = 4000
 const ADDRESS_SHARE = 1 / 3
 
 export class Pools {
-  usual: Pool = new Pool()
+  usual: Pool = new Pool(undefined, true)
   /** The pool of copies and reconnects. */
   #spare: Pool | undefined
 
@@ -41,6 +41,14 @@ export class Pools {
   /** Retires the connections from before a pool that has proved to work. */
   adopt(pool: Pool): void {
     if (pool.createdAt > this.usual.createdAt) this.usual = pool
+  }
+
+  /** Leaves all connections, but not their address. */
+  renew(): void {
+    const { address } = this.usual
+    this.usual = new Pool()
+    this.usual.address = address
+    this.#spare = undefined
   }
 
   /** Retires a pool that leads to a gateway which cannot serve. */
@@ -59,7 +67,10 @@ export class Pool {
   #agent: object | undefined
   #dispatcher: object | undefined
 
-  constructor(private readonly failed?: { address: string | undefined; delayMs: number }) {}
+  constructor(
+    private readonly failed?: { address: string | undefined; delayMs: number },
+    private readonly isFirst = false,
+  ) {}
 
   successor(delayMs: number): Pool {
     return new Pool({ address: this.address, delayMs })
@@ -71,9 +82,9 @@ export class Pool {
     return this.#agent
   }
 
-  /** For `fetch`, which keeps its global dispatcher until the first failure. */
+  /** For `fetch`, which keeps its global dispatcher in the first pool. */
   dispatcher(Agent: AgentClass): object | undefined {
-    if (this.failed) this.#dispatcher ??= new Agent({ connect: this.#connectOptions() })
+    if (!this.isFirst) this.#dispatcher ??= new Agent({ connect: this.#connectOptions() })
     return this.#dispatcher
   }
 

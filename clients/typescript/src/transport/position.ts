@@ -22,22 +22,34 @@ function withoutCheck(offset: string): string {
   return offset.replace(CHECK, START.slice(0, 12))
 }
 
-/** Where a read from `position` begins. @throws RangeError if it is neither an offset nor a time. */
+/** Where a read from `position` begins. */
 export function begin(position: Position): Place {
-  return place(typeof position === "object" && "next" in position ? position.next : position)
+  return place(isEvent(position, "next") ? position.next : position)
 }
 
-/** Where a read up to `position` ends. @throws RangeError if it is neither an offset nor a time. */
+/** Where a read up to `position` ends. */
 export function end(position: Position): Place {
-  return place(typeof position === "object" && "offset" in position ? position.offset : position)
+  return place(isEvent(position, "offset") ? position.offset : position)
 }
 
+/** Whether a position is an event with this field. Programs in JavaScript can pass anything. */
+export function isEvent<Field extends string>(position: unknown, field: Field): position is Record<Field, string> {
+  return field in Object(position)
+}
+
+/** @throws TypeError for another type, and RangeError for a text that is neither an offset nor a time */
 export function place(position: string | Date, now: number = Date.now()): Place {
+  const type = Object.prototype.toString.call(position)
+  if (typeof position !== "string" && type !== "[object Date]") {
+    const given = Object(position) === position ? type : String(position)
+    throw new TypeError(`a position is an offset, "start", "now", an event, or a time such as a Date or "14:32", not ${given}`)
+  }
+
   if (position === "start") return { offset: "-1" }
   // Offsets never contain a colon, times always do.
   if (typeof position === "string" && position && !position.includes(":")) return { offset: position }
 
-  const at = position instanceof Date ? position.getTime() : (clock(position, now) ?? Date.parse(position))
+  const at = typeof position === "string" ? (clock(position, now) ?? Date.parse(position)) : position.getTime()
   if (Number.isNaN(at)) throw new RangeError(`${JSON.stringify(position)} is neither an offset nor a time`)
   return { at }
 }

@@ -6,8 +6,12 @@ import type { UrsulaError } from "./errors.js"
 import type { HedgePolicy } from "./hedge-policy.js"
 import { endsPrerendering } from "./nextjs.js"
 import { PREEMPTED, PREEMPTED_MS } from "./sharing.js"
-import { pause } from "./waking.js"
+import { WOKE, pause, waking } from "./waking.js"
 
+/** The patience before a server has ever responded: its address may be wrong. */
+const FIRST_PATIENCE_MS = 5000
+/** A live reader warns when it has tried for so long to begin. */
+const WARN_MS = 5000
 /** The first pause before a retry, which doubles each time, and the longest one. */
 const PAUSE_MIN_MS = 100
 const PAUSE_MAX_MS = 5000
@@ -20,12 +24,18 @@ const QUICK_PAUSE_MS = 50
 /** What a client does after a failed attempt. */
 export type Decision = "retry" | "renew" | "fail"
 
+/** What retries need to know of a request. */
+interface Repeated {
+  method?: string
+  isRepeatable?: boolean
+}
+
 /** What retries need of a client. */
 interface Retrying {
   address: { origin: string }
   options: { token?: unknown; onRetry?(error: UrsulaError, waitMs: number): void }
   policy: HedgePolicy
-  patienceMs(wanted: number): number
+  hasResponded: boolean
 }
 
 /** Decides after each failed attempt of an operation whether there is another one, and waits for it. */
@@ -36,14 +46,19 @@ export class Retries {
   #isUncertain = false
   #count = 0
   #quickCount = 0
+  /** The awake time of the first failure. */
   #since: number | undefined
+  readonly #born = waking.look()
+  #sleeps = this.#born.sleeps
   #isRenewed = false
+  #isWarningDue = true
   #lastAttempt: Connection | undefined
+  #lastError: UrsulaError | undefined
 
   constructor(
     private readonly http: Retrying,
     readonly signal: AbortSignal | undefined,
-    public patienceMs: number,
+    private patienceMs: number,
   ) {}
 
   /** Begins the next attempt. */
@@ -63,15 +78,38 @@ export class Retries {
     this.#isRenewed = false
   }
 
+  /** A live reader has begun, so its address is right. From now on it outlasts any outage. */
+  persist(): void {
+    this.patienceMs = Infinity
+    this.#isWarningDue = false
+  }
+
+  /** Repeats `attempt` until it succeeds, or there is no further retry. */
+  async run<R>(attempt: () => Promise<R>, request?: Repeated): Promise<R> {
+    for (;;) {
+      try {
+        return await attempt()
+      } catch (error) {
+        await this.after(error, request)
+      }
+    }
+  }
+
   /** Waits until the next attempt. Throws if there is none. */
-  async after(thrown: unknown, { method, isRepeatable = true }: { method?: string; isRepeatable?: boolean } = {}): Promise<void> {
+  async after(thrown: unknown, { method, isRepeatable = true }: Repeated = {}): Promise<void> {
     this.signal?.throwIfAborted()
     if (thrown === PREEMPTED) return pause(PREEMPTED_MS, this.signal)
     // A position is invalid, or this library has a fault.
     if (thrown instanceof SyntaxError || thrown instanceof RangeError) throw thrown
+
+    const { sleeps, awakeMs } = waking.look()
+    if (sleeps !== this.#sleeps) this.reset()
+    this.#sleeps = sleeps
+
     const { address, options } = this.http
     const error = lost(address.origin, thrown)
     if (endsPrerendering(error.cause)) throw error.cause
+
     // Only a request with a method changes something.
     this.#isUncertain ||= method !== undefined && error.mayBeApplied
     const isRenewable = typeof options.token === "function" && !this.#isRenewed
@@ -81,11 +119,29 @@ export class Retries {
       this.#isRenewed = true
       return
     }
-    const waitMs = thrown === SILENT ? 0 : this.#nextPauseMs(error)
-    this.#since ??= Date.now()
-    if (Date.now() + waitMs - this.#since > this.http.patienceMs(this.patienceMs)) throw this.#final(error)
+
+    this.#since ??= awakeMs
+    const triedMs = awakeMs - this.#since
+    const waitMs = thrown === SILENT || error.cause === WOKE ? 0 : this.#nextPauseMs(error)
+    const patienceMs = this.isLive || this.http.hasResponded ? this.patienceMs : Math.min(this.patienceMs, FIRST_PATIENCE_MS)
+    if (triedMs + waitMs > patienceMs) throw this.#final(error)
+
     options.onRetry?.(error, waitMs)
-    if (waitMs > 0) await pause(waitMs, this.signal)
+    this.#lastError = error
+    if (waitMs > 0) await this.warnDuring(pause(waitMs, this.signal))
+  }
+
+  /** Warns once if a live reader has not begun in time, and still waits for `work`. */
+  async warnDuring<R>(work: Promise<R>): Promise<R> {
+    if (!this.isLive || !this.#isWarningDue) return work
+
+    const warn = () => {
+      this.#isWarningDue = false
+      const cause = this.#lastError?.message ?? "there is no response yet"
+      console.warn(`ursula: a live reader is still waiting for the server at ${this.http.address.origin}: ${cause}`)
+    }
+    const timer = setTimeout(warn, Math.max(0, this.#born.awakeMs + WARN_MS - waking.look().awakeMs))
+    return work.finally(() => clearTimeout(timer))
   }
 
   #nextPauseMs(error: UrsulaError): number {

@@ -5,6 +5,7 @@
 // the live readers of all tabs, and preempts them if they are likely to be the cause. Readers continue at their positions.
 
 import type { Connection } from "./connection.js"
+import { shared } from "./copies.js"
 
 /** Time for a preflight request and the request itself. */
 export const PREEMPTED_MS = 500
@@ -24,7 +25,7 @@ const CENSUS_MS = 100
 const GUESS_MS = 30_000
 
 /** The reason with which a live reader loses its connection to another request. It reconnects after `PREEMPTED_MS`. */
-export const PREEMPTED = new Error("another request needs the connection")
+export const PREEMPTED = shared("preempted", () => new Error("another request needs the connection"))
 
 /** A live reader that has a connection. */
 interface Holder {
@@ -38,8 +39,6 @@ type Note =
   /** Without an id it concerns all live readers, also those in the queue, which would take the free connections. */
   | { type: "preempt"; id?: number }
 
-const hosts = new Map<string, Host>()
-
 /**
  * Watches a request until its connection ends.
  * @returns what to call when the response begins
@@ -47,9 +46,7 @@ const hosts = new Map<string, Host>()
 export function watch(origin: string, connection: Connection, isLive: boolean): () => void {
   const { location, process } = globalThis as { location?: unknown; process?: { versions?: { node?: string } } }
   if (!location || process?.versions?.node || connection.signal.aborted) return () => {}
-  const host = hosts.get(origin) ?? new Host(origin)
-  hosts.set(origin, host)
-  return host.watch(connection, isLive)
+  return shared(`host ${origin}`, () => new Host(origin)).watch(connection, isLive)
 }
 
 /** The connections to one server. */

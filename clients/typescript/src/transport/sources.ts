@@ -1,5 +1,6 @@
 // Where streams are: their names in URLs, the handles that stand for them, and the proof that a response comes from one.
 
+import { VERSION, shared } from "./copies.js"
 import { UrsulaError, foreign, isOneOf } from "./errors.js"
 import type { Answer, Requests } from "./http.js"
 
@@ -15,13 +16,13 @@ export interface Source<H = Requests> {
 }
 
 /** The source of each stream handle and each client, for `ursula-client/find`. The path of a client is empty. */
-export const sources = new WeakMap<object, Source>()
+export const sources = shared("sources", () => new WeakMap<object, Source>())
 
 /** Where a stream or the bucket of a client is. */
 export function sourceFor(handle: object, kind: "stream" | "client"): Source {
   const source = sources.get(handle)
   if (source && (kind === "client") === (source.path === "")) return source
-  throw new TypeError(`the first argument must be a ${kind} of the same copy of ursula-client`)
+  throw new TypeError(`the first argument must be a ${kind} of ursula-client ${VERSION}`)
 }
 
 /** Where the stream of this name is. @throws RangeError for names that a URL cannot contain */

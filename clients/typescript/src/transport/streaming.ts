@@ -1,13 +1,14 @@
 // Learns whether the `fetch` of a client passes a body on as it arrives. That of React Native does not.
 
 import type { Connection } from "./connection.js"
+import { shared } from "./copies.js"
 
 /** An event stream without a response after this time may be held back by `fetch`. */
 const SUSPICIOUS_MS = 1000
 const NEVER_EMPTY = /^(application\/json|text\/event-stream)/
 
 /** The reason with which a live reader leaves an event stream that it would get only at its end. It polls instead. */
-export const BUFFERED = new Error("the responses of `fetch` have no `body`")
+export const BUFFERED = shared("buffered", () => new Error("the responses of `fetch` have no `body`"))
 
 export class Streaming {
   /** Unknown before the first response. */
@@ -17,11 +18,11 @@ export class Streaming {
   /** @param probe sends a request whose response is short */
   constructor(private readonly probe: (signal: AbortSignal) => Promise<unknown>) {}
 
-  note(response: Response, method: string): void {
+  note(response: Response, isRead: boolean): void {
     if (this.isBuffered !== undefined) return
 
     // The standard has `null` for a response without content.
-    const hasContent = method === "GET" && NEVER_EMPTY.test(response.headers.get("content-type") ?? "")
+    const hasContent = isRead && NEVER_EMPTY.test(response.headers.get("content-type") ?? "")
     if (response.body !== null || hasContent) this.isBuffered = !response.body?.getReader
   }
 

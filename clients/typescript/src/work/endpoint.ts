@@ -66,7 +66,7 @@ export class Endpoint {
   /** The leases of up to so many streams; none if there is no work for this worker. */
   async claim(worker: string, streams: number): Promise<Claim[]> {
     try {
-      const first = await this.#post("claim", { worker, pending_only: true, max_streams: streams })
+      const first = await this.#post("claim", { worker, pending_only: true, max_streams: streams }, { isRepeatable: false })
       if (!Array.isArray(first.streams) || !(first.lease_ttl_ms > 0)) throw malformed("no claim")
       return [first, ...(first.further ?? [])]
     } catch (error) {

@@ -1,7 +1,7 @@
 // An append and its result, and their two forms on the wire: a plain request, and a line of a shared one.
 
 import { defined, toBase64 } from "../transport/content.js"
-import { UrsulaError, amended, foreign, refusalOf } from "../transport/errors.js"
+import { UrsulaError, amended, foreign, located, refusalOf } from "../transport/errors.js"
 import type { ErrorBody } from "../transport/errors.js"
 import type { Post, Reply } from "../transport/node-http.js"
 
@@ -151,7 +151,7 @@ export function lineResults({ status, headers, text }: Reply): LineResult[] {
 }
 
 /** The error of a line that was not stored. Its headers are those of a plain append, and only programs read them. */
-export function lineError(result: LineResult): UrsulaError {
+export function lineError(result: LineResult, { path }: Destination): UrsulaError {
   const headers = defined({
     "stream-next-offset": result.next_offset,
     "stream-closed": result.closed,
@@ -161,7 +161,7 @@ export function lineError(result: LineResult): UrsulaError {
     "producer-received-seq": result.producer_received_seq,
     "retry-after": result.retry_after,
   })
-  return refusalOf(result.status, new Headers(headers), result.error ?? {}, {
+  return refusalOf(result.status, new Headers(headers), located(result.error ?? {}, path), {
     tail: result.next_offset,
     epoch: result.producer_epoch,
     seq: result.producer_seq,

@@ -1,8 +1,12 @@
-// The appends of a stream handle: in the order of their calls, with or without a condition.
+// The appends of a client to one stream: in the order of their calls, with or without a condition.
+//
+// Each handle has an appender. While one of them has calls, it also takes those of the client's other handles for that stream.
 
+import { shared } from "../transport/copies.js"
 import { UrsulaError, isOneOf, withOutcome } from "../transport/errors.js"
+import type { Http } from "../transport/http.js"
 import { START, isComparable, place } from "../transport/position.js"
-import { randomName } from "../transport/runtime.js"
+import { isolatesRequests, randomName } from "../transport/runtime.js"
 import { checkStream, describe, nextOffset, query } from "../transport/sources.js"
 import { Author } from "./append.js"
 import type { Append, Appended } from "./append.js"
@@ -23,9 +27,14 @@ export interface AppendOptions {
 const idle: { id: string; epoch: number }[] = []
 const IDLE_MAX = 64
 const LINE_FEED = 0x0a
+const NOTHING: Part = { content: "", count: 0 }
 
 export class Appender {
-  readonly target: Target
+  /** That of the last call. */
+  target: Target
+  /** The appenders of the client that have calls now, by the name of their stream. */
+  readonly #busy: Map<string, Appender>
+  #calls = 0
   #producer: Producer | undefined
   /** Resolves when the next call may begin. */
   #turn: Promise<unknown> = Promise.resolve()
@@ -34,30 +43,56 @@ export class Appender {
 
   constructor(target: Target) {
     this.target = target
+
+    const clients = shared("appenders", () => new WeakMap<Http, Map<string, Appender>>())
+    this.#busy = clients.get(target.http) ?? new Map()
+    if (!isolatesRequests()) clients.set(target.http, this.#busy)
   }
 
-  async append(part: Part, { ifMatch }: AppendOptions): Promise<string> {
-    if (ifMatch === undefined) {
-      if (part.content.length === 0) return this.#inTurn(part, true, () => this.#tail())
-      return this.#queued.calls === 0 ? this.#send(part) : this.#inTurn(part, false, () => this.#send(part))
+  /** Calls `operation` with the appender that keeps the order of this stream. */
+  async use<R>(operation: (appender: Appender) => Promise<R>): Promise<R> {
+    const { name } = this.target
+    const busy = this.#busy.get(name) ?? this
+    if (busy !== this) return busy.use(operation)
+
+    this.#busy.set(name, this)
+    this.#calls += 1
+    try {
+      return await operation(this)
+    } finally {
+      this.#calls -= 1
+      if (this.#calls === 0) this.#busy.delete(name)
     }
-    const offset = conditionOf(ifMatch)
-    if (part.content.length === 0) throw new RangeError("a conditional append needs a message that is not empty")
-    return this.#inTurn(part, true, () => this.#sendIf(part, offset))
+  }
+
+  append(target: Target, part: Part, { ifMatch }: AppendOptions): Promise<string> {
+    const isEmpty = part.content.length === 0
+    if (ifMatch !== undefined) {
+      const offset = conditionOf(ifMatch)
+      if (isEmpty) throw new RangeError("a conditional append needs a message that is not empty")
+      return this.#inTurn(part, true, () => appendIf(target, part, offset))
+    }
+    if (isEmpty) return this.#inTurn(part, true, () => tailOf(target))
+
+    // A producer has one type, and creates a missing stream with one set of settings.
+    const needsOtherProducer = !target.hasSettingsOf(this.target)
+    this.target = target
+    if (this.#queued.calls === 0 && !needsOtherProducer) return this.#send(target, part)
+    return this.#inTurn(part, needsOtherProducer, () => this.#send(target, part))
   }
 
   /** Closes the stream after the earlier appends. */
   close(): Promise<string> {
     const { http, path } = this.target
     const request = { method: "POST", headers: { "stream-closed": "true" }, isHedged: true }
-    return this.#inTurn({ content: "", count: 0 }, true, async () => nextOffset(await http.send(path, request)))
+    return this.#inTurn(NOTHING, true, async () => nextOffset(await http.send(path, request)))
   }
 
   /** Deletes the stream after the earlier appends of all handles and writers of the client. */
   delete(): Promise<void> {
     const { http, path, name } = this.target
     const earlier = earlierAppends(http, (other) => other === name)
-    return this.#inTurn({ content: "", count: 0 }, true, () => earlier.then(() => http.remove(path)))
+    return this.#inTurn(NOTHING, true, () => earlier.then(() => http.remove(path)))
   }
 
   /** Resolves when the calls so far have ended. */
@@ -100,67 +135,68 @@ export class Appender {
     }
   }
 
-  async #send(part: Part): Promise<string> {
+  #send(target: Target, part: Part): Promise<string> {
     // A producer stops after an error; the next message gets another one.
-    if (!this.#producer || this.#producer.hasFailed) this.#producer = new Producer(this.target, undefined, {}, true)
+    if (!this.#producer || this.#producer.hasFailed || !target.hasSettingsOf(this.#producer.target)) {
+      this.#producer = new Producer(target, undefined, {}, true)
+    }
     return this.#producer.append(part)
   }
+}
 
-  async #tail(): Promise<string> {
-    await this.target.create()
-    return nextOffset(await describe(this.target))
+async function tailOf(target: Target): Promise<string> {
+  await target.create()
+  return nextOffset(await describe(target))
+}
+
+/** The server recognises a repeated append before it looks at the condition, so a retry never conflicts with itself. */
+async function appendIf(target: Target, part: Part, offset: string): Promise<string> {
+  const { encoder, sender } = target
+  const producer = idle.pop() ?? { id: randomName(), epoch: -1 }
+  producer.epoch += 1
+  const append: Append = {
+    author: new Author(target, producer.id),
+    epoch: producer.epoch,
+    seq: 0,
+    body: encoder.body([part.content]),
+    ifMatch: offset,
+    patienceMs: target.patienceMs,
   }
-
-  /** The server recognises a repeated append before it looks at the condition, so a retry never conflicts with itself. */
-  async #sendIf(part: Part, offset: string): Promise<string> {
-    const { encoder, sender } = this.target
-    const producer = idle.pop() ?? { id: randomName(), epoch: -1 }
-    producer.epoch += 1
-    const append: Append = {
-      author: new Author(this.target, producer.id),
-      epoch: producer.epoch,
-      seq: 0,
-      body: encoder.body([part.content]),
-      ifMatch: offset,
-      patienceMs: this.target.patienceMs,
-    }
-    const post = () => sender.send(append)
-    let appended: Appended
-    try {
-      appended = await post()
-    } catch (error) {
-      if (offset !== START || !isOneOf(error, ["stream_not_found"])) throw error
-      await this.target.create().catch(withOutcome(error.mayBeApplied))
-      appended = await (error.mayBeApplied ? post().catch(withOutcome(true)) : post())
-    } finally {
-      if (idle.length < IDLE_MAX) idle.push(producer)
-    }
-    if (!appended.isDuplicate) return appended.tail
-    // The response to a repeated append has the tail. As the next condition, it would hide the appends of others.
-    const end = await this.#after(offset, encoder.isJson ? part.count : 1)
-    // The start is also that of a new stream with this name.
-    return isComparable(place(end), appended.tail) ? end : offset
+  const post = () => sender.send(append)
+  let appended: Appended
+  try {
+    appended = await post()
+  } catch (error) {
+    if (offset !== START || !isOneOf(error, ["stream_not_found"])) throw error
+    await target.create().catch(withOutcome(error.mayBeApplied))
+    appended = await (error.mayBeApplied ? post().catch(withOutcome(true)) : post())
+  } finally {
+    if (idle.length < IDLE_MAX) idle.push(producer)
   }
+  if (!appended.isDuplicate) return appended.tail
+  // The response to a repeated append has the tail. As the next condition, it would hide the appends of others.
+  const end = await offsetAfter(target, offset, encoder.isJson ? part.count : 1)
+  // The start is also that of a new stream with this name.
+  return isComparable(place(end), appended.tail) ? end : offset
+}
 
-  /** The offset after so many messages, or `from` if they cannot be read. As a condition, `from` never matches again. */
-  async #after(from: string, count: number): Promise<string> {
-    const { http, path } = this.target
-    let next = from
-    try {
-      for (let left = count; left > 0; ) {
-        const page = await http.send(`${path}?${query({ offset: next, format: "records", limit: left })}`)
-        const found = page.body.filter((byte) => byte === LINE_FEED).length
-        if (found === 0) return from
+/** The offset after so many messages, or `from` if they cannot be read. As a condition, `from` never matches again. */
+async function offsetAfter({ http, path }: Target, from: string, count: number): Promise<string> {
+  let next = from
+  try {
+    for (let left = count; left > 0; ) {
+      const page = await http.send(`${path}?${query({ offset: next, format: "records", limit: left })}`)
+      const found = page.body.filter((byte) => byte === LINE_FEED).length
+      if (found === 0) return from
 
-        next = checkStream(page)
-        left -= found
-      }
-      return next
-    } catch (error) {
-      // The append is stored, so it must not fail.
-      if (error instanceof UrsulaError) return from
-      throw error
+      next = checkStream(page)
+      left -= found
     }
+    return next
+  } catch (error) {
+    // The append is stored, so it must not fail.
+    if (error instanceof UrsulaError) return from
+    throw error
   }
 }
 

@@ -6,7 +6,7 @@
 import { byteLength } from "../transport/content.js"
 import { UrsulaError, amended, malformed, withOutcome } from "../transport/errors.js"
 import { randomName } from "../transport/runtime.js"
-import { Author, LINES_MAX, LINE_LENGTH_MAX } from "./append.js"
+import { Author, LINES_MAX, LINE_LENGTH_MAX, creationOf } from "./append.js"
 import type { Append, Appended } from "./append.js"
 import { REQUEST_BYTES_MAX } from "./encode.js"
 import type { Part } from "./encode.js"
@@ -480,7 +480,7 @@ export class Producer {
   async #create(missing: UrsulaError): Promise<void> {
     if (this.#options.creates === false) throw missing
 
-    this.#creation = this.#author.wasLine && !this.#creation ? this.target.creation() : undefined
+    this.#creation = this.#author.wasLine && !this.#creation ? creationOf(this.target.headers()) : undefined
     if (!this.#creation) await this.target.sender.pacers.beginnings.run(() => this.target.create(this.#options.signal))
   }
 

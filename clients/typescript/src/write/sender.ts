@@ -4,7 +4,8 @@
 // queue with a longer limit, so a slow stream does not hold up the others.
 
 import { byteLength } from "../transport/content.js"
-import { amended, located, lost } from "../transport/errors.js"
+import { shared } from "../transport/copies.js"
+import { amended, lost } from "../transport/errors.js"
 import type { Http } from "../transport/http.js"
 import { Pacer } from "../transport/pacer.js"
 import type { Retries } from "../transport/retries.js"
@@ -29,10 +30,9 @@ const LINGER_MS = 5
 /** The time until the next try, after a proxy has refused a shared request. */
 const REFUSED_MS = 60_000
 
-const senders = new WeakMap<Http, Sender>()
-
 /** The sender of a client. */
 export function senderOf(http: Http): Sender {
+  const senders = shared("senders", () => new WeakMap<Http, Sender>())
   if (!senders.has(http)) senders.set(http, new Sender(http))
   return senders.get(http)!
 }
@@ -44,14 +44,12 @@ export class Sender {
     appends: new Pacer(),
     timers: new Pacer(),
   }
-  readonly #http: Http
   /** The first queue, if appends can share requests. */
   readonly #queue: Queue | undefined
   /** The paths of the streams that have a line. */
-  readonly #streams = new Set<string>()
+  readonly streams = new Set<string>()
 
-  constructor(http: Http) {
-    this.#http = http
+  constructor(readonly http: Http) {
     if (isolatesRequests()) return
     // Together they leave two of the six connections of a browser free.
     const unlimited = new Queue(http, undefined, 1)
@@ -66,7 +64,7 @@ export class Sender {
 
   /** Whether this stream shares requests now. Then its writer gains more by waiting than by a request of its own. */
   isSharing(path: string): boolean {
-    return this.#streams.size > 1 && this.#streams.has(path)
+    return this.streams.size > 1 && this.streams.has(path)
   }
 
   /** Resolves when the append is stored. */
@@ -77,8 +75,8 @@ export class Sender {
   /** The same without the cost of a promise. Calls one of the functions once. @throws if the signal is aborted */
   submit(append: Append, resolve: (appended: Appended) => void, reject: (reason: unknown) => void): void {
     append.signal?.throwIfAborted()
-    const isLine = isShareable(append) && !this.#streams.has(append.author.stream.path)
-    new Delivery(this.#http, append, isLine ? this.#queue : undefined, this.#streams, resolve, reject).attempt()
+    const isLine = isShareable(append) && !this.streams.has(append.author.stream.path)
+    new Delivery(this, append, isLine ? this.#queue : undefined, resolve, reject).attempt()
   }
 }
 
@@ -91,14 +89,13 @@ class Delivery {
   #retries: Retries | undefined
 
   constructor(
-    private readonly http: Http,
+    private readonly sender: Sender,
     readonly append: Append,
     private queue: Queue | undefined,
-    private readonly streams: Set<string>,
     private readonly resolve: (appended: Appended) => void,
     private readonly reject: (reason: unknown) => void,
   ) {
-    if (queue) streams.add(append.author.stream.path)
+    if (queue) sender.streams.add(append.author.stream.path)
     append.signal?.addEventListener("abort", this)
   }
 
@@ -108,10 +105,10 @@ class Delivery {
   }
 
   async attemptPlain(): Promise<void> {
-    const { http, append } = this
+    const { sender, append } = this
     append.author.wasLine = false
     try {
-      const reply = await senderOf(http).pacers.appends.run(() => http.post(append.author.stream.path, plainRequest(append)))
+      const reply = await sender.pacers.appends.run(() => sender.http.post(append.author.stream.path, plainRequest(append)))
       this.#succeed(plainResult(reply))
     } catch (error) {
       void this.retry(error)
@@ -130,7 +127,7 @@ class Delivery {
     if (!result) {
       this.#onLate()
     } else if (result.error || result.next_offset === undefined) {
-      void this.retry(located(lineError(result), this.append.author.stream.path))
+      void this.retry(lineError(result, this.append.author.stream))
     } else if (!this.append.more) {
       this.#succeed({ tail: result.next_offset, isDuplicate: result.status === 204 })
     } else {
@@ -153,7 +150,8 @@ class Delivery {
 
   /** Makes the next attempt after a pause, if the error allows one. */
   async retry(thrown: unknown): Promise<void> {
-    const { http, append } = this
+    const { append } = this
+    const { http } = this.sender
     const error = this.isUncertain ? amended(lost(http.address.origin, thrown), { mayBeApplied: true }) : thrown
     // While the address is unknown, the error is that of the question for it.
     this.#mayHideCopy ||= http.address.known !== undefined && mayFollowCopy(thrown)
@@ -195,7 +193,7 @@ class Delivery {
 
   #settle(): void {
     this.isSettled = true
-    if (this.queue) this.streams.delete(this.append.author.stream.path)
+    if (this.queue) this.sender.streams.delete(this.append.author.stream.path)
     this.append.signal?.removeEventListener("abort", this)
   }
 }

@@ -5,7 +5,6 @@ import { isOneOf } from "../transport/errors.js"
 import type { Http } from "../transport/http.js"
 import { encodeName, nextOffset, sourceOf } from "../transport/sources.js"
 import type { Source } from "../transport/sources.js"
-import { creationOf } from "./append.js"
 import { Encoder } from "./encode.js"
 import { senderOf } from "./sender.js"
 import type { Sender } from "./sender.js"
@@ -41,6 +40,16 @@ export class Target implements Source<Http> {
     return `${this.http.address.url}/${encodeName(this.name)}`
   }
 
+  /** Whether both would create the same stream. */
+  hasSettingsOf(other: Target): boolean {
+    return other === this || JSON.stringify(other.headers()) === JSON.stringify(this.headers())
+  }
+
+  /** The headers that create the stream. */
+  headers(): Record<string, string> {
+    return streamHeaders({ ...this.options, type: this.encoder.type }, this.http.options.bigInts)
+  }
+
   /** Creates the stream, if its name is free. Returns whether it has these settings. */
   async create(signal?: AbortSignal): Promise<boolean> {
     try {
@@ -50,11 +59,6 @@ export class Target implements Source<Http> {
       if (!isOneOf(error, ["stream_exists"])) throw error
       return false
     }
-  }
-
-  /** How a line does the same: see `Append.creation`. */
-  creation(): string | undefined {
-    return creationOf(streamHeaders({ ...this.options, type: this.encoder.type }, this.http.options.bigInts))
   }
 
   /** Returns whether the stream is new. `more` has the headers of a fork. */

@@ -1,5 +1,7 @@
 // Reports messages that are not stored, if no caller learns of them: with a warning, and with the exit code.
 
+import { shared } from "../transport/copies.js"
+
 /** A promise that knows whether a caller has awaited it, or given it a handler. */
 export class Watched<R> extends Promise<R> {
   isWatched = false
@@ -39,12 +41,16 @@ interface Process {
   on?(event: string, listener: (code: number) => void): void
 }
 
-/** Only holders that have messages now, so the set keeps nothing else alive. */
-const holders = new Set<Holder>()
-/** Holders whose loss only a warning has reported. They are counted apart, so that they can be garbage collected. */
-const warned = new WeakSet<Holder>()
-let warnedCount = 0
-let isListening = false
+const ledger = shared("unstored", () => ({
+  /** Only holders that have messages now, so the set keeps nothing else alive. */
+  holders: new Set<Holder>(),
+  /** Holders whose loss only a warning has reported. They are counted apart, so that they can be garbage collected. */
+  warned: new WeakSet<Holder>(),
+  warnedCount: 0,
+  isListening: false,
+}))
+const { holders, warned } = ledger
+
 const ENDED = "the program ended first; await `flush`, or each `append`"
 
 /** Notes that a holder has messages, until `release`. */
@@ -54,12 +60,12 @@ export function hold(holder: Holder): void {
 
 /** Makes Node report the holders when it ends, also by an uncaught exception. */
 export function reportAtExit(): void {
-  if (isListening) return
-  isListening = true
+  if (ledger.isListening) return
+  ledger.isListening = true
   const { process } = globalThis as { process?: Process }
   process?.on?.("exit", (code) => {
     for (const holder of holders) report(holder, ENDED)
-    if (warnedCount > 0 && !code && !process.exitCode) process.exitCode = 1
+    if (ledger.warnedCount > 0 && !code && !process.exitCode) process.exitCode = 1
   })
 }
 
@@ -75,7 +81,7 @@ export async function earlierAppends(http: object, selects: (name: string) => bo
 
 /** Notes that a caller has got the failure, also after the warning. */
 export function acknowledge(holder: Holder): void {
-  if (warned.delete(holder)) warnedCount -= 1
+  if (warned.delete(holder)) ledger.warnedCount -= 1
 }
 
 /** Warns of the messages that no caller knows to be lost, once. */
@@ -84,7 +90,7 @@ export function report(holder: Holder, otherwise?: string): void {
   const { count, failure } = holder.unreported()
   if (count === 0) return
 
-  if (!warned.has(holder)) warnedCount += 1
+  if (!warned.has(holder)) ledger.warnedCount += 1
   warned.add(holder)
 
   const why = failure ? String(failure.error) : otherwise

@@ -29,7 +29,15 @@ export class Browser {
 }
 
 export class Page {
+  #session: Promise<any> | undefined
+
   constructor(private readonly page: any) {}
+
+  /** Sends a command of the DevTools protocol. */
+  async command(name: string, parameters: object = {}): Promise<void> {
+    this.#session ??= this.page.context().newCDPSession(this.page)
+    await (await this.#session).send(name, parameters)
+  }
 
   /** The value of an expression in the page. */
   evaluate(expression: string): Promise<any> {

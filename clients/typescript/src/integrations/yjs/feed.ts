@@ -2,6 +2,7 @@
 
 import type { Ursula } from "../../client.js"
 import type { StreamEvent } from "../../read/many.js"
+import { shared } from "../../transport/copies.js"
 import { UrsulaError, isOneOf } from "../../transport/errors.js"
 import { pauseMs } from "../../transport/retries.js"
 import { pause } from "../../transport/waking.js"
@@ -22,12 +23,12 @@ export interface Follower {
 /** Documents that open within this time cause one new connection. */
 const JOIN_MS = 20
 
-const shared = new WeakMap<Ursula, Feed>()
+const feeds = shared("yjs feeds", () => new WeakMap<Ursula, Feed>())
 
 /** Passes the events of a stream to `follower`, until `signal` ends that. */
 export function follow(client: Ursula, follower: Follower, signal: AbortSignal): void {
-  if (!shared.has(client)) shared.set(client, new Feed(client))
-  shared.get(client)?.add(follower, signal)
+  if (!feeds.has(client)) feeds.set(client, new Feed(client))
+  feeds.get(client)?.add(follower, signal)
 }
 
 /** Follows one document with long polls. Rejects when `signal` ends that. */

@@ -2,13 +2,15 @@
 
 import type * as Y from "yjs"
 
+import { shared } from "../../transport/copies.js"
+
 interface Providers {
   count: number
   /** Ends the watch for edits while there is no provider. */
   unwatch?: () => void
 }
 
-const documents = new WeakMap<Y.Doc, Providers>()
+const documents = shared("yjs documents", () => new WeakMap<Y.Doc, Providers>())
 
 /**
  * Counts a provider of a document.

@@ -5,10 +5,11 @@ import type * as Y from "yjs"
 
 import type { Message } from "../../read/events.js"
 import { fromBase64, toBase64 } from "../../transport/content.js"
+import { shared } from "../../transport/copies.js"
 import type { Content, OnSkipped } from "./messages.js"
 
 /** The last clock of the editor of a document. Others ignore lower ones, so the next provider of the document continues here. */
-const clocks = new WeakMap<Y.Doc, number>()
+const clocks = shared("yjs clocks", () => new WeakMap<Y.Doc, number>())
 
 type Changed = Record<"added" | "updated" | "removed", number[]>
 

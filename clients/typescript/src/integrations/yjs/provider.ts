@@ -8,6 +8,7 @@ import type { Awareness } from "y-protocols/awareness"
 import type * as Y from "yjs"
 
 import type { Ursula } from "../../client.js"
+import { brand } from "../../transport/copies.js"
 import { UrsulaError } from "../../transport/errors.js"
 import { hold, release } from "../../write/unstored.js"
 import type { Holder } from "../../write/unstored.js"
@@ -54,6 +55,10 @@ const LEAVE_MS = 5000
 
 /** Keeps a document in a stream, and up to date with everyone who uses this stream. */
 export class YjsProvider {
+  static {
+    brand(this, "YjsProvider")
+  }
+
   readonly awareness: Awareness
   /** Resolves when the document has everything that was stored. */
   readonly loaded: Promise<void>

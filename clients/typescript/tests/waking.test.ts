@@ -1,0 +1,226 @@
+// What sleep and idleness do to patience and connections. Responses are scripted, and only the test advances the clock.
+import assert from "node:assert/strict"
+import { beforeEach, test } from "node:test"
+import type { TestContext } from "node:test"
+
+import { follow, updateAttributes } from "ursula-client/find"
+
+import { TAIL, eventStream, refused, stage, success } from "./lib/stage.js"
+
+const SLEEP_MS = 600_000
+const IDLE = ":heartbeat=15000\n"
+
+let warnings: string[]
+beforeEach((t) => {
+  warnings = []
+  ;(t as TestContext).mock.method(console, "warn", (text: string) => warnings.push(text))
+})
+
+/** A `fetch` that fails while the server is down, as in a browser. */
+function switched(answer: () => Response) {
+  const server = {
+    isDown: false,
+    fetch: async () => (server.isDown ? Promise.reject(new TypeError("no network")) : answer()),
+  }
+  return server
+}
+
+/** The outcome of an operation, once it has one. */
+function watched(operation: PromiseLike<unknown>): { outcome(): any } {
+  let outcome: unknown
+  void operation.then((value) => (outcome = value), (error) => (outcome = error))
+  return { outcome: () => outcome }
+}
+
+for (const sleep of ["freeze", "suspend"] as const) {
+  test(`after a ${sleep}, a writer tries at once, and has its whole patience again`, async (t) => {
+    const server = switched(success)
+    const { run, pauses, clock, pass } = stage(t, { fetch: server.fetch, patienceMs: 30_000 })
+    const writer = run.writer()
+    await writer.append(1)
+    server.isDown = true
+    const stored = watched(writer.append(2))
+    await pass(20_000)
+
+    const before = pauses.length
+    clock[sleep](SLEEP_MS)
+    await pass(700)
+    assert.ok(pauses.length > before)
+    await pass(24_000)
+    assert.equal(stored.outcome(), undefined)
+    await pass(7000)
+    assert.equal(stored.outcome().code, "connection_lost")
+  })
+
+  test(`after a ${sleep}, a quiet reader has a new connection within a second`, async (t) => {
+    const { run, requests, clock, pass } = stage(t)
+    const events = run.follow()
+    void events.next()
+    await pass(25)
+    requests[0]!.answer(eventStream(IDLE))
+    await pass(1000)
+
+    clock[sleep](SLEEP_MS)
+    await pass(700)
+    assert.ok(requests[0]!.signal.aborted)
+    const probes = requests.slice(1)
+    probes.at(-1)!.answer(new Response("ok"))
+    await pass(25)
+
+    assert.ok(probes.every(({ url, signal }) => url.endsWith("/health") && signal.aborted))
+    assert.match(requests.at(-1)!.url, /live=sse/)
+    await events.return()
+  })
+
+  test(`after a ${sleep}, a request that is unsafe to repeat ends soon, and says that it may be applied`, async (t) => {
+    const { client, requests, clock, pass } = stage(t)
+    const undeleted = watched(client.undelete("a"))
+    await pass(100)
+
+    clock[sleep](SLEEP_MS)
+    await pass(2000)
+    assert.equal(undeleted.outcome(), undefined)
+    await pass(1200)
+    assert.deepEqual([undeleted.outcome().code, undeleted.outcome().mayBeApplied, requests.length], ["connection_lost", true, 1])
+  })
+}
+
+test("short pauses of the process use up no patience, and do not renew it", async (t) => {
+  const server = switched(success)
+  const { run, clock, pass } = stage(t, { fetch: server.fetch, patienceMs: 10_000 })
+  await run.append(1)
+  server.isDown = true
+  const stored = watched(run.append(2))
+
+  for (let n = 1; n <= 40; n += 1) {
+    await pass(500)
+    clock.freeze(3000)
+    if (n === 8) assert.equal(stored.outcome(), undefined)
+  }
+  assert.equal(stored.outcome().code, "connection_lost")
+})
+
+test("a response that has arrived during the sleep is taken", async (t) => {
+  const { run, requests, clock, pass } = stage(t)
+  const stored = run.append(1)
+  await pass(100)
+
+  clock.freeze(SLEEP_MS)
+  requests[0]!.answer(success())
+  await pass(1000)
+  assert.deepEqual([await stored, requests.length], [TAIL, 1])
+})
+
+/** A reader whose server sends a heartbeat after each gap. Returns the number of its connections. */
+async function connectionsWithGaps(t: TestContext, gapsMs: number[]): Promise<number> {
+  const bodies: ReadableStreamDefaultController[] = []
+  const beat = () => bodies.at(-1)!.enqueue(new TextEncoder().encode(IDLE))
+  const fetch = async (url: unknown) => {
+    if (String(url).endsWith("/health")) return new Response("ok")
+    const body = new ReadableStream({ start: (controller) => (bodies.push(controller), beat()) })
+    return new Response(body, { headers: { "content-type": "text/event-stream" } })
+  }
+  const { run, clock, pass } = stage(t, { fetch })
+  const events = run.follow()
+  void events.next()
+  await pass(100)
+  // The gaps of earlier tests are forgotten.
+  for (let n = 0; n < 7; n += 1) {
+    beat()
+    await pass(10_000)
+  }
+
+  for (const ms of gapsMs) {
+    clock.freeze(ms)
+    beat()
+    await pass(200)
+  }
+  await events.return()
+  return bodies.length
+}
+
+test("a process that is slow reconnects three times at most, and again after a long sleep", async (t) => {
+  assert.equal(await connectionsWithGaps(t, [...Array(20).fill(8000), SLEEP_MS]), 1 + 3 + 1)
+})
+
+test("a background tab whose bytes flow reconnects only after a long sleep", async (t) => {
+  Object.assign(globalThis, { document: { hidden: true } })
+  t.after(() => Reflect.deleteProperty(globalThis, "document"))
+
+  assert.equal(await connectionsWithGaps(t, [...Array(20).fill(15_000), 60_000, SLEEP_MS]), 1 + 1)
+})
+
+test("after idleness, a request without copies follows the probe that is answered, and is sent once", async (t) => {
+  const { run, requests, clock, pass } = stage(t)
+  void run.append(1)
+  await pass(25)
+  requests[0]!.answer(success())
+  await pass(25)
+  clock.advance(60_000)
+
+  const etag = updateAttributes(run, { a: 1 })
+  await pass(1600)
+  assert.equal(requests.length, 1 + 1 + 8 + 32)
+  requests.at(-1)!.answer(new Response("ok"))
+  await pass(25)
+  requests.at(-1)!.answer(new Response(null, { status: 204, headers: { etag: "e" } }))
+
+  assert.equal(await etag, "e")
+  assert.equal(requests.filter(({ url }) => url.includes("/attributes/")).length, 1)
+})
+
+test("after idleness, an append that is answered needs no probe", async (t) => {
+  const { run, requests, clock, pass } = stage(t)
+  for (const n of [0, 1, 2]) {
+    void run.append(n)
+    await pass(25)
+    requests[n]!.answer(success())
+    await pass(25)
+    clock.advance(60_000)
+  }
+  assert.equal(requests.length, 3)
+})
+
+type Stage = ReturnType<typeof stage>
+const READERS: Record<string, (stage: Stage) => AsyncIterator<unknown>> = {
+  "one stream": ({ run }) => run.follow(),
+  "a time": ({ run }) => run.follow({ from: new Date(0) }),
+  "the last messages": ({ run }) => follow(run, { last: 1 }),
+  "many streams": ({ client }) => client.follow(),
+}
+
+for (const [name, open] of Object.entries(READERS)) {
+  test(`a live reader of ${name} waits for a server that is down at its start, with one warning`, async (t) => {
+    const staged = stage(t, { fetch: () => Promise.reject(new TypeError("no network")), patienceMs: 40_000 })
+    const first = watched(open(staged).next())
+
+    await staged.pass(4900)
+    assert.deepEqual(warnings, [])
+    await staged.pass(200)
+    assert.match(warnings[0]!, /^ursula: .* http:\/\/127.0.0.1: .*no network$/)
+    await staged.pass(29_000)
+    assert.equal(first.outcome(), undefined)
+    await staged.pass(7000)
+    assert.deepEqual([first.outcome().code, warnings.length], ["connection_lost", 1])
+  })
+
+  test(`a live reader of ${name} ends at once at an error that lasts`, async (t) => {
+    const staged = stage(t, { fetch: async () => new Response("<html>", { status: 404 }) })
+    await assert.rejects(open(staged).next(), { code: "foreign_response" })
+  })
+}
+
+test("a live reader warns of a server that says nothing, and not of an outage after it has begun", async (t) => {
+  const { run, requests, pass } = stage(t)
+  const [silent, begun] = [run.follow(), run.follow()]
+  void silent.next()
+  void begun.next()
+  await pass(25)
+  requests[1]!.answer(eventStream(":heartbeat=500\n"))
+
+  await pass(12_000)
+  requests.at(-1)!.answer(refused("unavailable"))
+  await pass(6000)
+  assert.deepEqual(warnings, ["ursula: a live reader is still waiting for the server at http://127.0.0.1: there is no response yet"])
+  await Promise.all([silent.return(), begun.return()])
+})
