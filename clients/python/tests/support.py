@@ -25,8 +25,9 @@ from unittest import mock
 from urllib.parse import urlsplit
 
 from ursula_client import Event, Stream, Ursula, UrsulaError
+from ursula_client.transport import waking
 from ursula_client.transport.hedging import policy
-from ursula_client.transport.session import Token
+from ursula_client.transport.tokens import Token
 from ursula_client.write import losses
 
 TESTING = Path(__file__).resolve().parents[2] / "testing"
@@ -132,6 +133,28 @@ def set_hedge_delay(test: unittest.TestCase, seconds: float) -> None:
     patch = mock.patch.multiple(policy, DELAY_MIN_SECONDS=seconds, FIRST_DELAY_SECONDS=seconds)
     patch.start()
     test.addCleanup(patch.stop)
+
+
+class Clocks:
+    """The clocks of the library and of asyncio, which a test can move."""
+
+    def __init__(self, test: unittest.TestCase) -> None:
+        self._monotonic = self._wall = 0.0
+        real = time.monotonic
+        library = [module for name, module in sys.modules.items() if name.startswith("ursula_client.") and hasattr(module, "monotonic")]
+
+        patches = [mock.patch.object(module, "monotonic", lambda: real() + self._monotonic) for module in (time, *library)]
+        patches.append(mock.patch.object(waking, "time", lambda: time.time() + self._wall))
+        test.addCleanup(waking.waking._tick)
+        for patch in patches:
+            patch.start()
+            test.addCleanup(patch.stop)
+
+    def sleep(self, is_suspended: bool) -> None:
+        """Ten minutes pass at once. The monotonic clock of a suspended machine misses them."""
+        with waking.waking._lock:
+            self._wall += 600
+            self._monotonic += 0 if is_suspended else 600
 
 
 class ServerTest(unittest.TestCase):

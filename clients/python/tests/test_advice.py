@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
+from datetime import date
 from typing import Any
 from unittest import mock
 
-from ursula_client import AsyncUrsula, NotFoundError, Ursula, UrsulaError
-from ursula_client.read import bucket_hint
-from ursula_client.read.bucket_hint import BucketHint
+from ursula_client import NotFoundError, Ursula, UrsulaError
+from ursula_client.transport.errors import log
 
-from .support import PATIENCE_SECONDS, Proxy, ServerTest, ask, eventually, in_background, numbers, refusal
-
-
-def probes(proxy: Proxy) -> list[str]:
-    return [request["path"] for request in proxy.report()["requests"] if request["method"] == "HEAD"]
+from .support import ServerTest, ask, eventually, in_background, numbers
 
 
 class Buckets(ServerTest):
@@ -25,120 +20,74 @@ class Buckets(ServerTest):
         self.assertEqual(ask(self.server, "PUT", f"/{self.bucket}"), 201)
         self.assertEqual(ask(self.server, "PUT", f"/{self.bucket}/hello"), 201)
 
-        self.warning = self.patch(mock.patch.object(bucket_hint, "log")).warning
-        self.patch(mock.patch.object(bucket_hint, "HINT_AFTER_SECONDS", 0))
+    def test_a_waiting_reader_passes_on_the_hint_of_the_server_and_keeps_waiting(self) -> None:
+        proxy, name = self.proxy(), f"{self.bucket}/hello"
+        with self.assertLogs(log, "WARNING") as logged:
+            first = in_background(lambda: next(self.connect(proxy.url).stream(name).follow("now")))
+            eventually(lambda: logged.output)
 
-    def patch(self, patch: Any) -> Any:
-        self.addCleanup(patch.stop)
-        return patch.start()
-
-    def wait_for(self, url: str, name: str, is_probed: bool, **options: Any) -> None:
-        """Follows a stream, and creates it when the reader has asked for the other bucket, or has decided against that."""
-        started: list[BucketHint] = []
-        start = BucketHint.start
-
-        def note_start(hint: BucketHint) -> None:
-            start(hint)
-            started.append(hint)
-
-        async def run() -> None:
-            async with AsyncUrsula(url, **options) as client:
-                stream = client.stream(name)
-                events = stream.follow()
-                first = asyncio.ensure_future(anext(events))
-                while not started:
-                    await asyncio.sleep(0.005)
-
-                probe = started[0]._task
-                self.assertEqual(probe is not None, is_probed)
-                if probe:
-                    await probe
-
-                await stream.append("created")
-                self.assertEqual((await first).data, "created")
-                await events.aclose()
-
-        with mock.patch.object(BucketHint, "start", note_start):
-            asyncio.run(asyncio.wait_for(run(), PATIENCE_SECONDS))
-
-    def test_a_waiting_reader_names_the_bucket_once_and_keeps_waiting(self) -> None:
-        proxy = self.proxy()
-        proxy.script({"path": "live=sse", "fault": "cut", "bytes": 12, "times": 2})
-        name = f"{self.bucket}/hello"
-        first = in_background(lambda: next(self.connect(proxy.url).stream(name).follow()))
-        eventually(lambda: self.warning.called)
-
-        # The wait outlasts the two broken connections.
-        eventually(lambda: sum("live=sse" in request["path"] for request in proxy.report()["requests"]) >= 3)
         self.client.stream(name).append("in the default bucket")
-
         self.assertEqual(first().data, "in the default bucket")
-        self.assertEqual(probes(proxy), [f"/{name}"])
-        ((template, *values),) = (call.args for call in self.warning.call_args_list)
-        self.assertIn(f'pass bucket="{self.bucket}" to the client, and call stream("hello")', template % tuple(values))
+        self.assertIn(f'the bucket {self.bucket} has a stream "hello"', logged.output[0])
+        self.assertTrue(all("live=sse" in request["path"] for request in proxy.report()["requests"]))
 
-    def test_a_reader_from_now_behind_a_prefix_is_warned_too(self) -> None:
-        proxy = Proxy(self.server.url, "--prefix", "/streams")
-        self.addCleanup(proxy.stop)
-        stream = self.connect(f"{proxy.url}/streams").stream(f"{self.bucket}/hello")
-
-        first = in_background(lambda: next(stream.follow("now")))
-        eventually(lambda: self.warning.called)
-
+    def test_a_reader_warns_only_once(self) -> None:
+        proxy, stream = self.proxy(), self.stream()
         stream.append(1)
-        self.assertEqual(first().data, 1)
+        headers = {"content-type": "text/event-stream"}
+        proxy.script({"fault": "status", "status": 200, "headers": headers, "body": ":hint=look there\n\n", "times": 2})
 
-    def test_a_missing_stream_or_a_refusal_is_ignored_after_one_request(self) -> None:
-        proxy = self.proxy()
-        self.wait_for(proxy.url, f"{self.bucket}/other", is_probed=True)
-        self.assertEqual(probes(proxy), [f"/{self.bucket}/other"])
+        with mock.patch.object(log, "warning") as warning:
+            self.assertEqual(next(self.connect(proxy.url).stream(stream.name).follow()).data, 1)
+        warning.assert_called_once_with("%s", "look there")
 
-        proxy = self.proxy()
-        proxy.script({"method": "HEAD", **refusal(503, "unavailable", "later")})
-        self.wait_for(proxy.url, f"{self.bucket}/hello", is_probed=True)
-
-        self.assertEqual(probes(proxy), [f"/{self.bucket}/hello"])
-        self.warning.assert_not_called()
-
-    def test_nothing_is_asked_if_a_bucket_was_chosen_or_the_name_has_none(self) -> None:
-        self.wait_for(self.server.url, f"{self.bucket}/by-option", is_probed=False, bucket="default")
-        self.wait_for(f"{self.server.url}/default", f"{self.bucket}/by-url", is_probed=False)
-        self.wait_for(self.server.url, self.bucket, is_probed=False)
-        self.wait_for(self.server.url, f"v1/stream/{self.bucket}", is_probed=False)
-
-    def test_the_wait_ends_with_the_first_event_and_with_the_reader(self) -> None:
-        self.patch(mock.patch.object(bucket_hint, "HINT_AFTER_SECONDS", 10 * PATIENCE_SECONDS))
-
-        def is_waiting() -> bool:
-            return any("_warn_later" in repr(task) for task in asyncio.all_tasks())
-
-        async def check(name: str, end: Callable[[AsyncUrsula, asyncio.Future[Any]], Awaitable[object]]) -> None:
-            async with AsyncUrsula(self.server.url) as client:
-                first = asyncio.ensure_future(anext(client.stream(name).follow()))
-                while not is_waiting():
-                    await asyncio.sleep(0.005)
-
-                await end(client, first)
-                while is_waiting():
-                    await asyncio.sleep(0.005)
-
-        async def create_empty(client: AsyncUrsula, first: asyncio.Future[Any]) -> None:
-            await client.stream(f"{self.bucket}/empty").create()
-
-        async def cancel(client: AsyncUrsula, first: asyncio.Future[Any]) -> None:
-            first.cancel()
-
-        asyncio.run(asyncio.wait_for(check(f"{self.bucket}/empty", create_empty), PATIENCE_SECONDS))
-        asyncio.run(asyncio.wait_for(check(f"{self.bucket}/never", cancel), PATIENCE_SECONDS))
+    def test_a_read_names_the_options_for_the_stream_in_the_other_bucket(self) -> None:
+        with self.assertRaises(NotFoundError) as raised:
+            list(self.client.stream(f"{self.bucket}/hello").read())
+        self.assertIn(f'pass bucket="{self.bucket}" to the client, and call stream("hello")', raised.exception.message)
 
     def test_a_read_names_the_default_bucket_without_another_request(self) -> None:
         proxy = self.proxy()
         with self.assertRaisesRegex(NotFoundError, "looked in the bucket default, and its option bucket= chooses another"):
-            list(self.connect(proxy.url).stream(f"{self.bucket}/hello").read())
+            list(self.connect(proxy.url).stream(f"{self.bucket}/other").read())
         self.assertEqual(len(proxy.report()["requests"]), 1)
 
         with Ursula(self.server.url, bucket=self.bucket) as chosen, self.assertRaisesRegex(NotFoundError, r"exist \(stream_not_found\)$"):
             list(chosen.stream("other").read())
+
+
+class Positions(ServerTest):
+    def test_a_value_of_another_type_is_refused_with_what_a_position_is(self) -> None:
+        stream = self.stream()
+        stream.append(1)
+        state = stream.state(lambda total, number: total + number, 0)
+        calls: list[Callable[[Any], object]] = [
+            lambda at: list(stream.read(at)),
+            lambda at: list(stream.read("start", at)),
+            lambda at: list(stream.read(stop=at, last=1)),
+            lambda at: next(stream.follow(at)),
+            lambda at: next(self.client.follow(start=at)),
+            lambda at: stream.last(1, at),
+            lambda at: stream.fork(self.name(), at),
+            lambda at: stream.append(2, if_match=at),
+            lambda at: stream.append_many([2], if_match=at),
+            lambda at: stream.publish({}, at),
+            lambda at: state.diff(at, "now"),
+            lambda at: state.diff("now", at),
+            state.at,
+            stream.trim,
+            stream.folded,
+            stream.snapshot,
+            stream.delete_snapshot,
+        ]
+        times: list[Callable[[Any], object]] = [
+            lambda at: list(self.client.search(contains="a", at=at)),
+            lambda at: list(self.client.streams(until=at)),
+        ]
+        for wrong in (1000, 0, 1.5, b"now", date(2030, 1, 31), state):
+            for call in (*calls, *times):
+                expected = "is a time" if call in times else "position .* event.* offset"
+                self.assertRaisesRegex(TypeError, f"{expected}.* not {type(wrong).__name__}", call, wrong)
 
 
 class Types(ServerTest):

@@ -67,6 +67,16 @@ class Appends(ServerTest):
 
         self.assertEqual(data_of(self.client.stream(stream.name).read()), ["kept", "new"])
 
+    def test_appends_through_new_handles_keep_their_order(self) -> None:
+        name = self.name()
+
+        async def append() -> None:
+            async with AsyncUrsula(self.server.url) as client:
+                await asyncio.gather(*(client.stream(name).append(n) for n in range(50)))
+
+        asyncio.run(append())
+        self.assertEqual(data_of(self.client.stream(name).read()), list(range(50)))
+
     def test_a_removal_does_not_overtake_earlier_appends(self) -> None:
         proxy = self.proxy()
         proxy.script({"method": "POST", "path": "/(s|__ds/append)", "fault": "delay", "delay_ms": 100, "times": 1000})

@@ -90,13 +90,13 @@ class Policies(unittest.TestCase):
             "POST /b/__ds/subscriptions/s/wait",
             "DELETE /b/s",
             "PUT /b/s/snapshot/1",
-            "GET /b/s?format=records&live=long-poll",
             "GET /b?prefix=&contains=x",
         ):
             method, target = request.split()
             self.assertIsNone(allowance(method, target, {"content-type": "text/plain"}, b""), request)
         self.assertEqual(allowance("POST", "/b/__ds/append?wait=1000", {}, bytes(512 << 10)), 3)
         self.assertEqual(allowance("POST", "/b/__ds/subscriptions/s/renew", {}, b""), 0)
+        self.assertEqual(allowance("POST", "/b?live=sse&where=%2Fa%3D1", {}, b"stream=a"), 0)
 
     def test_further_alarms_double_the_silence_limit(self) -> None:
         self.assertEqual([silence_limit(500, alarms) for alarms in (0, 1, 2, 3, 5000)], [1.5, 1.5, 3, 6, 45])

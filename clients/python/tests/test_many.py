@@ -7,7 +7,7 @@ import json
 from itertools import starmap, takewhile
 from pathlib import Path
 
-from ursula_client import AsyncUrsula
+from ursula_client import AsyncUrsula, UrsulaError
 from ursula_client.read.gaps import STREAMS_MAX, Gaps
 
 from .support import ServerTest, data_of, in_background, numbers, take
@@ -114,6 +114,25 @@ class ManyStreams(ServerTest):
         self.assertEqual(next(follow).data, 2)
         self.client.stream(names[-1]).append(9998)
         self.assertEqual(next(follow).data, 9998)
+
+    def test_a_long_list_of_names_is_in_the_body_also_after_a_reconnect(self) -> None:
+        proxy, names = self.proxy(), [f"{self.name()}/ä &{n}" for n in range(400)]
+        self.client.stream(names[0]).append_many([{"n": n} for n in range(4)])
+        proxy.script({"fault": "cut", "bytes": 10})
+
+        follow = self.connect(proxy.url).follow(start="start", streams=names, where="/n>1")
+        self.assertEqual(data_of(take(follow, 2)), [{"n": 2}, {"n": 3}])
+        self.client.stream(names[-1]).append({"n": 4})
+        self.assertEqual(next(follow).data, {"n": 4})
+
+        requests = proxy.report()["requests"]
+        self.assertEqual([(request["method"], "stream=" in request["path"]) for request in requests], [("POST", False)] * 2)
+
+    def test_a_proxy_that_refuses_a_long_request_is_named_as_the_cause(self) -> None:
+        proxy = self.proxy()
+        for status in (414, 431):
+            proxy.script({"fault": "status", "status": status, "body": "<h1>Too long</h1>"})
+            self.assertRaisesRegex(UrsulaError, "too long for a proxy", next, self.connect(proxy.url).follow(streams=["a"]))
 
     def test_marks_the_message_after_a_trim(self) -> None:
         stream = self.stream()

@@ -17,7 +17,7 @@ from datetime import datetime, timezone
 from typing import Any
 from unittest import mock
 
-from ursula_client import AsyncStream, AsyncUrsula, AsyncWriter, Event, NotFoundError, TrimmedError, UrsulaError
+from ursula_client import AsyncStream, AsyncUrsula, AsyncWriter, Event, NotFoundError, TrimmedError, UnavailableError, UrsulaError
 from ursula_client.transport import retries
 from ursula_client.transport.hedging import policy
 from ursula_client.write import ending
@@ -74,6 +74,16 @@ class Run:
         self.stream, self.direct = self.client.stream(name), self.observer.stream(name)
         self.writer: tuple[str, AsyncWriter] | None = None
 
+    def cancel_after(self, seconds: float | None, work: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
+        return cancel_after(seconds, work)
+
+    def cancel_reader(self, seconds: float, work: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
+        return cancel_after(seconds, work)
+
+    def note_error(self, error: UrsulaError) -> None:
+        """Each script of faults ends, so no call runs out of patience."""
+        assert not isinstance(error, UnavailableError) or error.code == "abandoned", f"a call has given up: {error}"
+
     async def token(self) -> str:
         call = next(self.token_calls) % 5
         if call == 1:
@@ -116,9 +126,9 @@ class Run:
             patience = choose.choice([None, None, choose.random() * 0.02])
             source = "append" if kind == "append" else f"{kind}-{next(self.numbers)}"
             if kind == "block":
-                work.append(cancel_after(patience, self.write_block([self.call(source) for _ in range(3)])))
+                work.append(self.cancel_after(patience, self.write_block([self.call(source) for _ in range(3)])))
             else:
-                work.append(cancel_after(patience, self.append(self.call(source), tail if kind == "condition" else None)))
+                work.append(self.cancel_after(patience, self.append(self.call(source), tail if kind == "condition" else None)))
         name, is_named = f"writer-{next(self.numbers)}", choose.random() < 0.5
         self.writer = self.writer or (name, self.stream.writer("named" if is_named else None, buffer_bytes=60))
         work.append(self.write_on(self.writer[1], [self.call(self.writer[0]) for _ in range(choose.randrange(4))]))
@@ -133,6 +143,7 @@ class Run:
         try:
             call.offset, call.told = await self.stream.append_many(call.messages, if_match=condition), "stored"
         except UrsulaError as error:
+            self.note_error(error)
             call.told = "unknown" if error.may_be_applied else "refused"
         except asyncio.CancelledError:
             if condition:
@@ -145,7 +156,8 @@ class Run:
                 for call in calls:
                     call.may_be_late = True
                     await writer.append_many(call.messages)
-        except UrsulaError:
+        except UrsulaError as error:
+            self.note_error(error)
             tell(calls, is_stored=False)
         else:
             tell(calls, is_stored=True)
@@ -155,7 +167,8 @@ class Run:
             for call in calls:
                 await writer.append_many(call.messages)
             await writer.flush()
-        except UrsulaError:
+        except UrsulaError as error:
+            self.note_error(error)
             self.writer = None
             tell(calls, is_stored=False)
         else:
@@ -223,7 +236,8 @@ class Run:
 
         while not ((last := received[-1] if received else None) and last.data.startswith("end:")):
             try:
-                await cancel_after(choose.choice([0.005, 0.1, 1]), part(self.stream, last.next if last else "start", choose.randint(1, 30)))
+                seconds = choose.choice([0.005, 0.1, 1])
+                await self.cancel_reader(seconds, part(self.stream, last.next if last else "start", choose.randint(1, 30)))
             except (NotFoundError, TrimmedError):
                 received.append(None)
             except UrsulaError as error:

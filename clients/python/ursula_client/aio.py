@@ -25,6 +25,7 @@ from .read.filters import Filter, Where, filter_query
 from .read.finding import Folder, ListOptions, Order, Time
 from .read.many import Selection
 from .transport.address import OWN_BUCKET, bucket_path
+from .transport.cancellation import shield_cleanup
 from .transport.encoding import Encoder, JsonDefault
 from .transport.media import JSON
 from .transport.tokens import Token
@@ -52,7 +53,7 @@ class AsyncUrsula:
         token: an access token, or a function that returns one. It is called again before the token expires.
         bucket: the bucket of the streams: that of `url`, or else `default`.
         tls: a file with the certificate of a private authority, or a context for anything else.
-        retry_seconds: how long a request, a writer or a reader tries again without success. By default 120,
+        retry_seconds: how long a request, a writer or a reader tries again without success. By default 300,
             and 600 for a writer with `abandon_after` and in the modules for agent frameworks.
         timeout: how long a response or the function for the token can take, in seconds.
         proxy: the URL of a proxy for outgoing connections, or "" for none. By default `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` decide.
@@ -274,7 +275,8 @@ class AsyncUrsula:
                 keepalive.stop()
             self._session.close()
         # The event loop may end after this, and has to notice before.
-        await asyncio.sleep(0)
+        with shield_cleanup():
+            await asyncio.sleep(0)
         unnoticed, self._session.unnoticed = self._session.unnoticed, {}
         # The log has the errors of writers, so they need not hide an exception of the program.
         for outbox in [] if kind else [*unnoticed]:

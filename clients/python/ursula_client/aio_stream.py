@@ -19,13 +19,14 @@ from .read.events import Event, Position, T
 from .read.filters import Filter, filter_query
 from .read.finding import checked_count
 from .read.folding import Folding
-from .read.reader import Place, Reader, end_of_append, or_start, place_of, read_snapshot
+from .read.reader import Place, Reader, end_of_append, live_start, place_of, read_snapshot
 from .transport import media
+from .transport.cancellation import shield_cleanup
 from .transport.encoding import MISSING, Encoder, Missing, body_of, within_limit
 from .transport.errors import ConflictError, TrimmedError, UrsulaError
 from .transport.media import JSON
 from .transport.offsets import NOW, START, ZERO
-from .transport.session import Answer
+from .transport.retries import Answer
 from .transport.times import to_ms
 from .write import attributes, timers
 from .write.appends import Appends
@@ -287,7 +288,8 @@ class AsyncStream(Generic[T]):
 
     async def _store(self, entry: Entry, if_match: Event | str | None) -> str:
         if if_match is not None:
-            return await self._store_if(with_content(entry), exact_offset(if_match))
+            with shield_cleanup():
+                return await self._store_if(with_content(entry), exact_offset(if_match))
         outbox, stored = self._enqueue(entry)
         return await outbox.wait(stored)
 
@@ -368,7 +370,7 @@ class AsyncStream(Generic[T]):
             found[:], reached = await self._last(last, None, filter)
             return Place(reached)
 
-        place = await or_start(position())
+        place = await live_start(position())
         reader = self._reader(place, snapshots, filter)
         if found:
             yield found
@@ -405,7 +407,7 @@ class AsyncStream(Generic[T]):
         return ZERO if place.offset == START or place.after_trim else place.offset
 
     async def _publish_encoded(self, body: bytes, position: Event | str, content_type: str, if_match: str | None) -> str:
-        offset = position.next if isinstance(position, Event) else position
+        offset = offset_after(position)
         try:
             return (await self._publish(offset, {"content-type": content_type, **condition(if_match)}, body, ())).header("etag")
         except ConflictError as error:
@@ -476,9 +478,15 @@ def with_content(entry: Entry) -> Entry:
     return entry
 
 
+def offset_after(position: Event | str) -> str:
+    if not isinstance(position, (Event, str)):
+        raise TypeError(f"this position must be an event or an offset, not {type(position).__name__}")
+    return position.next if isinstance(position, Event) else position
+
+
 def exact_offset(position: Event | str) -> str:
     """The offset after an event, or one that needs no request to be known."""
-    offset = events.parse_position(position.next if isinstance(position, Event) else position)
+    offset = events.parse_position(offset_after(position))
     if not isinstance(offset, str) or offset == NOW:
         raise ValueError(f'this position must be an offset, an event or "start", not {position!r}')
     return ZERO if offset == START else header_text("an offset", offset)

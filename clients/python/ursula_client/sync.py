@@ -45,7 +45,7 @@ class Ursula:
         token: an access token, or a function that returns one. It is called again before the token expires.
         bucket: the bucket of the streams: that of `url`, or else `default`.
         tls: a file with the certificate of a private authority, or a context for anything else.
-        retry_seconds: how long a request, a writer or a reader tries again without success. By default 120,
+        retry_seconds: how long a request, a writer or a reader tries again without success. By default 300,
             and 600 for a writer with `abandon_after` and in the modules for agent frameworks.
         timeout: how long a response or the function for the token can take, in seconds.
         proxy: the URL of a proxy for outgoing connections, or "" for none. By default `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` decide.
@@ -106,7 +106,8 @@ class Ursula:
         `skipped` if the reader was away for so long that some are unknown. With `attributes`, events of that kind have all attributes
         of a stream after a change. A filter selects among the messages only.
         """
-        return portal.iterate(self._client._follow(Selection(prefix, streams, self._client._filter(filter), changes, attributes), start))
+        selection = Selection(prefix, streams, self._client._filter(filter), changes, attributes)
+        return portal.iterate(self._client._follow(selection, start), is_live=True)
 
     def list(self, prefix: str = "") -> Generator[str, None, None]:
         """The names of the streams that begin with `prefix`, in order."""

@@ -13,7 +13,8 @@ from ..read.filters import filter_query
 from ..transport.address import stream_path
 from ..transport.encoding import Encoder
 from ..transport.errors import UnavailableError, UrsulaError, malformed, parsing
-from ..transport.session import Answer, Attempts, Session
+from ..transport.retries import Answer
+from ..transport.session import Attempts, Session
 from ..transport.times import parse_time, to_ms
 
 # The first pause between two requests for the status of an erasure, which doubles each time, and the longest one.

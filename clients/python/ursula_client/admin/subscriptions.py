@@ -11,7 +11,8 @@ from typing import Any, Literal, TypedDict
 from ..read.filters import texts
 from ..transport.address import stream_path
 from ..transport.errors import NotFoundError, UrsulaError, parsing
-from ..transport.session import Answer, Session
+from ..transport.retries import Answer
+from ..transport.session import Session
 from ..transport.times import from_text, seconds_of
 
 JSON_HEADERS = {"content-type": "application/json"}

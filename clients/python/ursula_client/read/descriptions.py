@@ -10,7 +10,7 @@ from typing import Any
 from ..transport import media
 from ..transport.errors import parsing
 from ..transport.offsets import ZERO
-from ..transport.session import Answer
+from ..transport.retries import Answer
 from ..transport.times import from_text
 
 

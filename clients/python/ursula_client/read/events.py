@@ -105,6 +105,8 @@ def parse_position(value: str | datetime, now: datetime | None = None) -> str | 
     """The offset, or the time with its zone."""
     if isinstance(value, datetime):
         return value.astimezone(timezone.utc)
+    if not isinstance(value, str):
+        raise TypeError(f'a position is an event, its offset, a time, "start" or "now", not {type(value).__name__}')
     if value == "start":
         return START
     if not value:

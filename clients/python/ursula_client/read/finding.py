@@ -152,6 +152,8 @@ def times_query(at: Time, until: Time) -> str:
     query = ""
     for name, given in (("at", at), ("until", until)):
         if given is not None:
+            if not isinstance(given, (str, datetime)):
+                raise TypeError(f"{name} of a search or list is a time, as a datetime or a text, not {type(given).__name__}")
             if not isinstance(time := events.parse_position(given), datetime):
                 raise ValueError(f"{name} of a search or list is a time, not {given!r}: each stream has its own offsets")
             query += f"&{name}={to_ms(time)}"

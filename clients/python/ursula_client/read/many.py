@@ -23,6 +23,8 @@ CHANGES = {"created", "closed", "trimmed", "deleted"}
 # What the query of one request can have.
 PARAMETERS_MAX = 4096
 QUERY_BYTES_MAX = 60 << 10
+# Proxies refuse long URLs, so more names than these go into the body.
+URL_NAMES_BYTES_MAX = 4 << 10
 
 
 class Selection:
@@ -42,22 +44,22 @@ class Selection:
         """Whether a stream that the server has reported is selected. It reports others only for a list of names."""
         return not self.names or stream in self.names or (self.prefix is not None and stream.startswith(self.prefix))
 
-    def query(self) -> str:
-        """The parameters of the request. Names that are too many for it are cut to the longest prefixes that fit."""
+    def names_query(self) -> str:
+        """The parameters `stream` and `prefix`. Names that are too many for a request are cut to the longest prefixes that fit."""
         fits, too_long = 0, max(map(len, self.names), default=0)
         if whole := self._cut(too_long):
             return whole
         while too_long - fits > 1:
             middle = (fits + too_long) // 2
             fits, too_long = (middle, too_long) if self._cut(middle) else (fits, middle)
-        return self._cut(fits) or f"prefix={self.options}"
+        return self._cut(fits) or "prefix="
 
     def _cut(self, length: int) -> str | None:
         parameters = {("prefix", name[:length]) if len(name) > length else ("stream", name) for name in self.names}
         if self.prefix is not None:
             parameters.add(("prefix", self.prefix))
-        query = "&".join(f"{kind}={quote(value, safe='')}" for kind, value in sorted(parameters)) + self.options
-        return query if len(parameters) <= PARAMETERS_MAX and len(query) <= QUERY_BYTES_MAX else None
+        query = "&".join(f"{kind}={quote(value, safe='')}" for kind, value in sorted(parameters))
+        return query if len(parameters) <= PARAMETERS_MAX and len(query) + len(self.options) <= QUERY_BYTES_MAX else None
 
 
 async def follow(session: Session, bucket: str, selection: Selection, start: str | datetime) -> AsyncGenerator[list[Event], None]:
@@ -79,11 +81,16 @@ class Feed:
         self, session: Session, bucket: str, selection: Selection, start: str | datetime, marks: dict[str, Any]
     ) -> None:
         self._session, self._selection, self._start = session, selection, start
-        self._target = f"{bucket}?live=sse&{selection.query()}"
         self._received = Received(marks)
 
+        names = selection.names_query()
+        is_long = len(names) > URL_NAMES_BYTES_MAX
+        self._form = names.encode() if is_long else b""
+        self._target = f"{bucket}?live=sse{'' if is_long else f'&{names}'}{selection.options}"
+
     async def follow(self) -> AsyncGenerator[list[Event], None]:
-        async with aclosing(connections(self._session, Attempts(self._session), self._reconnect)) as arriving:
+        attempts = Attempts(self._session, is_live=True)
+        async with aclosing(connections(self._session, attempts, self._reconnect, self._form)) as arriving:
             async for received in arriving:
                 batch: list[Event] = []
                 try:

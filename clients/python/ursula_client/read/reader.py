@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncGenerator, Awaitable, Mapping
-from contextlib import aclosing, closing, suppress
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import groupby
@@ -13,16 +13,16 @@ from operator import attrgetter
 from urllib.parse import quote
 
 from ..transport import media, retries
-from ..transport.errors import NotFoundError, TrimmedError, UrsulaError, foreign, malformed, parsing
+from ..transport.connection import Lost
+from ..transport.errors import NotFoundError, TrimmedError, UrsulaError, foreign, log, malformed, parsing
 from ..transport.hedging.heartbeats import SILENCE_SECONDS
-from ..transport.http import Lost, Response
+from ..transport.http import Response
 from ..transport.live import connections
 from ..transport.offsets import NOW, START, ZERO, are_comparable, have_same_check, without_check
-from ..transport.session import Attempts, Session
+from ..transport.session import IS_LIVE, Attempts, Session
 from ..transport.sse import EVENT_BYTES_MAX, ServerEvent
 from ..transport.times import to_ms
 from . import events
-from .bucket_hint import BucketHint
 from .events import RAW_RECORDS, RECORDS, Event
 from .filters import has_more
 
@@ -55,7 +55,7 @@ class Reader:
         self._is_at_start = start == START
         """Whether the reader begins wherever the stream does, and has returned nothing yet."""
         self._after_trim = after_trim
-        self._has_checked_end = False
+        self._has_checked_end = self._has_warned = False
         self._has_snapshots = has_snapshots
         self._snapshot: str | None = None
         """The offset of the last snapshot that replaced trimmed events."""
@@ -131,25 +131,12 @@ class Reader:
 
     async def follow(self) -> AsyncGenerator[list[Event], None]:
         """The events up to the end of a closed stream, in parts, as they are stored."""
-        with closing(BucketHint(self._session, self._path, self._name)) as hint:
-            async with aclosing(self._follow(hint)) as batches:
-                async for batch in batches:
-                    yield batch
-
-    async def _follow(self, hint: BucketHint) -> AsyncGenerator[list[Event], None]:
-        def note_open() -> None:
-            if self._position == ZERO:
-                hint.start()
-
+        self._attempts = Attempts(self._session, is_live=True)
         while True:
-            arriving = connections(self._session, self._attempts, self._live_target, note_open)
+            arriving = connections(self._session, self._attempts, self._live_target, on_hint=self._warn_once)
             try:
                 async with aclosing(arriving):
                     async for received in arriving:
-                        # Even an empty stream has a first event.
-                        if received:
-                            hint.close()
-
                         batch, is_closed = self._accept(received)
                         if batch:
                             yield batch
@@ -162,10 +149,14 @@ class Reader:
                 if self._position == NOW and error.code in MISSING_CODES:
                     self._position, self._is_at_start = ZERO, True
                 elif self._position == ZERO and error.code == "stream_not_found" and self._name.endswith("/state"):
-                    hint.start()
                     await asyncio.sleep(POLL_SECONDS)
                 else:
                     raise
+
+    def _warn_once(self, hint: str) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            log.warning("%s", hint)
 
     def _accept(self, received: list[ServerEvent]) -> tuple[list[Event], bool]:
         """Moves behind a part of an event stream. Returns its messages, and whether the stream is closed."""
@@ -270,14 +261,17 @@ async def first_offset(session: Session, target: str) -> tuple[str, str | None]:
     return offset, answer.headers.get("stream-earliest-offset")
 
 
-async def or_start(place: Awaitable[Place]) -> Place:
-    """The place that is being looked up, or the start if the stream does not exist yet."""
+async def live_start(place: Awaitable[Place]) -> Place:
+    """Looks up where a live reader begins, with its patience. That is the start if the stream does not exist yet."""
+    IS_LIVE.set(True)
     try:
         return await place
     except NotFoundError as error:
         if error.code not in MISSING_CODES:
             raise
         return Place(START)
+    finally:
+        IS_LIVE.set(False)
 
 
 async def end_of_append(reader: Reader, count: int, tail: str) -> str:

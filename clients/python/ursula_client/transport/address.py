@@ -38,7 +38,12 @@ class Address:
 
     def in_server(self, target: str) -> str:
         """The target as the server sees it, without the prefix of a proxy."""
-        return bucket_path(self.bucket) + target.removeprefix(OWN_BUCKET) if target.startswith(OWN_BUCKET) else target
+        if not target.startswith(OWN_BUCKET):
+            return target
+
+        # The server tells a waiting reader of another bucket only if its path names none.
+        may_mean_other = not self.has_chosen_bucket and "&missing=wait" in target
+        return (PROTOCOL_PATH if may_mean_other else bucket_path(self.bucket)) + target.removeprefix(OWN_BUCKET)
 
     async def resolve(self, get: Callable[[str], Awaitable[Response | Failure]]) -> Failure | None:
         """Asks the server what the path is. After a failure the address is still unknown."""

@@ -1,4 +1,4 @@
-"""Lets the cleanup after a cancellation run, whether asyncio or AnyIO has cancelled the task.
+"""Makes a cancellation by AnyIO work like one by asyncio. A program that has not imported AnyIO needs none of this.
 
 asyncio raises `CancelledError` once, so `await writer.finish()` in a `finally` works. AnyIO, with which Starlette cancels the route
 of a closed page, raises it again at every `await` until the task has left the cancelled scope. Only a shielded scope stops that.
@@ -7,14 +7,18 @@ of a closed page, raises it again at every `await` until the task has left the c
 from __future__ import annotations
 
 import asyncio
+import concurrent.futures
+import importlib
 import math
 import sys
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from typing import Any
 
 # How long messages are still sent after a cancellation.
 LAST_ATTEMPT_SECONDS = 3.0
+# How often a waiting thread looks for a cancellation.
+CHECK_SECONDS = 0.25
 
 NO_SHIELD = nullcontext()
 
@@ -27,7 +31,6 @@ def shield_cleanup(seconds: float | None = None) -> AbstractContextManager[None]
     if not isinstance(sys.exc_info()[1], (asyncio.CancelledError, GeneratorExit)):
         return NO_SHIELD
 
-    # A program that has not imported AnyIO has no scopes, so the library need not depend on it.
     anyio = sys.modules.get("anyio")
     if anyio is None or anyio.current_effective_deadline() > -math.inf:
         return NO_SHIELD
@@ -43,6 +46,22 @@ def shield_for(scope: Any, seconds: float) -> Iterator[None]:
             yield
     finally:
         lowering.cancel()
+
+
+def wait_unless_cancelled(future: concurrent.futures.Future[Any]) -> None:
+    """In a worker thread of AnyIO, waits for a future, or raises the cancellation of the task for which the thread works.
+
+    Starlette iterates over a generator in such threads. It cannot stop one, so a live reader would outlast its page.
+    """
+    if "anyio" not in sys.modules:
+        return
+
+    # The check exists since AnyIO 4.1, and raises `RuntimeError` in any other thread.
+    check = getattr(importlib.import_module("anyio.from_thread"), "check_cancelled", None)
+    with suppress(RuntimeError):
+        while check and not future.done():
+            check()
+            concurrent.futures.wait([future], CHECK_SECONDS)
 
 
 def uncancel() -> None:

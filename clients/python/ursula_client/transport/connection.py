@@ -9,10 +9,13 @@ from time import monotonic
 
 from . import generation
 from .dialer import Endpoint
+from .waking import waking
 
 PIECE_BYTES = 256 << 10
 # How long an idle connection is kept. Servers and load balancers close it later.
 IDLE_SECONDS = 20.0
+# After a sleep, a response that has arrived meanwhile gets this time to be read.
+WAKE_SECONDS = 0.1
 
 
 class Lost(Exception):
@@ -36,12 +39,23 @@ class Connection:
         self.loop = asyncio.get_running_loop()
         self.opened_at = monotonic()
         self.idle_since = 0.0
+        self.is_repeatable = True
+        """Whether its request is safe to send again."""
+        self._seconds = 0.0
         self._deadline: float | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = 0.0
-        self._is_late = False
+        self._failure: Lost | None = None
+        """Why this client has closed the connection."""
         self._generation = generation.current
         generation.resources.add(self)
+        waking.watch(self)
+        self._wakes_at_open = self._wakes = waking.count()
+
+    @property
+    def has_slept(self) -> bool:
+        """Whether it is from before a sleep of the process, in which it may have died without a word."""
+        return self._wakes_at_open != waking.count()
 
     @property
     def is_open(self) -> bool:
@@ -63,6 +77,7 @@ class Connection:
 
     async def read(self, seconds: float, line: bool = False) -> bytes:
         """The next part of the response, or its head. Aborting the connection is cheaper than a task for a timeout."""
+        self._seconds = seconds
         deadline = self._deadline = self.loop.time() + seconds
         # One timer serves many reads.
         if self._timer is None or deadline < self._timer_at:
@@ -70,15 +85,29 @@ class Connection:
         try:
             data = await (self.reader.readuntil(b"\r\n\r\n") if line else self.reader.read(PIECE_BYTES))
         except (OSError, EOFError, asyncio.LimitOverrunError) as error:
-            if self._is_late:
-                raise TimedOut(f"no response within {seconds:g} s") from None
             is_end = isinstance(error, EOFError)
-            raise Lost("the server closed the connection" if is_end else reason(error)) from None
+            raise self._failure or Lost("the server closed the connection" if is_end else reason(error)) from None
         finally:
             self._deadline = None
-        if self._is_late:
-            raise TimedOut(f"no response within {seconds:g} s")
+        if self._failure:
+            raise self._failure
         return data
+
+    def wake(self) -> None:
+        """After a sleep, a request goes out again on a new connection. One that is unsafe to repeat gets its whole time again."""
+        wakes = waking.count()
+        if wakes == self._wakes:
+            return
+
+        self._wakes = wakes
+        if self._deadline is not None:
+            self._deadline = self.loop.time() + self._seconds
+        if self.is_repeatable:
+            self.loop.call_later(WAKE_SECONDS, self._fail, Lost("the process was asleep"))
+
+    def _fail(self, failure: Lost) -> None:
+        self._failure = failure
+        self.close()
 
     def _set_timer(self, at: float) -> None:
         if self._timer:
@@ -88,13 +117,14 @@ class Connection:
 
     def _check_deadline(self) -> None:
         self._timer = None
+        # This timer can fire before the news of a sleep arrives.
+        self.wake()
         if self._deadline is None:
             return
         if self._deadline > self._timer_at:
             self._set_timer(self._deadline)
         else:
-            self._is_late = True
-            self.close()
+            self._fail(TimedOut(f"no response within {self._seconds:g} s"))
 
 
 class Witness(asyncio.Protocol):
@@ -115,10 +145,11 @@ class Witness(asyncio.Protocol):
 class Transfer:
     """One request on one connection, which another task can observe and abort."""
 
-    def __init__(self, on_wait: Callable[[], None] = lambda: None, is_copy: bool = False) -> None:
+    def __init__(self, on_wait: Callable[[], None] | None = None, *, is_copy: bool = False, is_repeatable: bool = True) -> None:
         self.on_wait = on_wait
-        """Called when the wait for a handshake or for the response begins."""
+        """Only a hedged request has it. Called when the wait for a handshake or for the response begins."""
         self.is_copy = is_copy
+        self.is_repeatable = is_repeatable
         self.is_aborted = False
         self.began_at = self.sent_at = monotonic()
         self.latency = 0.0

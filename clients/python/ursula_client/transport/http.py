@@ -15,9 +15,9 @@ from time import monotonic
 from urllib.parse import urlsplit
 
 from . import proxies
-from .connection import Connection, Interrupted, Transfer, Witness, reason
-from .connection import Lost as Lost
+from .connection import Connection, Interrupted, Lost, Transfer, Witness, reason
 from .dialer import Dialer
+from .waking import Pause, waking
 
 USER_AGENT = "user-agent: ursula-python"
 CONNECT_SECONDS = 10.0
@@ -28,6 +28,8 @@ CHANGE_HANDSHAKES_MAX = 4
 HEAD_BYTES_MAX = 64 << 10
 # Idle connections that are kept. A handshake costs as much as ten requests.
 IDLE_MAX = 256
+# A request that gets no copy would wait for its timeout on a dead connection, so it takes only one that has just worked.
+PROVEN_SECONDS = 1.0
 
 
 class Unreachable(Exception):
@@ -218,13 +220,15 @@ class Http:
             raise ValueError("a header contains a line break")
         transfer = transfer or Transfer()
         connection = self._take(transfer) or await self._connect_in_turn(method, transfer)
+        connection.is_repeatable = transfer.is_repeatable
         transfer.connection = connection
         transfer.endpoint = connection.endpoint
         transfer.sent_at = monotonic()
         try:
             # An early response arrives while the body is still being sent, so nothing waits for the body.
             connection.writer.write(head + body)
-            transfer.on_wait()
+            if transfer.on_wait:
+                transfer.on_wait()
             answer = await connection.read(seconds, line=True)
             while answer.startswith(b"HTTP/1.1 1"):
                 answer = await connection.read(seconds, line=True)
@@ -272,13 +276,14 @@ class Http:
     def _take(self, transfer: Transfer) -> Connection | None:
         if transfer.is_copy:
             return None
+
         loop = asyncio.get_running_loop()
         while self._idle:
-            connection = self._idle.pop()
-            if connection.loop is loop and connection.is_open and connection.opened_at > self._retired_at:
-                connection.idle_since = 0.0
-                return connection
-            connection.close()
+            latest = self._idle[-1]
+            if latest.loop is loop and latest.is_open and latest.opened_at > self._retired_at and not latest.has_slept:
+                is_safe = transfer.on_wait or loop.time() - latest.idle_since < PROVEN_SECONDS
+                return self._idle.pop() if is_safe else None
+            self._idle.pop().close()
         return None
 
     async def _connect_in_turn(self, method: str, transfer: Transfer) -> Connection:
@@ -315,13 +320,17 @@ class Http:
             raise Unreachable(reason(error) + through) from error
 
     async def _open_in_time(self, transfer: Transfer) -> Connection:
+        wakes = waking.count()
         opening = transfer.opening = asyncio.create_task(self._open(transfer))
-        transfer.on_wait()
+        if transfer.on_wait:
+            transfer.on_wait()
         try:
             # `asyncio.wait_for` can ignore that its caller is cancelled, before Python 3.12.
-            await asyncio.wait({opening}, timeout=CONNECT_SECONDS)
+            await Pause().wait(CONNECT_SECONDS, opening)
             if transfer.is_aborted:
                 raise Interrupted("the handshake is silent")
+            if wakes != waking.count():
+                raise Unreachable("the process was asleep")
             if not opening.done():
                 raise TimeoutError
             return opening.result()

@@ -9,10 +9,10 @@ from collections.abc import AsyncGenerator, Callable
 from contextlib import closing
 
 from . import retries
-from .connection import Interrupted
+from .connection import Interrupted, Lost
 from .errors import foreign
 from .hedging.heartbeats import SILENCE_SECONDS, Heartbeats
-from .http import Lost, Response
+from .http import Response
 from .media import media_type
 from .session import Attempts, Session
 from .sse import Parser, ServerEvent
@@ -21,19 +21,25 @@ from .sse import Parser, ServerEvent
 RECONNECT_MS = 150
 # An event stream that was open for so long has worked, even without events: proxies close idle connections.
 WORKING_SECONDS = 1.0
+HEADERS = {"accept": "text/event-stream"}
+FORM_HEADERS = {**HEADERS, "content-type": "application/x-www-form-urlencoded"}
 
 
 async def connections(
-    session: Session, attempts: Attempts, target: Callable[[], str], on_open: Callable[[], None] | None = None
+    session: Session, attempts: Attempts, target: Callable[[], str], form: bytes = b"", on_hint: Callable[[str], None] | None = None
 ) -> AsyncGenerator[list[ServerEvent], None]:
-    """Events as they arrive. `target` leads to the next event when a connection has ended. `on_open` is called for each connection.
+    """Events as they arrive. `target` leads to the next event when a connection has ended.
+
+    Args:
+        form: parameters that are too long for a URL.
+        on_hint: gets the advice of the server for people, possibly many times.
 
     Raises:
         UrsulaError: if the server refuses to go on, or answers with something else.
     """
     with closing(Heartbeats(session.hedging, session.http)) as heartbeats:
         while True:
-            response = await connect(session, attempts, target, heartbeats.mode)
+            response = await connect(session, attempts, target, form, heartbeats.mode)
             heartbeats.note_connected(response)
             parser, failure, came = Parser(), None, False
             opened_at = time.monotonic()
@@ -41,13 +47,13 @@ async def connections(
             try:
                 if media_type(response.headers.get("content-type", "")) != "text/event-stream":
                     raise foreign(response.status)
-                if on_open:
-                    on_open()
 
                 async for piece in response.pieces():
                     has_bytes = True
                     received = parser.feed(piece)
                     heartbeats.note_bytes(parser.heartbeat_ms)
+                    if parser.hint and on_hint:
+                        on_hint(parser.hint)
                     if received:
                         came = True
                         attempts.succeeded()
@@ -73,11 +79,11 @@ async def connections(
                 await asyncio.sleep(random.random() * (parser.retry_ms or RECONNECT_MS) / 1000)
 
 
-async def connect(session: Session, attempts: Attempts, target: Callable[[], str], mode: str) -> Response:
-    headers = {"accept": "text/event-stream"}
+async def connect(session: Session, attempts: Attempts, target: Callable[[], str], form: bytes, mode: str) -> Response:
+    method, headers = ("POST", FORM_HEADERS) if form else ("GET", HEADERS)
     while True:
         seconds = attempts.read_timeout(SILENCE_SECONDS)
-        response = await session.attempt("GET", f"{target()}&heartbeat={mode}", headers, seconds=seconds)
+        response = await session.attempt(method, f"{target()}&heartbeat={mode}", headers, form, seconds)
         if isinstance(response, Response):
             return response
         await attempts.failed(response, is_live=True)

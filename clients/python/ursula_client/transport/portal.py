@@ -13,6 +13,7 @@ from concurrent.futures import Future
 from typing import Any, Generic, TypeVar
 
 from . import generation
+from .cancellation import wait_unless_cancelled
 from .errors import UnavailableError, result_of
 
 T = TypeVar("T")
@@ -65,14 +66,17 @@ class Portal:
         """The garbage collector closes generators in any thread, also in that of the event loop, and after that thread has ended."""
         return not sys.is_finalizing() and threading.current_thread() is not self._thread
 
-    def call(self, work: Coroutine[Any, Any, T]) -> T:
-        """Runs a coroutine, and returns its result."""
+    def call(self, work: Coroutine[Any, Any, T], is_live: bool = False) -> T:
+        """Runs a coroutine, and returns its result. That of a live reader may never end, so AnyIO can cancel it."""
         if not self.can_wait():
             work.close()
             raise UnavailableError("the client cannot wait in its own thread, or after the end of the program", code="abandoned")
         loop, call = self._running(), Call(work)
         try:
-            return result_of(asyncio.run_coroutine_threadsafe(call.run(), loop))
+            future = asyncio.run_coroutine_threadsafe(call.run(), loop)
+            if is_live:
+                wait_unless_cancelled(future)
+            return result_of(future)
         except BaseException:
             # After Ctrl-C, no thread waits for the result.
             loop.call_soon_threadsafe(call.cancel)
@@ -103,14 +107,16 @@ class Portal:
 
         loop.call_soon_threadsafe(begin)
 
-    def iterate(self, batches: AsyncGenerator[list[T], None], convert: Callable[[T], T] | None = None) -> Generator[T, None, None]:
+    def iterate(
+        self, batches: AsyncGenerator[list[T], None], convert: Callable[[T], T] | None = None, *, is_live: bool = False
+    ) -> Generator[T, None, None]:
         """The elements of all batches. `convert` runs in the thread of the caller."""
-        with contextlib.closing(self.batches(batches)) as arriving:
+        with contextlib.closing(self.batches(batches, is_live)) as arriving:
             for batch in arriving:
                 yield from map(convert, batch) if convert else batch
 
-    def batches(self, batches: AsyncGenerator[T, None], wait_for_end: bool = False) -> Generator[T, None, None]:
-        """What an asynchronous generator yields. It is closed in the background, unless `wait_for_end`."""
+    def batches(self, batches: AsyncGenerator[T, None], is_live: bool = False) -> Generator[T, None, None]:
+        """What an asynchronous generator yields. It is closed in the background."""
 
         async def following() -> tuple[T] | None:
             async for batch in batches:
@@ -123,13 +129,10 @@ class Portal:
                 await batches.aclose()
 
         try:
-            while found := self.call(following()):
+            while found := self.call(following(), is_live):
                 yield found[0]
         finally:
-            if wait_for_end:
-                self.finish(end())
-            else:
-                self.start(end())
+            self.start(end())
 
     def _running(self) -> asyncio.AbstractEventLoop:
         with self._lock:

@@ -58,6 +58,8 @@ class Failure:
     has_copy: bool = False
     """Whether the request was also sent on another connection, where it may be applied."""
     is_timeout: bool = False
+    namesake: str = ""
+    """Of a missing stream: `BUCKET/NAME` of the one that the program may have meant."""
 
     @property
     def is_broken_path(self) -> bool:
@@ -144,6 +146,8 @@ def refused(status: int, headers: Mapping[str, str], body: bytes, sent_bytes: in
             message = f"a proxy has reached no gateway, and answers with {status}"
         elif status == 413:
             message = f"a proxy refuses a request of {sent_bytes} bytes with 413: raise the body limit of the proxy"
+        elif status in (414, 431):
+            message = f"the request is too long for a proxy, which answers with {status}: raise its limit for URLs and headers"
         retry: Literal["no", "later", "if_idempotent"]
         # A proxy refuses with 429 what it does not pass on. After another error it may have done so.
         retry = "later" if status == 429 else "if_idempotent" if status >= 500 or status == 408 else "no"
@@ -168,9 +172,10 @@ def of_server(error: Mapping[str, Any], status: int, headers: Mapping[str, str],
     code = str(error["code"])
     advice = error["retry"]
     forks = tuple(map(str, error.get("forks", ())))
+    namesake = str(error.get("namesake", ""))
     message = f"{with_own_option(code, str(error['message']))} ({code})"
     if advice in ("no", "later", "if_idempotent"):
-        return Failure(message, advice, advice == "if_idempotent", code, status, headers, wait_ms, forks=forks)
+        return Failure(message, advice, advice == "if_idempotent", code, status, headers, wait_ms, forks=forks, namesake=namesake)
     # Advice of a later version.
     return Failure(message, "no", True, code, status, headers)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import copy
+import json
 import math
 import random
 import ssl
@@ -17,28 +18,30 @@ from urllib.parse import unquote
 
 from . import retries
 from .address import Address
-from .connection import TimedOut, Transfer
+from .cancellation import shield_cleanup
+from .connection import Lost, TimedOut, Transfer
 from .errors import NotFoundError, foreign, log
 from .hedging.long_poll import is_long_poll, long_poll
-from .hedging.policy import Policy, allowance
+from .hedging.policy import Policy, allowance, is_event_stream, is_repeatable
 from .hedging.request import HedgedRequest
-from .http import Http, Lost, ProxyRefused, Response, Unreachable, Untrusted
+from .http import Http, ProxyRefused, Response, Unreachable, Untrusted
 from .media import media_type
-from .retries import Answer as Answer
-from .retries import Backoff, Failure
+from .retries import Answer, Backoff, Failure
 from .single_flight import SingleFlight
-from .tokens import Token as Token
-from .tokens import Tokens
+from .tokens import Token, Tokens
+from .waking import Pause, waking
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-RETRY_SECONDS = 120.0
+RETRY_SECONDS = 300.0
 # The default for a writer whose run is marked as failed if it gives up.
 RUN_RETRY_SECONDS = 600.0
 # Whether the current task works for the module of an agent framework, whose run fails if a request gives up.
 IS_IN_RUN = ContextVar("ursula_is_in_run", default=False)
-# While nothing has ever listened at an address, it is probably wrong.
+# Whether the current task begins a live reader, which waits for a server that is down.
+IS_LIVE = ContextVar("ursula_is_live", default=False)
+# While nothing has ever listened at an address, it is probably wrong. A live reader only warns after this time.
 FIRST_CONTACT_SECONDS = 5.0
 # A success within this time shows that some gateway works.
 RECENT_SUCCESS_SECONDS = 1.0
@@ -53,13 +56,19 @@ WARN_SECONDS = 10.0
 class Attempts:
     """The retries of one request. Also used by readers, whose responses can break at any time."""
 
-    def __init__(self, session: Session, method: str = "GET", repeatable: bool = True, is_of_run: bool = False) -> None:
+    def __init__(
+        self, session: Session, method: str = "GET", repeatable: bool = True, is_of_run: bool = False, is_live: bool = False
+    ) -> None:
         self.is_of_run = is_of_run or IS_IN_RUN.get()
+        self._is_starting = is_live or IS_LIVE.get()
+        """Whether this is a live reader that has not had a success yet."""
+        self._warns_at = monotonic() + FIRST_CONTACT_SECONDS if self._is_starting else math.inf
         self._session, self._repeatable = session, repeatable
         self._changes = method not in ("GET", "HEAD")
         self._backoff: Backoff | None = None
-        self._since: float | None = None
+        self._since = 0.0
         """When the first failure without a success after it happened."""
+        self._wakes = 0
         self._is_new_token = False
         self._may_be_applied = False
         self._is_in_flight = False
@@ -89,9 +98,8 @@ class Attempts:
         self._is_in_flight = self._changes
 
     def succeeded(self) -> None:
-        self._backoff = self._since = None
-        self._has_timed_out = False
-        self._is_new_token = False
+        self._backoff = None
+        self._has_timed_out = self._is_new_token = self._is_starting = False
 
     def reset(self) -> None:
         """The attempts of the next request follow."""
@@ -122,7 +130,7 @@ class Attempts:
         Raises:
             UrsulaError: if it should not.
         """
-        session, now = self._session, asyncio.get_running_loop().time()
+        session = self._session
         self.end(failure)
         self._has_timed_out |= failure.is_timeout
         verdict = retries.judge(failure, self._repeatable, session.tokens.can_renew and not self._is_new_token)
@@ -130,22 +138,36 @@ class Attempts:
         if verdict.then == "renew":
             session.tokens.forget()
             return
-        backoff = self._backoff = self._backoff or Backoff()
-        others_succeed = monotonic() - session.succeeded_at < RECENT_SUCCESS_SECONDS
-        wait = backoff.next_ms(failure, random.random(), is_live, others_succeed) / 1000
-        self._since = self._since if self._since is not None else now
-        patience = session.run_retry_seconds if self.is_of_run else session.retry_seconds
-        if not session.has_answered and failure.status is None and not failure.may_be_applied:
-            patience = min(patience, FIRST_CONTACT_SECONDS)
+
+        now, wakes = monotonic(), waking.count()
+        # Time asleep is not time trying.
+        if self._backoff is None or wakes != self._wakes:
+            self._backoff, self._since, self._wakes = Backoff(), now, wakes
+
+        others_succeed = now - session.succeeded_at < RECENT_SUCCESS_SECONDS
+        wait = self._backoff.next_ms(failure, random.random(), is_live, others_succeed) / 1000
+        patience = self._patience(failure)
         if verdict.then == "fail" or now + wait > self._since + patience:
             hides_copy = self._may_hide_copy and failure.is_turned_away
             raise failure.error(self._may_be_applied or hides_copy)
-        # Hundreds of writers can have the same trouble.
-        is_news = failure.message != session.warned[0] or now > session.warned[1] + WARN_SECONDS
-        if backoff.retries == SILENT_RETRIES and is_news:
-            session.warned = failure.message, now
-            log.warning("%s; trying again for up to %g s", failure.message, patience)
-        await asyncio.sleep(wait)
+
+        if not self._is_starting and self._backoff.retries == SILENT_RETRIES:
+            session.warn(f"{failure.message}; trying again for up to {patience:g} s")
+        elif self._is_starting and now + wait >= self._warns_at:
+            # The warning comes in time, and does not change the pause.
+            await Pause().wait(self._warns_at - now)
+            wait -= monotonic() - now
+            self._warns_at = math.inf
+            session.warn(f"a reader waits for {session.base_url} for up to {patience:g} s: {failure.message}")
+
+        if wakes == waking.count():
+            await Pause().wait(wait)
+
+    def _patience(self, failure: Failure) -> float:
+        session = self._session
+        patience = session.run_retry_seconds if self.is_of_run else session.retry_seconds
+        may_be_wrong_address = not session.has_answered and failure.status is None and not failure.may_be_applied
+        return min(patience, FIRST_CONTACT_SECONDS) if may_be_wrong_address and not self._is_starting else patience
 
 
 class Session:
@@ -171,7 +193,7 @@ class Session:
         self.timeout = timeout
         self.has_answered = False
         self.succeeded_at = -math.inf
-        self.warned = "", 0.0
+        self._warned = "", 0.0
         """The last warning about retries, and its time."""
         self._before_start = before_start
         self.start_in_own_loop: Callable[[Coroutine[Any, Any, None]], None] | None = None
@@ -230,6 +252,13 @@ class Session:
         task.add_done_callback(self._tasks.discard)
         return task
 
+    def warn(self, line: str) -> None:
+        """Hundreds of writers and readers can have the same trouble."""
+        last, at = self._warned
+        if line != last or monotonic() > at + WARN_SECONDS:
+            self._warned = line, monotonic()
+            log.warning("%s", line)
+
     async def attempt(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", seconds: float | None = None
     ) -> Response | Failure:
@@ -264,15 +293,6 @@ class Session:
             return None
         return None if response.code == "snapshot_not_found" else response
 
-    async def has_stream(self, path: str) -> bool:
-        """Asks once whether a path in the server is a stream. Any failure counts as no."""
-        response = await self._send("HEAD", self.address.root + path, {}, may_hedge=False)
-        if isinstance(response, Failure):
-            return False
-
-        response.close()
-        return "stream-next-offset" in response.headers and "stream-fold-version" not in response.headers
-
     async def _resolve(self) -> Failure | None:
         if self.address.is_known:
             return None
@@ -286,7 +306,7 @@ class Session:
         return self.address.in_server(target)
 
     async def _send(
-        self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", seconds: float | None = None, may_hedge: bool = True
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", seconds: float | None = None
     ) -> Response | Failure:
         if "authorization" not in headers:
             token = await self.tokens.current()
@@ -296,22 +316,23 @@ class Session:
         seconds = seconds or self.timeout
         send = partial(self._transmit, method, target, headers, body, seconds)
         self.hedging.note_request()
-        extra_seconds = allowance(method, target, headers, body) if may_hedge else None
+        extra_seconds = allowance(method, target, headers, body)
         if extra_seconds is None:
             if is_long_poll(method, target):
                 return await long_poll(self.hedging, send)
-            return await send(Transfer())
+            return await send(Transfer(is_repeatable=is_repeatable(method, target)))
         return await HedgedRequest(self.hedging, self.http, send, extra_seconds, method == "PUT").run(seconds)
 
     async def _transmit(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes, seconds: float, transfer: Transfer
     ) -> Response | Failure:
-        """Sends an original or a copy. Only a successful GET counts as answered before the end of its body."""
+        """Sends an original or a copy. Only a successful read counts as answered before the end of its body."""
         try:
             response = await self.http.send(method, target, headers, body, seconds, transfer)
             self.has_answered = True
             is_foreign_success = response.status < 300 and is_foreign(method, target.removeprefix(self.address.root), response)
-            if response.status >= 300 or (method != "GET" and not is_foreign_success):
+            is_read = method == "GET" or is_event_stream(target)
+            if response.status >= 300 or not (is_read or is_foreign_success):
                 await response.read()
             transfer.latency = monotonic() - transfer.sent_at
             if response.status >= 300:
@@ -320,7 +341,7 @@ class Session:
                     self.http.fail_over(transfer)
                 if failure.code == "stream_not_found":
                     in_server = target.removeprefix(self.address.root)
-                    failure.message = missing_stream(method, self.address, in_server)
+                    failure.message = missing_stream(method, self.address, in_server, failure.namesake)
                 return failure
         except Unreachable as error:
             return retries.unreachable(f"cannot connect to {self.base_url} ({error})")
@@ -357,15 +378,16 @@ class Session:
             UrsulaError: if the server refuses the request, or another attempt would not be safe or take too long.
         """
         attempts = attempts or Attempts(self, method)
-        while True:
-            attempts.begin()
-            seconds = attempts.read_timeout(self.timeout) if method == "GET" else None
-            outcome = await self.exchange(method, target, headers or {}, body, seconds)
-            if isinstance(outcome, Answer):
-                return outcome
-            if outcome.code in expected and outcome.status is not None:
-                return Answer(outcome.status, outcome.headers or {}, b"", outcome.code)
-            await attempts.failed(outcome)
+        with shield_cleanup():
+            while True:
+                attempts.begin()
+                seconds = attempts.read_timeout(self.timeout) if method == "GET" else None
+                outcome = await self.exchange(method, target, headers or {}, body, seconds)
+                if isinstance(outcome, Answer):
+                    return outcome
+                if outcome.code in expected and outcome.status is not None:
+                    return Answer(outcome.status, outcome.headers or {}, b"", outcome.code)
+                await attempts.failed(outcome)
 
     async def exchange(
         self, method: str, target: str, headers: Mapping[str, str], body: bytes, seconds: float | None = None
@@ -395,11 +417,15 @@ class Session:
             raise foreign(answer.status)
 
 
-def missing_stream(method: str, address: Address, target: str) -> str:
+def missing_stream(method: str, address: Address, target: str, namesake: str = "") -> str:
     """The server advises a PUT, which this client sends by itself."""
     path = unquote(target.partition("?")[0])
     advice = ""
-    if method == "GET" and path.startswith("/default/") and not address.has_chosen_bucket:
+    if namesake:
+        bucket, _, name = namesake.partition("/")
+        options = f"pass bucket={json.dumps(bucket)} to the client, and call stream({json.dumps(name, ensure_ascii=False)})"
+        advice = f", but the bucket {bucket} has one with the rest of that name: {options}"
+    elif method == "GET" and path.startswith("/default/") and not address.has_chosen_bucket:
         advice = "; the client looked in the bucket default, and its option bucket= chooses another"
 
     return f"the stream at {path} does not exist{advice} (stream_not_found)"

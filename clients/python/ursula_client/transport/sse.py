@@ -28,6 +28,8 @@ class Parser:
         """The last reconnection time that the server asked for."""
         self.heartbeat_ms: int | None = None
         """The last interval of heartbeats that the server announced."""
+        self.hint: str | None = None
+        """The last advice of the server for people."""
         self._pieces: list[bytes] = []
         """The start of the current line."""
         self._bytes = 0
@@ -86,3 +88,5 @@ class Parser:
             self.retry_ms = int(value)
         elif not name and (announced := ANNOUNCEMENT.fullmatch(value)):
             self.heartbeat_ms = int(announced[1])
+        elif not name and value.startswith(b"hint="):
+            self.hint = value.removeprefix(b"hint=").decode(errors="replace")

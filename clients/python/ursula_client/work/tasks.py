@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import math
 from collections.abc import Callable
 
+from ..transport.cancellation import shield_cleanup
 from ..transport.errors import log
 from .job import Outcome, Source
 from .options import Options
@@ -21,7 +23,8 @@ async def work(source: Source, options: Options) -> None:
     except asyncio.CancelledError:
         worker.cancel()
         # After a second cancellation, the leases end in the background.
-        await asyncio.wait({running})
+        with shield_cleanup(math.inf):
+            await asyncio.wait({running})
         if worker.error is not None:
             log.error("the cancelled worker had failed: %r", worker.error, exc_info=worker.error)
         raise

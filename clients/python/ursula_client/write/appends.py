@@ -9,6 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 
 from ..transport import generation
+from ..transport.cancellation import shield_cleanup
 from ..transport.encoding import body_of
 from ..transport.errors import ConflictError
 from ..transport.media import is_json
@@ -77,16 +78,17 @@ class Appends:
         def is_selected(target: Target) -> bool:
             return target.bucket == bucket and selects(target.name)
 
-        # Tasks that the caller has just created come first.
-        await asyncio.sleep(0)
-        with self._locked():
-            conditional = [ended for ended, target in self._conditional.items() if is_selected(target)]
+        with shield_cleanup():
+            # Tasks that the caller has just created come first.
+            await asyncio.sleep(0)
+            with self._locked():
+                conditional = [ended for ended, target in self._conditional.items() if is_selected(target)]
 
-        for outbox in ending.unfinished(session):
-            if is_selected(outbox.target):
-                await outbox.wait_for_earlier()
-        for ended in conditional:
-            await asyncio.wrap_future(ended)
+            for outbox in ending.unfinished(session):
+                if is_selected(outbox.target):
+                    await outbox.wait_for_earlier()
+            for ended in conditional:
+                await asyncio.wrap_future(ended)
 
     async def store_if(self, target: Target, entry: Entry, offset: str) -> Stored:
         """Stores an entry if the stream ends at an offset."""

@@ -8,7 +8,7 @@ from typing import Any
 
 from ..transport.address import stream_path
 from ..transport.errors import ConflictError, UnavailableError, malformed
-from ..transport.session import Answer
+from ..transport.retries import Answer
 from .target import Target
 
 MERGE_PATCH = "application/merge-patch+json"

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Awaitable, Callable
 
 from ..transport import generation
-from ..transport.cancellation import LAST_ATTEMPT_SECONDS
+from ..transport.cancellation import LAST_ATTEMPT_SECONDS, shield_cleanup
 from ..transport.session import Session
 from . import losses
 from .outbox import Outbox, busy, reports
@@ -64,7 +64,8 @@ async def settle(outboxes: list[Outbox], seconds: float | None = None) -> None:
         return
     waiting = [asyncio.wrap_future(future) for future in futures.values()]
     try:
-        await asyncio.wait(waiting, timeout=seconds)
+        with shield_cleanup(seconds):
+            await asyncio.wait(waiting, timeout=seconds)
     finally:
         for outbox, future in futures.items():
             if future.cancel() and seconds is not None:

@@ -14,7 +14,8 @@ from ..transport.address import stream_path
 from ..transport.encoding import MISSING, Encoder
 from ..transport.errors import parsing
 from ..transport.media import JSON
-from ..transport.session import Answer, Attempts
+from ..transport.retries import Answer
+from ..transport.session import Attempts
 from ..transport.times import parse_time
 from .target import Target
 

@@ -1,1 +1,1 @@
-"""Detects silent connections: requests get a copy, and live readers reconnect. clients/testing has the rules."""
+"""Detects silent connections: requests get a copy, and live readers reconnect. docs/reference/libraries.md has the rules."""

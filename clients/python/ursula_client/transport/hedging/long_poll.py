@@ -1,4 +1,4 @@
-"""Starts a long poll again after evidence of a dead gateway. Its own silence proves nothing."""
+"""Starts the long poll of a worker again after evidence of a dead gateway. Its own silence proves nothing."""
 
 from __future__ import annotations
 
@@ -11,10 +11,7 @@ from .request import Outcome, Send
 
 
 def is_long_poll(method: str, target: str) -> bool:
-    if method == "POST":
-        return "/__ds/subscriptions/" in target and target.endswith("/wait")
-    # A second request from `now` would skip what has arrived in between.
-    return method == "GET" and "live=long-poll" in target and "offset=now" not in target
+    return method == "POST" and "/__ds/subscriptions/" in target and target.endswith("/wait")
 
 
 async def long_poll(policy: Policy, send: Send) -> Outcome:

@@ -23,7 +23,9 @@ LOAN_SECONDS = 1.0
 # A server that resumes after a pause may answer a copy first. The other connections get this time for their answers.
 GRACE_SECONDS = 0.1
 
-SLOW_READ = re.compile(r"/__ds/state/|[?&](live=long-poll|where=|contains=)")
+SLOW_READ = re.compile(r"/__ds/state/|[?&](where=|contains=)")
+# A second claim takes further leases, and a second undelete may bring back another stream of the name.
+UNSAFE_POST = re.compile(r"/__ds/(undelete/|subscriptions/[^/]+/claim$)")
 
 
 class Policy:
@@ -89,8 +91,19 @@ class Policy:
                 notify()
 
 
+def is_event_stream(target: str) -> bool:
+    """Such a request is a read, also if it is a POST with a long list of names."""
+    return "live=sse" in target
+
+
+def is_repeatable(method: str, target: str) -> bool:
+    return method != "POST" or not UNSAFE_POST.search(target)
+
+
 def allowance(method: str, target: str, headers: Mapping[str, str], body: bytes) -> float | None:
     """The seconds that a request adds to the hedge delay. None if it is unsafe to repeat, or often slow."""
+    if is_event_stream(target):
+        return 0.0
     if method == "POST":
         upload = len(body) / UPLOAD_BYTES_PER_SECOND
         if "producer-id" in headers:
@@ -105,6 +118,6 @@ def allowance(method: str, target: str, headers: Mapping[str, str], body: bytes)
         creates_stream = "content-type" in headers and "/snapshot/" not in target
         is_empty = not body and "stream-forked-from" not in headers
         return 0.0 if creates_stream and is_empty else None
-    if method in ("GET", "HEAD") and ("live=sse" in target or not SLOW_READ.search(target)):
+    if method in ("GET", "HEAD") and not SLOW_READ.search(target):
         return 0.0
     return None

@@ -126,7 +126,7 @@ class HedgedRequest(Watchdog):
         return max(transfer.latency - self._allowance, 0.0)
 
     def _sample(self, transfer: Transfer, outcome: Outcome) -> None:
-        if outcome.status:
+        if outcome.status and transfer.connection and not transfer.connection.has_slept:
             self._policy.note_latency(self._latency(transfer), monotonic())
 
 
