@@ -1,6 +1,8 @@
-// Tells a silent writer from a server that cannot be reached, for the readers of the framework modules.
+// How the readers of the framework modules meet a server that cannot be reached: they wait, and blame no writer for it.
 
 import { read } from "../read/reader.js"
+import { UrsulaError } from "../transport/errors.js"
+import type { Http } from "../transport/http.js"
 import { sources } from "../transport/sources.js"
 import { pause } from "../transport/waking.js"
 
@@ -11,6 +13,23 @@ const SLOW_MIN_MS = 1000
 const RETRY_MS = 2000
 /** The longest pause of a writer between two attempts. */
 const BACKOFF_MS = 5000
+
+/** The first load of a live reader. It has the whole patience, also in a client that has never had a response. */
+export async function loadPatiently<T>(stream: object, signal: AbortSignal, load: () => Promise<T>): Promise<T> {
+  const http = sources.get(stream)!.http as Http
+  const retries = http.retries(signal)
+  retries.isLive = true
+
+  for (let isFirst = true; ; isFirst = false) {
+    const hasPatience = http.hasResponded
+    try {
+      return await (isFirst ? load() : retries.warnDuring(load()))
+    } catch (error) {
+      if (hasPatience || !(error instanceof UrsulaError)) throw error
+      await retries.after(error)
+    }
+  }
+}
 
 /** A stream, and the offset up to which a reader has it. */
 interface Reading {

@@ -3,6 +3,7 @@
 import { EventType } from "@ag-ui/client"
 import type { BaseEvent, Message } from "@ag-ui/client"
 
+import { loadPatiently } from "../silence.js"
 import { isEnd, replaceMessages, runError } from "./events.js"
 import type { Thread } from "./thread.js"
 
@@ -29,7 +30,7 @@ export async function connect(reading: Reading): Promise<void> {
     hasSeen ||= events.length > 0
     reading.deliver(events.flatMap((event) => verified.pass(event)))
   }
-  await thread.catchUp(signal)
+  await loadPatiently(thread.stream, signal, () => thread.catchUp(signal))
   for (;;) {
     const { transcript } = thread
     if (hasSeen || transcript.isRunning || transcript.end) deliver(await introduction(thread, reading.threadId, messages))

@@ -4,9 +4,9 @@ import type { Ursula } from "../../client.js"
 import { isOneOf } from "../../transport/errors.js"
 import { pause } from "../../transport/waking.js"
 import { RUN_PATIENCE_MS } from "../../write/keepalive.js"
-import { SilenceWatch } from "../silence.js"
+import { SilenceWatch, loadPatiently } from "../silence.js"
 import { Log } from "./log.js"
-import type { ChatStream, Turn } from "./log.js"
+import type { ChatStream, OnEvent, Turn } from "./log.js"
 
 const RETRY_MS = 2000
 /** How far the clock of a page may be ahead of the server's before a new page takes a running answer for dead. */
@@ -68,10 +68,11 @@ export class Feed {
       let log: Log | undefined
       try {
         let storedAt = Date.now()
-        log = await Log.load(this.client, this.stream, signal, (event, { running }) => {
+        const onEvent: OnEvent = (event, { running }) => {
           storedAt = (event.kind === "data" && Number(event.time)) || storedAt
           if (running) this.#remember(running)
-        })
+        }
+        log = await loadPatiently(this.stream, signal, () => Log.load(this.client, this.stream, signal, onEvent))
         this.log = log
         this.failure = undefined
         // A new page cannot know of an earlier outage, which the backend may have waited out.

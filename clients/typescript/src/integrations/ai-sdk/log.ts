@@ -37,7 +37,7 @@ export type ChatRecord =
 
 export type ChatStream = Stream<ChatRecord, Saved>
 
-type OnEvent = (event: Event<ChatRecord, Saved>, log: Log) => void
+export type OnEvent = (event: Event<ChatRecord, Saved>, log: Log) => void
 
 export interface Turn {
   readonly id: string
