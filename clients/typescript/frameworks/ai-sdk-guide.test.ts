@@ -10,23 +10,8 @@ import { attributes } from "ursula-client/find"
 
 import { Browser, CHROMIUM, serve } from "../tests/lib/browser.js"
 import type { Page } from "../tests/lib/browser.js"
+import { TEXT, ask, gatedModel } from "./ai-sdk-page.js"
 import { Guide, Server, eventually, freePort } from "./harness.js"
-
-const TEXT = `Array.from(document.querySelectorAll("p"), (p) => p.innerText + "\\n").join("")`
-
-/** With this, answer number `n` waits before its last word until the stream `gate/n` is closed. */
-const gate = (url: string) => `((n, signal) => new TransformStream({ async transform(chunk, out) {
-  signal.onabort = () => console.log("aborted " + n)
-  if (chunk.delta === " order.") await (await fetch("${url}/v1/stream/gate/" + n + "?live=sse&offset=-1&missing=wait")).text()
-  out.enqueue(chunk)
-} }))(globalThis.answers = (globalThis.answers ?? 0) + 1, call.abortSignal)`
-
-async function ask(page: Page, question: string): Promise<void> {
-  await page.until(`document.querySelector("input")`)
-  await page.evaluate(`document.querySelector("input").focus()`)
-  await page.type(question)
-  await page.press("Enter")
-}
 
 test("ai-sdk: the guide in a browser", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, async (t) => {
   const server = await Server.start(t)
@@ -35,8 +20,7 @@ test("ai-sdk: the guide in a browser", { skip: CHROMIUM ? false : "there is no C
     "http://127.0.0.1:4437": server.url,
     "http://127.0.0.1:3000": `http://127.0.0.1:${port}`,
     'listen(3000, "127.0.0.1"': `listen(${port}, "127.0.0.1", () => console.log("listening")`,
-    "doStream: async ()": "doStream: async (call)",
-    "chunkDelayInMs: 300 })": `chunkDelayInMs: 1 }).pipeThrough(${gate(server.url)})`,
+    ...gatedModel(server.url),
     // Strict mode runs each effect twice.
     "import { useEffect }": "import { StrictMode, useEffect }",
     'createRoot(document.querySelector("main"))': '(globalThis.root = createRoot(document.querySelector("main")))',
