@@ -1,4 +1,4 @@
-// In Node, appends use `node:http` unless the program or a proxy needs `fetch`. Small servers stand for proxies.
+// In Node, appends and workers use `node:http` unless the program or a proxy needs `fetch`. Small servers stand for proxies.
 import assert from "node:assert/strict"
 import type { IncomingMessage, ServerResponse } from "node:http"
 import { buffer } from "node:stream/consumers"
@@ -38,6 +38,19 @@ test("appends use one connection, which does not keep the process alive", async 
   assert.deepEqual(senders(), ["http", "http"])
   assert.equal(requests[0]!.socket, requests[1]!.socket)
   assert.equal(requests[0]!.headers.authorization, "Bearer t")
+})
+
+test("the claims and waits of a worker hold no request of `fetch`, which needs twice the memory", async (t) => {
+  const noWork = JSON.stringify({ error: { code: "NO_PENDING_WORK", retry: "no" } })
+  const { url, requests, senders } = await serve(t, (response, number) => number === 1 && response.writeHead(409).end(noWork))
+  const stop = new AbortController()
+  const working = ursula(url).subscription("a").work(() => {}, { signal: stop.signal })
+
+  await eventually(() => requests.some((request) => request.url!.endsWith("/wait")))
+  stop.abort()
+  await working
+  assert.deepEqual(new Set(senders()), new Set(["http"]))
+  await eventually(() => requests.at(-1)!.socket.destroyed)
 })
 
 const CHANGES = {

@@ -1,17 +1,13 @@
 // One attempt of a request: its time limits, and its end. Sends nothing, and decides no retry.
 
 import { shared } from "./copies.js"
-import { unref } from "./runtime.js"
-import { WOKE, waking } from "./waking.js"
+import { endAtWaking, waking } from "./waking.js"
 
 /** A body that is silent for this time has lost its connection: event streams contain comments more often. */
 export const SILENCE_MS = 45_000
 
 /** The reason with which a live reader leaves a connection without heartbeats. It reconnects at once. */
 export const SILENT = shared("silent", () => new Error("the heartbeats have stopped"))
-
-/** A request that cannot be repeated gets this time after a sleep. Its connection may be alive. */
-const LAST_CHANCE_MS = 2500
 
 /** One attempt, which ends with its caller, in time, or when `abort` is called. */
 export class Connection {
@@ -38,11 +34,8 @@ export class Connection {
   }
 
   /** Ends the attempt when the process wakes. */
-  endAtWaking(isRepeatable = true): void {
-    if (this.signal.aborted) return
-
-    const end = () => this.abort(WOKE)
-    this.#unwatch = waking.watch(isRepeatable ? end : () => unref(setTimeout(end, LAST_CHANCE_MS)))
+  endAtWaking(isRepeatable?: boolean): void {
+    if (!this.signal.aborted) this.#unwatch = endAtWaking((reason) => this.abort(reason), isRepeatable)
   }
 
   abort(reason: unknown): void {

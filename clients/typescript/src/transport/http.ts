@@ -14,7 +14,7 @@ import type { Hedged, Sent } from "./hedge.js"
 import { IdleConnections } from "./idle.js"
 import { RENDER_ON_REQUEST } from "./nextjs.js"
 import { NodeHttp } from "./node-http.js"
-import type { Post, Reply } from "./node-http.js"
+import type { Reply } from "./node-http.js"
 import type { Pool } from "./node-pools.js"
 import { Redirects } from "./redirects.js"
 import { Retries, blamesGateway } from "./retries.js"
@@ -131,51 +131,34 @@ export class Http {
     }
   }
 
-  /** Sends appends once, and returns the successful response. */
-  post(path: string, post: Post): Promise<Reply> {
-    return this.#node?.canSend(post) ? this.#postWithNode(this.#node, path, post) : this.#postWithFetch(path, post)
-  }
+  /** Sends a frequent `POST` once, and returns the successful response. Node has a cheaper way for it than `fetch`. */
+  async post(path: string, post: Request): Promise<Reply> {
+    const request = { ...post, method: "POST" }
+    const reply = this.#node?.canSend(request) ? await this.#postWithNode(this.#node, path, request) : undefined
+    if (reply && !reply.needsFetch) return reply
 
-  async #postWithFetch(path: string, post: Post): Promise<Reply> {
-    const { status, headers, body } = await this.attempt(path, { ...post, method: "POST", isHedged: true })
+    const { status, headers, body } = await this.attempt(path, request)
     return { status, headers: Object.fromEntries(headers), text: new TextDecoder().decode(body) }
   }
 
-  async #postWithNode(node: NodeHttp, path: string, post: Post): Promise<Reply> {
+  async #postWithNode(node: NodeHttp, path: string, request: Request): Promise<Reply> {
     const { root, streams } = this.address.known ?? (await this.#resolve())
     const fullPath = root + streams + path
     const pendingToken = this.#tokens.get()
     const token = await pendingToken
     this.#noteRequest()
 
-    const check = (reply: Reply | undefined) => {
-      if (!reply) return undefined
-      this.hasResponded = true
-      if (reply.status < 300) return reply
+    const check = (reply: Reply) => {
+      this.#noteResponse()
+      if (reply.status < 300 || reply.needsFetch) return reply
       if (reply.status === 401) this.#tokens.forget(pendingToken)
-      throw explained(reply.status, new Headers(reply.headers), reply.text, fullPath, post)
+      throw explained(reply.status, new Headers(reply.headers), reply.text, fullPath, request)
     }
     const send = (pool = node.pools.usual) => {
-      const { result, cancel } = node.post(fullPath, post, token, limitMs(post), pool)
+      const { result, cancel } = node.post(fullPath, request, token, limitMs(request), pool)
       return { result: result.then(check).catch((cause) => this.#fail(cause, pool)), cancel }
     }
-    const reply = await this.#hedgeChange({ send, extraMs: extraMsOf(post), signal: post.signal }, post)
-    return reply ?? this.#postWithFetch(path, post)
-  }
-
-  /** After a copy, no error proves that the change was not applied. */
-  async #hedgeChange<R>(hedged: Hedged<R>, { onCopy }: Request): Promise<R> {
-    let wasCopied = false
-    const send = (pool: Pool | undefined, isCopy: boolean) => {
-      wasCopied = isCopy
-      if (isCopy) onCopy?.()
-      return hedged.send(pool, isCopy)
-    }
-    try {
-      return await hedge({ ...hedged, send }, this.policy, this.#node?.pools)
-    } catch (error) {
-      throw wasCopied && error instanceof UrsulaError ? amended(error, { mayBeApplied: true }) : error
-    }
+    return this.#dispatch(request, send, request.signal)
   }
 
   /** Throws the error of an attempt, and leads the next one away from a gateway that cannot serve. */
@@ -237,10 +220,9 @@ export class Http {
     if (token) headers.set("authorization", `Bearer ${token}`)
 
     this.#noteRequest()
-    const isHedged = request.isHedged ?? isRead(request)
     // After mere idleness, a hedged request is its own first probe.
     const { suspicion } = this.#idle
-    if (suspicion === "sleep" || (suspicion && !isHedged)) await connection.during(this.#probe())
+    if (suspicion === "sleep" || (suspicion && !isHedged(request))) await connection.during(this.#probe())
     connection.endAtWaking(request.isRepeatable)
 
     const init: RequestInit = { method, headers, body: body as BodyInit }
@@ -250,9 +232,8 @@ export class Http {
     const onResponse = watch(origin, connection, isLive)
     const check = async (response: Response) => {
       onResponse()
-      this.#idle.onResponse()
+      this.#noteResponse()
       this.streaming.note(response, method === "GET" || request.isRead === true)
-      this.hasResponded = true
       if (response.ok) return response
       const text = await response.text()
       if (response.status === 401) this.forget(connection)
@@ -280,15 +261,27 @@ export class Http {
   }
 
   /** Hedges a request if it allows that. */
-  #dispatch(request: Request, send: Hedged<Response>["send"], signal: AbortSignal): Promise<Response> {
-    const { method = "GET", silentSince } = request
+  async #dispatch<R extends { status: number }>(request: Request, send: Hedged<R>["send"], signal?: AbortSignal): Promise<R> {
     const pools = this.#node?.pools
     if (request.isLongPoll) return longPoll(() => send(pools?.usual, false), this.policy)
-    if (!(request.isHedged ?? isRead(request))) return send(pools?.usual, false).result
-    const hedged: Hedged<Response> = { send, extraMs: extraMsOf(request), signal, silentSince }
+    if (!isHedged(request)) return send(pools?.usual, false).result
+
+    let wasCopied = false
+    const sendAndNote = (pool: Pool | undefined, isCopy: boolean) => {
+      wasCopied = isCopy
+      if (isCopy) request.onCopy?.()
+      return send(pool, isCopy)
+    }
+    const hedged: Hedged<R> = { send: sendAndNote, extraMs: extraMsOf(request), signal, silentSince: request.silentSince }
     // The other copy may have created what this one has found.
-    if (method === "PUT") hedged.isTentative = ({ status }) => status !== 201
-    return isRead(request) ? hedge(hedged, this.policy, pools) : this.#hedgeChange(hedged, request)
+    if (request.method === "PUT") hedged.isTentative = ({ status }) => status !== 201
+
+    try {
+      return await hedge(hedged, this.policy, pools)
+    } catch (error) {
+      // After a copy, no error proves that a change was not applied.
+      throw wasCopied && !isRead(request) && error instanceof UrsulaError ? amended(error, { mayBeApplied: true }) : error
+    }
   }
 
   async #fetchOnce(url: string, init: RequestInit, isRead: boolean, pool: Pool | undefined): Promise<Response> {
@@ -308,10 +301,15 @@ export class Http {
     if (pools || isolatesRequests()) this.#idle.suspicion = undefined
   }
 
+  #noteResponse(): void {
+    this.hasResponded = true
+    this.#idle.onResponse()
+  }
+
   #probe(): Promise<void> {
-    const { origin, known } = this.address
+    const url = `${this.address.origin}${this.address.known?.root ?? ""}/health`
     const send = async (signal: AbortSignal) => {
-      const response = await this.#fetchOnce(`${origin}${known?.root ?? ""}/health`, { method: "GET", cache: "no-store", signal }, true, undefined)
+      const response = await (this.options.fetch ?? fetch)(url, { method: "GET", cache: "no-store", signal })
       // Only then is the connection free.
       await response.arrayBuffer()
     }
@@ -331,6 +329,10 @@ export class Http {
 
 function isRead({ method = "GET", isRead = false }: Request): boolean {
   return isRead || method === "GET" || method === "HEAD"
+}
+
+function isHedged(request: Request): boolean {
+  return request.isHedged ?? isRead(request)
 }
 
 /** The time until the response to a request. */

@@ -1,5 +1,6 @@
-// Sends appends with `node:http`, which needs far less time than the `fetch` of Node. Decides no retry.
+// Sends appends and the requests of workers with `node:http`. Decides no retry.
 //
+// The `fetch` of Node needs far more time and memory: docs/adr/0056-writers-share-requests.md has the figures.
 // It imports no module of Node, so every bundler and runtime can load it. It leaves all that is unusual to `fetch`.
 
 import { shared } from "./copies.js"
@@ -8,22 +9,23 @@ import { Pools } from "./node-pools.js"
 import type { AgentClass, Pool } from "./node-pools.js"
 import { keepsMethod } from "./redirects.js"
 import { builtin } from "./runtime.js"
-import { WOKE, waking } from "./waking.js"
+import { endAtWaking } from "./waking.js"
 
-/** A request with one append or many. A second copy has no effect. */
-export interface Post {
+/** What this file needs of a request. */
+interface Post {
+  headers?: Record<string, string>
   body?: string | Uint8Array
   signal?: AbortSignal | undefined
-  extraMs?: number
-  onCopy?: () => void
-  headers: Record<string, string>
+  isRepeatable?: boolean
 }
 
-/** The complete response to it. The names of headers are in lower case. */
+/** A complete response. The names of headers are in lower case. */
 export interface Reply {
   status: number
   headers: Record<string, string>
   text: string
+  /** It is compressed, or a redirect to follow. Then this request and all later ones need `fetch`. */
+  needsFetch?: boolean
 }
 
 /** The parts of `node:http` and `node:https` that this file uses. The package compiles without the types of Node. */
@@ -80,7 +82,7 @@ export class NodeHttp {
   }
 
   /** Whether `fetch` would send the same request on the same route. A program can change that at any time. */
-  canSend({ headers }: Post): boolean {
+  canSend({ headers = {} }: Post): boolean {
     if (this.#needsFetch || !this.hasDefaultFetch()) return false
     return Object.values(headers).every((value) => /^[ -~]*$/.test(value))
   }
@@ -103,23 +105,29 @@ export class NodeHttp {
     return true
   }
 
-  /** The whole response. Nothing if it is compressed or a redirect to follow: then this and all later requests need `fetch`. */
-  post(path: string, post: Post, token: string | undefined, limitMs: number, pool: Pool): Sent<Reply | undefined> {
+  post(path: string, post: Post, token: string | undefined, limitMs: number, pool: Pool): Sent<Reply> {
     const { body, signal } = post
     // Firewalls often refuse a request without a user agent.
-    const headers: Post["headers"] = { "user-agent": "node", "accept-encoding": "identity", ...post.headers }
+    const headers: Record<string, string> = { "user-agent": "node", "accept-encoding": "identity", ...post.headers }
     if (token) headers["authorization"] = `Bearer ${token}`
     const agent = pool.agent(this.#module.Agent)
-    const options = { method: "POST", host: this.#host, port: this.#port, path, headers, agent, signal }
+    const options = { method: "POST", host: this.#host, port: this.#port, path, headers, agent }
+
     let cancel: ((reason: null) => void) | undefined
-    const result = new Promise<Reply | undefined>((resolve, reject) => {
+    const result = new Promise<Reply>((resolve, reject) => {
       signal?.throwIfAborted()
-      const fail = (error: unknown) => {
+      const release = () => {
         clearTimeout(timer)
         unwatch()
+        signal?.removeEventListener("abort", abort)
+      }
+      const fail = (error: unknown) => {
+        release()
         request.destroy()
         reject(error)
       }
+      const abort = () => fail(signal?.reason)
+
       const request = this.#module.request(options, (response) => {
         pool.address = response.socket.remoteAddress
         let text = ""
@@ -127,29 +135,30 @@ export class NodeHttp {
         response.on("data", (part) => (text += part))
         response.on("error", fail)
         response.on("end", () => {
-          clearTimeout(timer)
-          unwatch()
+          release()
           // A proxy can refuse a body, and never read its rest.
           if (!request.writableFinished) request.destroy()
           resolve(this.#replyOf(response, text))
         })
       })
+      request.on("error", fail)
+      request.end(body)
+
       let timer = setTimeout(() => {
         if (request.socket?.connecting) fail(Object.assign(new Error("no connection"), { code: "CONNECT_TIMEOUT" }))
         else timer = setTimeout(() => fail(new Error(`nothing within ${limitMs / 1000} s`)), limitMs - CONNECT_MS)
       }, CONNECT_MS)
-      const unwatch = waking.watch(() => fail(WOKE))
-      request.on("error", fail)
-      request.end(body)
+      const unwatch = endAtWaking(fail, post.isRepeatable)
+      signal?.addEventListener("abort", abort)
       cancel = fail
     })
     return { result, cancel: () => cancel?.(null) }
   }
 
-  #replyOf({ statusCode: status, headers }: Incoming, text: string): Reply | undefined {
-    if (!keepsMethod(status) && !headers["content-encoding"]) return { status, headers, text }
-    this.#needsFetch = true
-    return undefined
+  #replyOf({ statusCode: status, headers }: Incoming, text: string): Reply {
+    const needsFetch = keepsMethod(status) || "content-encoding" in headers
+    this.#needsFetch ||= needsFetch
+    return { status, headers, text, needsFetch }
   }
 }
 

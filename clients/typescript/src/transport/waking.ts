@@ -19,6 +19,8 @@ const SLOW_SLEEP_MS = 30_000
 const HIDDEN_SLEEP_MS = 90_000
 /** Responses that have arrived during the sleep are read first. */
 const SETTLE_MS = 50
+/** A request that cannot be repeated gets this time after a sleep. Its connection may be alive. */
+const LAST_CHANCE_MS = 2500
 
 /** The reason with which an attempt from before a sleep ends. */
 export const WOKE = shared("woke", () => new Error("the connection is from before a sleep, or from another network"))
@@ -122,6 +124,20 @@ class Waking {
 }
 
 export const waking = shared("waking", () => new Waking())
+
+/** Ends an attempt when the process wakes, unless the result was called before. */
+export function endAtWaking(end: (reason: Error) => void, isRepeatable = true): () => void {
+  let lastChance: ReturnType<typeof setTimeout> | undefined
+  const unwatch = waking.watch(() => {
+    if (isRepeatable) end(WOKE)
+    else lastChance = setTimeout(() => end(WOKE), LAST_CHANCE_MS)
+  })
+
+  return () => {
+    clearTimeout(lastChance)
+    unwatch()
+  }
+}
 
 /** Waits, but no longer than until the process wakes or is online again. */
 export function pause(ms: number, signal?: AbortSignal): Promise<void> {

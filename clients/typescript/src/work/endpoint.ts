@@ -1,8 +1,8 @@
 // The requests of a worker. Retries nothing.
 
 import { Alarm } from "../transport/alarm.js"
-import { JSON_TYPE } from "../transport/content.js"
-import { UrsulaError, isOneOf, lost, malformed } from "../transport/errors.js"
+import { JSON_TYPE, isJson } from "../transport/content.js"
+import { UrsulaError, foreign, isOneOf, lost, malformed } from "../transport/errors.js"
 import type { Http, Request } from "../transport/http.js"
 import { parseObject } from "../transport/json.js"
 
@@ -125,9 +125,9 @@ export class Endpoint {
   }
 
   async #post(action: string, content: object, request: Request = {}): Promise<any> {
-    const path = `${this.path}/${action}`
-    const { body } = await this.http.attempt(path, { ...request, ...jsonRequest("POST", content) })
-    return parseObject(body)
+    const { status, headers, text } = await this.http.post(`${this.path}/${action}`, { ...request, ...jsonRequest("POST", content) })
+    if (!isJson(headers["content-type"] ?? "")) throw foreign(status, new Headers(headers))
+    return parseObject(text)
   }
 }
 

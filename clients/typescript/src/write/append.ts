@@ -3,7 +3,8 @@
 import { defined, toBase64 } from "../transport/content.js"
 import { UrsulaError, amended, foreign, located, refusalOf } from "../transport/errors.js"
 import type { ErrorBody } from "../transport/errors.js"
-import type { Post, Reply } from "../transport/node-http.js"
+import type { Request } from "../transport/http.js"
+import type { Reply } from "../transport/node-http.js"
 
 /** The stream of an append. */
 export interface Destination {
@@ -82,7 +83,7 @@ export const LINES_MAX = 1000
 /** The server advises a greater epoch, which would fence the successor. */
 const FENCED = "another writer has taken over, so this one must stop"
 
-export function plainRequest({ author, epoch, seq, body, closes, ifMatch, signal }: Append): Post {
+export function plainRequest({ author, epoch, seq, body, closes, ifMatch, signal }: Append): Request {
   const headers: Record<string, string> = {
     "producer-id": author.id,
     "producer-epoch": String(epoch),
@@ -91,7 +92,7 @@ export function plainRequest({ author, epoch, seq, body, closes, ifMatch, signal
   if (body !== undefined) headers["content-type"] = author.stream.encoder.type
   if (closes) headers["stream-closed"] = "true"
   if (ifMatch) headers["if-match"] = `"${ifMatch}"`
-  return { headers, body, signal }
+  return { headers, body, signal, isHedged: true }
 }
 
 export function plainResult({ status, headers }: Reply): Appended {

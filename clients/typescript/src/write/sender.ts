@@ -287,7 +287,7 @@ class Queue {
       for (const delivery of deliveries) delivery.isUncertain = true
     }
     try {
-      const reply = await this.http.post(`/__ds/append${query}`, { headers, body, extraMs, onCopy })
+      const reply = await this.http.post(`/__ds/append${query}`, { headers, body, extraMs, onCopy, isHedged: true })
       for (const result of lineResults(reply)) results[result.line - 1] = result
     } catch (error) {
       this.#onFailure(deliveries, error)
