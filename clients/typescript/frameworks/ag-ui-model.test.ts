@@ -12,6 +12,7 @@ import type { ThreadState } from "ursula-client/ag-ui"
 import { clientView, sequence, shrink } from "./ag-ui-random.js"
 import { CLASSES, Scripted, answer, eventsOf, pushAgUiFold, say, texts } from "./ag-ui-script.js"
 import type { Loose } from "./ag-ui-script.js"
+import { Sleeper, otherUrsula } from "./faults.js"
 import { FAULTS, Proxy, Server, TRANSIENT, eventually, freshName, generator, seedsOf } from "./harness.js"
 
 async function start(t: TestContext): Promise<Server> {
@@ -130,17 +131,20 @@ test("threads stay apart, however agents, clones and ids of messages and runs ar
   }
 })
 
-test("agents that take turns, regenerate and clear through a faulty proxy keep one list of messages", async (t) => {
+test("agents that take turns, regenerate and clear through faults and sleeps keep one list of messages", async (t) => {
   const server = await start(t)
   const proxy = await Proxy.start(t, server.url)
+  const sleeper = await Sleeper.start(t, proxy.url)
   for (const seed of seedsOf(2)) {
     const random = generator(seed)
     const options = { prefix: seed % 2 ? "folded/" : "plain/", threadId: freshName() }
-    const open = () => new UrsulaAgent(ursula(proxy.url, { token: () => "any" }), { ...options, agent: new Scripted() })
+    const client = () => (random(2) === 0 ? ursula : otherUrsula)(sleeper.url, { token: () => "any" })
+    const open = () => new UrsulaAgent(client(), { ...options, agent: new Scripted() })
     const agents = [open(), open()]
     let [model, turns]: [string[], number] = [[], 0]
     for (let step = 0; step < 14; step++) {
       await proxy.fail(...[FAULTS, TRANSIENT].map((faults) => ({ ...faults[random(faults.length)]!, skip: random(4) })))
+      if (random(5) === 0) sleeper.sleepsAfter = 1 + random(12)
       const [n, action] = [random(2), random(10)]
       if (random(4) === 0) agents[n] = open()
       const agent = agents[n]!

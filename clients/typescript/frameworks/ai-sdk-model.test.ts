@@ -1,8 +1,9 @@
-// Random actions of three tabs on two backends, over a faulty network, against a list of lines.
+// Random actions of three tabs on two backends, over a faulty network and with sleeps, against a list of lines.
 import assert from "node:assert/strict"
 import { test } from "node:test"
 
 import { Backend, Tab, lines, shows } from "./ai-sdk-world.js"
+import { Sleeper, otherUrsula } from "./faults.js"
 import { Proxy, Server, TRANSIENT, eventually, generator, seedsOf } from "./harness.js"
 
 const STEPS = 20
@@ -13,8 +14,9 @@ for (const seed of seedsOf(2)) {
     const pick = <T>(items: T[]) => items[random(items.length)]!
     const server = await Server.start(t)
     const proxy = await Proxy.start(t, server.url)
-    const backends = [await Backend.start(t, proxy.url), await Backend.start(t, proxy.url)]
-    const open = () => new Tab(t, proxy.url, { api: pick(backends).api }, { id: "chat" })
+    const sleeper = await Sleeper.start(t, proxy.url)
+    const backends = [await Backend.start(t, sleeper.url), await Backend.start(t, otherUrsula(sleeper.url))]
+    const open = () => new Tab(t, pick([sleeper.url, otherUrsula(sleeper.url)]), { api: pick(backends).api }, { id: "chat" })
     const tabs = [open(), open(), open()]
     let model: string[] = []
     let isRunning = false
@@ -30,6 +32,7 @@ for (const seed of seedsOf(2)) {
 
     for (let step = 0; step < STEPS; step++) {
       await proxy.fail({ ...pick(TRANSIENT), method: pick(["POST", "POST", "GET", "PATCH"]), skip: random(3) })
+      if (random(5) === 0) sleeper.sleepsAfter = 1 + random(12)
       const n = random(tabs.length)
       const tab = tabs[n]!
       const text = `${pick(["hold", "ask"])} ${step}`

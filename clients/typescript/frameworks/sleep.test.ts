@@ -1,47 +1,37 @@
 // Chats of the AI SDK and of AG-UI in a page that loads while the server is down, and that sleeps. All their clients come from
 // another copy of the package, as in Next.js.
 import assert from "node:assert/strict"
-import { cpSync } from "node:fs"
-import { join } from "node:path"
 import { test } from "node:test"
 
-import type { Ursula } from "ursula-client"
 import { UrsulaAgent } from "ursula-client/ag-ui"
 
 import { Scripted, answer, eventsOf, gate, isPaused, say, texts } from "./ag-ui-script.js"
 import { Backend, Tab, question, shows } from "./ai-sdk-world.js"
-import { Relay, Server, eventually, suiteOwner, target } from "./harness.js"
+import { Sleeper, otherUrsula } from "./faults.js"
+import { Server, eventually, suiteOwner } from "./harness.js"
 
-const SLEEP_MS = 600_000
 const threadId = "thread"
 
 const server = await Server.start(suiteOwner())
 
-const copy = join(target, "second-copy")
-cpSync(join(target, "../node_modules/ursula-client"), copy, { recursive: true })
-const other: { ursula(url: string, options?: object): Ursula } = await import(join(copy, "dist/index.js"))
-
 test("a page waits for a server that is down, and goes on after ten minutes of sleep", async (t) => {
   const warnings = t.mock.method(console, "warn", () => {}).mock
-  const now = Date.now
-  let sleptMs = 0
-  t.mock.method(Date, "now", () => now() + sleptMs)
 
-  const backend = await Backend.start(t, other.ursula(server.url))
+  const backend = await Backend.start(t, otherUrsula(server.url))
   t.after(() => backend.chats.flush())
   await backend.chats.respond(question("chat", "hold"), backend.generate)
 
   const pause = gate()
-  const writer = new UrsulaAgent(other.ursula(server.url), { threadId, agent: new Scripted(answer(pause.wait)) })
+  const writer = new UrsulaAgent(otherUrsula(server.url), { threadId, agent: new Scripted(answer(pause.wait)) })
   const running = say(writer, "one")
   t.after(() => pause.open())
   t.after(() => running)
   await eventually(() => isPaused(writer))
 
-  let isDown = true
   let retries = 0
-  const relay = await Relay.start(t, server, { refuses: () => isDown })
-  const client = other.ursula(relay.url, { onRetry: () => (retries += 1) })
+  const sleeper = await Sleeper.start(t, server.url)
+  sleeper.isDown = true
+  const client = otherUrsula(sleeper.url, { onRetry: () => (retries += 1) })
   const tab = new Tab(t, client, { api: backend.api }, { id: "chat" })
   const reader = new UrsulaAgent(client, { threadId })
   t.after(() => reader.abortRun())
@@ -50,16 +40,15 @@ test("a page waits for a server that is down, and goes on after ten minutes of s
 
   // Each has waited for longer than the first request of a client does.
   await Promise.race([reading, eventually(() => warnings.callCount() === 2)])
-  sleptMs += SLEEP_MS
+  sleeper.sleep()
   const before = retries
   await Promise.race([reading, eventually(() => retries > before + 8)])
 
-  isDown = false
+  sleeper.isDown = false
   await shows([tab], ["hold", "re: hold"], "streaming")
   await eventually(() => isPaused(reader))
 
-  relay.silence()
-  sleptMs += SLEEP_MS
+  sleeper.sleep()
   backend.release()
   pause.open()
   await Promise.all([running, reading])

@@ -86,12 +86,14 @@ export class Transcript {
     if (this.loss) throw this.loss
     if (this.backlog.length === 0) return
 
-    for (let chunk; (chunk = this.backlog[0]); this.backlog.shift()) {
+    while (this.backlog.length > 0) {
+      const chunk = this.backlog[0]!
       if (chunk.error) throw chunk.error
 
       const added = await this.log.store(chunk)
       this.#hasNewMessage ||= added.some(isMessage)
       this.#isLive ||= chunk.isLive === true
+      this.backlog.shift()
     }
     release(this)
 
