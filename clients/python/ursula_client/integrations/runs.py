@@ -13,6 +13,7 @@ import hashlib
 import re
 import weakref
 from collections.abc import Callable, Collection, Coroutine, Mapping
+from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, Literal, TypeVar
 
@@ -20,7 +21,7 @@ from ..aio import AsyncUrsula
 from ..aio_stream import AsyncStream, Shared
 from ..read.descriptions import StreamDetails
 from ..sync import Ursula
-from ..transport.cancellation import shield_cleanup
+from ..transport.cancellation import LAST_ATTEMPT_SECONDS, shield_cleanup
 from ..transport.errors import NotFoundError, UrsulaError
 from ..transport.portal import portal
 from ..transport.session import IS_IN_RUN
@@ -204,7 +205,24 @@ class Connection:
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Waits for the result in any event loop. A cancellation reaches the coroutine."""
         with shield_cleanup():
-            return await asyncio.wrap_future(_context_of_run().run(portal.submit, work))
+            return await asyncio.wrap_future(self.submit(work))
+
+    async def run_with_last_attempt(self, work: Coroutine[Any, Any, T]) -> T:
+        """Like `run`, but a cancellation reaches the coroutine only after the short time that a cancelled writer has."""
+        running = asyncio.wrap_future(self.submit(work))
+        try:
+            with shield_cleanup():
+                return await asyncio.shield(running)
+        except asyncio.CancelledError:
+            with shield_cleanup():
+                await asyncio.wait([running], timeout=LAST_ATTEMPT_SECONDS)
+            raise
+        finally:
+            running.cancel()
+
+    def submit(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+        """Returns at once."""
+        return _context_of_run().run(portal.submit, work)
 
     def start(self, work: Coroutine[Any, Any, None]) -> None:
         """Returns at once. The coroutine reports its own errors."""

@@ -52,7 +52,8 @@ class UrsulaSessionStore(SessionStore):
     async def append(self, key: SessionKey, entries: list[SessionStoreEntry]) -> None:
         """Returns when the entries are stored, except those with a `uuid` that the transcript has."""
         if entries:
-            await self._connection.run(self._append(with_texts(key), list(entries)))
+            # The SDK does not repeat a batch whose append it has cancelled.
+            await self._connection.run_with_last_attempt(self._append(with_texts(key), list(entries)))
 
     async def load(self, key: SessionKey) -> list[SessionStoreEntry] | None:
         """All entries, or `None` if there are none."""

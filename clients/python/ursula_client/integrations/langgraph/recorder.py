@@ -68,9 +68,9 @@ class RecordedGraph(Pregel[Any, Any, Any, Any]):
 
     def stream(self, input: Any, config: RunnableConfig | None = None, **options: Any) -> Generator[Any, None, None]:
         run, given = self._run(input, config)
-        self._connection.call(run.begin(given))
-        run.open()
+        run.open(given)
         try:
+            self._connection.call(run.begun())
             chunks = self.graph.stream(input, with_listener(config, run.listener), **options)
             with closing(cast(Generator[Any, None, None], chunks)) as chunks:
                 for chunk in chunks:
@@ -84,9 +84,9 @@ class RecordedGraph(Pregel[Any, Any, Any, Any]):
 
     async def astream(self, input: Any, config: RunnableConfig | None = None, **options: Any) -> AsyncGenerator[Any, None]:
         run, given = self._run(input, config)
-        await self._connection.run(run.begin(given))
-        run.open()
+        run.open(given)
         try:
+            await self._connection.run(run.begun())
             chunks = self.graph.astream(input, with_listener(config, run.listener), **options)
             async with aclosing(cast(AsyncGenerator[Any, None], chunks)) as chunks:
                 async for chunk in chunks:

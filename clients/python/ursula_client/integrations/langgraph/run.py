@@ -50,8 +50,16 @@ class Run:
         """Known once the run has begun."""
         return self._connection.client.bucket
 
-    async def begin(self, given: Sequence[BaseMessage]) -> None:
-        """Runs in the library's event loop."""
+    def open(self, given: Sequence[BaseMessage]) -> None:
+        """Begins to store the start. From now on the run gets an end: from its caller, at the end of the program, or from the server."""
+        self._begun = self._connection.submit(self._begin(given))
+        OPEN.add(self)
+
+    async def begun(self) -> None:
+        """Runs in the library's event loop. A cancellation ends only the wait, or the stream could stay `running` without an end."""
+        await asyncio.shield(asyncio.wrap_future(self._begun))
+
+    async def _begin(self, given: Sequence[BaseMessage]) -> None:
         records = self._encode(self._translator.begin(given))
         count = len(records) if sum(len(record) + 1 for record in records) <= BATCH_BYTES else 1
         try:
@@ -63,13 +71,6 @@ class Run:
             await runs.label(self._stream, self._attributes, ["run"])
         except UrsulaError as error:
             log.warning("the run in %s is recorded, but its attributes may be incomplete: %s", self._stream.name, error)
-
-    def open(self) -> None:
-        """From now on the run gets an end: from its caller, at the end of the program, or from the server."""
-        OPEN.add(self)
-        self._connection.start(self._keep_alive())
-
-    async def _keep_alive(self) -> None:
         liveness.begin(self._stream, self._attributes.get("run"), weakref.ref(self))
 
     def keep_up(self) -> concurrent.futures.Future[str] | None:
@@ -104,6 +105,12 @@ class Run:
         return self._ended
 
     async def _end(self, error: BaseException | None) -> None:
+        try:
+            await self.begun()
+        except Exception:
+            # The graph has not run, and the stream may be that of an earlier run.
+            return
+
         try:
             await self._finish(self.listener.end(error))
         except Exception as failure:

@@ -13,6 +13,7 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Any, TypeVar
 
 from ...transport import generation
+from ...transport.cancellation import shield_cleanup
 from .. import runs
 from .thread import Thread
 from .values import Codec
@@ -119,4 +120,5 @@ def workers(process: int) -> ThreadPoolExecutor:
 
 async def in_worker(call: Callable[[], T]) -> T:
     """A cancellation ends the wait, but not the call."""
-    return await asyncio.get_running_loop().run_in_executor(workers(generation.current), contextvars.copy_context().run, call)
+    with shield_cleanup():
+        return await asyncio.get_running_loop().run_in_executor(workers(generation.current), contextvars.copy_context().run, call)

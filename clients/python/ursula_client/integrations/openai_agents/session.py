@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Coroutine, Mapping
 from typing import Any, TypeVar
 
+import anyio
 from agents import TResponseInputItem
 from agents.memory import SessionABC, SessionSettings, coerce_session_settings, resolve_session_limit
 from agents.memory.session import _CompactionSnapshot, await_session_mutation
@@ -109,8 +110,11 @@ class UrsulaSession(SessionABC):
         """The SDK expects that a change has ended when a cancellation reaches its caller."""
         task = asyncio.ensure_future(self._connection.run(work))
         try:
-            return await await_session_mutation(task)
+            # AnyIO would cancel the SDK's wait again in each turn of the event loop.
+            with anyio.CancelScope(shield=True):
+                await await_session_mutation(task)
         except asyncio.CancelledError:
             if task.done() and not task.cancelled() and (error := task.exception()):
                 log.error("a cancelled change of the session %s has failed: %s", self.stream_name, error)
             raise
+        return task.result()

@@ -15,6 +15,7 @@ from typing import Any
 
 from ...aio_stream import AsyncStream
 from ...transport import generation
+from ...transport.cancellation import shield_cleanup
 from ...transport.errors import UnavailableError, UrsulaError, log
 from ...write import ending
 from ...write.losses import Loss
@@ -247,7 +248,8 @@ class Spool:
 
 async def _wait_for(batches: list[Batch]) -> None:
     if batches:
-        await asyncio.wait([asyncio.wrap_future(batch.done) for batch in batches])
+        with shield_cleanup():
+            await asyncio.wait([asyncio.wrap_future(batch.done) for batch in batches])
 
 
 _spools: weakref.WeakSet[Spool] = weakref.WeakSet()
