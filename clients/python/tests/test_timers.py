@@ -8,15 +8,16 @@ import math
 import signal
 from contextlib import ExitStack, suppress
 from datetime import datetime, timedelta, timezone
+from functools import partial
 from typing import Any
 from unittest import mock
 
 from ursula_client import MISSING, AsyncUrsula, ClosedError, NotFoundError, Stream, UnavailableError, UnsupportedError, Ursula, UrsulaError
 from ursula_client.integrations import runs
-from ursula_client.transport import session
+from ursula_client.transport import session, waking
 from ursula_client.write import keepalive
 
-from .support import ServerTest, data_of, eventually, refusal
+from .support import Clocks, ServerTest, data_of, eventually, refusal
 
 HOUR = 3600
 TIMERS = "/__ds/timers/"
@@ -176,6 +177,23 @@ class Writers(ServerTest):
                     writer.finish("last")
 
             self.assertEqual((ids(stream), stream.attributes().data, stream.info().is_closed), ([], before, finishes))
+
+    def test_a_writer_takes_back_the_mark_as_soon_as_it_wakes(self) -> None:
+        clocks = Clocks(self)
+        for is_suspended in (False, True):
+            stream = self.stream()
+            stream.create(attributes={"status": "running"})
+            with (
+                mock.patch.object(keepalive, "RENEWALS", 1),
+                mock.patch.object(keepalive, "Pause", wraps=waking.Pause) as pause,
+                stream.writer(abandon_after=HOUR),
+            ):
+                stream.set_timer("alive", after=0, attributes=keepalive.ABANDONED)
+                eventually(lambda: pause.called)
+                clocks.sleep(is_suspended)
+
+                eventually(partial(ids, stream))
+                self.assertEqual(stream.attributes().data, {"status": "running"})
 
     def test_an_orderly_end_cancels_the_timer(self) -> None:
         stream = self.stream("text/plain")

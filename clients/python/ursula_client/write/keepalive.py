@@ -14,17 +14,16 @@ import time
 import weakref
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Future
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from ..transport.cancellation import shield_cleanup
 from ..transport.encoding import Encoder
 from ..transport.errors import NotFoundError, UnavailableError, UrsulaError, log
 from ..transport.media import is_json
 from ..transport.portal import portal
 from ..transport.retries import Failure
 from ..transport.session import Attempts
+from ..transport.waking import Pause
 from . import attributes, producer, timers
 from .outbox import Outbox
 from .target import Target
@@ -109,9 +108,10 @@ class Keepalive:
                 return
 
     async def _pause(self, seconds: float) -> bool:
-        """Returns whether to go on."""
-        with suppress(asyncio.TimeoutError):
-            await asyncio.wait_for(self._stopped.wait(), seconds)
+        """Returns whether to go on. A sleep of the process ends it, because the timer may have fired."""
+        stopping = asyncio.create_task(self._stopped.wait())
+        await Pause().wait(seconds, stopping)
+        stopping.cancel()
         return not self.is_stopped and self._is_needed()
 
     def _note_failure(self, error: UrsulaError) -> None:
@@ -231,8 +231,7 @@ class WriterKeepalive(Keepalive):
     async def begun(self) -> None:
         """Returns when the timer has been set, or raises."""
         if not self._outbox.is_inherited:
-            with shield_cleanup():
-                await asyncio.wrap_future(self._begun)
+            await asyncio.wrap_future(self._begun)
 
     def stop(self) -> None:
         """Lets the timer fire."""
@@ -245,8 +244,7 @@ class WriterKeepalive(Keepalive):
         is_orderly = not self.has_ended and not self._outbox.is_inherited and self._is_needed()
         self.stop()
         if is_orderly:
-            with shield_cleanup():
-                await asyncio.wrap_future(portal.submit(self._cancel()))
+            await asyncio.wrap_future(portal.submit(self._cancel()))
 
     def _producer_headers(self) -> Mapping[str, str]:
         return self._outbox.producer.identity()
