@@ -11,7 +11,7 @@ import { checked } from "./read/reader.js"
 import { Stream } from "./stream.js"
 import type { RequestOptions } from "./stream.js"
 import { Subscription } from "./subscription.js"
-import { isOneOf } from "./transport/errors.js"
+import { ignoring } from "./transport/errors.js"
 import { Http } from "./transport/http.js"
 import type { ClientOptions } from "./transport/http.js"
 import { sources } from "./transport/sources.js"
@@ -76,12 +76,8 @@ export class Ursula {
 
   /** Deletes the bucket, if it exists. It must be empty. */
   async deleteBucket(): Promise<void> {
-    try {
-      await this.#http.remove("", { isBucket: true })
-    } catch (error) {
-      // An earlier attempt may have deleted it.
-      if (!isOneOf(error, ["bucket_not_found"])) throw error
-    }
+    // An earlier attempt may have deleted it.
+    await this.#http.remove("", { isBucket: true }).catch(ignoring("bucket_not_found"))
   }
 
   /** The deleted streams that the bucket keeps and whose names begin with `prefix`: an array if you await it, or one after the other. */

@@ -9,7 +9,7 @@ import type { FoldedOptions, FoldedState, SnapshotInfo, StoredSnapshot } from ".
 import { State } from "./read/state.js"
 import type { Fold, StateOptions } from "./read/state.js"
 import { JSON_TYPE, defined, isText } from "./transport/content.js"
-import { UrsulaError, foreign, isOneOf } from "./transport/errors.js"
+import { UrsulaError, foreign, ignoring, isOneOf } from "./transport/errors.js"
 import type { Http } from "./transport/http.js"
 import { toJson } from "./transport/json.js"
 import { START, end } from "./transport/position.js"
@@ -233,12 +233,9 @@ export class Stream<T = unknown, S = never> {
 
   /** Deletes the snapshot at an offset, if there is one. */
   async deleteSnapshot(offset: string, { ifMatch, signal }: SnapshotOptions = {}): Promise<void> {
-    try {
-      await this.#target.http.remove(this.#snapshotPath(offset), { headers: defined({ "if-match": ifMatch }), signal })
-    } catch (error) {
-      // An earlier attempt may have deleted it.
-      if (!isOneOf(error, ["snapshot_not_found"])) throw error
-    }
+    const request = { headers: defined({ "if-match": ifMatch }), signal }
+    // An earlier attempt may have deleted it.
+    await this.#target.http.remove(this.#snapshotPath(offset), request).catch(ignoring("snapshot_not_found"))
   }
 
   #snapshotPath(offset: string): string {

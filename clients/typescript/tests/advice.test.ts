@@ -28,7 +28,7 @@ suite("advice", () => {
     const proxy = await Proxy.start(t, server.url, "/streams")
     const warn = t.mock.method(console, "warn", () => {})
     const hints = () => warn.mock.calls.map((call) => String(call.arguments[0])).filter((text) => text.includes(bucket))
-    const events = follow(ursula(`${proxy.url}/streams/v1/stream`).stream(`${bucket}/hello`), { from: "now", contains: "default" })
+    const events = follow(ursula(`${proxy.url}/streams`).stream(`${bucket}/hello`), { from: "now", contains: "default" })
     const first = events.next()
 
     await eventually(() => hints().length > 0)

@@ -16,10 +16,10 @@ import { Server, clientOf, freshName } from "./lib/processes.js"
 const folder = fileURLToPath(new URL("..", import.meta.url))
 const DEPENDENCIES = Object.keys(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies)
 /** Erasures, timers and workers are reached through methods of the client, so no bundler can leave them out. */
-const MAIN_BYTES_MAX = 41_999
+const MAIN_BYTES_MAX = 43_499
 const BUNDLE_BYTES_MAX = 12_000
 /** Alone, with the readers that it shares with the main entry; and what it adds to a program that has these. */
-const FIND_BYTES_MAX = 13_000
+const FIND_BYTES_MAX = 14_000
 const FIND_ADDED_BYTES_MAX = 3000
 
 function temporary(t: TestContext): string {

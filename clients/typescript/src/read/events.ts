@@ -45,21 +45,11 @@ export interface RecordJson {
   bytes?: number
 }
 
-/** Parses a message. Returns nothing if the server does not know `format=records`, and has sent something else. */
-export function parseRecord(json: string, bigInts?: boolean): RecordJson | undefined {
-  try {
-    const record: RecordJson = parseJson(json, bigInts)
-    return typeof record?.next === "string" && typeof record.offset === "string" ? record : undefined
-  } catch {
-    return undefined
-  }
-}
-
 /** Parses what must be a message. @throws UrsulaError `malformed_response` */
 export function recordOf(json: string, bigInts?: boolean): RecordJson {
-  const record = parseRecord(json, bigInts)
-  if (!record) throw malformed(`${json.slice(0, 100)} instead of a message`)
-  return record
+  const record: RecordJson | null = parseJson(json, bigInts)
+  if (typeof record?.next === "string" && typeof record.offset === "string") return record
+  throw malformed(`${json.slice(0, 100)} instead of a message`)
 }
 
 export function message<T>({ offset, next, time, data, base64 }: RecordJson): Message<T> {

@@ -10,13 +10,13 @@ export class Events<E> implements AsyncIterableIterator<E> {
     this.#events = start(signal ? AbortSignal.any([signal, own]) : own)
   }
 
-  async next(): Promise<IteratorResult<E, void>> {
-    try {
-      const result = await this.#events.next()
-      if (!result.done) return result
-    } catch (error) {
-      if (!this.#stop.signal.aborted) throw error
-    }
+  next(): Promise<IteratorResult<E, void>> {
+    // Each message takes this path, and an `async` method would cost it two more promises.
+    return this.#events.next().then(withoutValue, this.#onError)
+  }
+
+  #onError = (error: unknown): IteratorResult<E, void> => {
+    if (!this.#stop.signal.aborted) throw error
     return { done: true, value: undefined }
   }
 
@@ -45,4 +45,9 @@ export class Content<E> extends Events<E> implements PromiseLike<E[]> {
     for await (const event of this) all.push(event)
     return all
   }
+}
+
+/** The result of a generator is no concern of a program. */
+function withoutValue<E>(result: IteratorResult<E, unknown>): IteratorResult<E, void> {
+  return result.done ? { done: true, value: undefined } : result
 }

@@ -1,7 +1,7 @@
 // The newest messages of a stream, from pages that go backwards.
 
 import type { RequestOptions, Stream } from "../stream.js"
-import { isOneOf, malformed } from "../transport/errors.js"
+import { ignoring, malformed } from "../transport/errors.js"
 import type { Answer } from "../transport/http.js"
 import type { Position } from "../transport/position.js"
 import type { Retries } from "../transport/retries.js"
@@ -44,25 +44,20 @@ export async function readLast<T>(
     retries.reset()
     return retries.run(() => http.attempt(target, { signal, isHedged: !filter }, retries.connect()))
   }
-  let answer: Answer = await ask()
+  let answer: Answer | undefined = await ask()
   const next = checkStream(answer)
   const pages: Message<T>[][] = []
-  for (;;) {
+  while (answer) {
     const isLast = !hasMore(answer)
     const page = linesOf(answer.body).map((line) => message<T>(recordOf(line, http.options.bigInts)))
     if (page.length > 0) pages.push(page)
     left -= page.length
     if (isLast || left <= 0) break
-    const start = answer.headers.get("stream-start-offset")
+    const start: string | null = answer.headers.get("stream-start-offset")
     if (start === null || start === bound) throw malformed("a page that does not lead to an earlier one")
     bound = start
-    try {
-      answer = await ask()
-    } catch (error) {
-      // What lay before the last page was trimmed meanwhile.
-      if (isOneOf(error, ["offset_gone"])) break
-      throw error
-    }
+    // What lay before the last page may have been trimmed meanwhile.
+    answer = await ask().catch(ignoring("offset_gone"))
   }
   return { messages: pages.toReversed().flat(), next }
 }

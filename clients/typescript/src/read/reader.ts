@@ -1,7 +1,7 @@
 // Reads one stream, up to its tail or live. Continues after lost connections, restarts and trims.
 
 import type { Connection } from "../transport/connection.js"
-import { UrsulaError, foreign, isOneOf, malformed } from "../transport/errors.js"
+import { UrsulaError, foreign, ignoring, isOneOf, malformed } from "../transport/errors.js"
 import { parseObject } from "../transport/json.js"
 import { START, begin, end, isComparable, place, query, text } from "../transport/position.js"
 import type { Place, Position } from "../transport/position.js"
@@ -10,11 +10,12 @@ import { checkStream, describe, nextOffset } from "../transport/sources.js"
 import type { Source } from "../transport/sources.js"
 import { BUFFERED } from "../transport/streaming.js"
 import { pause } from "../transport/waking.js"
-import { message, parseRecord, recordOf } from "./events.js"
+import { message, recordOf } from "./events.js"
 import type { Event, RecordJson } from "./events.js"
 import { Lines } from "./lines.js"
 import { Live } from "./live.js"
 import { RAW_RECORDS, RawRecords } from "./raw-records.js"
+import { checkCount, linesOf } from "./requests.js"
 import { readSnapshot } from "./snapshots.js"
 
 /** Messages of one response. */
@@ -108,7 +109,7 @@ export async function* read<T, S>(
 ): AsyncGenerator<Event<T, S>, End, void> {
   const { http, path, bigInts = http.options.bigInts } = source
   const { signal, limit = Infinity } = options
-  if (!(limit >= 0) || Math.floor(limit) !== limit) throw new RangeError(`a limit is a whole number from 0, not ${limit}`)
+  checkCount("limit", limit, 0)
   cursor ??= new Cursor(options)
   let until = options.to === undefined ? undefined : end(options.to)
   const retries = http.retries(signal, patienceMs)
@@ -159,7 +160,8 @@ export async function* read<T, S>(
 /** The current offset of a place. */
 async function translate({ http, path }: Source, until: Place, signal?: AbortSignal): Promise<Place> {
   const answer = await http.send(`${path}?${query(until)}&format=records&limit=1`, { signal })
-  return place(parseRecord(new TextDecoder().decode(answer.body))?.offset ?? nextOffset(answer))
+  const [first] = linesOf(answer.body)
+  return place(first ? recordOf(first).offset : nextOffset(answer))
 }
 
 /** The offset after a page. Throws unless the page continues at the cursor. */
@@ -250,7 +252,9 @@ export async function* follow<T, S>(source: Source, options: FollowOptions): Asy
       // With `-1`, an event stream does not tell that the beginning was trimmed.
       const from = cursor.isAt("-1") ? `offset=${START}` : query(cursor.at)
       const missing = isWaiting && !needsStream ? "&missing=wait" : ""
-      const response = await live.open(`${path}?${from}&live=sse&format=records${missing}`, connection)
+      // The first folder of a name may be meant as a bucket.
+      const wantsHint = missing !== "" && path.includes("/", 1)
+      const response = await live.open(`${path}?${from}&live=sse&format=records${missing}`, connection, { wantsHint })
       if (response.status === 204) return
 
       for await (const events of live.events(response, connection)) {
@@ -303,21 +307,17 @@ async function* poll<T, S>(source: Source, cursor: Cursor, isWaiting: boolean, s
 
     // The response only tells that there is more. The next read also recovers from a trim.
     const target = `${path}?offset=${encodeURIComponent(next)}&live=long-poll&limit=1`
-    await http.send(target, { signal, isLive: true, isLongPoll: true, patienceMs: Infinity }).catch((error) => {
-      if (!isOneOf(error, ["offset_gone"])) throw error
-    })
+    await http.send(target, { signal, isLive: true, isLongPoll: true, patienceMs: Infinity }).catch(ignoring("offset_gone"))
   }
 }
 
 /** Resolves when the stream exists. All messages of a stream that was missing are new. */
 async function awaitStream({ http, path }: Source, cursor: Cursor, signal?: AbortSignal): Promise<void> {
   for (;;) {
-    try {
-      const offset = checkStream(await http.send(`${path}?offset=now`, { signal, patienceMs: Infinity }))
-      if (cursor.isAt("now")) cursor.at = place(offset)
+    const tail = await http.send(`${path}?offset=now`, { signal, patienceMs: Infinity }).then(checkStream).catch(ignoring(...MISSING))
+    if (tail !== undefined) {
+      if (cursor.isAt("now")) cursor.at = place(tail)
       return
-    } catch (error) {
-      if (!isOneOf(error, MISSING)) throw error
     }
 
     if (cursor.isAt("now")) cursor.rewind()

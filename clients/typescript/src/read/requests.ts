@@ -1,4 +1,4 @@
-// What the requests of `ursula-client/find` share: their arguments, and the proof that the server has understood them.
+// What the requests of readers, lists and searches share: their arguments, and the proof that the server has understood them.
 
 import { malformed } from "../transport/errors.js"
 import type { Requests } from "../transport/http.js"

@@ -1,6 +1,6 @@
 // Reads the snapshots of a stream, and the states that folds of the server compute.
 
-import { UrsulaError, foreign, isOneOf, malformed } from "../transport/errors.js"
+import { UrsulaError, foreign, ignoring, malformed } from "../transport/errors.js"
 import type { Answer } from "../transport/http.js"
 import { parseObject } from "../transport/json.js"
 import type { Place } from "../transport/position.js"
@@ -54,13 +54,8 @@ export async function readSnapshot<S>(
   signal?: AbortSignal,
 ): Promise<StoredSnapshot<S> | undefined> {
   const query = !before ? "" : "at" in before ? `?at=${before.at}` : `?before=${encodeURIComponent(before.offset)}`
-  try {
-    const answer = await source.http.send(`${source.path}/snapshot${query}`, { signal })
-    return { ...snapshotOf<S>(source, answer, "stream-snapshot-offset"), etag: answer.headers.get("etag") ?? "" }
-  } catch (error) {
-    if (isOneOf(error, ["snapshot_not_found"])) return undefined
-    throw error
-  }
+  const answer = await source.http.send(`${source.path}/snapshot${query}`, { signal }).catch(ignoring("snapshot_not_found"))
+  return answer && { ...snapshotOf<S>(source, answer, "stream-snapshot-offset"), etag: answer.headers.get("etag") ?? "" }
 }
 
 /** All snapshots, the oldest first. */

@@ -16,6 +16,8 @@ export class Connection {
   isSlow = false
   readonly #caller: AbortSignal | undefined
   #controller = new AbortController()
+  /** The calls of `during`. Each piece of a body has one, and a listener of the signal would cost more. */
+  readonly #waiting = new Set<(reason: unknown) => void>()
   #unwatch: (() => void) | undefined
 
   constructor(caller?: AbortSignal) {
@@ -41,16 +43,15 @@ export class Connection {
   abort(reason: unknown): void {
     this.#unwatch?.()
     this.#controller.abort(reason)
+    for (const reject of this.#waiting) reject(this.signal.reason)
   }
 
   /** The result of `work`, unless the connection ends first. */
   during<R>(work: Promise<R>): Promise<R> {
-    const { signal } = this
     return new Promise((resolve, reject) => {
-      const abort = () => reject(signal.reason)
-      if (signal.aborted) abort()
-      signal.addEventListener("abort", abort)
-      void work.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort))
+      if (this.signal.aborted) reject(this.signal.reason)
+      this.#waiting.add(reject)
+      void work.then(resolve, reject).then(() => this.#waiting.delete(reject))
     })
   }
 

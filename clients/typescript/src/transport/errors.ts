@@ -163,6 +163,14 @@ export function isOneOf(error: unknown, codes: string[]): error is UrsulaError {
   return error instanceof UrsulaError && codes.includes(error.code)
 }
 
+/** A handler for `catch`, for which an error with one of these codes is no result instead of a failure. */
+export function ignoring(...codes: string[]): (error: unknown) => undefined {
+  return (error) => {
+    if (isOneOf(error, codes)) return undefined
+    throw error
+  }
+}
+
 /** The error of a response that does not come from Ursula. */
 export function foreign(status: number, headers: Headers): UrsulaError {
   const location = headers.get("location")
@@ -181,6 +189,11 @@ function foreignText(status: number): string {
   if ([502, 503, 504].includes(status)) return `a proxy has reached no gateway, and answers with status ${status}`
   if ([414, 431].includes(status)) return `the request is too long for a proxy, which answers with status ${status}: raise its limit`
   return `the response with status ${status} does not come from Ursula: check the URL`
+}
+
+/** Throws unless a response has the status 204, which no page of a web server has. */
+export function checkNoContent({ status, headers }: { status: number; headers: Headers }): void {
+  if (status !== 204) throw foreign(status, headers)
 }
 
 /** The error of a change that `fetch` has taken elsewhere, or may have repeated as a GET. */

@@ -2,12 +2,12 @@
 //
 // Nearly every request of this library can be repeated: reads, creates, deletes, snapshots, and appends with producer headers.
 
-import { Address } from "./address.js"
+import { Address, PROTOCOL } from "./address.js"
 import type { Paths } from "./address.js"
 import { Connection } from "./connection.js"
 import { byteLength, headersOf } from "./content.js"
 import { shared } from "./copies.js"
-import { UrsulaError, amended, errorIn, foreign, located, lost, redirected, refusalOf, unsent } from "./errors.js"
+import { UrsulaError, amended, checkNoContent, errorIn, foreign, located, lost, redirected, refusalOf, unsent } from "./errors.js"
 import { HedgePolicy } from "./hedge-policy.js"
 import { hedge, longPoll } from "./hedge.js"
 import type { Hedged, Sent } from "./hedge.js"
@@ -67,6 +67,8 @@ export interface Request {
   patienceMs?: number | undefined
   /** The request concerns the bucket itself, which `/v1/stream` does not stand for. */
   isBucket?: boolean
+  /** It waits for a missing stream. Below `/v1/stream`, which names no bucket, the server then hints at another one. */
+  wantsHint?: boolean
   /** A `POST` that changes nothing. */
   isRead?: boolean
   /** A success has no body, and no header of the protocol. */
@@ -170,15 +172,17 @@ export class Http {
 
   /** Sends a `DELETE`. */
   async remove(path: string, request: Request = {}): Promise<void> {
-    const { status, headers } = await this.send(path, { ...request, method: "DELETE" })
-    if (status !== 204) throw foreign(status, headers)
+    checkNoContent(await this.send(path, { ...request, method: "DELETE" }))
   }
 
   /** Sends a request once. The body of the response lasts until the end of `connection`. */
   async open(path: string, request: Request, connection: Connection): Promise<Response> {
     const { address } = this
     const { root, bucket, streams } = address.known ?? (await connection.during(this.#resolve()))
-    const response = await this.#fetch(root + (request.isBucket ? bucket : streams) + path, request, connection)
+    let base = request.isBucket ? bucket : streams
+    if (request.wantsHint && !address.hasChosenBucket) base = PROTOCOL
+
+    const response = await this.#fetch(root + base + path, request, connection)
     const { status, headers } = response
     if (request.isEmpty && !headers.has("content-type")) return response
     // A web server can have a page for every path.

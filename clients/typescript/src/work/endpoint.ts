@@ -2,7 +2,7 @@
 
 import { Alarm } from "../transport/alarm.js"
 import { JSON_TYPE, isJson } from "../transport/content.js"
-import { UrsulaError, foreign, isOneOf, lost, malformed } from "../transport/errors.js"
+import { UrsulaError, foreign, ignoring, lost, malformed } from "../transport/errors.js"
 import type { Http, Request } from "../transport/http.js"
 import { parseObject } from "../transport/json.js"
 
@@ -65,14 +65,12 @@ export class Endpoint {
 
   /** The leases of up to so many streams; none if there is no work for this worker. */
   async claim(worker: string, streams: number): Promise<Claim[]> {
-    try {
-      const first = await this.#post("claim", { worker, pending_only: true, max_streams: streams }, { isRepeatable: false })
-      if (!Array.isArray(first.streams) || !(first.lease_ttl_ms > 0)) throw malformed("no claim")
-      return [first, ...(first.further ?? [])]
-    } catch (error) {
-      if (!isOneOf(error, ["ALREADY_CLAIMED", "NO_PENDING_WORK"])) throw error
-      return []
-    }
+    const content = { worker, pending_only: true, max_streams: streams }
+    const first = await this.#post("claim", content, { isRepeatable: false }).catch(ignoring("ALREADY_CLAIMED", "NO_PENDING_WORK"))
+    if (!first) return []
+
+    if (!Array.isArray(first.streams) || !(first.lease_ttl_ms > 0)) throw malformed("no claim")
+    return [first, ...(first.further ?? [])]
   }
 
   /** The result of a claim. Nothing if it is overdue, and a hedged request has looked for a working connection. */

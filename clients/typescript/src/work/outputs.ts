@@ -58,10 +58,9 @@ export class Outputs {
     await this.#writers.get(link.path)?.flush()
     if (this.#isClosed) throw ended()
     lease.check(link.path)
-    const { path } = sourceOf(http, link.path)
     const producer = { id: link.producer_id, epoch: lease.claim.generation }
     try {
-      await change({ http, path }, { producer, signal: lease.lost(link.path) })
+      await change(sourceOf(http, link.path), { producer, signal: lease.lost(link.path) })
     } catch (error) {
       if (isOneOf(error, ["producer_epoch_stale"])) lease.lose(error)
       throw error

@@ -4,7 +4,7 @@
 // condition names its writer, so an orderly end leaves the timer of a successor. See docs/adr/0071-timers.md.
 
 import { Connection } from "../transport/connection.js"
-import { UrsulaError, isOneOf } from "../transport/errors.js"
+import { UrsulaError, ignoring, isOneOf } from "../transport/errors.js"
 import type { Http } from "../transport/http.js"
 import { randomName, unref } from "../transport/runtime.js"
 import type { Source } from "../transport/sources.js"
@@ -114,11 +114,7 @@ export class Keepalive {
     if (!this.#mayBeSet) return
 
     const cancel = () => this.#end({ ...call, producer: this.options.producer?.() }, ending)
-    try {
-      await senderOf(this.source.http).pacers.timers.run(cancel)
-    } catch (error) {
-      if (!isOneOf(error, ENDED)) throw error
-    }
+    await senderOf(this.source.http).pacers.timers.run(cancel).catch(ignoring(...ENDED))
   }
 
   async #end(call: TimerCall, ending: Timer): Promise<void> {

@@ -8,10 +8,11 @@ import { UrsulaError, amended, malformed, withOutcome } from "../transport/error
 import { randomName } from "../transport/runtime.js"
 import { Author, LINES_MAX, LINE_LENGTH_MAX, creationOf } from "./append.js"
 import type { Append, Appended } from "./append.js"
+import { Batch, Deferred } from "./batch.js"
 import { REQUEST_BYTES_MAX } from "./encode.js"
 import type { Part } from "./encode.js"
 import type { Target } from "./target.js"
-import { Watched, acknowledge, hold, release, report } from "./unstored.js"
+import { acknowledge, hold, release, report } from "./unstored.js"
 
 const IN_FLIGHT_MAX = 4
 /** How long a message waits for others while a batch is in flight. */
@@ -63,50 +64,6 @@ export const BUFFER_BYTES = 64 << 20
 /** The refusals of the next batch which show that the stream has lost the earlier ones. */
 const REPLACED = ["stream_not_found", "producer_gap", "producer_epoch_start"]
 const NEW_WRITER = "the stream of this writer was deleted, has expired or was replaced: use a new writer"
-
-/** A promise that is settled from outside. It is never an unhandled rejection. */
-class Deferred<R> {
-  resolve!: (result: R) => void
-  #reject!: (reason: unknown) => void
-  readonly promise = new Watched<R>((resolve, reject) => {
-    this.resolve = resolve
-    this.#reject = reject
-  })
-
-  reject(reason: unknown): void {
-    this.promise.unwatched().catch(() => {})
-    this.#reject(reason)
-  }
-}
-
-/** What one append contains. */
-class Batch extends Deferred<string> {
-  readonly parts: (string | Uint8Array)[] = []
-  length = 0
-  /** The size of the body as JSON: a bracket, and each part with the comma or bracket after it. */
-  bytes = 1
-  /** The number of messages. */
-  count = 0
-  closes = false
-  /** Whether it is sent without waiting for more. */
-  isDue = false
-  isSent = false
-  failures = 0
-  /** Whether a failed attempt may have been applied. */
-  isUncertain = false
-  timer: unknown
-  next: Batch | undefined
-  /** The following batches that are sent in the same request. */
-  riders: Batch[] | undefined
-
-  constructor(
-    /** Counts all batches of the writer. */
-    readonly index: number,
-    readonly previous: Watched<string> | undefined,
-  ) {
-    super()
-  }
-}
 
 interface FailedAttempt {
   error: unknown

@@ -1,7 +1,7 @@
 // A stream that is written to: its encoding, and its creation with the settings of a handle.
 
 import { JSON_TYPE } from "../transport/content.js"
-import { isOneOf } from "../transport/errors.js"
+import { ignoring } from "../transport/errors.js"
 import type { Http } from "../transport/http.js"
 import { encodeName, nextOffset, sourceOf } from "../transport/sources.js"
 import type { Source } from "../transport/sources.js"
@@ -52,13 +52,8 @@ export class Target implements Source<Http> {
 
   /** Creates the stream, if its name is free. Returns whether it has these settings. */
   async create(signal?: AbortSignal): Promise<boolean> {
-    try {
-      await this.put({ ...this.options, type: this.encoder.type }, {}, signal)
-      return true
-    } catch (error) {
-      if (!isOneOf(error, ["stream_exists"])) throw error
-      return false
-    }
+    const isNew = await this.put({ ...this.options, type: this.encoder.type }, {}, signal).catch(ignoring("stream_exists"))
+    return isNew !== undefined
   }
 
   /** Returns whether the stream is new. `more` has the headers of a fork. */

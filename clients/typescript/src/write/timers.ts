@@ -1,7 +1,7 @@
 // The requests that set, cancel, renew and list the timers of a stream. Nothing here runs in the background.
 
 import { JSON_TYPE, defined } from "../transport/content.js"
-import { foreign, isOneOf, malformed } from "../transport/errors.js"
+import { checkNoContent, foreign, ignoring, malformed } from "../transport/errors.js"
 import type { Answer, Http, Request } from "../transport/http.js"
 import { parseObject, toJson } from "../transport/json.js"
 import { randomName } from "../transport/runtime.js"
@@ -76,13 +76,9 @@ export async function cancelTimer(source: Source<Http>, id: string, call: TimerC
 
 /** Returns false unless an idle timer with this id is pending. */
 export async function renewTimer(source: Source<Http>, id: string, call: TimerCall): Promise<boolean> {
-  try {
-    checkNoContent(await send(source, `?${query({ id: checkId(id) })}`, { method: "POST" }, call))
-    return true
-  } catch (error) {
-    if (isOneOf(error, ["timer_not_found"])) return false
-    throw error
-  }
+  const answer = await send(source, `?${query({ id: checkId(id) })}`, { method: "POST" }, call).catch(ignoring("timer_not_found"))
+  if (answer) checkNoContent(answer)
+  return answer !== undefined
 }
 
 export async function listTimers<T>(source: Source<Http>, call: TimerCall): Promise<TimerList<T>> {
@@ -137,8 +133,4 @@ function pendingTimer<T>({ due_at, idle_ms, ...others }: any): PendingTimer<T> {
 function checkId(id: string): string {
   if (typeof id !== "string") throw new TypeError("the id of a timer is a string")
   return id
-}
-
-function checkNoContent({ status, headers }: Answer): void {
-  if (status !== 204) throw foreign(status, headers)
 }

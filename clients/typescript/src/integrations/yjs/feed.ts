@@ -3,7 +3,7 @@
 import type { Ursula } from "../../client.js"
 import type { StreamEvent } from "../../read/many.js"
 import { shared } from "../../transport/copies.js"
-import { UrsulaError, isOneOf } from "../../transport/errors.js"
+import { UrsulaError, ignoring, isOneOf } from "../../transport/errors.js"
 import { pauseMs } from "../../transport/retries.js"
 import { pause } from "../../transport/waking.js"
 import type { Content } from "./messages.js"
@@ -37,10 +37,7 @@ async function followAlone(client: Ursula, follower: Follower, signal: AbortSign
   const names = { stream: stream.name, resume: "" }
   for (let failures = 0; ; failures += 1) {
     try {
-      const { next } = await stream.info({ signal }).catch((error) => {
-        if (!isOneOf(error, ["stream_not_found"])) throw error
-        return { next: "start" }
-      })
+      const { next = "start" } = (await stream.info({ signal }).catch(ignoring("stream_not_found"))) ?? {}
       follower.catchUp()
 
       for await (const message of stream.follow({ from: next, signal })) {

@@ -1,7 +1,7 @@
 // Finds the quickest complete way to read a document: the state of the fold `yjs`, a snapshot and what follows, or all messages.
 
 import type { Snapshot } from "../../read/events.js"
-import { isOneOf } from "../../transport/errors.js"
+import { ignoring } from "../../transport/errors.js"
 import { START } from "../../transport/position.js"
 import { incomplete, isDocument } from "./messages.js"
 import type { DocumentStream, Stored } from "./messages.js"
@@ -45,10 +45,7 @@ export async function readAfter(stream: DocumentStream, from: string, signal: Ab
 
 /** The document up to the tail, if the server folds it and publishes its snapshots. */
 export async function foldedState(stream: DocumentStream, signal: AbortSignal): Promise<Stored | undefined> {
-  const state = await stream.folded({ signal }).catch((error) => {
-    if (!isOneOf(error, ["fold_failed", "state_incomplete"])) throw error
-    return undefined
-  })
+  const state = await stream.folded({ signal }).catch(ignoring("fold_failed", "state_incomplete"))
   if (state?.version !== "yjs") return undefined
   // A fold neither continues from the snapshot of an editor nor replaces it.
   const type = await stream.snapshotType({ signal })
