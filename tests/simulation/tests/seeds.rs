@@ -149,6 +149,13 @@ fn passes_when_a_feed_resumes_at_a_follower_that_has_missed_a_compaction() {
     reach("--accident lagging-follower --load features,times", &["reads_of_deleted_packs"]);
 }
 
+/// About one seed in ten reaches this, when a restart of a node holds up the searches.
+#[test]
+#[ignore = "slow"]
+fn nightly_passes_when_the_low_watermark_moves_during_the_searches_of_a_claim() {
+    reach("--accident lagging-follower --load features,times", &["outdated_searches"]);
+}
+
 #[test]
 #[ignore = "slow"]
 fn passes_when_a_group_needs_an_unfit_node_as_its_leader() {
