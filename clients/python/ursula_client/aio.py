@@ -156,9 +156,7 @@ class AsyncUrsula:
             last: only this many matches of each stream, newest first. 1 finds the streams that have a match.
             limit: at most this many matches in all.
         """
-        query = finding.search_query(prefix, self._filter(filter), self._filter({"where": having}), join, last)
-        query += finding.times_query(at, until)
-        return flatten(finding.search(self._session, self._bucket_path(), query, checked_limit(limit)))
+        return flatten(self._search(prefix, filter, having, join, at, until, last, limit))
 
     def subscription(self, name: str) -> AsyncSubscription:
         """A subscription, to create it or to work for it."""
@@ -305,6 +303,13 @@ class AsyncUrsula:
 
     def _filter(self, options: Mapping[str, Any]) -> str:
         return filter_query(options, self._shared.encoder)
+
+    def _search(
+        self, prefix: str, filter: Filter, having: Where, join: str | None, at: Time, until: Time, last: int | None, limit: int | None
+    ) -> AsyncGenerator[builtins.list[Event], None]:
+        query = finding.search_query(prefix, self._filter(filter), self._filter({"where": having}), join, last)
+        query += finding.times_query(at, until)
+        return finding.search(self._session, self._bucket_path(), query, checked_limit(limit))
 
     def _names(self, prefix: str) -> AsyncGenerator[builtins.list[str], None]:
         return finding.names(self._session, self._bucket_path(), prefix)

@@ -13,8 +13,6 @@ from .admin.buckets import Ack, BucketOptions, BucketSettings
 from .admin.deletion import DeletedStream, EraseConditions, Erasure, SelectedStream
 from .admin.subscriptions import WAKE_STREAM, Start, SubscriptionInfo, SubscriptionOptions
 from .aio import AsyncSubscription, AsyncUrsula
-from .aio_stream import checked_limit
-from .read import finding
 from .read.descriptions import StreamDetails
 from .read.events import Event, Position, T
 from .read.filters import Filter, Where, texts
@@ -149,9 +147,7 @@ class Ursula:
             last: only this many matches of each stream, newest first. 1 finds the streams that have a match.
             limit: at most this many matches in all.
         """
-        query = finding.search_query(prefix, self._client._filter(filter), self._client._filter({"where": having}), join, last)
-        query += finding.times_query(at, until)
-        return portal.iterate(finding.search(self._client._session, self._client._bucket_path(), query, checked_limit(limit)))
+        return portal.iterate(self._client._search(prefix, filter, having, join, at, until, last, limit))
 
     def subscription(self, name: str) -> Subscription:
         """A subscription, to create it or to work for it."""

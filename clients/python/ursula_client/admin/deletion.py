@@ -10,6 +10,7 @@ from typing import Any, TypedDict
 from urllib.parse import quote
 
 from ..read.filters import filter_query
+from ..read.finding import listed
 from ..transport.address import stream_path
 from ..transport.encoding import Encoder
 from ..transport.errors import UnavailableError, UrsulaError, malformed, parsing
@@ -84,21 +85,12 @@ class Piece:
     next: str | None
 
 
-async def list_deleted(session: Session, bucket: str, prefix: str) -> AsyncGenerator[list[DeletedStream], None]:
-    after: str | None = None
-    while True:
-        page = (await session.ask("GET", f"{bucket}/__ds/deleted?{query(prefix=prefix, after=after)}")).json()
-        with parsing("list of deleted streams"):
-            streams = [
-                DeletedStream(s["name"], s["id"], s["content_type"], s["bytes"], parse_time(s["deleted_at"]), parse_time(s["kept_until"]))
-                for s in page["streams"]
-            ]
-            following = page.get("next")
-        if following is not None and (following == after or not isinstance(following, str)):
-            raise malformed("the list of deleted streams does not advance")
-        yield streams
-        if (after := following) is None:
-            return
+def list_deleted(session: Session, bucket: str, prefix: str) -> AsyncGenerator[list[DeletedStream], None]:
+    def stream_of(found: Mapping[str, Any]) -> DeletedStream:
+        times = parse_time(found["deleted_at"]), parse_time(found["kept_until"])
+        return DeletedStream(found["name"], found["id"], found["content_type"], found["bytes"], *times)
+
+    return listed(session, f"{bucket}/__ds/deleted?{query(prefix=prefix)}", "list of deleted streams", stream_of)
 
 
 async def undelete(session: Session, bucket: str, name: str, id: str | None, as_name: str | None) -> str:
@@ -178,20 +170,9 @@ async def erase_piece(session: Session, bucket: str, selector: str, previous: Pi
     return Piece(replace(erasure, streams=erased), erased, following)
 
 
-async def preview(session: Session, bucket: str, selector: str) -> AsyncGenerator[list[SelectedStream], None]:
-    after: str | None = None
-    while True:
-        target = f"{bucket}/__ds/erasures?{selector}&{query(limit=str(PAGE_STREAMS), after=after)}"
-        page = (await session.ask("GET", target)).json()
-        with parsing("preview of the erasure"):
-            streams = [SelectedStream(it["name"], it["deleted"], it.get("bucket")) for it in page["streams"]]
-            following = page.get("next")
-        yield streams
-        if following is None:
-            return
-        if following == after:
-            raise malformed("the preview does not advance")
-        after = following
+def preview(session: Session, bucket: str, selector: str) -> AsyncGenerator[list[SelectedStream], None]:
+    target = f"{bucket}/__ds/erasures?{selector}&limit={PAGE_STREAMS}"
+    return listed(session, target, "preview", lambda found: SelectedStream(found["name"], found["deleted"], found.get("bucket")))
 
 
 async def describe(session: Session, bucket: str, id: str) -> Erasure:

@@ -11,11 +11,11 @@ from typing import Any, Literal, TypedDict
 from ..read.filters import texts
 from ..transport.address import stream_path
 from ..transport.errors import NotFoundError, UrsulaError, parsing
+from ..transport.media import JSON_HEADERS
 from ..transport.retries import Answer
 from ..transport.session import Session
 from ..transport.times import from_text, seconds_of
 
-JSON_HEADERS = {"content-type": "application/json"}
 WAKE_STREAM = "wakes"
 WAKE_STREAM_HEADERS = {**JSON_HEADERS, "stream-retention-max-age": "3600"}
 ALREADY_EXISTS = "SUBSCRIPTION_ALREADY_EXISTS"

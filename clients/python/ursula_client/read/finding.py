@@ -6,11 +6,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Literal
+from operator import itemgetter
+from typing import Any, Literal, TypeVar
 from urllib.parse import quote
 
 from ..transport.errors import TrimmedError, malformed, parsing
@@ -26,7 +27,9 @@ from .filters import Filter, has_more
 LAST_MAX = 100_000
 LISTED_MAX = 1000
 MATCHES_MAX = 100_000
+LIST = "list of streams"
 
+S = TypeVar("S")
 Order = Literal["name", "recent"]
 Time = str | datetime | None
 
@@ -87,12 +90,8 @@ def before(offset: str) -> str:
     return f"&before={quote(offset, safe='')}"
 
 
-async def names(session: Session, bucket: str, prefix: str) -> AsyncGenerator[list[str], None]:
-    async with aclosing(pages(session, bucket, prefix, "")) as arriving:
-        async for page in arriving:
-            with parsing("list of streams"):
-                found = [stream["name"] for stream in page["streams"]]
-            yield found
+def names(session: Session, bucket: str, prefix: str) -> AsyncGenerator[list[str], None]:
+    return listed(session, list_target(bucket, prefix), LIST, itemgetter("name"), is_sorted=True)
 
 
 async def streams(
@@ -101,15 +100,16 @@ async def streams(
     if limit == 0:
         return
     # Only a list by activity can repeat a stream.
-    listed: set[str] = set()
+    seen: set[str] = set()
     size = "" if limit is None else f"&limit={min(limit, LISTED_MAX)}"
-    async with aclosing(pages(session, bucket, prefix, f"&order={quote(order, safe='')}{filter}{size}")) as arriving:
+    target = f"{list_target(bucket, prefix)}&order={quote(order, safe='')}{filter}{size}"
+    async with aclosing(pages(session, target, LIST)) as arriving:
         async for page in arriving:
-            with parsing("list of streams"):
-                entries = [entry for entry in page["streams"] if not (entry.get("maybe_repeated") and entry["name"] in listed)]
+            with parsing(LIST):
+                entries = [entry for entry in page["streams"] if not (entry.get("maybe_repeated") and entry["name"] in seen)]
                 found = [stream_details(entry) for entry in entries[:limit]]
             if order == "recent":
-                listed.update(stream.name for stream in found)
+                seen.update(stream.name for stream in found)
             yield found
             if limit is not None and (limit := limit - len(found)) == 0:
                 return
@@ -117,24 +117,36 @@ async def streams(
 
 async def folder(session: Session, bucket: str, prefix: str) -> Folder:
     found = Folder([], [])
-    async for page in pages(session, bucket, prefix, "&delimiter=%2F"):
-        with parsing("list of streams"):
+    async for page in pages(session, f"{list_target(bucket, prefix)}&delimiter=%2F", LIST):
+        with parsing(LIST):
             found.folders += page.get("folders", [])
             found.streams += map(stream_details, page["streams"])
     return found
 
 
-async def pages(session: Session, bucket: str, prefix: str, query: str) -> AsyncGenerator[dict[str, Any], None]:
-    """The responses to a list. With details, one can be empty before the end."""
+def list_target(bucket: str, prefix: str) -> str:
+    return f"{bucket}?list&prefix={quote(prefix, safe='')}"
+
+
+async def listed(
+    session: Session, target: str, what: str, stream_of: Callable[[Any], S], is_sorted: bool = False
+) -> AsyncGenerator[list[S], None]:
+    async with aclosing(pages(session, target, what, is_sorted)) as arriving:
+        async for page in arriving:
+            with parsing(what):
+                streams = list(map(stream_of, page["streams"]))
+            yield streams
+
+
+async def pages(session: Session, target: str, what: str, is_sorted: bool = False) -> AsyncGenerator[dict[str, Any], None]:
+    """The responses to a list, of which one can be empty before the end. Unless it is sorted by name, their `next` is opaque."""
     after: str | None = ""
     while after is not None:
-        target = f"{bucket}?list&prefix={quote(prefix, safe='')}{query}" + (f"&after={quote(after, safe='')}" if after else "")
-        page = (await session.ask("GET", target)).json()
-        with parsing("list of streams"):
+        page = (await session.ask("GET", target + (f"&after={quote(after, safe='')}" if after else ""))).json()
+        with parsing(what):
             following = page.get("next")
-            # In a list with details it can be opaque.
-            if following is not None and (not isinstance(following, str) or following == after or (not query and following < after)):
-                raise malformed("the list of streams does not advance")
+            if following is not None and (not isinstance(following, str) or following == after or (is_sorted and following < after)):
+                raise malformed(f"the {what} does not advance")
         yield page
         after = following
 

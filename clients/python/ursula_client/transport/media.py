@@ -9,6 +9,7 @@ from functools import lru_cache
 from typing import Any
 
 JSON = "application/json"
+JSON_HEADERS = {"content-type": JSON}
 
 
 def is_json(content_type: str) -> bool:

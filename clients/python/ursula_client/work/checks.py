@@ -7,8 +7,8 @@ import math
 from collections.abc import Callable
 
 from ..transport.hedging.watchdog import Watchdog
+from ..transport.media import JSON_HEADERS
 from ..transport.session import Session
-from .renewals import JSON_HEADERS
 
 # A worker is busy for this time after a job has begun or ended.
 BUSY_SECONDS = 3.0

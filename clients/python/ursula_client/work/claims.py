@@ -10,12 +10,12 @@ import time
 from collections.abc import Callable
 
 from ..transport.errors import UnavailableError, log, parsing
+from ..transport.media import JSON_HEADERS
 from ..transport.retries import Answer, Failure
 from ..transport.session import Attempts, Session
 from .checks import Checks, ClaimWatchdog
 from .lease import Lease
 from .options import Options
-from .renewals import JSON_HEADERS
 
 STREAMS_PER_CLAIM = 256
 # Another worker has the lease, or there is nothing to do.

@@ -10,6 +10,7 @@ from datetime import timedelta
 from typing import Any, Protocol
 
 from ..read.events import Event
+from ..read.state import compare
 from ..transport.encoding import Encoder
 from ..transport.times import seconds_of
 
@@ -122,16 +123,7 @@ def checked_interrupt(interrupt: Mapping[str, Any] | None, encoder: Encoder) -> 
 
 
 def has_fields(data: object, fields: Mapping[str, Any]) -> bool:
-    return all(isinstance(data, dict) and name in data and is_same(data[name], value) for name, value in fields.items())
-
-
-def is_same(left: object, right: object) -> bool:
-    """Equality of JSON values, for which `true` is not 1."""
-    if isinstance(left, dict) and isinstance(right, dict):
-        return len(left) == len(right) and has_fields(left, right)
-    if isinstance(left, list) and isinstance(right, list):
-        return len(left) == len(right) and all(map(is_same, left, right))
-    return left == right and isinstance(left, bool) == isinstance(right, bool)
+    return all(isinstance(data, dict) and name in data and not compare(data[name], value) for name, value in fields.items())
 
 
 def call_predicate(predicate: Callable[[Event], object], event: Event) -> bool:

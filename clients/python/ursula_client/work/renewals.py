@@ -7,11 +7,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from ..transport.errors import parsing
+from ..transport.media import JSON_HEADERS
 from ..transport.retries import Answer, Failure
 from ..transport.session import Session
 from .lease import Link, Report
-
-JSON_HEADERS = {"content-type": "application/json"}
 
 
 @dataclass(slots=True)

@@ -16,7 +16,7 @@ from ..transport.errors import parsing
 from ..transport.media import JSON
 from ..transport.retries import Answer
 from ..transport.session import Attempts
-from ..transport.times import parse_time
+from ..transport.times import parse_time, seconds_of
 from .target import Target
 
 Duration = float | timedelta
@@ -150,13 +150,11 @@ def definition(options: Mapping[str, Any], encoder: Encoder) -> bytes:
     return encoder.encode(JSON, fields)
 
 
-def milliseconds(name: str, duration: object) -> int:
+def milliseconds(name: str, duration: Duration) -> int:
     """Rounds up, so that no timer is early."""
-    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
-    if isinstance(seconds, bool) or not isinstance(seconds, (int, float)):
-        raise TypeError(f"{name} is a number of seconds or a timedelta, not {duration!r}")
-    if not 0 <= seconds < math.inf:
-        raise ValueError(f"{name} must be finite and not negative, so it cannot be {duration!r}")
+    seconds = seconds_of(name, duration)
+    if seconds < 0:
+        raise ValueError(f"{name} cannot be negative, as {duration!r} is")
     return math.ceil(round(seconds * 1000, 3))
 
 
