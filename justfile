@@ -82,7 +82,7 @@ bench *flags:
 # All figures of docs/reference/benchmarks.md, with a release build: `just bench-release --parts freezes`
 bench-release *flags:
     cargo build --release -p ursula
-    python3 -B bench/release.py {{ flags }}
+    .ci/python -B bench/release.py {{ flags }}
 
 # Install other servers and compare them with ours: `just bench-peers --rows in-memory,synced`, see bench/README.md
 bench-peers *flags:
@@ -95,7 +95,7 @@ bench-against revision *flags:
 # Run a script in bench/ with a release build: `just measure freezes`, see bench/README.md
 measure script *flags:
     cargo build --release -p ursula
-    python3 -B bench/{{ script }}.py {{ flags }}
+    .ci/python -B bench/{{ script }}.py {{ flags }}
 
 # Count the instructions for a token: `just instructions --top 20 --loads line`, or with `--cluster`; needs valgrind
 instructions *flags: (measure "instructions" flags)

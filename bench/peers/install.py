@@ -33,7 +33,7 @@ def backend(language: str) -> list[str | Path]:
         return ["node", ours / "typescript/target/bench-tokens.js", "--packages", folder]
     if not folder.exists():
         run(sys.executable, "-m", "venv", folder)
-        run(folder / "bin/pip", "install", "--quiet", *LIBRARIES[language])
+    run(folder / "bin/pip", "install", "--quiet", *LIBRARIES[language])
     return ["env", f"PYTHONPATH={ours / 'python'}", folder / "bin/python", "-B", Path(__file__).with_name("backend.py")]
 
 

@@ -26,7 +26,7 @@ NATS = PEERS / f"nats-{VERSIONS['nats-server']}" / "usr" / "sbin" / "nats-server
 ETCD_VERSION = "3.5.30"
 ETCD = PEERS / f"etcd-{ETCD_VERSION}" / "usr" / "bin" / "etcd"
 # Client libraries of Redis and NATS, from npm and PyPI.
-LIBRARIES = {"node": ("redis@6.4.0", "nats@2.29.3"), "python": ("redis[hiredis]==8.2.1", "nats-py==2.17.0")}
+LIBRARIES = {"node": ("redis@6.4.0", "nats@2.29.3"), "python": ("redis[hiredis]==8.2.1", "nats-py==2.17.0", "aiohttp==3.14.5")}
 
 DISCARD_SECONDS = 4
 

@@ -23,7 +23,10 @@ export const SOURCES = ["packages", "git", "checkout"]
  * @param {Record<string, string>} variables
  */
 export function startExample(t, example, source, variables) {
-  if (source === "checkout") return new Terminal(t, commandInRoot(example), join(INSTALLED, "checkout"), variables)
+  if (source === "checkout") {
+    const pip = { PATH: pathWithPython("bare"), PIP_NO_INDEX: "1", PIP_FIND_LINKS: join(INSTALLED, "packages-python") }
+    return new Terminal(t, commandInRoot(example), join(INSTALLED, "checkout"), { ...pip, ...variables })
+  }
 
   const folder = join(INSTALLED, `${source}-${example}`)
   return new Terminal(t, commandInFolder(example), folder, { PATH: pathWithPython(source), ...variables })

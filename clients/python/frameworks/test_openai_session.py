@@ -137,7 +137,7 @@ class Conversations(SessionTest):
 
 class Failures(SessionTest):
     def test_a_missing_sdk_is_an_error_that_says_what_to_install(self) -> None:
-        command = [sys.executable, "-S", "-c", "import ursula_client.openai_agents"]
+        command = [sys.executable, "-c", "import sys; sys.modules['agents'] = None; import ursula_client.openai_agents"]
         done = subprocess.run(command, cwd=Path(__file__).parents[1], capture_output=True, text=True, timeout=PATIENCE_SECONDS, check=False)
         self.assertRegex(done.stderr, r"ImportError: .* pip install openai-agents")
 

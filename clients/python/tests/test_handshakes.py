@@ -6,21 +6,31 @@ from contextlib import suppress
 from typing import Any
 from unittest import mock
 
-from ursula_client.transport.http import CHANGE_HANDSHAKES_MAX, HANDSHAKES_MAX, Http, Unreachable
+import aiohttp
+
+from ursula_client.transport.connection import Transfer
+from ursula_client.transport.http import Http
+from ursula_client.transport.pool import CHANGE_HANDSHAKES_MAX, HANDSHAKES_MAX, Pool, Unreachable
+
+from .support import PATIENCE_SECONDS
 
 
 class Handshakes(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)
+
     async def test_readers_take_turns_without_delaying_an_append_and_fail_together(self) -> None:
         http = Http("https://127.0.0.1:1", None, None)
         silence_ends = asyncio.Event()
 
-        async def stay_silent(transfer: object) -> None:
+        async def stay_silent(*_: object) -> None:
             await silence_ends.wait()
             raise Unreachable("silent")
 
-        with mock.patch.object(http, "_connect", side_effect=stay_silent) as connect:
+        with mock.patch.object(Pool, "_open", side_effect=stay_silent) as connect:
             methods = ["GET"] * 1000 + ["POST"]
-            requests = asyncio.gather(*(http.send(method, "/", {}) for method in methods), return_exceptions=True)
+            sent = [http.send(method, "/", {}, b"", PATIENCE_SECONDS, Transfer()) for method in methods]
+            requests = asyncio.gather(*sent, return_exceptions=True)
             await asyncio.sleep(0)
             self.assertEqual(connect.call_count, HANDSHAKES_MAX + 1)
             silence_ends.set()
@@ -43,16 +53,20 @@ class Handshakes(unittest.IsolatedAsyncioTestCase):
         http = Http(f"https://{url}", None, None)
 
         async def append() -> None:
-            await (await http.send("POST", "/", {})).read()
+            await (await http.send("POST", "/", {}, b"", PATIENCE_SECONDS, Transfer(lambda: None))).read()
 
-        with mock.patch.object(http, "_connect", side_effect=Http(f"http://{url}", None, None)._connect) as connect:
+        # The connections take the way of those with TLS, but have none.
+        with (
+            mock.patch.object(aiohttp.TCPConnector, "_get_ssl_context", return_value=None),
+            mock.patch.object(Pool, "_open", autospec=True, side_effect=Pool._open) as connect,
+        ):
             appends = asyncio.gather(*(append() for _ in range(1000)))
             await asyncio.sleep(0)
             self.assertEqual(connect.call_count, CHANGE_HANDSHAKES_MAX)
             await appends
             await asyncio.gather(*(append() for _ in range(1000)))
 
-        self.assertLess(connect.call_count, 100)
-        self.assertEqual(len(http._idle), connect.call_count)
+        self.assertLess(len(handlers), 100)
+        self.assertEqual(len(http._current_pool()._idle), len(handlers))
         http.close()
         await asyncio.gather(*handlers)

@@ -14,10 +14,10 @@ from unittest import mock
 
 from ursula_client import AsyncUrsula, ClosedError, UnavailableError, Ursula, UrsulaError
 from ursula_client.read import reader
-from ursula_client.transport import dialer, live
+from ursula_client.transport import live, pool, resolver
 from ursula_client.transport.connection import TimedOut
 from ursula_client.transport.hedging import heartbeats
-from ursula_client.transport.http import Untrusted
+from ursula_client.transport.pool import Untrusted
 from ursula_client.work import claims
 
 from .support import PATIENCE_SECONDS, ServerTest, data_of, eventually, in_background, set_hedge_delay, subscribe
@@ -63,9 +63,9 @@ class Gateways(unittest.IsolatedAsyncioTestCase):
         for _ in range(2):
             server = await asyncio.start_server(self.serve, "127.0.0.1", 0)
             self.addCleanup(server.close)
-            self.endpoints.append(dialer.Endpoint(socket.AF_INET, server.sockets[0].getsockname()))
-        self.patch(dialer, "resolve", mock.AsyncMock(side_effect=lambda *_: list(self.endpoints)))
-        self.patch(dialer, "NEXT_ADDRESS_SECONDS", NEVER_SECONDS)
+            self.endpoints.append(server.sockets[0].getsockname())
+        self.patch(resolver, "look_up", mock.AsyncMock(side_effect=lambda *_: list(self.endpoints)))
+        self.patch(pool, "NEXT_ADDRESS_SECONDS", NEVER_SECONDS)
         self.patch(heartbeats, "SILENCE_SECONDS", NEVER_SECONDS)
         self.patch(live, "SILENCE_SECONDS", NEVER_SECONDS)
         set_hedge_delay(self, 0.01)
@@ -93,7 +93,7 @@ class Gateways(unittest.IsolatedAsyncioTestCase):
         try:
             while True:
                 head = (await reader.readuntil(b"\r\n\r\n")).decode()
-                await reader.readexactly(int(head.partition("content-length:")[2] or 0))
+                await reader.readexactly(int(head.lower().partition("content-length:")[2].partition("\r")[0] or 0))
                 self.requests.put_nowait(Request(head, writer.get_extra_info("sockname")[1], writer, closed))
         except (EOFError, OSError, asyncio.CancelledError):
             closed.set()
@@ -185,20 +185,32 @@ class Gateways(unittest.IsolatedAsyncioTestCase):
         self.assertTrue(gateways[0] != gateways[1] != gateways[2])
 
     async def test_a_silent_address_is_tried_only_once(self) -> None:
-        connect = dialer.connect
+        loop, tried = asyncio.get_running_loop(), []
+        connect = loop.sock_connect
 
-        async def connect_to_second(endpoint: dialer.Endpoint) -> socket.socket:
-            if endpoint == self.endpoints[0]:
+        async def connect_to_second(attempt: socket.socket, address: Any) -> None:
+            tried.append(address)
+            if address == self.endpoints[0]:
                 await asyncio.Event().wait()
-            return await connect(endpoint)
+            await connect(attempt, address)
 
-        self.patch(dialer, "connect", connect_to_second)
-        dialing = dialer.Dialer("streams.test", 80)
-        for seconds in (0.01, NEVER_SECONDS):
-            self.patch(dialer, "NEXT_ADDRESS_SECONDS", seconds)
-            connected, endpoint = await soon(dialing.dial())
-            connected.close()
-            self.assertEqual(endpoint, self.endpoints[1])
+        self.patch(loop, "sock_connect", connect_to_second)
+        self.patch(pool, "NEXT_ADDRESS_SECONDS", 0.01)
+        for _ in range(2):
+            creating = soon(self.stream.create())
+            (await self.request()).send("HTTP/1.0 201 X\r\nstream-next-offset: 1\r\ncontent-length: 0\r\n\r\n")
+            await creating
+        self.assertEqual(tried[:3], [self.endpoints[0], self.endpoints[1], self.endpoints[1]])
+
+    async def test_a_lost_request_is_repeated_only_by_the_rules_of_the_library(self) -> None:
+        self.client._session.retry_seconds = 0
+        deleting = soon(self.stream.delete())
+        (await self.request()).writer.close()
+
+        with self.assertRaises(UnavailableError) as raised:
+            await deleting
+        self.assertTrue(raised.exception.may_be_applied)
+        self.assertTrue(self.requests.empty())
 
     async def test_a_reader_leaves_a_silent_gateway_and_asks_for_the_last_kind_of_heartbeats(self) -> None:
         overtaken = mock.Mock()

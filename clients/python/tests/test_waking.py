@@ -16,7 +16,7 @@ from unittest import mock
 from urllib.parse import urlsplit
 
 from ursula_client import AsyncUrsula, UnavailableError, Ursula
-from ursula_client.transport import dialer, http, session, waking
+from ursula_client.transport import pool, resolver, session, waking
 from ursula_client.transport.errors import log
 from ursula_client.transport.hedging import heartbeats
 
@@ -106,7 +106,7 @@ class Sleep(Scripted):
         self.assertEqual((undeleting(), len(self.requests())), (tail, 1))
 
     def test_no_request_takes_a_connection_from_before(self) -> None:
-        self.patch(http, "PROVEN_SECONDS", NEVER_SECONDS)
+        self.patch(pool, "PROVEN_SECONDS", NEVER_SECONDS)
         stream = self.sleeper.stream(self.name())
         stream.create()
         for call in (partial(stream.append, 1), partial(stream.update_attributes, {"a": 1}), stream.delete):
@@ -119,7 +119,7 @@ class Sleep(Scripted):
 
 class Awake(Scripted):
     def test_a_request_without_a_copy_takes_no_connection_that_has_been_idle(self) -> None:
-        self.patch(http, "PROVEN_SECONDS", 0)
+        self.patch(pool, "PROVEN_SECONDS", 0)
         name = self.name()
         stream = self.sleeper.stream(name)
         stream.append("a")
@@ -201,9 +201,9 @@ class ServerDown(Scripted):
         self.addCleanup(closed.close)
         closed.bind(("127.0.0.1", 0))
         addresses = [closed.getsockname()]
-        self.patch(dialer, "resolve", mock.AsyncMock(side_effect=lambda *_: [dialer.Endpoint(socket.AF_INET, addresses[-1])]))
+        self.patch(resolver, "look_up", mock.AsyncMock(side_effect=lambda *_: addresses[-1:]))
 
-        url = self.server.url
+        url = self.server.url.replace("127.0.0.1", "localhost")
         client = self.connect(url)
         waiting = client.stream(stream.name)
         readers = [waiting.follow(), waiting.follow(last=1), waiting.follow("2000-01-01"), client.follow(stream.name, "start")]

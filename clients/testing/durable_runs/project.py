@@ -59,7 +59,7 @@ class Project(contextlib.AbstractAsyncContextManager):
         (self.folder / "runs").mkdir()
 
     async def start(self, language: str, name: str, *arguments: str) -> Process:
-        command = [sys.executable, "-S", f"{name}.py"]
+        command = [sys.executable, f"{name}.py"]
         if language == "typescript":
             # By default V8 enlarges a heap of 13 MiB to 85 MiB in steps, which would look like a leak, or hide one.
             command = ["node", "--liftoff-only", "--optimize-for-size", f"{name}.mjs"]

@@ -17,8 +17,8 @@ from launcher import ROOT, TARGET
 
 from .waiting import same, until
 
-# Starts take most of the CPU time. So Python skips its packages, and Node does not optimise its HTTP parser.
-PYTHON = [sys.executable, "-S", str(ROOT / "clients/python/tests/scenario_worker.py")]
+# Starts take most of the CPU time. So Node does not optimise its HTTP parser.
+PYTHON = [sys.executable, str(ROOT / "clients/python/tests/scenario_worker.py")]
 COMMANDS = {
     "threads": PYTHON,
     "asyncio": PYTHON,

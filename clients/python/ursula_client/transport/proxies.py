@@ -13,8 +13,8 @@ from urllib.parse import unquote, urlsplit
 class Proxy:
     host: str
     port: int
-    headers: list[str] = field(repr=False)
-    """The lines with the credentials, if there are any."""
+    headers: dict[str, str] = field(repr=False)
+    """The credentials, if there are any."""
 
 
 def choose(scheme: str, host: str, port: int, option: str | None) -> Proxy | None:
@@ -48,9 +48,9 @@ def parse(url: str) -> Proxy:
     if parts.scheme != "http" or not parts.hostname:
         raise wrong
     if parts.username is None:
-        return Proxy(parts.hostname, port, [])
+        return Proxy(parts.hostname, port, {})
     credentials = f"{unquote(parts.username)}:{unquote(parts.password or '')}".encode()
-    return Proxy(parts.hostname, port, [f"proxy-authorization: Basic {base64.b64encode(credentials).decode()}"])
+    return Proxy(parts.hostname, port, {"proxy-authorization": f"Basic {base64.b64encode(credentials).decode()}"})
 
 
 def is_loopback(host: str) -> bool:

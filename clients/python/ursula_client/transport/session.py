@@ -24,8 +24,9 @@ from .errors import NotFoundError, foreign, log
 from .hedging.long_poll import is_long_poll, long_poll
 from .hedging.policy import Policy, allowance, is_event_stream, is_repeatable
 from .hedging.request import HedgedRequest
-from .http import Http, ProxyRefused, Response, Unreachable, Untrusted
+from .http import Http, Response
 from .media import media_type
+from .pool import ProxyRefused, Unreachable, Untrusted
 from .retries import Answer, Backoff, Failure
 from .single_flight import SingleFlight
 from .tokens import Token, Tokens

@@ -5,8 +5,7 @@ from __future__ import annotations
 import math
 from time import monotonic
 
-from ..connection import Witness
-from ..http import Http, Response
+from ..http import Http, Response, Witness
 from .policy import Policy
 from .watchdog import Watchdog
 
