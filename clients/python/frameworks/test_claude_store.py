@@ -12,7 +12,7 @@ from claude_agent_sdk import SessionKey, SessionStore, fold_session_summary
 from claude_agent_sdk.testing import run_session_store_conformance
 from harness import FrameworkTest, Proxy, data_of, refusal, seeds
 
-from ursula_client import TrimmedError, UnavailableError, UrsulaError
+from ursula_client import ConflictError, TrimmedError, UnavailableError, UrsulaError
 from ursula_client.claude import UrsulaSessionStore
 from ursula_client.integrations import parts
 
@@ -133,6 +133,17 @@ class Store(FrameworkTest):
 
         run(work())
         self.assertEqual(data_of(self.main.read()), entries("a", None, "b"))
+
+    def test_endless_conflicts_fail_an_append_and_keep_its_entries(self) -> None:
+        store = self.store(proxy := self.proxy())
+        run(store.append(KEY, entries("a")))
+        proxy.script({**refusal(412, "offset_mismatch"), "method": "POST", "times": 1000})
+        self.assertRaisesRegex(ConflictError, "keeps refusing", run, store.append(KEY, entries("b")))
+
+        proxy.script()
+        run(self.store().append(KEY, entries("c")))
+        run(store.flush())
+        self.assertEqual(data_of(self.main.read()), entries("a", "c", "b"))
 
     def test_a_full_backlog_ends_the_transcript_instead_of_leaving_a_gap(self) -> None:
         store = self.store(proxy := self.proxy())
