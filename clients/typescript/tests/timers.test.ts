@@ -179,6 +179,19 @@ suite("a writer with abandonAfterMs", () => {
     })
   }
 
+  test("takes back its mark as soon as its machine wakes", async (t) => {
+    const clock = new Clock(t, 200_000)
+    const stream = u.stream(freshName())
+    const writer = stream.writer({ abandonAfterMs: 900_000 })
+    await writer.flush()
+    await stream.setTimer("alive", { afterMs: 0, attributes: MARK })
+
+    clock.suspend(HOUR_MS)
+    await eventually(async () => (await idsOf(stream)).length === 1)
+    assert.deepEqual((await attributes(stream)).attributes, {})
+    await writer.release()
+  })
+
   test("warns once each time that its renewals are refused, and not of an outage", async (t) => {
     const warn = t.mock.method(console, "warn", () => {})
     const statuses = [503, 503, 503, 503, 204, 401, 401, 401, 401, 401, 204, 401, 401, 401, 204, 204]

@@ -5,7 +5,7 @@ import type { TestContext } from "node:test"
 
 import { follow, updateAttributes } from "ursula-client/find"
 
-import { TAIL, eventStream, refused, stage, success } from "./lib/stage.js"
+import { TAIL, eventStream, stage, success } from "./lib/stage.js"
 
 const SLEEP_MS = 600_000
 const IDLE = ":heartbeat=15000\n"
@@ -210,17 +210,26 @@ for (const [name, open] of Object.entries(READERS)) {
   })
 }
 
-test("a live reader warns of a server that says nothing, and not of an outage after it has begun", async (t) => {
+test("a live reader warns of a server that has never said anything", async (t) => {
+  const { run, pass } = stage(t)
+  const events = run.follow()
+  void events.next()
+
+  await pass(12_000)
+  assert.deepEqual(warnings, ["ursula: a live reader is still waiting for the server at http://127.0.0.1: there is no response yet"])
+  await events.return()
+})
+
+test("a live reader warns neither of a slow server, nor of an outage after it has begun", async (t) => {
   const { run, requests, pass } = stage(t)
-  const [silent, begun] = [run.follow(), run.follow()]
-  void silent.next()
+  const [slow, begun] = [run.follow(), run.follow()]
+  void slow.next()
   void begun.next()
   await pass(25)
   requests[1]!.answer(eventStream(":heartbeat=500\n"))
 
-  await pass(12_000)
-  requests.at(-1)!.answer(refused("unavailable"))
-  await pass(6000)
-  assert.deepEqual(warnings, ["ursula: a live reader is still waiting for the server at http://127.0.0.1: there is no response yet"])
-  await Promise.all([silent.return(), begun.return()])
+  await pass(18_000)
+  assert.ok(requests[1]!.signal.aborted)
+  assert.deepEqual(warnings, [])
+  await Promise.all([slow.return(), begun.return()])
 })

@@ -136,6 +136,9 @@ export class Retries {
     if (!this.isLive || !this.#isWarningDue) return work
 
     const warn = () => {
+      // A server that has answered before may only be slow.
+      if (!this.#lastError && this.http.hasResponded) return
+
       this.#isWarningDue = false
       const cause = this.#lastError?.message ?? "there is no response yet"
       console.warn(`ursula: a live reader is still waiting for the server at ${this.http.address.origin}: ${cause}`)

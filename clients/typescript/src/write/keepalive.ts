@@ -8,6 +8,7 @@ import { UrsulaError, ignoring, isOneOf } from "../transport/errors.js"
 import type { Http } from "../transport/http.js"
 import { randomName, unref } from "../transport/runtime.js"
 import type { Source } from "../transport/sources.js"
+import { waking } from "../transport/waking.js"
 import { senderOf } from "./sender.js"
 import { cancelTimer, renewTimer, setTimer } from "./timers.js"
 import type { Timer, TimerCall } from "./timers.js"
@@ -57,7 +58,7 @@ export class Keepalive {
   /** Since the last successful renewal. */
   #refusals = 0
   #isStopped = false
-  #next: ReturnType<typeof setTimeout> | undefined
+  #unschedule: (() => void) | undefined
   #inFlight: Promise<void> | undefined
   #connection: Connection | undefined
 
@@ -94,7 +95,7 @@ export class Keepalive {
   /** Ends the renewals and leaves the timer. Resolves when no request is in flight. */
   async stop(): Promise<void> {
     this.#isStopped = true
-    clearTimeout(this.#next)
+    this.#unschedule?.()
     await this.#inFlight
   }
 
@@ -158,8 +159,20 @@ export class Keepalive {
 
   #schedule(ms: number): void {
     if (this.#isStopped) return
-    this.#next = setTimeout(() => (this.#inFlight = this.#tick()), Math.max(ms, 0))
-    unref(this.#next)
+
+    const renew = () => {
+      this.#unschedule?.()
+      this.#inFlight = this.#tick()
+    }
+    const timer = setTimeout(renew, Math.max(ms, 0))
+    unref(timer)
+    // The server may have marked the run during a sleep that this timer has not counted.
+    const unwatch = waking.watch(renew)
+
+    this.#unschedule = () => {
+      clearTimeout(timer)
+      unwatch()
+    }
   }
 
   async #tick(): Promise<void> {
