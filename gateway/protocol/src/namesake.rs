@@ -4,18 +4,11 @@
 use bytes::Bytes;
 use ursula_common::{BucketName, Error, StreamKey, StreamName};
 
-use crate::path;
-
 /// The same path with its first folder as a bucket, or with its bucket as a folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Namesake(pub StreamKey);
 
 impl Namesake {
-    /// For a reader that waits at this path. A path that names its bucket shows that the client knows of buckets.
-    pub fn while_waiting(path: &str, missing: &StreamKey) -> Option<Namesake> {
-        path::is_below_mount(path).then(|| Namesake::after(&Error::StreamNotFound, missing))?
-    }
-
     /// For a read that has failed with this error.
     pub fn after(error: &Error, missing: &StreamKey) -> Option<Namesake> {
         match error {

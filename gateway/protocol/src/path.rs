@@ -193,11 +193,6 @@ pub(crate) fn is_mount(path: &str) -> bool {
     path.strip_prefix('/').and_then(below_mount) == Some("")
 }
 
-/// Whether a path leaves the choice of the bucket to the server.
-pub(crate) fn is_below_mount(path: &str) -> bool {
-    path.strip_prefix('/').and_then(below_mount).is_some()
-}
-
 /// What follows a mount in a path without its first slash.
 fn below_mount(path: &str) -> Option<&str> {
     MOUNTS.iter().find_map(|mount| match path.strip_prefix(mount)? {

@@ -16,6 +16,7 @@ use http::{HeaderValue, Request, Response};
 use tower::{ServiceExt, service_fn};
 use tower_http::compression::predicate::{NotForContentType, Predicate, SizeAbove};
 use tower_http::compression::{Compression, CompressionLevel};
+use ursula_common::Error;
 use ursula_common::budget::Budget;
 use ursula_protocol::{Live, Namesake, ReadParts};
 
@@ -56,7 +57,7 @@ async fn read(gateway: &Arc<App>, parts: ReadParts, caller: &Caller, head: http:
     parts.check_until(gateway.clock.system_time())?;
     let quotas: Option<RequestQuotas> = head.extensions.get().cloned();
     if parts.live == Live::Sse {
-        let namesake = Namesake::while_waiting(head.uri.path(), &parts.key).filter(|other| caller.may_name(&other.0));
+        let namesake = Namesake::after(&Error::StreamNotFound, &parts.key).filter(|other| caller.may_name(&other.0));
         let admission = gateway.access.admission(caller, gateway.clock.system_time());
         let session = ReadSession::new(gateway, parts, quotas);
         return respond_with(events::serve(session, admission, head.extensions.get().cloned(), namesake).await);

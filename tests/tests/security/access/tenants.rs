@@ -315,7 +315,7 @@ fn a_reader_that_waits_learns_of_a_namesake() {
     let server = Guarded::start("");
     server.must("PUT", "/demo", &[], "");
     server.must("PUT", "/demo/hello", &[], "1");
-    let request = ("GET", "/v1/stream/demo/hello?live=sse&offset=-1&missing=wait", "");
+    let request = ("GET", "/default/demo/hello?live=sse&offset=-1&missing=wait", "");
 
     let (_, text) = follow_until(&server, &admin(), request, "this name\n");
 
