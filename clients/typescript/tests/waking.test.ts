@@ -44,7 +44,7 @@ for (const sleep of ["freeze", "suspend"] as const) {
 
     const before = pauses.length
     clock[sleep](SLEEP_MS)
-    await pass(700)
+    await pass(800)
     assert.ok(pauses.length > before)
     await pass(24_000)
     assert.equal(stored.outcome(), undefined)
@@ -61,13 +61,13 @@ for (const sleep of ["freeze", "suspend"] as const) {
     await pass(1000)
 
     clock[sleep](SLEEP_MS)
-    await pass(700)
+    await pass(800)
     assert.ok(requests[0]!.signal.aborted)
     const probes = requests.slice(1)
     probes.at(-1)!.answer(new Response("ok"))
     await pass(25)
 
-    assert.ok(probes.every(({ url, signal }) => url.endsWith("/health") && signal.aborted))
+    assert.ok(probes.every(({ url }) => url.endsWith("/health")))
     assert.match(requests.at(-1)!.url, /live=sse/)
     await events.return()
   })
@@ -100,7 +100,7 @@ test("short pauses of the process use up no patience, and do not renew it", asyn
   assert.equal(stored.outcome().code, "connection_lost")
 })
 
-test("a response that has arrived during the sleep is taken", async (t) => {
+test("a response that has arrived during the sleep is taken, and does not raise the hedge delay", async (t) => {
   const { run, requests, clock, pass } = stage(t)
   const stored = run.append(1)
   await pass(100)
@@ -109,6 +109,12 @@ test("a response that has arrived during the sleep is taken", async (t) => {
   requests[0]!.answer(success())
   await pass(1000)
   assert.deepEqual([await stored, requests.length], [TAIL, 1])
+
+  void run.info()
+  await pass(100)
+  for (const probe of requests.slice(1)) probe.answer(new Response("ok"))
+  await pass(2500)
+  assert.equal(requests.filter(({ url }) => url.endsWith("/a")).length, 1 + 2)
 })
 
 /** A reader whose server sends a heartbeat after each gap. Returns the number of its connections. */
@@ -150,7 +156,7 @@ test("a background tab whose bytes flow reconnects only after a long sleep", asy
   assert.equal(await connectionsWithGaps(t, [...Array(20).fill(15_000), 60_000, SLEEP_MS]), 1 + 1)
 })
 
-test("after idleness, a request without copies follows the probe that is answered, and is sent once", async (t) => {
+test("after idleness, a request without copies follows a round of probes without a silent one, and is sent once", async (t) => {
   const { run, requests, clock, pass } = stage(t)
   void run.append(1)
   await pass(25)
@@ -162,7 +168,10 @@ test("after idleness, a request without copies follows the probe that is answere
   await pass(1600)
   assert.equal(requests.length, 1 + 1 + 8 + 32)
   requests.at(-1)!.answer(new Response("ok"))
+  await pass(800)
+  for (const probe of requests.slice(-8)) probe.answer(new Response("ok"))
   await pass(25)
+  assert.equal(requests.length, 1 + 1 + 8 + 32 + 8 + 1)
   requests.at(-1)!.answer(new Response(null, { status: 204, headers: { etag: "e" } }))
 
   assert.equal(await etag, "e")

@@ -4,6 +4,7 @@ import { Alarm } from "./alarm.js"
 import { UrsulaError } from "./errors.js"
 import type { HedgePolicy } from "./hedge-policy.js"
 import type { Pool, Pools } from "./node-pools.js"
+import { waking } from "./waking.js"
 
 /** A copy can reach the dead gateway too. Each replacement waits so much longer. */
 const GROWTH = 1.5
@@ -66,6 +67,7 @@ class Race<R> {
   #original: Attempt<R> | undefined
   #copy: Attempt<R> | undefined
   #copies = 0
+  readonly #sleeps = waking.look().sleeps
   #alarm: Alarm | undefined
   /** The best outcome so far. Once there is one, no further copy is sent. */
   #outcome: { result: R } | { error: unknown } | undefined
@@ -148,6 +150,9 @@ class Race<R> {
   }
 
   #learnFrom({ sentAt, pool }: Attempt<R>): void {
+    // Time asleep is no latency, and would put off all copies for minutes.
+    if (waking.look().sleeps !== this.#sleeps) return
+
     const now = performance.now()
     const latencyMs = Math.max(0, now - sentAt - this.request.extraMs)
     const hasOvertaken = this.#original !== undefined || this.request.silentSince !== undefined

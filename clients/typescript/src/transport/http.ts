@@ -12,6 +12,7 @@ import { HedgePolicy } from "./hedge-policy.js"
 import { hedge, longPoll } from "./hedge.js"
 import type { Hedged, Sent } from "./hedge.js"
 import { IdleConnections } from "./idle.js"
+import type { Probing } from "./idle.js"
 import { RENDER_ON_REQUEST } from "./nextjs.js"
 import { NodeHttp } from "./node-http.js"
 import type { Reply } from "./node-http.js"
@@ -225,8 +226,8 @@ export class Http {
 
     this.#noteRequest()
     // After mere idleness, a hedged request is its own first probe.
-    const { suspicion } = this.#idle
-    if (suspicion === "sleep" || (suspicion && !isHedged(request))) await connection.during(this.#probe())
+    if (this.#idle.suspicion && !isHedged(request)) await connection.during(this.#probe().ended)
+    else if (this.#idle.suspicion === "sleep") await connection.during(this.#probe().answered)
     connection.endAtWaking(request.isRepeatable)
 
     const init: RequestInit = { method, headers, body: body as BodyInit }
@@ -251,7 +252,7 @@ export class Http {
       if (isCopy) own.cache = "no-store"
 
       const fetchOnce = () => this.#fetchOnce(origin + path, own, isRead(request), pool).then(check)
-      const answer = isCopy && this.#idle.suspicion ? attempt.during(this.#probe()).then(fetchOnce) : fetchOnce()
+      const answer = isCopy && this.#idle.suspicion ? attempt.during(this.#probe().answered).then(fetchOnce) : fetchOnce()
       const result = attempt.during(answer).catch((cause) => {
         attempt.end()
         return this.#fail(cause, pool)
@@ -310,7 +311,7 @@ export class Http {
     this.#idle.onResponse()
   }
 
-  #probe(): Promise<void> {
+  #probe(): Probing {
     const url = `${this.address.origin}${this.address.known?.root ?? ""}/health`
     const send = async (signal: AbortSignal) => {
       const response = await (this.options.fetch ?? fetch)(url, { method: "GET", cache: "no-store", signal })
