@@ -173,6 +173,7 @@ class Client:
         self.upstream: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
         state.connections += 1
         self.number = state.connections
+        self.method = ""
 
     async def serve(self) -> None:
         try:
@@ -197,6 +198,7 @@ class Client:
     async def respond(self, request: Message) -> bool:
         """Whether the connection stays open."""
         method, path, version = request.start.split(" ", 2)
+        self.method = method
         if path in ("/_faults", "/_server", "/_silence"):
             return self.control(method, path, request.body)
         await self.hang_if_silent()
@@ -273,7 +275,7 @@ class Client:
         if not isinstance(body, str) and message.get("content-type") is None:
             message.headers.append(("content-type", "application/json"))
         length = [] if status in (204, 304) else [("content-length", str(len(content)))]
-        self.writer.write(message.head(*length) + (content if length else b""))
+        self.writer.write(message.head(*length) + (content if length and self.method != "HEAD" else b""))
         return True
 
     async def send(self, request: Message) -> tuple[Message, AsyncIterator[bytes]]:
