@@ -67,7 +67,7 @@ for (const sleep of ["freeze", "suspend"] as const) {
     probes.at(-1)!.answer(new Response("ok"))
     await pass(25)
 
-    assert.ok(probes.every(({ url }) => url.endsWith("/health")))
+    assert.ok(probes.every(({ url, signal }) => url.endsWith("/health") && signal.aborted))
     assert.match(requests.at(-1)!.url, /live=sse/)
     await events.return()
   })
@@ -156,7 +156,7 @@ test("a background tab whose bytes flow reconnects only after a long sleep", asy
   assert.equal(await connectionsWithGaps(t, [...Array(20).fill(15_000), 60_000, SLEEP_MS]), 1 + 1)
 })
 
-test("after idleness, a request without copies follows a round of probes without a silent one, and is sent once", async (t) => {
+test("after idleness, a request without copies follows the probe that is answered, and is sent once", async (t) => {
   const { run, requests, clock, pass } = stage(t)
   void run.append(1)
   await pass(25)
@@ -168,10 +168,7 @@ test("after idleness, a request without copies follows a round of probes without
   await pass(1600)
   assert.equal(requests.length, 1 + 1 + 8 + 32)
   requests.at(-1)!.answer(new Response("ok"))
-  await pass(800)
-  for (const probe of requests.slice(-8)) probe.answer(new Response("ok"))
   await pass(25)
-  assert.equal(requests.length, 1 + 1 + 8 + 32 + 8 + 1)
   requests.at(-1)!.answer(new Response(null, { status: 204, headers: { etag: "e" } }))
 
   assert.equal(await etag, "e")

@@ -12,7 +12,6 @@ import { HedgePolicy } from "./hedge-policy.js"
 import { hedge, longPoll } from "./hedge.js"
 import type { Hedged, Sent } from "./hedge.js"
 import { IdleConnections } from "./idle.js"
-import type { Probing } from "./idle.js"
 import { RENDER_ON_REQUEST } from "./nextjs.js"
 import { NodeHttp } from "./node-http.js"
 import type { Reply } from "./node-http.js"
@@ -226,8 +225,8 @@ export class Http {
 
     this.#noteRequest()
     // After mere idleness, a hedged request is its own first probe.
-    if (this.#idle.suspicion && !isHedged(request)) await connection.during(this.#probe().ended)
-    else if (this.#idle.suspicion === "sleep") await connection.during(this.#probe().answered)
+    const { suspicion } = this.#idle
+    if (suspicion === "sleep" || (suspicion && !isHedged(request))) await connection.during(this.#probe())
     connection.endAtWaking(request.isRepeatable)
 
     const init: RequestInit = { method, headers, body: body as BodyInit }
@@ -252,7 +251,7 @@ export class Http {
       if (isCopy) own.cache = "no-store"
 
       const fetchOnce = () => this.#fetchOnce(origin + path, own, isRead(request), pool).then(check)
-      const answer = isCopy && this.#idle.suspicion ? attempt.during(this.#probe().answered).then(fetchOnce) : fetchOnce()
+      const answer = isCopy && this.#idle.suspicion ? attempt.during(this.#probe()).then(fetchOnce) : fetchOnce()
       const result = attempt.during(answer).catch((cause) => {
         attempt.end()
         return this.#fail(cause, pool)
@@ -311,7 +310,7 @@ export class Http {
     this.#idle.onResponse()
   }
 
-  #probe(): Probing {
+  #probe(): Promise<void> {
     const url = `${this.address.origin}${this.address.known?.root ?? ""}/health`
     const send = async (signal: AbortSignal) => {
       const response = await (this.options.fetch ?? fetch)(url, { method: "GET", cache: "no-store", signal })

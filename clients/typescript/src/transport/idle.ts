@@ -4,24 +4,12 @@
 // first: the dead connections each swallow one and are closed with it, and the connection that answers is left for the request.
 
 import { Connection } from "./connection.js"
-import { moment, msBetween, pause, waking } from "./waking.js"
+import { moment, msBetween, waking } from "./waking.js"
 import type { Moment } from "./waking.js"
 
 const IDLE_MS = 5000
-/** The probes of a round: the first after mere idleness, the usual number, and after a round without any answer. */
-const PROBES = { first: 1, usual: 8, wide: 32 }
-const ROUNDS_MAX = 4
-/** A response that has arrived during the sleep first returns its dead connection to the idle ones. */
-const SETTLE_MS = 50
-
-type Probe = (signal: AbortSignal) => Promise<unknown>
-
-export interface Probing {
-  /** One connection works. That is enough for a request that can get copies. */
-  answered: Promise<void>
-  /** A whole round has met no dead connection, or probes cannot help. */
-  ended: Promise<void>
-}
+/** The probes of each round. After mere idleness, the first one usually answers. */
+const ROUNDS = [1, 8, 32]
 
 /** Why idle connections may be dead. */
 export type Suspicion = "idleness" | "sleep"
@@ -32,7 +20,7 @@ export class IdleConnections {
   suspicion: Suspicion | undefined
   #usedAt: Moment | undefined
   #sleeps = 0
-  #probing: Probing | undefined
+  #probing: Promise<void> | undefined
 
   onRequest(): void {
     const [before, now] = [this.#usedAt, moment()]
@@ -48,43 +36,25 @@ export class IdleConnections {
     this.#usedAt = moment()
   }
 
-  /** All requests share the probes. */
-  probe(send: Probe, roundMs: number): Probing {
-    if (this.#probing) return this.#probing
-
-    let onAnswer!: () => void
-    const answered = new Promise<void>((resolve) => (onAnswer = resolve))
-    const ended = this.#probeInRounds((signal) => send(signal).then(onAnswer), roundMs).then(onAnswer)
-    return (this.#probing = { answered, ended })
+  /** Resolves when a connection has answered, or probes cannot help. All requests share them. */
+  probe(send: (signal: AbortSignal) => Promise<unknown>, roundMs: number): Promise<void> {
+    this.#probing ??= this.#probeInRounds(send, roundMs).finally(() => (this.#probing = undefined))
+    return this.#probing
   }
 
-  async #probeInRounds(send: Probe, roundMs: number): Promise<void> {
-    let count = this.suspicion === "sleep" ? PROBES.usual : PROBES.first
+  async #probeInRounds(send: (signal: AbortSignal) => Promise<unknown>, roundMs: number): Promise<void> {
+    for (const count of ROUNDS.slice(this.suspicion === "sleep" ? 1 : 0)) {
+      const probes = Array.from({ length: count }, () => new Connection())
+      const first = Promise.any(probes.map(({ signal }) => send(signal)))
+      // If all fail, the request itself learns why.
+      const answered = first.catch(() => {}).then(() => true)
+      const isAnswered = await new Connection().within(roundMs, answered).catch(() => false)
 
-    for (let left = ROUNDS_MAX; left > 0; left -= 1) {
-      if (this.suspicion === "sleep") await pause(SETTLE_MS)
-      const { sleeps } = waking.look()
-      const ended = await countEnded(send, count, roundMs)
-
-      if (waking.look().sleeps !== sleeps) left = ROUNDS_MAX + 1
-      else if (ended === count) break
-      count = ended === 0 && count > PROBES.first ? PROBES.wide : PROBES.usual
+      for (const probe of probes) probe.end()
+      if (isAnswered) break
     }
 
     this.onResponse()
     this.suspicion = undefined
-    this.#probing = undefined
   }
-}
-
-/** Sends one round, and closes the connections that stay silent. A failure counts as an end: the request learns its cause. */
-async function countEnded(send: Probe, count: number, roundMs: number): Promise<number> {
-  let ended = 0
-  const probes = Array.from({ length: count }, () => new Connection())
-  const all = Promise.allSettled(probes.map(({ signal }) => send(signal).finally(() => (ended += 1))))
-  await new Connection().within(roundMs, all).catch(() => {})
-
-  const endedInTime = ended
-  for (const probe of probes) probe.end()
-  return endedInTime
 }
