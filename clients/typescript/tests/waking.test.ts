@@ -41,6 +41,8 @@ for (const sleep of ["freeze", "suspend"] as const) {
     server.isDown = true
     const stored = watched(writer.append(2))
     await pass(20_000)
+    // An attempt that is due now fails first, so that the sleep begins in a pause.
+    for (let turn = 0; turn < 5; turn += 1) await pass(0)
 
     const before = pauses.length
     clock[sleep](SLEEP_MS)
