@@ -57,8 +57,12 @@ const LAYERS: [(&str, &[&str]); 4] = [
 ];
 
 /// Folders of crates, and the modules in each whose files must not import each other in a circle, even within a layer.
-const WITHOUT_CYCLES: [(&str, &str); 4] =
-    [("clients/rust/src", ""), ("gateway/protocol/src", ""), ("gateway/subscriptions/src", ""), ("gateway/src", "http/handlers")];
+const WITHOUT_CYCLES: [(&str, &str); 4] = [
+    ("clients/rust/src", ""),
+    ("gateway/protocol/src", ""),
+    ("gateway/subscriptions/src", ""),
+    ("gateway/src", "http/handlers"),
+];
 
 #[test]
 fn files_import_only_from_lower_layers() {
