@@ -14,7 +14,7 @@ import { bundle, install } from "./lib/guides.js"
 import { Server, clientOf, freshName } from "./lib/processes.js"
 
 const folder = fileURLToPath(new URL("..", import.meta.url))
-const DEPENDENCIES = Object.keys(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies)
+
 /** Erasures, timers and workers are reached through methods of the client, so no bundler can leave them out. */
 const MAIN_BYTES_MAX = 43_999
 const BUNDLE_BYTES_MAX = 12_000
@@ -31,12 +31,12 @@ function temporary(t: TestContext): string {
 suite("package", () => {
   before(install)
 
-  test("is small, with its two dependencies", () => {
+  test("is small and has no dependencies", () => {
     const size = (...args: Parameters<typeof bundle>) => gzipSync(bundle(...args)).length
     const [main, yjs] = [size("ursula-client"), size("ursula-client/yjs", "--external:yjs", "--external:y-protocols")]
     assert.ok(main < MAIN_BYTES_MAX, `ursula-client has ${main} bytes`)
     assert.ok(yjs < BUNDLE_BYTES_MAX, `ursula-client/yjs has ${yjs} bytes`)
-    assert.deepEqual(DEPENDENCIES, ["@noble/hashes", "eventsource-parser"])
+    assert.equal(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies, undefined)
   })
 
   test("the reference of each module for a framework has all its names, and no other entry imports a framework", () => {
@@ -73,9 +73,7 @@ suite("package", () => {
   /** An empty folder with the files of the installed package. */
   const app = (t: TestContext) => {
     const path = temporary(t)
-    for (const name of ["ursula-client", ...DEPENDENCIES]) {
-      cpSync(join(folder, "guides/node_modules", name), join(path, "node_modules", name), { recursive: true })
-    }
+    cpSync(join(folder, "guides/node_modules/ursula-client"), join(path, "node_modules/ursula-client"), { recursive: true })
     return path
   }
   const node = (cwd: string, ...args: string[]) =>
