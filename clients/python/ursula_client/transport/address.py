@@ -41,9 +41,7 @@ class Address:
         if not target.startswith(OWN_BUCKET):
             return target
 
-        # The server tells a waiting reader of another bucket only if its path names none.
-        may_mean_other = not self.has_chosen_bucket and "&missing=wait" in target
-        return (PROTOCOL_PATH if may_mean_other else bucket_path(self.bucket)) + target.removeprefix(OWN_BUCKET)
+        return bucket_path(self.bucket) + target.removeprefix(OWN_BUCKET)
 
     async def resolve(self, get: Callable[[str], Awaitable[Response | Failure]]) -> Failure | None:
         """Asks the server what the path is. After a failure the address is still unknown."""

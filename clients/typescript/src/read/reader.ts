@@ -252,9 +252,7 @@ export async function* follow<T, S>(source: Source, options: FollowOptions): Asy
       // With `-1`, an event stream does not tell that the beginning was trimmed.
       const from = cursor.isAt("-1") ? `offset=${START}` : query(cursor.at)
       const missing = isWaiting && !needsStream ? "&missing=wait" : ""
-      // The first folder of a name may be meant as a bucket.
-      const wantsHint = missing !== "" && path.includes("/", 1)
-      const response = await live.open(`${path}?${from}&live=sse&format=records${missing}`, connection, { wantsHint })
+      const response = await live.open(`${path}?${from}&live=sse&format=records${missing}`, connection)
       if (response.status === 204) return
 
       for await (const events of live.events(response, connection)) {

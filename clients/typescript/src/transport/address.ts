@@ -17,7 +17,7 @@ export interface Paths {
 /** Asks whether a path lies inside a server. */
 export type Probe = (path: string) => Promise<boolean>
 
-export const PROTOCOL = "/v1/stream"
+const PROTOCOL = "/v1/stream"
 
 export class Address {
   readonly origin: string

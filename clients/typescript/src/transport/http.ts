@@ -2,7 +2,7 @@
 //
 // Nearly every request of this library can be repeated: reads, creates, deletes, snapshots, and appends with producer headers.
 
-import { Address, PROTOCOL } from "./address.js"
+import { Address } from "./address.js"
 import type { Paths } from "./address.js"
 import { Connection } from "./connection.js"
 import { byteLength, headersOf } from "./content.js"
@@ -67,8 +67,6 @@ export interface Request {
   patienceMs?: number | undefined
   /** The request concerns the bucket itself, which `/v1/stream` does not stand for. */
   isBucket?: boolean
-  /** It waits for a missing stream. Below `/v1/stream`, which names no bucket, the server then hints at another one. */
-  wantsHint?: boolean
   /** A `POST` that changes nothing. */
   isRead?: boolean
   /** A success has no body, and no header of the protocol. */
@@ -179,8 +177,7 @@ export class Http {
   async open(path: string, request: Request, connection: Connection): Promise<Response> {
     const { address } = this
     const { root, bucket, streams } = address.known ?? (await connection.during(this.#resolve()))
-    let base = request.isBucket ? bucket : streams
-    if (request.wantsHint && !address.hasChosenBucket) base = PROTOCOL
+    const base = request.isBucket ? bucket : streams
 
     const response = await this.#fetch(root + base + path, request, connection)
     const { status, headers } = response
