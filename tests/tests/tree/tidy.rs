@@ -102,7 +102,7 @@ fn files(ends: &[&str]) -> Vec<PathBuf> {
         for entry in fs::read_dir(folder).expect("a folder of the tree") {
             let entry = entry.expect("an entry");
             let name = entry.file_name().to_string_lossy().into_owned();
-            let skipped = matches!(name.as_str(), "target" | "node_modules" | ".git");
+            let skipped = matches!(name.as_str(), "target" | "dist" | "node_modules" | ".git");
             if entry.file_type().expect("a type").is_dir() {
                 folders.extend((!skipped).then(|| entry.path()));
             } else if ends.iter().any(|end| name.ends_with(end)) {

@@ -35,6 +35,7 @@ const RULES: &[(&str, &str, &str)] = &[
     ("HEAD", "/v1/cluster", "administrator"),
     ("GET", "/{bucket}", "any"),
     ("HEAD", "/{bucket}", "any"),
+    ("POST", "/{bucket}", "any"),
     ("PUT", "/{bucket}", "manage"),
     ("PATCH", "/{bucket}", "manage"),
     ("DELETE", "/{bucket}", "manage"),
@@ -164,6 +165,7 @@ async fn every_route_needs_its_permission() {
             let at = if at.ends_with("/erasures") { at + "?all=true" } else { at.replace("{erasure}", "00000001-5") };
             let at = if at.contains("/preview/") { at + "?fold=count" } else { at };
             let at = if at.contains("/timers/") { at + "?id=t" } else { at };
+            let at = if (method, path) == ("POST", "/{bucket}") { at + "?live=sse" } else { at };
             let at = at.replace("{signal}", "traces").replace("{folder}", "a");
             let is_bucket = !path.contains("{stream}");
             let ask = async |claims: Option<Value>| {
