@@ -218,6 +218,76 @@ class Ending(ServerTest):
 
         self.assertEqual(data_of(stream.read()), [1], errors)
 
+    def test_the_garbage_collector_finishes_the_stream_of_a_dropped_generator_in_any_thread(self) -> None:
+        program = """
+            import gc, sys
+            from ursula_client import Ursula
+            from ursula_client.transport.portal import portal
+
+            gc.disable()
+            stream, place = Ursula(sys.argv[1]).stream(sys.argv[2]), sys.argv[3]
+            writer = stream.writer(abandon_after=600, sets_status=True)
+
+            def answer():
+                with writer:
+                    try:
+                        yield writer.append(1)
+                    finally:
+                        writer.append(2)
+                        writer.finish("end")
+
+            async def collect():
+                gc.collect()
+
+            cycle = [answer()]
+            next(cycle[0])
+            cycle.append(cycle)
+            del cycle
+
+            if place == "event loop":
+                portal.call(collect())
+            else:
+                with writer._outbox._lock:
+                    gc.collect()
+        """
+        for place in ("event loop", "under a lock"):
+            with self.subTest(place):
+                stream = self.stream()
+
+                errors = self.ended(self.python(program, self.server.url, stream.name, place))
+
+                self.assertEqual((data_of(stream.read()), errors), ([1, 2, "end"], ""))
+                self.assertTrue(stream.info().is_closed)
+                self.assertEqual(stream.attributes().data["status"], "done")
+
+    def test_the_end_of_a_client_stores_what_a_task_writes_that_was_cancelled_just_before(self) -> None:
+        program = """
+            import asyncio, os, sys
+            from ursula_client import AsyncUrsula
+
+            async def answer(writer):
+                try:
+                    await asyncio.Event().wait()
+                finally:
+                    await writer.finish("end")
+
+            async def main():
+                async with AsyncUrsula(sys.argv[1]) as client:
+                    writer = client.stream(sys.argv[2]).writer()
+                    task = asyncio.create_task(answer(writer))
+                    await writer.append(1)
+                    await writer.flush()
+                    task.cancel()
+                os._exit(0)
+
+            asyncio.run(main())
+        """
+        stream = self.stream()
+
+        self.ended(self.python(program, self.server.url, stream.name))
+
+        self.assertEqual(data_of(stream.read()), [1, "end"])
+
     def test_a_loss_fails_a_child_process(self) -> None:
         stream = self.stream()
         stream.close()

@@ -259,6 +259,9 @@ class AsyncUrsula:
     # For this package
 
     async def _close(self, kind: type[BaseException] | None) -> None:
+        if kind is None:
+            await ending.or_last_attempt(ending.let_cancelled_tasks_write(), ending.unfinished(self._session))
+
         outboxes = ending.unfinished(self._session)
         keepalives = self._session.keepalives.copy()
         try:
@@ -295,6 +298,9 @@ class AsyncUrsula:
         return buckets.bucket_settings(await self._session.ask(method, self._bucket_path(name), headers))
 
     async def _follow(self, selection: Selection, start: Position) -> AsyncGenerator[builtins.list[Event], None]:
+        if isinstance(start, Event) and not start.token:
+            raise ValueError("this event is of a reader of one stream: many streams continue after an event of `follow` of the client")
+
         position = start.token if isinstance(start, Event) else start
         async with aclosing(many.follow(self._session, self._bucket_path(), selection, position)) as batches:
             async for batch in batches:

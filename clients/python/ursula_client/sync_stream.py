@@ -5,7 +5,8 @@ Messages are encoded and decoded in the thread of the caller, so that the thread
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Mapping
+import asyncio
+from collections.abc import Callable, Coroutine, Generator, Iterable, Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -19,7 +20,7 @@ from .sync_state import Blocking, State
 from .transport.encoding import MISSING, Missing
 from .transport.media import JSON
 from .transport.portal import portal
-from .write import attributes, timers
+from .write import attributes, ending, timers
 from .write.attributes import Attributes
 from .write.outbox import BUFFER_BYTES, Entry
 from .write.settings import StreamOptions
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 S = TypeVar("S")
+
+ending.before_exit.append(portal.await_deferred)
 
 
 class Stream(Generic[T]):
@@ -221,6 +224,10 @@ class Stream(Generic[T]):
     def _store(self, entry: Entry, if_match: Event | str | None) -> str:
         if if_match is not None:
             return portal.call(self._stream._store(entry, if_match))
+        if portal.must_defer():
+            portal.finish(self._stream._store(entry, None))
+            return ""
+
         outbox, stored = self._stream._enqueue(entry)
         return outbox.block(stored)
 
@@ -235,6 +242,8 @@ class Writer(Generic[T]):
     def __init__(self, stream: Stream[T], writer: AsyncWriter[T]) -> None:
         self.stream = stream
         self._writer, self._outbox = writer, writer._outbox
+        self._deferred = asyncio.Lock()
+        """Keeps the order of the calls that cannot wait."""
 
     def append(self, data: T) -> None:
         """Takes a message. Waits only while the buffer is full."""
@@ -246,7 +255,9 @@ class Writer(Generic[T]):
 
     def flush(self) -> str | None:
         """Returns when everything is stored, with the offset after it."""
-        if flushed := self._outbox.flushed():
+        if portal.must_defer():
+            self._defer(self._writer.flush())
+        elif flushed := self._outbox.flushed():
             self._outbox.block(flushed)
         elif self._writer._keepalive:
             portal.call(self._writer._keepalive.begun())
@@ -254,6 +265,10 @@ class Writer(Generic[T]):
 
     def finish(self, data: T | Missing = MISSING) -> None:
         """Stores everything, with a last message if there is one, and closes the stream."""
+        if portal.must_defer():
+            self._defer(self._writer.finish(data))
+            return
+
         keepalive = self._writer._keepalive
         if keepalive and keepalive.has_status_to_set:
             portal.call(self._writer.finish(data))
@@ -269,8 +284,18 @@ class Writer(Generic[T]):
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        portal.finish(self._writer.__aexit__(kind, error, trace))
+        leave = self._defer if portal.must_defer() else portal.finish
+        leave(self._writer.__aexit__(kind, error, trace))
 
     def _write(self, entry: Entry) -> None:
-        if room := self._outbox.write(entry):
+        if portal.must_defer():
+            self._defer(self._writer._write(entry))
+        elif room := self._outbox.write(entry):
             self._outbox.block(room)
+
+    def _defer(self, work: Coroutine[Any, Any, object]) -> None:
+        async def in_order() -> None:
+            async with self._deferred:
+                await work
+
+        portal.finish(in_order())

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import importlib
 import os
 import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import Any, Generic, TypeVar
 
 from . import generation
-from .cancellation import wait_unless_cancelled
+from .cancellation import LAST_ATTEMPT_SECONDS, wait_unless_cancelled
 from .errors import UnavailableError, result_of
 
 T = TypeVar("T")
@@ -60,15 +61,30 @@ class Portal:
         self._lock = threading.RLock()
         self._loop = None
         self._thread: threading.Thread | None = None
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[object]] = set()
+        self._collector: int | None = None
+        """The thread in which the garbage collector runs."""
+        self._has_deferred = False
+
+    def note_collection(self, phase: str, _: object) -> None:
+        self._collector = threading.get_ident() if phase == "start" else None
+
+    def must_defer(self) -> bool:
+        """The garbage collector runs the `finally` of a dropped generator in any thread, between any two statements.
+
+        That thread may be the event loop's, or hold a lock that the event loop needs. So it must neither wait nor take a lock.
+        """
+        thread = threading.get_ident()
+        is_unsafe = thread == self._collector or (self._thread is not None and thread == self._thread.ident)
+        return is_unsafe and not sys.is_finalizing()
 
     def can_wait(self) -> bool:
-        """The garbage collector closes generators in any thread, also in that of the event loop, and after that thread has ended."""
-        return not sys.is_finalizing() and threading.current_thread() is not self._thread
+        """The thread of the event loop ends with the program."""
+        return not sys.is_finalizing() and not self.must_defer()
 
     def call(self, work: Coroutine[Any, Any, T], is_live: bool = False) -> T:
         """Runs a coroutine, and returns its result. That of a live reader may never end, so AnyIO can cancel it."""
-        if not self.can_wait():
+        if sys.is_finalizing() or threading.current_thread() is self._thread:
             work.close()
             raise UnavailableError("the client cannot wait in its own thread, or after the end of the program", code="abandoned")
         loop, call = self._running(), Call(work)
@@ -76,6 +92,8 @@ class Portal:
             future = asyncio.run_coroutine_threadsafe(call.run(), loop)
             if is_live:
                 wait_unless_cancelled(future)
+            if self._collector == threading.get_ident() and wait([future], LAST_ATTEMPT_SECONDS).not_done:
+                raise UnavailableError("the client cannot wait any longer in the garbage collector", code="abandoned", may_be_applied=True)
             return result_of(future)
         except BaseException:
             # After Ctrl-C, no thread waits for the result.
@@ -86,14 +104,25 @@ class Portal:
         """Runs a coroutine in the background. To cancel the future cancels it."""
         return asyncio.run_coroutine_threadsafe(work, self._running())
 
-    def finish(self, work: Coroutine[Any, Any, None]) -> None:
+    def finish(self, work: Coroutine[Any, Any, object]) -> None:
         """Runs the end of a block or of a generator, and waits for it where that is possible."""
         if self.can_wait():
             self.call(work)
         else:
+            self._has_deferred = True
             self.start(work)
 
-    def start(self, work: Coroutine[Any, Any, None]) -> None:
+    def await_deferred(self) -> None:
+        """Before the end of the program, lets the work that `finish` has not waited for reach its writers."""
+
+        async def tasks_done() -> None:
+            if self._tasks:
+                await asyncio.wait(self._tasks, timeout=LAST_ATTEMPT_SECONDS)
+
+        if self._has_deferred:
+            self.call(tasks_done())
+
+    def start(self, work: Coroutine[Any, Any, object]) -> None:
         """Runs a coroutine in the background."""
         if sys.is_finalizing():
             work.close()
@@ -145,6 +174,7 @@ class Portal:
 
 
 portal = Portal()
+gc.callbacks.append(portal.note_collection)
 if hasattr(os, "register_at_fork"):
     # The thread does not exist in a child process.
     os.register_at_fork(after_in_child=portal.reset)

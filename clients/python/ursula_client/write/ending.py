@@ -16,6 +16,8 @@ from .outbox import Outbox, busy, reports
 
 # How long the end of the program waits for messages that are not stored yet.
 EXIT_SECONDS = 60.0
+# A cancellation needs an iteration of the event loop for each task on its way.
+CANCELLATION_DEPTH = 10
 GUARD = "ursula_client exit"
 
 before_exit: list[Callable[[], None]] = []
@@ -39,6 +41,13 @@ def is_interrupted() -> bool:
 
 def is_cancellation(kind: type[BaseException] | None) -> bool:
     return kind is not None and issubclass(kind, (asyncio.CancelledError, KeyboardInterrupt))
+
+
+async def let_cancelled_tasks_write() -> None:
+    """uvicorn cancels its routes and at once ends the application, whose client must still store what their `finally` writes."""
+    with shield_cleanup():
+        for _ in range(CANCELLATION_DEPTH):
+            await asyncio.sleep(0)
 
 
 async def or_last_attempt(flushing: Awaitable[object], outboxes: list[Outbox]) -> None:
