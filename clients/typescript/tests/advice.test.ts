@@ -60,6 +60,23 @@ suite("advice", () => {
     await assert.rejects(async () => ursula(server.url, { bucket }).stream("other").read(), { message: /\/other$/ })
   })
 
+  test("a position in place of the options is refused", async () => {
+    const client = clientOf(server)
+    const stream = client.stream(freshName())
+    await stream.append(1)
+    const [event] = await stream.read()
+
+    for (const given of ["now", event!.next, event, 2, new Date(), { start: "now" }, { offset: event!.next }] as never[]) {
+      const calls = [
+        () => stream.read(given),
+        () => stream.follow(given).next(),
+        () => client.follow(given).next(),
+        () => follow(stream, given).next(),
+      ]
+      for (const call of calls) await assert.rejects(async () => call(), { name: "TypeError", message: /the option `from`/ })
+    }
+  })
+
   test("a position of another type says what a position is", async () => {
     const client = clientOf(server)
     const stream = client.stream(freshName())

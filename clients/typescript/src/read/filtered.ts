@@ -47,6 +47,7 @@ export interface AttributesChange<A = Record<string, unknown>> {
 export function read<T, S>(stream: Stream<T, S>, options?: WithoutSnapshots<FindReadOptions>): Content<Message<T>>
 export function read<T, S>(stream: Stream<T, S>, options: FindReadOptions): Content<Event<T, S>>
 export function read<T, S>(stream: Stream<T, S>, options: FindReadOptions = {}): Content<Event<T, S>> {
+  reader.checkNoPosition(options)
   const source = sourceFor(stream, "stream")
   return new Content(options.signal, (signal) => readMatches<T, S>(source, { ...options, signal }))
 }
@@ -64,6 +65,7 @@ export function follow<T = unknown, A = Record<string, unknown>>(
   options: FindFollowManyOptions,
 ): Events<StreamEvent<T> | AttributesChange<A>>
 export function follow(handle: object, options: FindFollowOptions | FindFollowManyOptions = {}): Events<unknown> {
+  reader.checkNoPosition(options)
   const isClient = sources.get(handle)?.path === ""
   const source = sourceFor(handle, isClient ? "client" : "stream")
   return new Events<unknown>(options.signal, (signal) =>

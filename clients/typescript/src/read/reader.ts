@@ -92,12 +92,23 @@ class Cursor {
 
 /** The options of a program with the signal of its reader. Throws for those of `ursula-client/find`, which must not be ignored. */
 export function checked<O extends object>(options: O, signal: AbortSignal): O {
+  checkNoPosition(options)
   for (const [name, value] of Object.entries(options)) {
     if (value !== undefined && ["last", "until", "where", "contains"].includes(name)) {
       throw new TypeError(`${name} needs ursula-client/find`)
     }
   }
   return { ...options, signal }
+}
+
+/** A position in place of the options, or under another name, would be ignored, and the reader would begin at its default. */
+export function checkNoPosition(options: unknown): void {
+  const isObject = Object.prototype.toString.call(options) === "[object Object]"
+  const { from, start, offset } = Object(options) as Record<string, unknown>
+
+  if (!isObject || (from === undefined && (start ?? offset) !== undefined)) {
+    throw new TypeError("a reader takes its position as the option `from`, such as { from: event.next }")
+  }
 }
 
 /** The messages between two positions. */

@@ -50,7 +50,7 @@ export function place(position: string | Date, now: number = Date.now()): Place 
   if (typeof position === "string" && position && !position.includes(":")) return { offset: position }
 
   const at = typeof position === "string" ? (clock(position, now) ?? Date.parse(position)) : position.getTime()
-  if (Number.isNaN(at)) throw new RangeError(`${JSON.stringify(position)} is neither an offset nor a time`)
+  if (Number.isNaN(at)) throw new RangeError(`${JSON.stringify(String(position))} is neither an offset nor a time`)
   return { at }
 }
 
