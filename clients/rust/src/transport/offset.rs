@@ -16,7 +16,8 @@ pub struct Offset {
 }
 
 impl Offset {
-    /// The start of every stream. Unlike [`Position::Start`], a read from here fails if messages were trimmed.
+    /// The start of every stream. Unlike [`Position::Start`](crate::Position::Start), a read from here fails if
+    /// messages were trimmed.
     pub fn start() -> Offset {
         Offset::from(START)
     }
