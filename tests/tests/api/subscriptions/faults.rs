@@ -81,7 +81,8 @@ impl Client<'_> {
         let request = format!("{head}Authorization: Bearer {token}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
         while !self.shared.is_over.load(Ordering::Relaxed) {
             match self.attempt(&request) {
-                Some(response) if response.status < 500 => return Some(response),
+                // 424 is an append with an unknown outcome, like one whose connection was lost.
+                Some(response) if response.status < 500 && response.status != 424 => return Some(response),
                 _ => thread::sleep(RETRY_PAUSE),
             }
         }
