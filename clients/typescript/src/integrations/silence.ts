@@ -1,5 +1,6 @@
 // How the readers of the framework modules meet a server that cannot be reached: they wait, and blame no writer for it.
 
+import { liveRetries } from "../read/live.js"
 import { read } from "../read/reader.js"
 import { UrsulaError } from "../transport/errors.js"
 import type { Http } from "../transport/http.js"
@@ -17,8 +18,7 @@ const BACKOFF_MS = 5000
 /** The first load of a live reader. It has the whole patience, also in a client that has never had a response. */
 export async function loadPatiently<T>(stream: object, signal: AbortSignal, load: () => Promise<T>): Promise<T> {
   const http = sources.get(stream)!.http as Http
-  const retries = http.retries(signal)
-  retries.isLive = true
+  const retries = liveRetries(http, signal)
 
   for (let isFirst = true; ; isFirst = false) {
     const hasPatience = http.hasResponded
