@@ -103,7 +103,7 @@ class ConditionalLog(ABC):
     async def append(self, batches: Sequence[Sequence[Any]], doubt: Doubt | None = None, creator: AsyncStream | None = None) -> bool:
         """Stores each batch as one append, with nothing between them, and applies its records. False if the caller must catch up.
 
-        Several batches are the parts of one change, which counts only with the last. So `doubt` learns only of that one.
+        The batches form one change, and the last batch commits it. So `doubt` records only the attempt to append the last batch.
         `creator` is a handle with the settings of a new stream.
         """
         for number, records in enumerate(batches, 1):

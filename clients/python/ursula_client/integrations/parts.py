@@ -13,7 +13,10 @@ PART_LENGTH = 2 << 20
 
 
 def split(record: bytes, beside: int = 0) -> list[dict[str, Any]]:
-    """The `number`, `count` and `text` of each part of a record in JSON. Empty if an append can hold it `beside` so many bytes."""
+    """The `number`, `count` and `text` of each part of a record in JSON.
+
+    `beside` is the size in bytes of the other data in the append. The list is empty if the record and that data fit into one append.
+    """
     if len(record) + beside <= RECORD_BYTES_MAX:
         return []
     texts = cut(record.decode())

@@ -44,7 +44,7 @@ export class SilenceWatch {
 
   constructor(private readonly onSilent: () => void) {}
 
-  /** @param isOverdue whether the timeout has passed already, so that one check is enough */
+  /** @param isOverdue true if the run has already been silent for `timeoutMs`. The watch then makes a single check, at once. */
   start(reading: Reading, timeoutMs: number, isOverdue = false): void {
     const intervalMs = timeoutMs / BEATS_PER_TIMEOUT
     const checks = isOverdue ? 1 : BEATS_PER_TIMEOUT
