@@ -29,7 +29,7 @@ impl Namesake {
     pub(crate) fn advice(&self) -> String {
         let StreamKey { bucket, name } = &self.0;
         let name = name.as_str();
-        format!("the bucket {bucket} has a stream {name:?}: to read that one, choose this bucket and this name")
+        format!("the bucket {bucket} has a stream {name:?}: to read it, choose this bucket and this name")
     }
 
     /// The comment for an event stream that waits for `missing`.
