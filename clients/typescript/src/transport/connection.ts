@@ -1,7 +1,7 @@
 // One attempt of a request: its time limits, and its end. Sends nothing, and decides no retry.
 
 import { shared } from "./copies.js"
-import { endAtWaking, waking } from "./waking.js"
+import { endAtWaking, sleepDetector } from "./waking.js"
 
 /** A body that is silent for this time has lost its connection: event streams contain comments more often. */
 export const SILENCE_MS = 45_000
@@ -57,15 +57,13 @@ export class Connection {
 
   /** Ends the connection if `work` takes too long. After a sleep, the time begins anew. */
   async within<R>(ms: number, work: Promise<R>, onTimeout?: () => void): Promise<R> {
-    let { sleeps } = waking.look()
+    const hasSlept = sleepDetector()
     const expire = () => {
-      const before = sleeps
-      sleeps = waking.look().sleeps
-      if (sleeps === before) {
+      if (hasSlept()) {
+        timer = setTimeout(expire, ms)
+      } else {
         onTimeout?.()
         this.abort(new Error(`nothing within ${ms / 1000} s`))
-      } else {
-        timer = setTimeout(expire, ms)
       }
     }
 

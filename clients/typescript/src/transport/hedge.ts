@@ -4,7 +4,7 @@ import { Alarm } from "./alarm.js"
 import { UrsulaError } from "./errors.js"
 import type { HedgePolicy } from "./hedge-policy.js"
 import type { Pool, Pools } from "./node-pools.js"
-import { waking } from "./waking.js"
+import { sleepDetector } from "./waking.js"
 
 /** A copy can reach the dead gateway too. Each replacement waits so much longer. */
 const GROWTH = 1.5
@@ -31,6 +31,7 @@ interface Attempt<R> {
   sent: Sent<R>
   sentAt: number
   pool: Pool | undefined
+  hasSlept(): boolean
 }
 
 /** The first success or final refusal. Otherwise the temporary failure of the original. */
@@ -67,7 +68,6 @@ class Race<R> {
   #original: Attempt<R> | undefined
   #copy: Attempt<R> | undefined
   #copies = 0
-  readonly #sleeps = waking.look().sleeps
   #alarm: Alarm | undefined
   /** The best outcome so far. Once there is one, no further copy is sent. */
   #outcome: { result: R } | { error: unknown } | undefined
@@ -100,7 +100,7 @@ class Race<R> {
 
   #send(pool: Pool | undefined): Attempt<R> {
     const sent = this.request.send(pool, this.#copies > 0)
-    const attempt = { sent, sentAt: performance.now(), pool }
+    const attempt = { sent, sentAt: performance.now(), pool, hasSlept: sleepDetector() }
     sent.result.then(
       (result) => this.#onSuccess(attempt, result),
       (error) => this.#onFailure(attempt, error),
@@ -149,9 +149,9 @@ class Race<R> {
     return true
   }
 
-  #learnFrom({ sentAt, pool }: Attempt<R>): void {
+  #learnFrom({ sentAt, pool, hasSlept }: Attempt<R>): void {
     // Time asleep is no latency, and would put off all copies for minutes.
-    if (waking.look().sleeps !== this.#sleeps) return
+    if (hasSlept()) return
 
     const now = performance.now()
     const latencyMs = Math.max(0, now - sentAt - this.request.extraMs)

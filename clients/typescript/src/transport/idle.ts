@@ -4,7 +4,7 @@
 // first: the dead connections each swallow one and are closed with it, and the connection that answers is left for the request.
 
 import { Connection } from "./connection.js"
-import { moment, msBetween, waking } from "./waking.js"
+import { moment, msBetween, sleepDetector } from "./waking.js"
 import type { Moment } from "./waking.js"
 
 const IDLE_MS = 5000
@@ -19,17 +19,16 @@ export class IdleConnections {
   /** Lasts until they are replaced or probed. */
   suspicion: Suspicion | undefined
   #usedAt: Moment | undefined
-  #sleeps = 0
+  readonly #hasSlept = sleepDetector()
   #probing: Promise<void> | undefined
 
   onRequest(): void {
     const [before, now] = [this.#usedAt, moment()]
-    const { sleeps } = waking.look()
+    const hasSlept = this.#hasSlept()
 
-    if (before && sleeps !== this.#sleeps) this.suspicion = "sleep"
+    if (before && hasSlept) this.suspicion = "sleep"
     else if (before && msBetween(before, now) > IDLE_MS) this.suspicion ??= "idleness"
     this.#usedAt = now
-    this.#sleeps = sleeps
   }
 
   onResponse(): void {

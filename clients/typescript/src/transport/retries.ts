@@ -6,7 +6,7 @@ import type { UrsulaError } from "./errors.js"
 import type { HedgePolicy } from "./hedge-policy.js"
 import { endsPrerendering } from "./nextjs.js"
 import { PREEMPTED, PREEMPTED_MS } from "./sharing.js"
-import { WOKE, pause, waking } from "./waking.js"
+import { WOKE, pause, sleepDetector, waking } from "./waking.js"
 
 /** The patience before a server has ever responded: its address may be wrong. */
 const FIRST_PATIENCE_MS = 5000
@@ -48,8 +48,8 @@ export class Retries {
   #quickCount = 0
   /** The awake time of the first failure. */
   #since: number | undefined
-  readonly #born = waking.look()
-  #sleeps = this.#born.sleeps
+  readonly #bornAt = waking.look().awakeMs
+  readonly #hasSlept = sleepDetector()
   #isRenewed = false
   #isWarningDue = true
   #lastAttempt: Connection | undefined
@@ -102,9 +102,7 @@ export class Retries {
     // A position is invalid, or this library has a fault.
     if (thrown instanceof SyntaxError || thrown instanceof RangeError) throw thrown
 
-    const { sleeps, awakeMs } = waking.look()
-    if (sleeps !== this.#sleeps) this.reset()
-    this.#sleeps = sleeps
+    if (this.#hasSlept()) this.reset()
 
     const { address, options } = this.http
     const error = lost(address.origin, thrown)
@@ -120,6 +118,7 @@ export class Retries {
       return
     }
 
+    const { awakeMs } = waking.look()
     this.#since ??= awakeMs
     const triedMs = awakeMs - this.#since
     const waitMs = thrown === SILENT || error.cause === WOKE ? 0 : this.#nextPauseMs(error)
@@ -143,7 +142,7 @@ export class Retries {
       const cause = this.#lastError?.message ?? "there is no response yet"
       console.warn(`ursula: a live reader is still waiting for the server at ${this.http.address.origin}: ${cause}`)
     }
-    const timer = setTimeout(warn, Math.max(0, this.#born.awakeMs + WARN_MS - waking.look().awakeMs))
+    const timer = setTimeout(warn, Math.max(0, this.#bornAt + WARN_MS - waking.look().awakeMs))
     return work.finally(() => clearTimeout(timer))
   }
 

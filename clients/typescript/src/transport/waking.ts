@@ -81,8 +81,8 @@ class Waking {
     // Neither a timer nor a listener can serve another request there.
     if (isolatesRequests()) return () => {}
 
+    if (this.#listeners.size === 0) this.#schedule()
     this.#listeners.add(listener)
-    this.#schedule()
     return () => {
       this.look()
       this.#listeners.delete(listener)
@@ -124,6 +124,17 @@ class Waking {
 }
 
 export const waking = shared("waking", () => new Waking())
+
+/** Returns a function that tells whether the process has woken since its last call, or since now. */
+export function sleepDetector(): () => boolean {
+  let { sleeps } = waking.look()
+
+  return () => {
+    const before = sleeps
+    sleeps = waking.look().sleeps
+    return sleeps !== before
+  }
+}
 
 /** Ends an attempt when the process wakes, unless the result was called before. */
 export function endAtWaking(end: (reason: Error) => void, isRepeatable = true): () => void {
