@@ -211,6 +211,33 @@ class Writers(ServerTest):
         self.assertEqual(data_of(stream.read()), ["a", "b", "c"])
         self.await_silence()
 
+    def test_a_writer_in_its_block_outlasts_its_client(self) -> None:
+        for closes_in_order in (True, False):
+            chat = self.stream()
+            client = Ursula(self.server.url)
+            with client.stream(chat.name).writer(abandon_after=HOUR, sets_status=True) as writer:
+                with suppress(KeyError), client:
+                    if not closes_in_order:
+                        raise KeyError
+
+                self.assertEqual((ids(chat), chat.attributes().data["status"]), (["alive"], "running"))
+                await_renewal(chat)
+                writer.append(1)
+
+            self.assertEqual((data_of(chat.read()), ids(chat), chat.attributes().data["status"]), ([1], [], "done"))
+
+    def test_a_writer_that_its_client_has_ended_refuses_messages(self) -> None:
+        stream = self.stream()
+        with Ursula(self.server.url) as client:
+            writer = client.stream(stream.name).writer(abandon_after=HOUR)
+            writer.append(1)
+
+        self.assertRaisesRegex(ValueError, "client is closed", writer.append, 2)
+        self.assertRaisesRegex(ValueError, "client is closed", writer.finish, 3)
+
+        writer.finish()
+        self.assertEqual((data_of(stream.read()), stream.info().is_closed), ([1], True))
+
     def test_a_writer_that_raises_or_is_dropped_leaves_the_timer(self) -> None:
         raised = self.stream()
         with suppress(KeyError), raised.writer(abandon_after=HOUR) as _kept:

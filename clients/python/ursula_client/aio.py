@@ -262,8 +262,12 @@ class AsyncUrsula:
         if kind is None:
             await ending.or_last_attempt(ending.let_cancelled_tasks_write(), ending.unfinished(self._session))
 
+        # Another thread or task may be in the block of a writer, whose run is not over.
+        keepalives = [keepalive for keepalive in self._session.keepalives.copy() if not keepalive.is_in_block]
+        for keepalive in keepalives:
+            keepalive.seal()
+
         outboxes = ending.unfinished(self._session)
-        keepalives = self._session.keepalives.copy()
         try:
             if ending.is_cancellation(kind):
                 await ending.last_attempt(outboxes)

@@ -74,6 +74,8 @@ class AsyncWriter(Generic[T]):
             return self
         if self._keepalive.has_ended:
             raise ValueError("this writer with abandon_after has ended: open another one")
+
+        self._keepalive.is_in_block = True
         try:
             with shield_cleanup():
                 await self._keepalive.begun()

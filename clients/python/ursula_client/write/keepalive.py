@@ -215,6 +215,8 @@ class WriterKeepalive(Keepalive):
 
         self._outbox, self._sets_status = outbox, sets_status
         self.has_ended = False
+        self.is_in_block = False
+        """Whether a `with` block ends the writer. Its client then does not."""
         self._begun: Future[None] = Future()
         # A caller that is cancelled must not cancel this future.
         self._begun.set_running_or_notify_cancel()
@@ -232,6 +234,11 @@ class WriterKeepalive(Keepalive):
         """Returns when the timer has been set, or raises."""
         if not self._outbox.is_inherited:
             await asyncio.wrap_future(self._begun)
+
+    def seal(self) -> None:
+        """A message after the end would have no timer, and follow the status `done`."""
+        if not self.has_ended and not self._outbox.is_inherited:
+            self._outbox.seal()
 
     def stop(self) -> None:
         """Lets the timer fire."""

@@ -113,7 +113,7 @@ class Outbox:
         self._bytes = 0
         """Bytes that are waiting or in flight."""
         self._written = self._stored = 0
-        self._is_finished = False
+        self._is_finished = self._is_sealed = False
         self._sender: asyncio.Task[None] | None = None
         self._cohort: Cohort | None = None
         """Set while the sender is the task of a cohort."""
@@ -139,6 +139,8 @@ class Outbox:
                 self._check()
             if self._is_finished and (entry.body or not entry.closes):
                 raise ValueError("the writer has finished the stream")
+            if self._is_sealed and entry.body:
+                raise ValueError("this writer with abandon_after has ended, because its client is closed: open another one")
             if self._is_finished or not (entry.body or entry.closes):
                 return None
             if self._blocked or not self._has_room(entry):
@@ -196,6 +198,11 @@ class Outbox:
     def outlast_outages(self) -> None:
         """For a writer whose failure marks its run as failed."""
         self._attempts.is_of_run = True
+
+    def seal(self) -> None:
+        """Refuses further messages, because the client ends the timer of this writer."""
+        with self._lock:
+            self._is_sealed = True
 
     def hurry(self) -> None:
         """Makes the sender try again at once, and give up soon."""

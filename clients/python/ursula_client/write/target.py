@@ -33,6 +33,10 @@ class Target:
 class Renewal(Protocol):
     """Keeps the timer of a writer from firing, until the writer or its client ends."""
 
+    is_in_block: bool
+
+    def seal(self) -> None: ...
+
     async def cancel(self) -> None: ...
 
     def stop(self) -> None: ...
