@@ -16,7 +16,7 @@ from unittest import mock
 from urllib.parse import urlsplit
 
 from ursula_client import AsyncUrsula, UnavailableError, Ursula
-from ursula_client.transport import pool, resolver, session, waking
+from ursula_client.transport import pool, resolver, retries, session, waking
 from ursula_client.transport.errors import log
 from ursula_client.transport.hedging import heartbeats
 
@@ -217,3 +217,25 @@ class ServerDown(Scripted):
 
         self.assertEqual(len(logged.output), len(readers))
         self.assertRegex(logged.output[0], f"a reader waits for {url} .*refused")
+
+
+class Outage(Scripted):
+    def test_only_a_live_reader_that_has_been_connected_outlasts_the_patience(self) -> None:
+        self.patch(retries, "PAUSE_MIN_MS", 2)
+        outage = {**refusal(503, "overloaded", "later"), "times": 6}
+        connected = {"fault": "status", "status": 200, "headers": {"content-type": "text/event-stream"}, "body": ":\n\n"}
+        stream = self.stream()
+        stream.append(1)
+
+        for follows_many in (False, True):
+            client = self.connect(self.faulty.url, retry_seconds=0)
+            follow = partial(client.follow, stream.name, "start") if follows_many else client.stream(stream.name).follow
+
+            self.faulty.script(outage)
+            self.assertRaises(UnavailableError, next, follow())
+
+            self.faulty.script(connected, outage)
+            with self.assertLogs(log, "WARNING") as logged:
+                self.assertEqual(in_background(partial(next, follow()))().data, 1)
+
+            self.assertIn("trying again without a time limit", logged.output[0])

@@ -54,7 +54,7 @@ class AsyncUrsula:
         bucket: the bucket of the streams: that of `url`, or else `default`.
         tls: a file with the certificate of a private authority, or a context for anything else.
         retry_seconds: how long a request, a writer or a reader tries again without success. By default 300,
-            and 600 for a writer with `abandon_after` and in the modules for agent frameworks.
+            and 600 for a writer with `abandon_after` and in the modules for agent frameworks. A connected `follow` has no limit.
         timeout: how long a response or the function for the token can take, in seconds.
         proxy: the URL of a proxy for outgoing connections, or "" for none. By default `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` decide.
         json_default: returns what stands for a value that JSON does not have. After a `TypeError`, the built-in conversions apply.

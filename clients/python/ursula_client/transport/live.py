@@ -48,6 +48,7 @@ async def connections(
                 if media_type(response.headers.get("content-type", "")) != "text/event-stream":
                     raise foreign(response.status)
 
+                attempts.connected()
                 async for piece in response.pieces():
                     has_bytes = True
                     received = parser.feed(piece)

@@ -62,7 +62,8 @@ class Attempts:
     ) -> None:
         self.is_of_run = is_of_run or IS_IN_RUN.get()
         self._is_starting = is_live or IS_LIVE.get()
-        """Whether this is a live reader that has not had a success yet."""
+        """Whether this is a live reader that has not been connected yet."""
+        self._is_persistent = False
         self._warns_at = monotonic() + FIRST_CONTACT_SECONDS if self._is_starting else math.inf
         self._session, self._repeatable = session, repeatable
         self._changes = method not in ("GET", "HEAD")
@@ -98,9 +99,14 @@ class Attempts:
         self._may_be_applied |= self._is_in_flight
         self._is_in_flight = self._changes
 
+    def connected(self) -> None:
+        """An event stream has begun, so the address is right. From now on, a live reader outlasts any outage."""
+        self._is_persistent |= self._is_starting
+        self._is_starting = False
+
     def succeeded(self) -> None:
         self._backoff = None
-        self._has_timed_out = self._is_new_token = self._is_starting = False
+        self._has_timed_out = self._is_new_token = False
 
     def reset(self) -> None:
         """The attempts of the next request follow."""
@@ -153,7 +159,8 @@ class Attempts:
             raise failure.error(self._may_be_applied or hides_copy)
 
         if not self._is_starting and self._backoff.retries == SILENT_RETRIES:
-            session.warn(f"{failure.message}; trying again for up to {patience:g} s")
+            limit = "without a time limit" if self._is_persistent else f"for up to {patience:g} s"
+            session.warn(f"{failure.message}; trying again {limit}")
         elif self._is_starting and now + wait >= self._warns_at:
             # The warning comes in time, and does not change the pause.
             await Pause().wait(self._warns_at - now)
@@ -165,6 +172,9 @@ class Attempts:
             await Pause().wait(wait)
 
     def _patience(self, failure: Failure) -> float:
+        if self._is_persistent:
+            return math.inf
+
         session = self._session
         patience = session.run_retry_seconds if self.is_of_run else session.retry_seconds
         may_be_wrong_address = not session.has_answered and failure.status is None and not failure.may_be_applied
