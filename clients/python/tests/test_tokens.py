@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import gc
 import json
 import unittest
+import warnings
 from collections.abc import Callable
-from itertools import pairwise
+from itertools import pairwise, product
 from types import SimpleNamespace
 from unittest import mock
 
-from ursula_client.transport.tokens import Tokens
+from ursula_client.transport.tokens import Tokens, call
 
 
 def jwt(**claims: object) -> str:
@@ -60,3 +62,24 @@ class EarlyFetch(unittest.TestCase):
     def test_a_token_without_an_end_is_kept(self) -> None:
         for token in ("opaque", "a.b.c", jwt(), jwt(exp="soon")):
             self.assertEqual(times_of_calls(mock.Mock(return_value=token)), [0])
+
+
+class Cancellation(unittest.TestCase):
+    def test_leaves_no_coroutine_of_the_function_unawaited(self) -> None:
+        async def fetch() -> str:
+            return "token"
+
+        async def cancel_after(steps: int, has_home: bool) -> None:
+            calling = asyncio.create_task(call(fetch, asyncio.get_running_loop() if has_home else None))
+            for _ in range(steps):
+                await asyncio.sleep(0)
+
+            calling.cancel()
+
+        with warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always", RuntimeWarning)
+            for steps, has_home in product(range(8), (False, True)):
+                asyncio.run(cancel_after(steps, has_home))
+            gc.collect()
+
+        self.assertEqual([str(warning.message) for warning in caught if warning.category is RuntimeWarning], [])

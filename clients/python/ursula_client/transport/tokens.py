@@ -121,7 +121,19 @@ def unavailable(reason: str, cause: Exception | None = None) -> Failure:
 
 
 async def call(function: Callable[[], object], home: asyncio.AbstractEventLoop | None) -> object:
-    """Calls a function. One that blocks must hold up neither the event loop nor, like a thread of a pool, the end of the program."""
+    """Calls a function. No `await` precedes that of its coroutine: a cancellation there would cause a `RuntimeWarning`."""
+    found = function() if inspect.iscoroutinefunction(function) else await in_thread(function)
+    if not inspect.isawaitable(found):
+        return found
+    if home is None or not home.is_running():
+        return await found
+
+    coroutine = found if inspect.iscoroutine(found) else asyncio.wait_for(found, None)
+    return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coroutine, home))
+
+
+async def in_thread(function: Callable[[], object]) -> object:
+    """A function that blocks must hold up neither the event loop nor, like a thread of a pool, the end of the program."""
     result: Future[object] = Future()
 
     def run() -> None:
@@ -134,17 +146,10 @@ async def call(function: Callable[[], object], home: asyncio.AbstractEventLoop |
             except Exception as error:
                 result.set_exception(error)
 
-    if inspect.iscoroutinefunction(function):
+    try:
+        threading.Thread(target=run, name="ursula_client token", daemon=True).start()
+    except RuntimeError:
+        # No thread can start at the end of the program.
         run()
-    else:
-        try:
-            threading.Thread(target=run, name="ursula_client token", daemon=True).start()
-        except RuntimeError:
-            # No thread can start at the end of the program.
-            run()
-    found = await asyncio.wrap_future(result)
-    if not inspect.isawaitable(found):
-        return found
-    if home is None or not home.is_running():
-        return await found
-    return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(asyncio.wait_for(found, None), home))
+
+    return await asyncio.wrap_future(result)
