@@ -1,7 +1,8 @@
-"""What the client tells a program that has chosen the wrong bucket or the wrong type."""
+"""What the client tells a program that has made a mistake, such as the wrong bucket, position or type."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from datetime import date
 from typing import Any
@@ -88,6 +89,55 @@ class Positions(ServerTest):
             for call in (*calls, *times):
                 expected = "is a time" if call in times else "position .* event.* offset"
                 self.assertRaisesRegex(TypeError, f"{expected}.* not {type(wrong).__name__}", call, wrong)
+
+
+class Words(ServerTest):
+    def test_a_text_that_is_no_position_is_refused_with_what_a_position_is(self) -> None:
+        stream = self.stream()
+        stream.append(1)
+        calls: list[Callable[[str], object]] = [
+            lambda at: list(stream.read(at)),
+            lambda at: next(stream.follow(at)),
+            lambda at: stream.last(1, at),
+            lambda at: stream.fork(self.name(), at),
+            stream.folded,
+            stream.snapshot,
+            stream.trim,
+        ]
+        for call in calls:
+            self.assertRaisesRegex(UrsulaError, '^the position must be an event or an offset of the stream, .* "now"', call, "end")
+
+    def test_errors_name_methods_and_options_instead_of_requests_and_headers(self) -> None:
+        stream = self.stream()
+        tail = stream.append(1)
+        stream.publish(1, tail)
+        stream.fork(self.name())
+        etag = stream.attributes().etag
+        stream.update_attributes({"a": 1})
+
+        missing = self.stream()
+        with Ursula(self.server.url, bucket=f"small-{next(numbers)}") as small:
+            self.assertRaisesRegex(NotFoundError, r"create it with create_bucket\(\)", small.stream("a").append, 1)
+
+            small.create_bucket(max_streams=1)
+            small.stream("a").append(1)
+            self.assertRaisesRegex(UrsulaError, "as max_streams allows", small.stream("b").append, 1)
+
+        calls: dict[str, Callable[[], object]] = {
+            "create it with its method create()": self.client.subscription("missing").info,
+            "ttl is none there": lambda: stream.create(ttl=5),
+            "pass its etag as if_match": lambda: stream.publish(2, tail),
+            "since the etag in if_match": lambda: stream.update_attributes({}, if_match=etag),
+            "if_match must be the etag": lambda: stream.update_attributes({}, if_match="end"),
+            "if_match must be an event": lambda: stream.append(2, if_match="end"),
+            "start must be": lambda: next(self.client.follow(start="end")),
+            "with forks=True": lambda: self.client.erase(stream.name),
+            "the stream to fork does not exist (": lambda: missing.fork(self.name()),
+            f"the stream at /default/{missing.name} does": lambda: missing.set_timer("t", after=1, close=True),
+        }
+        for words, call in calls.items():
+            with self.subTest(words):
+                self.assertRaisesRegex(UrsulaError, re.escape(words), call)
 
 
 class Types(ServerTest):

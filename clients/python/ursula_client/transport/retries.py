@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from .advice import in_own_words
 from .errors import KINDS, UnavailableError, UnsupportedError, UrsulaError, foreign, parsing
 
 PAUSE_MIN_MS = 100
@@ -16,8 +16,6 @@ PAUSE_MAX_MS = 5000
 QUICK_RETRIES = 3
 # Among thousands of runs, some are sent to the dead gateway many times in a row.
 QUICK_RETRIES_MAX = 12
-# Where the server names the type of a stream, in the errors for a request with another one. Only messages depend on this wording.
-TYPE_IN_MESSAGE = re.compile(r"(?:has the type(?: of its source,)?|Content-Type is) (.+?)(?:: send this|: omit| there and) ")
 
 
 @dataclass(slots=True)
@@ -173,28 +171,11 @@ def of_server(error: Mapping[str, Any], status: int, headers: Mapping[str, str],
     advice = error["retry"]
     forks = tuple(map(str, error.get("forks", ())))
     namesake = str(error.get("namesake", ""))
-    message = f"{with_own_option(code, str(error['message']))} ({code})"
+    message = f"{in_own_words(code, str(error['message']))} ({code})"
     if advice in ("no", "later", "if_idempotent"):
         return Failure(message, advice, advice == "if_idempotent", code, status, headers, wait_ms, forks=forks, namesake=namesake)
     # Advice of a later version.
     return Failure(message, "no", True, code, status, headers)
-
-
-def with_own_option(code: str, message: str) -> str:
-    """The server advises headers and parameters, which programs set with options."""
-    if code == "state_incomplete":
-        return f"{message}; folded(partial=True) returns that state"
-
-    found = TYPE_IN_MESSAGE.search(message)
-    if not found:
-        return message
-
-    advice = f"pass content_type={json.dumps(found[1])} to stream()"
-    if code == "stream_exists":
-        return f"{message}; {advice}"
-    if code in ("content_type_mismatch", "fork_content_type_mismatch"):
-        return f"the stream has the type {found[1]}: {advice}"
-    return message
 
 
 def reported(body: str) -> Failure:

@@ -430,7 +430,7 @@ class Session:
 
 def missing_stream(method: str, address: Address, target: str, namesake: str = "") -> str:
     """The server advises a PUT, which this client sends by itself."""
-    path = unquote(target.partition("?")[0])
+    path = unquote(target.partition("?")[0]).replace("/__ds/timers/", "/", 1).replace("/__ds/attributes/", "/", 1)
     advice = ""
     if namesake:
         bucket, _, name = namesake.partition("/")
