@@ -62,7 +62,7 @@ class Attempts:
     ) -> None:
         self.is_of_run = is_of_run or IS_IN_RUN.get()
         self._is_starting = is_live or IS_LIVE.get()
-        """Whether this is a live reader that has not been connected yet."""
+        """Whether this is a live reader that has not had a success yet."""
         self._is_persistent = False
         self._warns_at = monotonic() + FIRST_CONTACT_SECONDS if self._is_starting else math.inf
         self._session, self._repeatable = session, repeatable
@@ -106,7 +106,7 @@ class Attempts:
 
     def succeeded(self) -> None:
         self._backoff = None
-        self._has_timed_out = self._is_new_token = False
+        self._has_timed_out = self._is_new_token = self._is_starting = False
 
     def reset(self) -> None:
         """The attempts of the next request follow."""
