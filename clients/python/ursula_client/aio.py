@@ -25,7 +25,7 @@ from .read.filters import Filter, Where, filter_query
 from .read.finding import Folder, ListOptions, Order, Time
 from .read.many import Selection
 from .transport.address import OWN_BUCKET, bucket_path
-from .transport.cancellation import shield_cleanup
+from .transport.cancellation import give_way
 from .transport.encoding import Encoder, JsonDefault
 from .transport.media import JSON
 from .transport.tokens import Token
@@ -280,8 +280,7 @@ class AsyncUrsula:
                 keepalive.stop()
             self._session.close()
         # The event loop may end after this, and has to notice before.
-        with shield_cleanup():
-            await asyncio.sleep(0)
+        await give_way()
         unnoticed, self._session.unnoticed = self._session.unnoticed, {}
         # The log has the errors of writers, so they need not hide an exception of the program.
         for outbox in [] if kind else [*unnoticed]:

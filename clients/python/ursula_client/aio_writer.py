@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable
 from types import TracebackType
 from typing import TYPE_CHECKING, Generic
 
 from .read.events import T
-from .transport.cancellation import shield_cleanup
+from .transport.cancellation import give_way, shield_cleanup
 from .transport.encoding import MISSING, Missing
 from .write import ending
 from .write.keepalive import WriterKeepalive
@@ -50,8 +49,7 @@ class AsyncWriter(Generic[T]):
         if flushed := self._outbox.flushed():
             await self._outbox.wait(flushed)
         elif self._keepalive:
-            with shield_cleanup():
-                await self._keepalive.begun()
+            await self._keepalive.begun()
         return self._outbox.offset
 
     async def finish(self, data: T | Missing = MISSING) -> None:
@@ -77,8 +75,7 @@ class AsyncWriter(Generic[T]):
 
         self._keepalive.is_in_block = True
         try:
-            with shield_cleanup():
-                await self._keepalive.begun()
+            await self._keepalive.begun()
         except BaseException:
             self._stop_renewing()
             raise
@@ -91,8 +88,7 @@ class AsyncWriter(Generic[T]):
             else:
                 await ending.or_last_attempt(self.flush(), [self._outbox])
             if self._keepalive and kind is None:
-                with shield_cleanup():
-                    await self._keepalive.cancel()
+                await self._keepalive.cancel()
         finally:
             self._stop_renewing()
 
@@ -107,5 +103,4 @@ class AsyncWriter(Generic[T]):
         if self._burst == BURST:
             # A loop of appends must not keep the event loop from sending them.
             self._burst = 0
-            with shield_cleanup():
-                await asyncio.sleep(0)
+            await give_way()

@@ -21,7 +21,7 @@ from ..aio import AsyncUrsula
 from ..aio_stream import AsyncStream, Shared
 from ..read.descriptions import StreamDetails
 from ..sync import Ursula
-from ..transport.cancellation import LAST_ATTEMPT_SECONDS, shield_cleanup
+from ..transport.cancellation import LAST_ATTEMPT_SECONDS, shield_cleanup, wait_for_future
 from ..transport.errors import NotFoundError, UrsulaError
 from ..transport.portal import portal
 from ..transport.session import IS_IN_RUN
@@ -204,8 +204,7 @@ class Connection:
 
     async def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Waits for the result in any event loop. A cancellation reaches the coroutine."""
-        with shield_cleanup():
-            return await asyncio.wrap_future(self.submit(work))
+        return await wait_for_future(self.submit(work))
 
     async def run_with_last_attempt(self, work: Coroutine[Any, Any, T]) -> T:
         """Like `run`, but a cancellation reaches the coroutine only after the short time that a cancelled writer has."""

@@ -13,7 +13,9 @@ import math
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
-from typing import Any
+from typing import Any, TypeVar
+
+T = TypeVar("T")
 
 # How long messages are still sent after a cancellation.
 LAST_ATTEMPT_SECONDS = 3.0
@@ -36,6 +38,18 @@ def shield_cleanup(seconds: float | None = None) -> AbstractContextManager[None]
         return NO_SHIELD
 
     return shield_for(anyio.CancelScope(shield=True), seconds or LAST_ATTEMPT_SECONDS)
+
+
+async def wait_for_future(future: concurrent.futures.Future[T]) -> T:
+    """The result of work in another task or thread, also during a cleanup."""
+    with shield_cleanup():
+        return await asyncio.wrap_future(future)
+
+
+async def give_way() -> None:
+    """Lets the event loop run once, also during a cleanup."""
+    with shield_cleanup():
+        await asyncio.sleep(0)
 
 
 @contextmanager

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Awaitable, Callable
 
 from ..transport import generation
-from ..transport.cancellation import LAST_ATTEMPT_SECONDS, shield_cleanup
+from ..transport.cancellation import LAST_ATTEMPT_SECONDS, give_way, shield_cleanup
 from ..transport.session import Session
 from . import losses
 from .outbox import Outbox, busy, reports
@@ -45,9 +45,8 @@ def is_cancellation(kind: type[BaseException] | None) -> bool:
 
 async def let_cancelled_tasks_write() -> None:
     """uvicorn cancels its routes and at once ends the application, whose client must still store what their `finally` writes."""
-    with shield_cleanup():
-        for _ in range(CANCELLATION_DEPTH):
-            await asyncio.sleep(0)
+    for _ in range(CANCELLATION_DEPTH):
+        await give_way()
 
 
 async def or_last_attempt(flushing: Awaitable[object], outboxes: list[Outbox]) -> None:

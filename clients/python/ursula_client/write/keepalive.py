@@ -17,6 +17,7 @@ from concurrent.futures import Future
 from dataclasses import replace
 from typing import Any
 
+from ..transport.cancellation import wait_for_future
 from ..transport.encoding import Encoder
 from ..transport.errors import NotFoundError, UnavailableError, UrsulaError, log
 from ..transport.media import is_json
@@ -233,7 +234,7 @@ class WriterKeepalive(Keepalive):
     async def begun(self) -> None:
         """Returns when the timer has been set, or raises."""
         if not self._outbox.is_inherited:
-            await asyncio.wrap_future(self._begun)
+            await wait_for_future(self._begun)
 
     def seal(self) -> None:
         """A message after the end would have no timer, and follow the status `done`."""
@@ -251,7 +252,7 @@ class WriterKeepalive(Keepalive):
         is_orderly = not self.has_ended and not self._outbox.is_inherited and self._is_needed()
         self.stop()
         if is_orderly:
-            await asyncio.wrap_future(portal.submit(self._cancel()))
+            await wait_for_future(portal.submit(self._cancel()))
 
     def _producer_headers(self) -> Mapping[str, str]:
         return self._outbox.producer.identity()

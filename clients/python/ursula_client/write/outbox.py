@@ -17,7 +17,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, replace
 
 from ..transport import generation
-from ..transport.cancellation import LAST_ATTEMPT_SECONDS, shield_cleanup, uncancel
+from ..transport.cancellation import LAST_ATTEMPT_SECONDS, uncancel, wait_for_future
 from ..transport.encoding import body_of
 from ..transport.errors import UnavailableError, UrsulaError, log, result_of
 from ..transport.media import is_json, is_text
@@ -166,8 +166,7 @@ class Outbox:
     async def wait(self, future: Future[str]) -> str:
         """The result of a future of this outbox."""
         try:
-            with shield_cleanup():
-                return await asyncio.wrap_future(future)
+            return await wait_for_future(future)
         except BaseException as error:
             self._leave(future, error)
             raise
