@@ -74,9 +74,7 @@ class Portal:
 
         That thread may be the event loop's, or hold a lock that the event loop needs. So it must neither wait nor take a lock.
         """
-        thread = threading.get_ident()
-        is_unsafe = thread == self._collector or (self._thread is not None and thread == self._thread.ident)
-        return is_unsafe and not sys.is_finalizing()
+        return (self._is_in_collector() or self._is_in_own_thread()) and not sys.is_finalizing()
 
     def can_wait(self) -> bool:
         """The thread of the event loop ends with the program."""
@@ -84,7 +82,7 @@ class Portal:
 
     def call(self, work: Coroutine[Any, Any, T], is_live: bool = False) -> T:
         """Runs a coroutine, and returns its result. That of a live reader may never end, so AnyIO can cancel it."""
-        if sys.is_finalizing() or threading.current_thread() is self._thread:
+        if sys.is_finalizing() or self._is_in_own_thread():
             work.close()
             raise UnavailableError("the client cannot wait in its own thread, or after the end of the program", code="abandoned")
         loop, call = self._running(), Call(work)
@@ -92,7 +90,7 @@ class Portal:
             future = asyncio.run_coroutine_threadsafe(call.run(), loop)
             if is_live:
                 wait_unless_cancelled(future)
-            if self._collector == threading.get_ident() and wait([future], LAST_ATTEMPT_SECONDS).not_done:
+            if self._is_in_collector() and wait([future], LAST_ATTEMPT_SECONDS).not_done:
                 raise UnavailableError("the client cannot wait any longer in the garbage collector", code="abandoned", may_be_applied=True)
             return result_of(future)
         except BaseException:
@@ -162,6 +160,12 @@ class Portal:
                 yield found[0]
         finally:
             self.start(end())
+
+    def _is_in_collector(self) -> bool:
+        return self._collector == threading.get_ident()
+
+    def _is_in_own_thread(self) -> bool:
+        return self._thread is not None and self._thread.ident == threading.get_ident()
 
     def _running(self) -> asyncio.AbstractEventLoop:
         with self._lock:
