@@ -5,7 +5,7 @@ import random
 import unittest
 from unittest import mock
 
-from ursula_client.transport import retries
+from ursula_client.transport import live, retries
 from ursula_client.transport.hedging import watchdog
 from ursula_client.transport.hedging.heartbeats import silence_limit
 from ursula_client.transport.hedging.policy import Policy, allowance
@@ -96,7 +96,7 @@ class Policies(unittest.TestCase):
             self.assertIsNone(allowance(method, target, {"content-type": "text/plain"}, b""), request)
         self.assertEqual(allowance("POST", "/b/__ds/append?wait=1000", {}, bytes(512 << 10)), 3)
         self.assertEqual(allowance("POST", "/b/__ds/subscriptions/s/renew", {}, b""), 0)
-        self.assertEqual(allowance("POST", "/b?live=sse&where=%2Fa%3D1", {}, b"stream=a"), 0)
+        self.assertEqual(allowance("POST", "/b?live=sse&where=%2Fa%3D1", live.FORM_HEADERS, b"stream=a"), 0)
 
     def test_further_alarms_double_the_silence_limit(self) -> None:
         self.assertEqual([silence_limit(500, alarms) for alarms in (0, 1, 2, 3, 5000)], [1.5, 1.5, 3, 6, 45])

@@ -342,7 +342,7 @@ class Session:
             response = await self.http.send(method, target, headers, body, seconds, transfer)
             self.has_answered = True
             is_foreign_success = response.status < 300 and is_foreign(method, target.removeprefix(self.address.root), response)
-            is_read = method == "GET" or is_event_stream(target)
+            is_read = method == "GET" or is_event_stream(headers)
             if response.status >= 300 or not (is_read or is_foreign_success):
                 await response.read()
             transfer.latency = monotonic() - transfer.sent_at

@@ -91,9 +91,9 @@ class Policy:
                 notify()
 
 
-def is_event_stream(target: str) -> bool:
+def is_event_stream(headers: Mapping[str, str]) -> bool:
     """Such a request is a read, also if it is a POST with a long list of names."""
-    return "live=sse" in target
+    return headers.get("accept") == "text/event-stream"
 
 
 def is_repeatable(method: str, target: str) -> bool:
@@ -102,7 +102,7 @@ def is_repeatable(method: str, target: str) -> bool:
 
 def allowance(method: str, target: str, headers: Mapping[str, str], body: bytes) -> float | None:
     """The seconds that a request adds to the hedge delay. None if it is unsafe to repeat, or often slow."""
-    if is_event_stream(target):
+    if is_event_stream(headers):
         return 0.0
     if method == "POST":
         upload = len(body) / UPLOAD_BYTES_PER_SECOND
