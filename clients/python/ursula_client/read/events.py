@@ -132,7 +132,7 @@ def from_record(record: dict[str, Any], stream: str) -> Event:
 @lru_cache(maxsize=1)
 def time_of_record(text: str | None) -> datetime | None:
     """The messages of an append have the same time."""
-    return datetime.fromisoformat(text.replace("Z", "+00:00")) if text else None
+    return parse_time(text) if text else None
 
 
 def from_lines(lines: list[str], stream: str) -> list[Event]:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import math
 import re
+import sys
 from datetime import datetime, timedelta, timezone
 
 
 def parse_time(text: str) -> datetime:
     # Python 3.10 knows no `Z`, and only fractions of three or six digits.
-    text = re.sub(r"\.(\d+)", lambda fraction: f".{fraction[1][:6]:0<6}", text)
-    return datetime.fromisoformat(re.sub("[Zz]$", "+00:00", text))
+    if sys.version_info < (3, 11):
+        text = re.sub(r"\.(\d+)", lambda fraction: f".{fraction[1][:6]:0<6}", text)
+
+    return datetime.fromisoformat(text.upper().replace("Z", "+00:00"))
 
 
 def from_text(text: str | None) -> datetime | None:

@@ -6,6 +6,7 @@ import re
 from datetime import datetime, timedelta
 from typing import Any
 
+from ...transport.times import parse_time
 from .. import runs
 
 Entry = Any
@@ -97,7 +98,7 @@ def uuid_of(entry: Entry) -> str | None:
 
 def time_of(entry: Entry) -> datetime | None:
     try:
-        time = datetime.fromisoformat(str(entry.get("timestamp")).replace("Z", "+00:00"))
+        time = parse_time(str(entry.get("timestamp")))
     except ValueError:
         return None
     return time if time.tzinfo else None
