@@ -113,8 +113,10 @@ class ModelTest(FrameworkTest):
     def test_savers_agree_with_the_model(self) -> None:
         for seed in seeds(4):
             chance, prefix = random.Random(seed), f"{self.name()}/"
-            limits: Any = {"SNAPSHOT_AFTER_BYTES": chance.choice([0, 20_000]), "PART_BYTES": chance.choice([8000, 1 << 20])}
-            with self.subTest(seed=seed), mock.patch.multiple("ursula_client.integrations.langgraph.thread", **limits):
+            snapshots = mock.patch("ursula_client.integrations.langgraph.thread.SNAPSHOT_AFTER_BYTES", chance.choice([0, 20_000]))
+            length = chance.choice([8000, 1 << 20])
+            parts = mock.patch.multiple("ursula_client.integrations.parts", RECORD_BYTES_MAX=2 * length, PART_LENGTH=length)
+            with self.subTest(seed=seed), snapshots, parts:
                 world = World(
                     self, chance, [UrsulaSaver(self.server.url, prefix=prefix, cache_bytes=size) for size in (0, 40_000, 1 << 30)]
                 )

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from ...transport.errors import NotFoundError, TrimmedError, UrsulaError, log
 from ...transport.offsets import START, ZERO
-from .. import runs
+from .. import parts, runs
 from ..conditional_log import is_stale
 from .compaction import head_of
 from .group import Group
@@ -20,8 +20,6 @@ from .values import Codec, Json, MissingError, new_key
 
 T = TypeVar("T")
 
-# Escaping can double a part, and an append has up to 16 MiB.
-PART_BYTES = 6 << 20
 # A new snapshot is due when the records after the last one exceed both its size and this.
 SNAPSHOT_AFTER_BYTES = 256 << 10
 
@@ -184,11 +182,10 @@ class Thread:
 
 def pieces(record: Json) -> list[Json]:
     """The messages that store a record."""
-    text = json.dumps(record, separators=(",", ":"))
-    if len(text) <= 2 * PART_BYTES:
+    found = parts.split(json.dumps(record, separators=(",", ":")).encode())
+    if not found:
         return [record]
-    texts = [text[start : start + PART_BYTES] for start in range(0, len(text), PART_BYTES)]
-    parts: list[Json] = [{"type": "part", "key": new_key(), "number": n, "count": len(texts), "text": t} for n, t in enumerate(texts)]
+
     # A search for a run must find it also where the text is cut.
-    parts[0]["runs"] = sorted({inner["run"] for inner in record.get("records", [record]) if "run" in inner})
-    return parts
+    found[0]["runs"] = sorted({inner["run"] for inner in record.get("records", [record]) if "run" in inner})
+    return [{"type": "part", "key": new_key(), **part} for part in found]
