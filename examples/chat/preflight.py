@@ -15,7 +15,7 @@ URL = os.environ.get("URSULA_URL", "").rstrip("/") or "http://127.0.0.1:4437"
 FOLDER = Path(__file__).resolve().parent
 CLIENT_OF_CHECKOUT = FOLDER.parent.parent / "clients/python"
 PACKAGES = FOLDER.parent.parent / "target/example-packages" / f"{sys.implementation.cache_tag}-{platform.machine()}"
-AIOHTTP = "aiohttp>=3.14,<4"
+AIOHTTP = "aiohttp>=3.14,<3.15"
 
 NO_CLIENT = '''The client of Ursula is not installed. Install it from a checkout, which you name by its absolute path:
   pip install "git+file://CHECKOUT#subdirectory=clients/python"'''
@@ -47,11 +47,7 @@ def check() -> None:
 
 
 def has_aiohttp() -> bool:
-    if importlib.util.find_spec("aiohttp") is None:
-        return False
-
-    major, minor = map(int, importlib.metadata.version("aiohttp").split(".")[:2])
-    return major == 3 and minor >= 14
+    return importlib.util.find_spec("aiohttp") is not None and importlib.metadata.version("aiohttp").startswith("3.14.")
 
 
 def download_aiohttp() -> None:
