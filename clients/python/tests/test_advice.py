@@ -107,6 +107,16 @@ class Words(ServerTest):
         for call in calls:
             self.assertRaisesRegex(UrsulaError, '^the position must be an event or an offset of the stream, .* "now"', call, "end")
 
+    def test_each_call_accepts_the_positions_that_this_error_names(self) -> None:
+        for position in ("start", "now"):
+            stream = self.stream()
+            stream.publish("state", stream.append(1))
+
+            self.assertEqual(stream.snapshot(position) is None, position == "start")
+            self.assertEqual(len(stream.last(1, position)), position == "now")
+            stream.fork(self.name(), position)
+            stream.trim(position)
+
     def test_errors_name_methods_and_options_instead_of_requests_and_headers(self) -> None:
         stream = self.stream()
         tail = stream.append(1)

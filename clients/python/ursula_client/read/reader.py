@@ -228,6 +228,7 @@ def has_records(headers: Mapping[str, str]) -> bool:
 
 async def read_snapshot(session: Session, path: str, name: str, before: str | None = None) -> Event | None:
     """The newest snapshot, or the newest one up to an offset."""
+    before = ZERO if before == START else before
     target = f"{path}/snapshot" + (f"?before={quote(before, safe='')}" if before and before != NOW else "")
     answer = await session.ask("GET", target, expected=["snapshot_not_found"])
     if answer.status != 200:
