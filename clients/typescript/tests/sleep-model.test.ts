@@ -17,7 +17,6 @@ import { PATIENCE_MS, Relay, Server, freshName } from "./lib/processes.js"
 
 const STEPS = 40
 const SLEEP_MS = 600_000
-const TIMEOUT_MS = 61_000
 const END = -1
 const COPIES = [{ ...own, ...find }, copy]
 
@@ -29,8 +28,7 @@ async function run(t: TestContext, seed: number, server: Server): Promise<void> 
   let isDown = false
   const relay = await Relay.start(t, server, { refuses: () => isDown })
 
-  const hasOwnFetch = seed % 2 === 0
-  const client = either().ursula(relay.url, hasOwnFetch ? { fetch } : {})
+  const client = either().ursula(relay.url, seed % 2 ? {} : { fetch })
   const name = freshName("sleep")
   const direct = own.ursula(server.url).stream<number>(name)
   const handle = () => client.stream<number>(name)
@@ -97,11 +95,7 @@ async function run(t: TestContext, seed: number, server: Server): Promise<void> 
   }
 
   isDown = false
-  // Another `fetch` chooses its connections, so a request that gets no copy can still meet a dead one, and needs its timeout.
-  const timeouts = setInterval(() => hasOwnFetch && clock.advance(TIMEOUT_MS), 10_000)
-  t.after(() => clearInterval(timeouts))
   await Promise.all(pending)
-  clearInterval(timeouts)
   await handle().append(END)
 
   const history = new History(direct.url)

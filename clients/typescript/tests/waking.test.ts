@@ -5,6 +5,7 @@ import type { TestContext } from "node:test"
 
 import { follow, updateAttributes } from "ursula-client/find"
 
+import { refusal } from "./lib/chance.js"
 import { TAIL, eventStream, stage, success } from "./lib/stage.js"
 
 const SLEEP_MS = 600_000
@@ -175,6 +176,78 @@ test("after idleness, a request without copies follows the probe that is answere
 
   assert.equal(await etag, "e")
   assert.equal(requests.filter(({ url }) => url.includes("/attributes/")).length, 1)
+})
+
+/** A client that has slept, and whose probes will be answered. */
+async function thawed(t: TestContext) {
+  const staged = stage(t)
+  const { run, requests, clock, pass } = staged
+  void run.append(1)
+  await pass(25)
+  requests[0]!.answer(success())
+  await pass(25)
+  clock.suspend(SLEEP_MS)
+
+  const answerProbe = async () => {
+    await pass(25)
+    requests.at(-1)!.answer(new Response("ok"))
+    await pass(25)
+  }
+  const patches = () => requests.filter(({ url }) => url.includes("/attributes/"))
+  return { ...staged, answerProbe, patches }
+}
+
+test("a patch on a dead connection that the probes have missed is closed, and then sent again", async (t) => {
+  const { run, pass, answerProbe, patches } = await thawed(t)
+  const patched = watched(updateAttributes(run, { a: 1 }, { ifMatch: "e" }))
+  await answerProbe()
+
+  await pass(2700)
+  assert.deepEqual(patches().map(({ signal }) => signal.aborted), [true, false])
+
+  patches()[1]!.answer(Response.json(refusal("attributes_mismatch", "no"), { status: 412 }))
+  await pass(25)
+  assert.deepEqual([patched.outcome().code, patched.outcome().mayBeApplied], ["attributes_mismatch", true])
+})
+
+test("a slow patch is restarted twice after a sleep, and not at all a minute later", async (t) => {
+  const { run, pass, answerProbe, patches } = await thawed(t)
+
+  for (const sent of [3, 3 + 1]) {
+    const etag = updateAttributes(run, { a: 1 })
+    await answerProbe()
+    await pass(50_000)
+    assert.equal(patches().length, sent)
+
+    patches().at(-1)!.answer(new Response(null, { status: 204, headers: { etag: "e" } }))
+    assert.equal(await etag, "e")
+    await pass(11_000)
+  }
+})
+
+test("the long poll of an idle worker is restarted twice after a sleep", async (t) => {
+  const { client, requests, pass, answerProbe } = await thawed(t)
+  const stop = new AbortController()
+  const working = client.subscription("jobs").work(() => {}, { signal: stop.signal })
+  await answerProbe()
+  requests.at(-1)!.answer(Response.json(refusal("NO_PENDING_WORK", "no"), { status: 409 }))
+
+  await pass(20_000)
+  const polls = requests.filter(({ url }) => url.endsWith("/wait"))
+  assert.deepEqual(polls.map(({ signal }) => signal.aborted), [true, true, false])
+
+  stop.abort()
+  await working
+})
+
+test("a request that is unsafe to repeat is not restarted after a sleep", async (t) => {
+  const { client, requests, pass, answerProbe } = await thawed(t)
+  watched(client.undelete("a"))
+  await answerProbe()
+  const sent = requests.length
+
+  await pass(20_000)
+  assert.deepEqual([requests.length, requests.at(-1)!.signal.aborted], [sent, false])
 })
 
 test("after idleness, an append that is answered needs no probe", async (t) => {

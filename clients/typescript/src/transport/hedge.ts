@@ -4,10 +4,14 @@ import { Alarm } from "./alarm.js"
 import { UrsulaError } from "./errors.js"
 import type { HedgePolicy } from "./hedge-policy.js"
 import type { Pool, Pools } from "./node-pools.js"
-import { sleepDetector } from "./waking.js"
+import { pause, sleepDetector } from "./waking.js"
 
 /** A copy can reach the dead gateway too. Each replacement waits so much longer. */
 const GROWTH = 1.5
+/** The silence after which `restart` ends the first attempts. The one after them has no such limit, because it may be slow. */
+const RESTART_MS = [2500, 5000]
+/** The runtime gets this time to replace the closed connection. Otherwise it takes its next idle one. */
+const RESTART_PAUSE_MS = 50
 
 /** A request that was sent. A refusal rejects its result with an `UrsulaError`. */
 export interface Sent<R> {
@@ -39,9 +43,10 @@ export function hedge<R>(request: Hedged<R>, policy: HedgePolicy, pools: Pools |
   return new Promise((resolve, reject) => new Race(request, policy, pools, resolve, reject).start())
 }
 
-/** Starts a long poll again after evidence, which has retired the connections from before. */
-export async function longPoll<R extends object>(send: () => Sent<R>, policy: HedgePolicy): Promise<R> {
-  for (;;) {
+/** Starts a long poll again after evidence, which has retired the connections from before. In doubt, also as `restart` does. */
+export async function longPoll<R extends object>(send: () => Sent<R>, policy: HedgePolicy, isInDoubt: boolean): Promise<R> {
+  for (let attempt = 0; ; attempt += 1) {
+    const limitMs = isInDoubt ? RESTART_MS[attempt] : undefined
     const sent = send()
     const sentAt = performance.now()
     // One dead gateway gives evidence many times, so each attempt lasts for the hedge delay at least.
@@ -53,7 +58,8 @@ export async function longPoll<R extends object>(send: () => Sent<R>, policy: He
     })
     policy.listeners.add(listener)
     try {
-      const result = await Promise.race([sent.result, suspected])
+      const outcome = Promise.race([sent.result, suspected])
+      const result = await (limitMs ? unlessSilent(outcome, limitMs) : outcome)
       if (result) return result
       sent.cancel()
     } finally {
@@ -61,6 +67,32 @@ export async function longPoll<R extends object>(send: () => Sent<R>, policy: He
       clearTimeout(timer)
     }
   }
+}
+
+/** Closes a silent request, and sends it again. A copy would leave the original open, which could then undo a later change. */
+export async function restart<R extends object>({ send, extraMs, signal }: Hedged<R>, pool: Pool | undefined): Promise<R> {
+  let sent = send(pool, false)
+
+  for (const limitMs of RESTART_MS) {
+    const result = await unlessSilent(sent.result, limitMs + extraMs)
+    if (result) return result
+
+    sent.cancel()
+    await pause(RESTART_PAUSE_MS, signal)
+    sent = send(pool, true)
+  }
+
+  return sent.result
+}
+
+function unlessSilent<R>(result: Promise<R>, ms: number): Promise<R | undefined> {
+  return new Promise((resolve, reject) => {
+    const alarm = new Alarm(ms, () => {
+      resolve(undefined)
+      return true
+    })
+    void result.then(resolve, reject).finally(() => alarm.cancel())
+  })
 }
 
 class Race<R> {

@@ -9,7 +9,7 @@ import { byteLength, headersOf } from "./content.js"
 import { shared } from "./copies.js"
 import { UrsulaError, amended, checkNoContent, errorIn, foreign, located, lost, redirected, refusalOf, unsent } from "./errors.js"
 import { HedgePolicy } from "./hedge-policy.js"
-import { hedge, longPoll } from "./hedge.js"
+import { hedge, longPoll, restart } from "./hedge.js"
 import type { Hedged, Sent } from "./hedge.js"
 import { IdleConnections } from "./idle.js"
 import { RENDER_ON_REQUEST } from "./nextjs.js"
@@ -261,11 +261,12 @@ export class Http {
     return connection.within(RESPONSE_MS + extraMs, response, () => (connection.isSlow = true))
   }
 
-  /** Hedges a request if it allows that. */
+  /** Hedges a request if it allows that. Any other that can be repeated is restarted while connections are in doubt. */
   async #dispatch<R extends { status: number }>(request: Request, send: Hedged<R>["send"], signal?: AbortSignal): Promise<R> {
     const pools = this.#node?.pools
-    if (request.isLongPoll) return longPoll(() => send(pools?.usual, false), this.policy)
-    if (!isHedged(request)) return send(pools?.usual, false).result
+    const isRestarted = request.isRepeatable !== false && this.#idle.isInDoubt()
+    if (request.isLongPoll) return longPoll(() => send(pools?.usual, false), this.policy, isRestarted)
+    if (!isHedged(request) && !isRestarted) return send(pools?.usual, false).result
 
     let wasCopied = false
     const sendAndNote = (pool: Pool | undefined, isCopy: boolean) => {
@@ -278,7 +279,7 @@ export class Http {
     if (request.method === "PUT") hedged.isTentative = ({ status }) => status !== 201
 
     try {
-      return await hedge(hedged, this.policy, pools)
+      return await (isHedged(request) ? hedge(hedged, this.policy, pools) : restart(hedged, pools?.usual))
     } catch (error) {
       // After a copy, no error proves that a change was not applied.
       throw wasCopied && !isRead(request) && error instanceof UrsulaError ? amended(error, { mayBeApplied: true }) : error
@@ -299,7 +300,7 @@ export class Http {
 
     const pools = this.#node?.hasDefaultFetch() ? this.#node.pools : undefined
     pools?.renew()
-    if (pools || isolatesRequests()) this.#idle.suspicion = undefined
+    if (pools || isolatesRequests()) this.#idle.onReplaced()
   }
 
   #noteResponse(): void {

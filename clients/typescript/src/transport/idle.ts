@@ -2,6 +2,9 @@
 //
 // Only Node lets a client choose a new connection. Any other `fetch` takes an idle one as long as there is one. So probes go
 // first: the dead connections each swallow one and are closed with it, and the connection that answers is left for the request.
+//
+// Probes prove nothing about the others. Node's `fetch` opens a connection in an empty slot of its pool while dead ones are idle
+// in later slots, and a response from before a sleep can return a dead one after the probes. So a doubt remains for a while.
 
 import { Connection } from "./connection.js"
 import { moment, msBetween, sleepDetector } from "./waking.js"
@@ -10,6 +13,8 @@ import type { Moment } from "./waking.js"
 const IDLE_MS = 5000
 /** The probes of each round. After mere idleness, the first one usually answers. */
 const ROUNDS = [1, 8, 32]
+/** Idleness of this length raises the same doubt as a sleep, and the doubt lasts as long. */
+const DOUBT_MS = 60_000
 
 /** Why idle connections may be dead. */
 export type Suspicion = "idleness" | "sleep"
@@ -18,6 +23,7 @@ export type Suspicion = "idleness" | "sleep"
 export class IdleConnections {
   /** Lasts until they are replaced or probed. */
   suspicion: Suspicion | undefined
+  #doubtUntil = -Infinity
   #usedAt: Moment | undefined
   readonly #hasSlept = sleepDetector()
   #probing: Promise<void> | undefined
@@ -25,10 +31,25 @@ export class IdleConnections {
   onRequest(): void {
     const [before, now] = [this.#usedAt, moment()]
     const hasSlept = this.#hasSlept()
-
-    if (before && hasSlept) this.suspicion = "sleep"
-    else if (before && msBetween(before, now) > IDLE_MS) this.suspicion ??= "idleness"
     this.#usedAt = now
+    if (!before) return
+
+    const idleMs = msBetween(before, now)
+    if (hasSlept) this.suspicion = "sleep"
+    else if (idleMs > IDLE_MS) this.suspicion ??= "idleness"
+
+    if (hasSlept || idleMs > DOUBT_MS) this.#doubtUntil = now.monotonic + DOUBT_MS
+  }
+
+  /** Whether a request can get a dead connection, even after probes. */
+  isInDoubt(): boolean {
+    return performance.now() < this.#doubtUntil
+  }
+
+  /** No request will get one of the present connections. */
+  onReplaced(): void {
+    this.suspicion = undefined
+    this.#doubtUntil = -Infinity
   }
 
   onResponse(): void {
@@ -53,7 +74,8 @@ export class IdleConnections {
       if (isAnswered) break
     }
 
-    this.onResponse()
+    // The process may have slept again during the probes.
+    this.onRequest()
     this.suspicion = undefined
   }
 }
