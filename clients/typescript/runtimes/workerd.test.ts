@@ -49,6 +49,15 @@ for (const date of ["2025-09-01", "2026-12-01"]) {
       const events = await ursula(url).stream("guests").read()
       assert.deepEqual(events.map(({ data }) => data).toSorted(), USERS.toSorted())
     })
+
+    await t.test("the appends of each request keep their order through any handles", async () => {
+      const wordsOf = (user: string) => ["one", "two", "three", "four", "five"].map((word) => `${user} ${word}`)
+      await overlap((user) => post(`${worker}/spell`, { stream: "words", messages: wordsOf(user) }))
+
+      const events = await ursula(url).stream<string>("words").read()
+      const words = events.map(({ data }) => data)
+      for (const user of USERS) assert.deepEqual(words.filter((word) => word.startsWith(`${user} `)), wordsOf(user))
+    })
   })
 }
 

@@ -3,6 +3,7 @@
 interface Globals {
   process?: { versions?: { node?: string }; getBuiltinModule?(name: string): unknown }
   Deno?: { unrefTimer?(id: number): void }
+  WebSocketPair?: new () => { 0: WebSocket }
   setImmediate?: (callback: () => void) => unknown
 }
 
@@ -15,6 +16,22 @@ const { process, setImmediate } = globalThis as Globals
  */
 export function isolatesRequests(): boolean {
   return "WebSocketPair" in globalThis
+}
+
+/** Returns a function that tells whether its caller runs in the same incoming request of workerd. Elsewhere it always does. */
+export function sameRequest(): () => boolean {
+  const { WebSocketPair } = globalThis as Globals
+  if (!WebSocketPair) return () => true
+
+  // workerd gives a request no identity, but refuses it the I/O objects of other requests. This one connects to nothing.
+  const owned = new WebSocketPair()[0]
+  return () => {
+    try {
+      return owned.readyState !== undefined
+    } catch {
+      return false
+    }
+  }
 }
 
 /** A module of Node, without an import that a bundler would follow. Nothing in a browser. */

@@ -1,12 +1,13 @@
 // The appends of a client to one stream: in the order of their calls, with or without a condition.
 //
 // Each handle has an appender. While one of them has calls, it also takes those of the client's other handles for that stream.
+// On workerd it takes only those of the same incoming request, because a request cannot wait for another.
 
 import { shared } from "../transport/copies.js"
 import { UrsulaError, isOneOf, withOutcome } from "../transport/errors.js"
 import type { Http } from "../transport/http.js"
 import { START, isComparable, place } from "../transport/position.js"
-import { isolatesRequests, randomName } from "../transport/runtime.js"
+import { randomName, sameRequest } from "../transport/runtime.js"
 import { checkStream, describe, nextOffset, query } from "../transport/sources.js"
 import { Author } from "./append.js"
 import type { Append, Appended } from "./append.js"
@@ -29,11 +30,14 @@ const IDLE_MAX = 64
 const LINE_FEED = 0x0a
 const NOTHING: Part = { content: "", count: 0 }
 
+/** The appenders that have calls now, by the name of their stream. Each has a test for the callers that may use it. */
+type Busy = Map<string, Map<Appender, () => boolean>>
+
 export class Appender {
   /** That of the last call. */
   target: Target
-  /** The appenders of the client that have calls now, by the name of their stream. */
-  readonly #busy: Map<string, Appender>
+  /** Shared by all handles of the client. */
+  readonly #busy: Busy
   #calls = 0
   #producer: Producer | undefined
   /** Resolves when the next call may begin. */
@@ -44,24 +48,28 @@ export class Appender {
   constructor(target: Target) {
     this.target = target
 
-    const clients = shared("appenders", () => new WeakMap<Http, Map<string, Appender>>())
+    const clients = shared("appenders", () => new WeakMap<Http, Busy>())
     this.#busy = clients.get(target.http) ?? new Map()
-    if (!isolatesRequests()) clients.set(target.http, this.#busy)
+    clients.set(target.http, this.#busy)
   }
 
   /** Calls `operation` with the appender that keeps the order of this stream. */
   async use<R>(operation: (appender: Appender) => Promise<R>): Promise<R> {
     const { name } = this.target
-    const busy = this.#busy.get(name) ?? this
-    if (busy !== this) return busy.use(operation)
+    const busy = this.#busy.get(name) ?? new Map<Appender, () => boolean>()
+    for (const [other, isUsable] of busy) {
+      if (other !== this && isUsable()) return other.use(operation)
+    }
 
-    this.#busy.set(name, this)
+    if (this.#calls === 0) busy.set(this, sameRequest())
+    this.#busy.set(name, busy)
     this.#calls += 1
     try {
       return await operation(this)
     } finally {
       this.#calls -= 1
-      if (this.#calls === 0) this.#busy.delete(name)
+      if (this.#calls === 0) busy.delete(this)
+      if (busy.size === 0) this.#busy.delete(name)
     }
   }
 
