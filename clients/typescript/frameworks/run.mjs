@@ -1,8 +1,8 @@
 // `npm test [-- PREFIX... [--OPTION...]]`: installs the library here, and runs the test files whose names begin with a prefix, or all.
 // The installed copy finds the same `@ag-ui/client` and `rxjs` as the tests, as in the program of a user.
-import { spawnSync } from "node:child_process"
+import { execFileSync, spawnSync } from "node:child_process"
 import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync } from "node:fs"
-import { dirname, join, relative } from "node:path"
+import { dirname, join, relative, resolve } from "node:path"
 import { fileURLToPath } from "node:url"
 
 import { compile } from "./compile.mjs"
@@ -17,6 +17,10 @@ function install() {
   const flags = ["--project", "../tsconfig.build.json", "--outDir", join(built, "dist"), "--declaration", "false"]
   // A file with a syntax error is reported here, and fails only the tests that import it.
   spawnSync("node_modules/.bin/tsc", flags, { stdio: "inherit" })
+
+  const bundle = ["run", "--silent", "build:packages", "--", "--format=esm", `--outdir=${resolve(built, "dist")}`]
+  execFileSync("npm", bundle, { cwd: "..", stdio: "inherit" })
+
   copyFileSync("../package.json", join(built, "package.json"))
   for (const entry of readdirSync(built, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile())) {
     const from = join(entry.parentPath, entry.name)

@@ -1,15 +1,15 @@
-// Installs the library here, so that each runtime chooses its own entry of the package, and compiles the tests.
+// Installs the built library here, so that each runtime chooses its own entry of the package, and compiles the tests.
 import { execFileSync } from "node:child_process"
-import { copyFileSync, rmSync } from "node:fs"
+import { cpSync, rmSync } from "node:fs"
 import { resolve } from "node:path"
 
 import { buildSync } from "esbuild"
 
 const library = "node_modules/ursula-client"
 for (const folder of [library, "target"]) rmSync(folder, { recursive: true, force: true })
-const flags = ["--project", "../tsconfig.build.json", "--outDir", `${library}/dist`]
-execFileSync("node_modules/.bin/tsc", flags, { stdio: "inherit" })
-copyFileSync("../package.json", `${library}/package.json`)
+
+execFileSync("npm", ["run", "--silent", "build"], { cwd: "..", stdio: "inherit" })
+for (const name of ["package.json", "dist"]) cpSync(`../${name}`, `${library}/${name}`, { recursive: true })
 
 buildSync({
   entryPoints: ["*.test.ts", "programs/main.ts"],
