@@ -126,7 +126,10 @@ suite("batching", () => {
 
   test("on workerd, no append waits for the request, the token or the address of another", async (t) => {
     const streams = await created<number>(clientOf(server), 3)
-    Reflect.set(globalThis, "WebSocketPair", {})
+    class WebSocketPair {
+      0 = { readyState: 1 }
+    }
+    Reflect.set(globalThis, "WebSocketPair", WebSocketPair)
     t.after(() => Reflect.deleteProperty(globalThis, "WebSocketPair"))
     let release!: (token: string) => void
     let calls = 0
