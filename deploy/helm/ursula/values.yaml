@@ -82,7 +82,7 @@ node:
     size: 50Gi
     # By default that of the cluster. It should have `volumeBindingMode: WaitForFirstConsumer`.
     storageClass: ""
-  # `cores` follows `groups` and the CPU: the limit, or else the request. The node sizes its caches by the limit of memory.
+  # `cores` follows `groups` and the CPU, and the caches follow the memory. For each, the limit counts, or else the request.
   resources:
     requests: { cpu: 2, memory: 2Gi }
     limits: { memory: 2Gi }
@@ -117,7 +117,7 @@ gateway:
   replicas: 2
   # Needs the metrics server to go above minReplicas. Turning it on later leaves one gateway until the autoscaler acts.
   autoscaling: { enabled: true, minReplicas: 2, maxReplicas: 10, cpuPercent: 70 }
-  # There is a thread for each CPU: of the limit, or else of the request. The gateway sizes its buffers by the limit of memory.
+  # There is a thread for each CPU, and the buffers follow the memory. For each, the limit counts, or else the request.
   resources:
     requests: { cpu: 1, memory: 1Gi }
     limits: { memory: 1Gi }

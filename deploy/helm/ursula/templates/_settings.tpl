@@ -45,7 +45,9 @@
 {{- if $.Values.operationsToken.existingSecret -}}
   {{- $_ := set $settings "operations_token_file" "/etc/ursula/operations/token" -}}
 {{- end -}}
-{{- range $key, $value := omit (last .) "without_tls" "without_tokens" "allowed_hosts" }}{{ $_ := set $settings $key $value }}{{ end -}}
+{{- range $key, $value := omit (last .) "without_tls" "without_tokens" "allowed_hosts" "memory_bytes" "slow_request_ms" -}}
+  {{- $_ := set $settings $key $value -}}
+{{- end -}}
 {{- range $key, $value := $settings -}}
 {{ $key }} = {{ include "ursula.tomlValue" $value }}
 {{ end -}}
@@ -58,7 +60,12 @@ at once, so during an upgrade from 0.5.0, which refuses these settings, a contai
 {{- define "ursula.variables" -}}
 {{- $ := first . -}}
 {{- $tier := last . -}}
-{{- $settings := pick (get $.Values $tier).settings "without_tls" "without_tokens" "allowed_hosts" -}}
+{{- $settings := pick (get $.Values $tier).settings "without_tls" "without_tokens" "allowed_hosts" "memory_bytes" "slow_request_ms" -}}
+{{- /* A process sees its limit of memory, but not its request. */ -}}
+{{- $resources := (get $.Values $tier).resources -}}
+{{- if not (or $settings.memory_bytes (dig "limits" "memory" "" $resources)) -}}
+  {{- $_ := set $settings "memory_bytes" (include "ursula.memoryBytes" $resources | int64) -}}
+{{- end -}}
 {{- if and (eq $tier "gateway") (not (include "ursula.hasKeys" $)) -}}
   {{- $_ := set $settings "allowed_hosts" (concat (include "ursula.hosts" $ | splitList " ") ($settings.allowed_hosts | default list)) -}}
 {{- end -}}
