@@ -90,6 +90,17 @@ groups:
         annotations:
           summary: "a subscription has waited {{ $value | humanizeDuration }} for a worker"
           runbook_url: docs/runbook.md#workwaits
+      # With the default attempts, an event that keeps failing becomes a dead letter within 13 minutes, and raises no alert.
+      # One gateway reports all backlogs. The range and `max` keep the alert as it is while another gateway takes over.
+      - alert: BacklogOld
+        expr: >
+          max by (job, bucket, subscription)
+          (max_over_time(ursula_gateway_subscription_backlog_age_seconds{subscription!="(others)"}[2m])) > 900
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "an event has waited {{ $value | humanizeDuration }} for {{ $labels.subscription }} in {{ $labels.bucket }}"
+          runbook_url: docs/runbook.md#backlogold
       # A busy subscription always has some events that are retried. That is no failure while most leases succeed.
       - alert: SubscriptionFails
         expr: >

@@ -134,6 +134,58 @@ tests:
               summary: a subscription has waited 6m 20s for a worker
               runbook_url: docs/runbook.md#workwaits
 
+  - name: BacklogOld ignores a large backlog that moves, and an event that becomes a dead letter
+    interval: 1m
+    input_series:
+      - series: 'ursula_gateway_subscription_backlog_age_seconds{job="gateways", instance="a", bucket="shop", subscription="mail"}'
+        values: "0+60x25 0x5"
+      - series: 'ursula_gateway_subscription_backlog_age_seconds{job="gateways", instance="a", bucket="shop", subscription="busy"}'
+        values: "600x30"
+      - series: 'ursula_gateway_subscription_backlog_age_seconds{job="gateways", instance="a", bucket="shop", subscription="dead-letter"}'
+        values: "0+60x13 0x17"
+      - series: 'ursula_gateway_subscription_backlog_age_seconds{job="gateways", instance="a", bucket="(others)", subscription="(others)"}'
+        values: "0+60x30"
+    alert_rule_test:
+      - { alertname: BacklogOld, eval_time: 20m }
+      - alertname: BacklogOld
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gateways, bucket: shop, subscription: mail }
+            exp_annotations:
+              summary: an event has waited 22m 0s for mail in shop
+              runbook_url: docs/runbook.md#backlogold
+      - { alertname: BacklogOld, eval_time: 28m }
+
+  - name: BacklogOld stays one alert while the reporting gateway changes, with a gap or an overlap
+    interval: 30s
+    input_series:
+      - series: 'ursula_gateway_subscription_backlog_age_seconds{job="gateways", instance="a", bucket="shop", subscription="mail"}'
+        values: "1200+30x5 stale _x9 1680+30x4"
+      - series: 'ursula_gateway_subscription_backlog_age_seconds{job="gateways", instance="b", bucket="shop", subscription="mail"}'
+        values: "_x8 1440+30x4 stale"
+    alert_rule_test:
+      - alertname: BacklogOld
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gateways, bucket: shop, subscription: mail }
+            exp_annotations:
+              summary: an event has waited 25m 0s for mail in shop
+              runbook_url: docs/runbook.md#backlogold
+      - alertname: BacklogOld
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gateways, bucket: shop, subscription: mail }
+            exp_annotations:
+              summary: an event has waited 26m 0s for mail in shop
+              runbook_url: docs/runbook.md#backlogold
+      - alertname: BacklogOld
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gateways, bucket: shop, subscription: mail }
+            exp_annotations:
+              summary: an event has waited 28m 0s for mail in shop
+              runbook_url: docs/runbook.md#backlogold
+
   - name: TimersLate sees stuck and late timers, and ignores a short burst
     interval: 5s
     input_series:
