@@ -74,7 +74,9 @@ export function ignoreRefusal(error) {
 /** Whether this is a read that the server normally answers at once. @param {Request} request */
 function isQuick({ method = "GET", path, query = {} }) {
   const isSearch = [query["where"], query["contains"]].flat().some(Boolean) && !query["live"] && !("list" in query)
-  return ["GET", "HEAD"].includes(method) && !isSearch && !path.includes("__ds/preview/")
+  // The count of a large backlog can take seconds.
+  const countsBacklog = "pending_only" in query
+  return ["GET", "HEAD"].includes(method) && !isSearch && !countsBacklog && !path.includes("__ds/preview/")
 }
 
 /**

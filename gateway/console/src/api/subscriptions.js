@@ -21,6 +21,7 @@ import { Stream, recordsIn, timeOf } from "./stream.js"
  * @property {{ stream: string, max_attempts: number }} [dead_letter]
  * @property {DeadLetters} [dead_letters] absent if their number is unknown, and in a list
  * @property {{ count: number, last?: { stream: string, reason: string } }} [missed] work that was removed unhandled
+ * @property {Backlog} [backlog] absent in a list, and in a description for one stream
  * @property {boolean} [has_backlog] whether streams beyond `streams` may have work
  * @property {number} [retrying_streams] also those that are not listed
  * @property {string} [retry_reason] of the stream with the most attempts
@@ -49,6 +50,7 @@ import { Stream, recordsIn, timeOf } from "./stream.js"
  * @property {number} [attempts]
  * @property {boolean} [isReplayed] known only of a copy that an erasure has made
  *
+ * @typedef {{ streams: number, age_seconds: number, is_estimate?: boolean }} Backlog
  * @typedef {{ subscription: Subscription, link: Link }} Retry
  * @typedef {{ subscription: Subscription, letter: Letter }} DeadEvent
  * @typedef {{ retries: Retry[], letters: DeadEvent[] }} Failures
@@ -64,6 +66,9 @@ const OPTIONAL = { isOptional: true, isRepeatable: false }
 
 /** @param {string} bucket @param {string} [id] */
 export const subscriptionsPath = (bucket, id) => `${encodeURIComponent(bucket)}/__ds/subscriptions${id ? `/${encodeURIComponent(id)}` : ""}`
+
+/** Describes a subscription with its backlog and its pending streams. @param {string} bucket @param {string} id */
+export const backlogRequest = (bucket, id) => ({ path: subscriptionsPath(bucket, id), query: { pending_only: "true" } })
 
 /**
  * The subscriptions that the token can see, beginning with those whose patterns may match a stream. Others can link it by name.

@@ -1,11 +1,11 @@
-// The subscriptions of a bucket: their lease and failures, and the work, retries and dead letters of the chosen one.
+// The subscriptions of a bucket: their backlogs, leases and failures, and the work, retries and dead letters of the chosen one.
 
-import { hasStatus } from "../api/server.js"
+import { ApiError, hasStatus } from "../api/server.js"
 import { Stream } from "../api/stream.js"
-import { lastLetters, subscriptionsPath } from "../api/subscriptions.js"
-import { count, duration, number, oneLine, size } from "../lib/format.js"
+import { backlogRequest, lastLetters, subscriptionsPath } from "../api/subscriptions.js"
+import { count, duration, lasted, number, oneLine, size } from "../lib/format.js"
 import { areRelated, bytesAt, later } from "../lib/offsets.js"
-import { poll, sleep } from "../lib/tasks.js"
+import { detach, poll, sleep, whenVisible } from "../lib/tasks.js"
 import { attemptsOf, nextAttemptOf, reasonOf } from "../stream/pending.js"
 import { div, h, render, span } from "../ui/dom.js"
 import { link, streamLink } from "../ui/links.js"
@@ -15,6 +15,7 @@ import { badge, codeBlock, emptyState, failure, loading, note, table, userText }
  * @typedef {import("../ui/links.js").Context} Context
  * @typedef {import("../api/subscriptions.js").Subscription} Subscription
  * @typedef {import("../api/subscriptions.js").Link} Link
+ * @typedef {import("../api/subscriptions.js").Backlog} Backlog
  */
 
 const REFRESH_MS = 3000
@@ -24,6 +25,10 @@ const PAUSE_PER_STREAM_MS = 2
 const MEASURED_MAX = 20
 /** So many dead letters are shown. */
 const LETTERS_MAX = 10
+/** The list has the backlogs of so many subscriptions besides the chosen one. */
+const BACKLOGS_MAX = 20
+/** With several large backlogs, a round through the list takes minutes. An older figure is not shown. */
+const BACKLOG_AGE_MAX_MS = 30_000
 
 /** @param {Context} context @returns {import("../ui/links.js").Screen} */
 export function workersScreen(context) {
@@ -33,6 +38,7 @@ export function workersScreen(context) {
   /** @type {import("../api/server.js").Request} */
   const listing = { path: subscriptionsPath(bucket), query: { after } }
   const requests = [listing]
+  const list = new SubscriptionTable(context)
   const content = div("stack", loading())
   const letters = new LetterTable(context)
 
@@ -40,42 +46,128 @@ export function workersScreen(context) {
     /** @type {{ subscriptions: Subscription[], next?: string }} */
     const { subscriptions, next } = await server.json(listing, signal)
     const chosen = subscriptions.find(({ id }) => id === query.get("id")) ?? subscriptions[0]
+    list.show(subscriptions, next, chosen)
     if (!chosen) return render(content, noWorkers(context))
 
-    const rows = subscriptions.map((subscription) => listRow(subscription, link(bucket, "workers", { after, id: subscription.id })))
-    const list = [
-      table("Subscriptions", ["Subscription", "Streams", "Status", "Lease", "Wakes"], rows),
-      next && div("line end", h("a", { class: "button", href: link(bucket, "workers", { after: next }) }, "More")),
-    ]
-
-    const request = { path: subscriptionsPath(bucket, chosen.id), query: { pending_only: "true" } }
+    const request = backlogRequest(bucket, chosen.id)
     requests[1] = request
     // The server has no description of a subscription whose log is lost.
-    if (chosen.type === "unknown") return render(content, list, failure(chosen.failure))
+    if (chosen.type === "unknown") return render(content, failure(chosen.failure))
 
     /** @type {Subscription} */
     const described = await server.json(request, signal)
-    render(content, list, await details(context, described, letters))
-    await sleep((described.streams?.length ?? 0) * PAUSE_PER_STREAM_MS, signal)
+    list.setBacklog(chosen.id, described.backlog)
+    render(content, await details(context, described, letters))
+    await pauseAfter(described, signal)
   }
 
-  poll(REFRESH_MS, signal, refresh, (error) => render(content, failure(error)))
-  return { element: div("page", h("h1", {}, "Workers"), content), title: "Workers", requests: () => requests }
+  /** @param {unknown} error */
+  const report = (error) => {
+    list.show([])
+    render(content, failure(error))
+  }
+
+  poll(REFRESH_MS, signal, refresh, report)
+  return { element: div("page", h("h1", {}, "Workers"), list.element, content), title: "Workers", requests: () => requests }
 }
 
-/** @param {Subscription} subscription @param {string} href */
-function listRow(subscription, href) {
+/** @param {Subscription | undefined} described @param {AbortSignal} signal */
+const pauseAfter = (described, signal) => sleep((described?.streams?.length ?? 0) * PAUSE_PER_STREAM_MS, signal)
+
+/** The server lists no backlogs. So this table asks for one after the other, and the chosen subscription does not wait for that. */
+class SubscriptionTable {
+  element = div("stack")
+  /** @type {Subscription[]} */
+  #subscriptions = []
+  /** @type {string | undefined} */
+  #next
+  /** By the ids of their subscriptions. @type {Map<string, { backlog: Backlog | undefined, readAt: number }>} */
+  #backlogs = new Map()
+  #isReading = false
+
+  /** @param {Context} context */
+  constructor(context) {
+    this.context = context
+  }
+
+  /** @param {Subscription[]} subscriptions @param {string} [next] @param {Subscription} [chosen] The screen reads its backlog. */
+  show(subscriptions, next, chosen) {
+    this.#subscriptions = subscriptions
+    this.#next = next
+    this.#draw()
+
+    const others = subscriptions.filter((one) => one !== chosen && one.type !== "unknown")
+    if (!this.#isReading) detach(this.#readBacklogs(others.slice(0, BACKLOGS_MAX)), reportError)
+  }
+
+  /** @param {string} id @param {Backlog | undefined} backlog */
+  setBacklog(id, backlog) {
+    this.#backlogs.set(id, { backlog, readAt: Date.now() })
+    this.#draw()
+  }
+
+  /** @param {Subscription[]} subscriptions */
+  async #readBacklogs(subscriptions) {
+    const { server, route, signal } = this.context
+    /** A failure only leaves the cell without figures. The choice of that subscription shows the error. @param {unknown} error */
+    const ignore = (error) => (error instanceof ApiError ? undefined : Promise.reject(error))
+
+    this.#isReading = true
+    try {
+      for (const { id } of subscriptions) {
+        await whenVisible(signal)
+        const described = await server.json({ ...backlogRequest(route.bucket, id), isRepeatable: false }, signal).catch(ignore)
+        this.setBacklog(id, described?.backlog)
+        await pauseAfter(described, signal)
+      }
+    } finally {
+      this.#isReading = false
+    }
+  }
+
+  #draw() {
+    const { bucket, query } = this.context.route
+    for (const [id, { readAt }] of this.#backlogs) if (Date.now() - readAt > BACKLOG_AGE_MAX_MS) this.#backlogs.delete(id)
+
+    const rows = this.#subscriptions.map((subscription) => {
+      const href = link(bucket, "workers", { after: query.get("after") ?? undefined, id: subscription.id })
+      return listRow(subscription, this.#backlogs.get(subscription.id)?.backlog, href)
+    })
+
+    render(
+      this.element,
+      rows.length > 0 && table("Subscriptions", ["Subscription", "Backlog", "Streams", "Status", "Lease", "Wakes"], rows),
+      this.#next && div("line end", h("a", { class: "button", href: link(bucket, "workers", { after: this.#next }) }, "More")),
+    )
+  }
+}
+
+/** @param {Subscription} subscription @param {Backlog | undefined} backlog @param {string} href */
+function listRow(subscription, backlog, href) {
   const { id, type, pattern, status, holder, leased_streams: leased, generation, description } = subscription
   const state = status === "failed" ? badge("bad", "failed") : badge(holder || leased ? "good" : "plain", status)
 
   return [
     [h("a", { class: "name", href }, userText(id)), h("bdi", { class: "subtitle" }, oneLine(description ?? type, 100))],
+    backlog ? backlogCell(backlog) : h("a", { href }, "Show"),
     pattern ? h("code", {}, oneLine(pattern, 60)) : span("muted", "by name"),
     [state, div("muted", reasonOf(subscription.retry_reason))],
     leased ? badge("live", count(leased, "stream")) : holderOf(holder),
     span("figure", number(generation)),
   ]
 }
+
+/** @param {Backlog} backlog */
+function backlogCell(backlog) {
+  if (backlog.streams === 0) return span("muted", "none")
+  return [span("figure", pendingStreams(backlog)), span("subtitle figure", `oldest event: ${ageOf(backlog)}`)]
+}
+
+/** @param {Backlog} backlog */
+const pendingStreams = ({ streams, is_estimate: isEstimate }) => `${isEstimate ? "about " : ""}${count(streams, "stream")}`
+
+/** The server counts whole seconds. @param {Backlog} backlog */
+const ageOf = ({ age_seconds: seconds }) => (seconds < 60 ? `${seconds} s` : lasted(seconds * 1000))
 
 /** @param {Context} context @param {Subscription} subscription @param {LetterTable} letters */
 async function details(context, subscription, letters) {
@@ -94,17 +186,15 @@ async function details(context, subscription, letters) {
 /** @param {Context} context @param {Subscription} subscription */
 function facts(context, subscription) {
   const now = context.server.now()
-  const { type, streams = [], has_backlog: hasBacklog, leased_streams: leased, wakes_without_progress: stalls } = subscription
+  const { type, streams = [], backlog, leased_streams: leased, wakes_without_progress: stalls } = subscription
   const { retrying_streams: failing = 0, replaying = 0 } = subscription
   const lacksWorker = type === "pull-wake" && !subscription.holder && !leased
   const hasDueWork = streams.some(({ retry_at: retryAt = 0 }) => retryAt <= now)
-  const listed = `${count(Math.max(streams.length, failing), "stream")} with work`
   return [
     span("", type),
     span("", `${leased === undefined ? "a lease" : "the lease of each stream"} lasts ${duration(subscription.lease_ttl_ms)}`),
     failurePolicy(context, subscription),
-    streams.length > 0 && span("", hasBacklog ? `at least ${listed}` : listed),
-    hasBacklog && badge("warn", "backlog"),
+    !!backlog?.streams && span("", `${pendingStreams(backlog)} with work, the oldest event has waited ${ageOf(backlog)}`),
     lacksWorker && hasDueWork && badge("warn", "work waits for a worker"),
     failing > 0 && badge("warn", count(failing, "failing stream")),
     failing === 0 && stalls > 0 && badge("warn", `${count(stalls, "wake")} without progress`),
@@ -138,16 +228,16 @@ async function work(context, subscription, hasReplayed) {
   const remarks = [
     streams.length > MEASURED_MAX && `The first ${MEASURED_MAX} are shown.`,
     failing > shownFailing && `Not shown: ${count(failing - shownFailing, "failing stream")}.`,
-    hasBacklog && "The server lists only a part of a backlog, so the total is unknown.",
+    hasBacklog && "The server lists only a part of a large backlog.",
   ]
   return [table("Streams with work", columns, rows), note(remarks.filter(Boolean).join(" ") || undefined)]
 }
 
 /** What an empty list of streams with work means. @param {Subscription} subscription @param {boolean} hasReplayed */
 function withoutWork(subscription, hasReplayed) {
-  const { has_backlog: hasBacklog, retrying_streams: failing, replaying, dead_letters: dead } = subscription
+  const { backlog, has_backlog: hasBacklog, retrying_streams: failing, replaying, dead_letters: dead } = subscription
 
-  if (hasBacklog || failing || replaying) return "Streams that are not listed yet may have work."
+  if (backlog?.streams || hasBacklog || failing || replaying) return "Streams that are not listed yet may have work."
   if (subscription.missed) return "No stream has work, but some was removed before a worker handled it."
   if (dead?.count) return "No stream has work, but the dead letters below were not processed."
   if (isCountUnknown(subscription)) return "No stream has work, but events may have become dead letters."

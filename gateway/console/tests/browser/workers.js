@@ -56,7 +56,7 @@ export function workerTests(stage) {
     assert.ok((await overflow(page)) <= 0)
 
     for (let n = 0; n < 21; n++) await dev.create(`jobs/a${n}`, [{ n }])
-    await tab.sees(/22 streams with work\s+work waits for a worker[^]*jobs\/bad[^]*jobs\/a[^]*The first 20 are shown/)
+    await tab.sees(/22 streams with work, the oldest event has waited .+\s+work waits for a worker[^]*jobs\/bad[^]*jobs\/a[^]*The first 20 are shown/)
   })
 
   test("workers: the commands update a subscription and replay its dead letters", async (t) => {
@@ -108,14 +108,37 @@ export function workerTests(stage) {
     await eventually(async () => assert.equal(await page.getByText("work missed").count(), 0))
   })
 
+  test("workers: the list has the backlog of each subscription, and follows it", async (t) => {
+    const { dev, tab, page } = await stage(t).start({}, NARROW)
+    const backlogOf = (id) => page.getByRole("row", { name: new RegExp(`^${id}`) }).getByRole("cell").first()
+    await subscribe(dev)
+    for (const id of ["mail", "quiet", "refused"]) {
+      await dev.send("PUT", `__ds/subscriptions/${id}`, JSON.stringify({ type: "pull-wake", pattern: `${id}/*`, wake_stream: "wakes" }))
+    }
+    for (const name of ["jobs/1", "mail/1", "mail/2"]) await dev.create(name, [1])
+    await page.route(/subscriptions\/refused/, (route) => route.fulfill({ status: 500 }))
+
+    await tab.go("/workers")
+    await tab.sees(/^1 stream\s+oldest event: \d+ s$/, backlogOf("jobs"))
+    await tab.sees(/^2 streams\s+oldest event: \d+ s$/, backlogOf("mail"))
+    await tab.sees(/^none$/, backlogOf("quiet"))
+
+    await dev.delete("mail/1")
+    await tab.sees(/^1 stream\s+oldest event: [1-9]\d* s$/, backlogOf("mail"))
+    await tab.sees(/^Show$/, backlogOf("refused"))
+    assert.equal(await page.getByRole("alert").count(), 0)
+    assert.ok((await overflow(page)) <= 0)
+  })
+
   test("workers: a part of a backlog is not shown as the total", async (t) => {
     const { dev, tab, page } = await stage(t).start()
     await subscribe(dev, { dead_letter: { stream: "dead" } })
     await dev.create("jobs/1", [{ n: 1 }])
-    const added = { has_backlog: true, retrying_streams: 3 }
+    const added = { has_backlog: true, retrying_streams: 3, backlog: { streams: 200_000, age_seconds: 95, is_estimate: true } }
     await amendDescription(dev, page, added)
     await tab.go("/workers")
-    await tab.sees(/at least 3 streams with work[^]*Not shown: 3 failing streams[^]*the total is unknown/)
+    await tab.sees(/about 200,000 streams\s+oldest event: 1 min 35 s/, page.getByRole("region", { name: "Subscriptions" }))
+    await tab.sees(/about 200,000 streams with work, the oldest event has waited 1 min 35 s[^]*Not shown: 3 failing streams[^]*only a part/)
     Object.assign(added, { streams: [], retrying_streams: undefined })
     await tab.sees("Streams that are not listed yet may have work")
     await page.unrouteAll({ behavior: "wait" })
