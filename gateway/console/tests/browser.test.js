@@ -14,6 +14,7 @@ import { stepTests } from "./browser/steps.js"
 import { tableTests } from "./browser/table.js"
 import { timerTests } from "./browser/timers.js"
 import { transcriptTests } from "./browser/transcripts.js"
+import { usageTests } from "./browser/usage.js"
 import { workerTests } from "./browser/workers.js"
 import { workflowTests } from "./browser/workflow.js"
 import { CHROMIUM, launch, newPage } from "./lib/browser.js"
@@ -45,6 +46,7 @@ describe("in Chromium", { concurrency: 2, skip: !CHROMIUM && "there is no Chromi
     transcriptTests,
     liveTests,
     workerTests,
+    usageTests,
     stepTests,
     compareTests,
     orientationTests,

@@ -1,5 +1,8 @@
 // Waiting and repeating, until a signal ends it.
 
+/** For so long after a refresh is due, its last result counts as current. */
+const EXPIRY_GRACE_MS = 3000
+
 /**
  * Resolves after a time, and rejects when the signal is aborted.
  * @param {number} ms
@@ -81,6 +84,22 @@ export function poll(pauseMs, signal, work, report) {
     }
   }
   detach(repeat(), report)
+}
+
+/**
+ * Polls for figures that must not outlive their time. Calls `expire` when the next result is overdue: the server is silent or
+ * away, the token has expired, or the tab is in the background.
+ * @param {number} pauseMs
+ * @param {AbortSignal} signal
+ * @param {() => Promise<void>} work
+ * @param {(error: unknown) => void} report
+ * @param {() => void} expire
+ */
+export function pollWithExpiry(pauseMs, signal, work, report, expire) {
+  const deadlines = new Latest(signal)
+  const renew = () => detach(sleep(pauseMs + EXPIRY_GRACE_MS, deadlines.begin()).then(expire), report)
+
+  poll(pauseMs, signal, () => work().finally(renew), report)
 }
 
 /** Work of which only the latest counts: each beginning cancels the one before. */

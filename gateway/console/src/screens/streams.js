@@ -16,6 +16,7 @@ import { button, codeBlock, emptyState, failure, icon, isInternal } from "../ui/
 import { loading, note, searchBox, userText } from "../ui/parts.js"
 import { filterChips } from "../ui/values.js"
 import { showMatches } from "./matches.js"
+import { usageLine } from "./usage.js"
 
 /**
  * @typedef {import("../ui/links.js").Context} Context
@@ -77,8 +78,9 @@ export function streamsScreen(context) {
   if (query.has("deleted")) offerUndo(context, query.get("deleted") ?? "", undo)
   const head = div("page-head", h("h1", {}, h("a", { href: link(bucket) }, "Streams"), crumbs(selection)), form)
   const instead = alternatives(selection, query.get("typed"))
-  const element = div("page listing", head, tabs, instead, undo, otherBuckets, content, matches, further)
-  const requests = () => [...(isList ? [list.request] : []), ...(isSearch ? [search] : [])]
+  const usage = usageLine(context)
+  const element = div("page listing", head, usage.element, tabs, instead, undo, otherBuckets, content, matches, further)
+  const requests = () => [...(isList ? [list.request] : []), ...(isSearch ? [search] : []), usage.request]
   return { element, title: "Streams", requests, draw }
 }
 
