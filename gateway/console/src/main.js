@@ -11,6 +11,7 @@ import { conversationScreen } from "./screens/conversation.js"
 import { foldsScreen } from "./screens/folds.js"
 import { streamScreen } from "./screens/stream.js"
 import { streamsScreen } from "./screens/streams.js"
+import { topScreen } from "./screens/top.js"
 import { workersScreen } from "./screens/workers.js"
 import { importFiles } from "./stream/import.js"
 import { div, h, onSubmit, render, span, takesKeys } from "./ui/dom.js"
@@ -43,9 +44,10 @@ const SCREENS = new Map([
   ["compare", compareScreen],
   ["folds", foldsScreen],
   ["workers", workersScreen],
+  ["top", topScreen],
   ["cluster", clusterScreen],
 ])
-const TABS = { "": "Streams", compare: "Compare", folds: "Folds", workers: "Workers", cluster: "Cluster" }
+const TABS = { "": "Streams", compare: "Compare", folds: "Folds", workers: "Workers", top: "Top", cluster: "Cluster" }
 const KEYS = [
   ["← → ↑ ↓", "Step by one event"],
   ["Page Up, Page Down", "Step by twenty events"],

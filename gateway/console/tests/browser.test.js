@@ -13,6 +13,7 @@ import { runTests } from "./browser/runs.js"
 import { stepTests } from "./browser/steps.js"
 import { tableTests } from "./browser/table.js"
 import { timerTests } from "./browser/timers.js"
+import { topTests } from "./browser/top.js"
 import { transcriptTests } from "./browser/transcripts.js"
 import { usageTests } from "./browser/usage.js"
 import { workerTests } from "./browser/workers.js"
@@ -47,6 +48,7 @@ describe("in Chromium", { concurrency: 2, skip: !CHROMIUM && "there is no Chromi
     liveTests,
     workerTests,
     usageTests,
+    topTests,
     stepTests,
     compareTests,
     orientationTests,

@@ -6,7 +6,7 @@ import { count, number, size } from "../lib/format.js"
 import { detach, poll } from "../lib/tasks.js"
 import { TrafficMeter } from "../lib/traffic.js"
 import { div, h, render, span } from "../ui/dom.js"
-import { badge, button, emptyState, failure, icon, loading, messageOf, note, openDialog, table, userText } from "../ui/parts.js"
+import { badge, button, emptyState, failure, icon, largeFigure, loading, messageOf, note, openDialog, table, userText } from "../ui/parts.js"
 
 /**
  * @typedef {{ node: number, role: string, lag: number | null }} Replica
@@ -92,16 +92,14 @@ function view({ status, summary, problems, nodes, groups }, traffic, showRunbook
 
 /** @param {import("../lib/traffic.js").Rates | undefined} rates Unknown until a gateway has answered twice. */
 function trafficFigures(rates) {
-  /** @param {string} label @param {string | undefined} value */
-  const figure = (label, value) => div("", span("label", label), h("strong", { class: "figure" }, value ?? "…"))
   const source = rates ? `Through the ${rates.gateways === 1 ? "gateway" : count(rates.gateways, "gateway")} that this page reaches` : "Measuring…"
 
   return h(
     "section",
     { class: "card traffic", "aria-label": "Traffic" },
-    figure("Appends", rates && `${number(Number(rates.appends.toFixed(rates.appends < 10 ? 1 : 0)))}/s`),
-    figure("Written", rates && `${size(rates.appended_bytes)}/s`),
-    figure("Read", rates && `${size(rates.delivered_bytes)}/s`),
+    largeFigure("Appends", rates && `${number(Number(rates.appends.toFixed(rates.appends < 10 ? 1 : 0)))}/s`),
+    largeFigure("Written", rates && `${size(rates.appended_bytes)}/s`),
+    largeFigure("Read", rates && `${size(rates.delivered_bytes)}/s`),
     note(source),
   )
 }

@@ -64,6 +64,9 @@ export const searchBox = (label, attributes) =>
 /** @param {"good" | "bad" | "warn" | "live" | "plain"} tone @param {Child[]} children */
 export const badge = (tone, ...children) => span(`badge ${tone}`, ...children)
 
+/** A figure in a card of the class `traffic`. @param {string} label @param {string} [value] */
+export const largeFigure = (label, value = "…") => div("", span("label", label), h("strong", { class: "figure" }, value))
+
 /** A name or another short text of a user. @param {string} text */
 export const userText = (text) => h("bdi", {}, visible(text))
 
