@@ -26,8 +26,8 @@ fn start(runtime: &Handle, target: impl Target, queue: Arc<Queue>) {
         let mut running = running();
         let earlier = running.entry(queue.owner.url.clone()).or_default();
         if queue.owner.name.is_some() {
-            let namesakes = earlier.iter().filter(|earlier| earlier.owner.name == queue.owner.name);
-            dropped.extend(namesakes.filter(|earlier| earlier.is_ended()).cloned());
+            let same_name = earlier.iter().filter(|earlier| earlier.owner.name == queue.owner.name);
+            dropped.extend(same_name.filter(|earlier| earlier.is_ended()).cloned());
         }
         earlier.push(queue.clone());
     }
