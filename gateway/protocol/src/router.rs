@@ -42,14 +42,10 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
     }
     let is_about_streams = || ["live", "list", "where", "contains"].iter().any(|name| query::has(uri.query(), name));
     let is_live = || query::has(uri.query(), "live");
+    let is_for_many = || method == Method::GET && is_about_streams() || method == Method::POST && is_live();
     let route = match route(uri.path()) {
         // The streams of the default bucket can be followed, listed and searched at the address under which they are read.
-        Err(_) if method == Method::GET && path::is_mount(uri.path()) && is_about_streams() => {
-            Route::Bucket(BucketName::default_bucket())
-        }
-        Err(_) if method == Method::POST && path::is_mount(uri.path()) && is_live() => {
-            Route::Bucket(BucketName::default_bucket())
-        }
+        Err(_) if path::is_mount(uri.path()) && is_for_many() => Route::Bucket(BucketName::default_bucket()),
         // The paths of the console name nothing else, so other requests pay nothing for them.
         Err(rejection) if matches!(*method, Method::GET | Method::HEAD) => {
             return ConsoleParts::parse(uri.path(), headers).map(Request::Console).ok_or(rejection);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use http::Response;
 use tokio::time::timeout;
+use ursula_common::budget::Budget;
 use ursula_common::error::Retry;
 use ursula_common::{Error, Millis, Selection};
 use ursula_protocol::follow::events::{Events, Skipped};
@@ -77,8 +78,9 @@ async fn select_from_body(
     caller: &Caller,
     body: Body,
 ) -> Result<(), HandlerError> {
-    let names = upload::read_short(NAMES_BYTES_MAX, body, gateway.config.body_timeout()).await?;
-    parts.select_from(&names.ok_or_else(|| HandlerError::from(too_many_names()).closing())?)?;
+    let mut body = upload::BodyReader::new(&Budget::new(NAMES_BYTES_MAX), body, gateway.config.body_timeout());
+    let names = body.whole(NAMES_BYTES_MAX, too_many_names).await?;
+    parts.select_from(&names.bytes)?;
 
     // The head has shown no prefix, and a public bucket does not reveal its names.
     if matches!(caller, Caller::Public(_)) && !parts.is_by_name() {

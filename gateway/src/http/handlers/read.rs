@@ -16,9 +16,8 @@ use http::{HeaderValue, Request, Response};
 use tower::{ServiceExt, service_fn};
 use tower_http::compression::predicate::{NotForContentType, Predicate, SizeAbove};
 use tower_http::compression::{Compression, CompressionLevel};
-use ursula_common::Error;
 use ursula_common::budget::Budget;
-use ursula_protocol::{Live, Namesake, ReadParts};
+use ursula_protocol::{Live, ReadParts};
 
 use super::answer::{Answer, HandlerError, respond_with};
 use crate::app::App;
@@ -57,10 +56,9 @@ async fn read(gateway: &Arc<App>, parts: ReadParts, caller: &Caller, head: http:
     parts.check_until(gateway.clock.system_time())?;
     let quotas: Option<RequestQuotas> = head.extensions.get().cloned();
     if parts.live == Live::Sse {
-        let namesake = Namesake::after(&Error::StreamNotFound, &parts.key).filter(|other| caller.may_name(&other.0));
         let admission = gateway.access.admission(caller, gateway.clock.system_time());
         let session = ReadSession::new(gateway, parts, quotas);
-        return respond_with(events::serve(session, admission, head.extensions.get().cloned(), namesake).await);
+        return respond_with(events::serve(session, admission, head.extensions.get().cloned(), caller).await);
     }
 
     let share = head.headers.contains_key(ACCEPT_ENCODING).then(|| gateway.compressors.share(&parts.key.bucket));

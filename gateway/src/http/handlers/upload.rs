@@ -32,19 +32,7 @@ pub(super) const SKIPPED_BYTES_MAX: usize = 64 << 10;
 /// # Errors
 /// The response for a body that is too large, too slow or incomplete, or if there is no memory for it.
 pub(super) async fn read(budget: &Budget, body: Body, time: Duration) -> Result<Upload, HandlerError> {
-    let mut body = BodyReader::new(budget, body, time);
-    let whole = body.next(APPEND_BYTES_MAX).await?;
-    if body.has_more() { Err(HandlerError::from(ProtocolError::BodyTooLarge).closing()) } else { Ok(whole) }
-}
-
-/// Reads a whole body that needs no shared budget. `None` if it is longer than `bytes_max`.
-///
-/// # Errors
-/// Those of [`BodyReader::next`].
-pub(super) async fn read_short(bytes_max: usize, body: Body, time: Duration) -> Result<Option<Bytes>, HandlerError> {
-    let mut body = BodyReader::new(&Budget::new(bytes_max), body, time);
-    let whole = body.next(bytes_max).await?;
-    Ok((!body.has_more()).then_some(whole.bytes))
+    BodyReader::new(budget, body, time).whole(APPEND_BYTES_MAX, || ProtocolError::BodyTooLarge).await
 }
 
 /// Reads a body in pieces. If a part of the body stays unread, the connection has to be closed.
@@ -60,6 +48,16 @@ impl BodyReader {
     /// Each piece may take `time`.
     pub(super) fn new(budget: &Budget, body: Body, time: Duration) -> BodyReader {
         BodyReader { budget: budget.clone(), body, time, left: Bytes::new() }
+    }
+
+    /// The whole body. One that is longer than `bytes_max` gets the refusal `too_long`.
+    pub(super) async fn whole(
+        &mut self,
+        bytes_max: usize,
+        too_long: fn() -> ProtocolError,
+    ) -> Result<Upload, HandlerError> {
+        let whole = self.next(bytes_max).await?;
+        if self.has_more() { Err(HandlerError::from(too_long()).closing()) } else { Ok(whole) }
     }
 
     /// The next piece, of at most `bytes_max`; the last piece may be empty.

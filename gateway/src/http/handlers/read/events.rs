@@ -2,14 +2,14 @@
 
 use axum::body::Body;
 use bytes::Bytes;
-use ursula_common::{Offset, pieces};
+use ursula_common::{Error, Offset, pieces};
 use ursula_protocol::sse::{self, DataKind};
 use ursula_protocol::{Format, Namesake, Reconnect, cursor, records};
 
 use super::missing::{await_stream, is_reported};
 use super::session::{Batch, ReadSession};
 use crate::cluster::pages::{Page, Span, SpanError};
-use crate::http::access::Admission;
+use crate::http::access::{Admission, Caller};
 use crate::http::handlers::answer::Answer;
 use crate::http::handlers::event_stream::{self, End, EventSink};
 use crate::live::hub::{Content, Form, Frame, Reader, Step};
@@ -25,7 +25,7 @@ pub(super) async fn serve(
     mut session: ReadSession,
     admission: Admission,
     outlet: Option<Outlet>,
-    namesake: Option<Namesake>,
+    caller: &Caller,
 ) -> Answer<Body> {
     if let Reconnect::AfterEnd { is_polyfill } = session.parts.reconnect {
         return Ok(sse::stop_reconnects(is_polyfill).map(Body::from));
@@ -46,6 +46,8 @@ pub(super) async fn serve(
     let outlet = outlet.filter(|_| session.left.is_none() && !session.scans());
     let (gateway, Form { kind, format }) = (session.gateway.clone(), session.form);
     let lineage = session.lineage.clone();
+    let namesake = first.as_ref().err().and_then(|_| Namesake::after(&Error::StreamNotFound, &session.parts.key));
+    let namesake = namesake.filter(|other| caller.may_name(&other.0));
     let opening = Box::new(Opening { first, namesake });
     let mut response = event_stream::respond(&gateway, admission, heartbeat, kind, format, |sink| {
         let mut source = StreamSource { session, sink, outlet };
