@@ -44,9 +44,15 @@ impl ConfigFlags {
     #[expect(clippy::print_stdout, clippy::print_stderr, reason = "the settings are what was asked for")]
     fn settings<S: Settings>(
         &self,
-        load: impl FnOnce(Option<&Path>) -> Result<S, ConfigError>,
+        load: impl Fn(Option<&Path>) -> Result<S, ConfigError>,
     ) -> Result<Option<S>, ConfigError> {
-        let settings = load(self.config.as_deref())?;
+        let mut settings = load(self.config.as_deref())?;
+        if let Some(bytes) = settings.memory_bytes() {
+            Resources::limit_memory(bytes).map_err(ConfigError::Rule)?;
+            // The defaults of the budgets have changed.
+            settings = load(self.config.as_deref())?;
+        }
+
         if self.print_config {
             print!("{}", config::to_toml(&settings));
         }
@@ -75,7 +81,7 @@ impl ConfigFlags {
     /// Those of `load` and of the server.
     pub fn serve<S: Settings, W: Future<Output = Result<(), Failure>>>(
         &self,
-        load: impl FnOnce(Option<&Path>) -> Result<S, ConfigError>,
+        load: impl Fn(Option<&Path>) -> Result<S, ConfigError>,
         serve: impl FnOnce(S) -> W,
     ) -> Result<(), Failure> {
         match self.settings(load)? {

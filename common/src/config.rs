@@ -67,6 +67,11 @@ pub trait Settings: Serialize + DeserializeOwned + Default {
     /// A sentence that names the setting and the values that are allowed.
     fn check(&self) -> Result<(), String>;
 
+    /// The setting `memory_bytes`, from which the defaults of other settings derive.
+    fn memory_bytes(&self) -> Option<usize> {
+        None
+    }
+
     /// Reads the keys, certificates and tokens that the settings name, as a start does. Connects to nothing.
     ///
     /// # Errors

@@ -11,6 +11,8 @@ use tracing::{info, warn};
 
 /// The memory that the defaults of a tier assume at most. The rest of a larger machine serves as its file cache.
 const TIER_MEMORY_BYTES_MAX: usize = 4 << 30;
+/// The least value of the setting `memory_bytes`. The budgets that have a minimum need that much.
+const MEMORY_BYTES_MIN: usize = 256 << 20;
 /// The most descriptors that are reserved for files, and for connections to nodes and to the store.
 const RESERVED_DESCRIPTORS_MAX: usize = 4096;
 /// The most sockets of each kind beside those of clients.
@@ -20,11 +22,13 @@ const MACOS_DESCRIPTORS_MAX: u64 = 10_240;
 
 /// The number of tiers in this process.
 static TIERS: AtomicUsize = AtomicUsize::new(1);
+/// The setting `memory_bytes`.
+static CHOSEN_MEMORY_BYTES: OnceLock<usize> = OnceLock::new();
 
 /// The limits of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Resources {
-    /// The lowest limit of the control groups and of `setrlimit`, if that is less than the memory of the machine.
+    /// The lowest limit of the settings, the control groups and `setrlimit`, if that is less than the memory of the machine.
     pub memory_limit_bytes: Option<usize>,
     /// The memory of the machine.
     pub machine_memory_bytes: usize,
@@ -40,7 +44,24 @@ impl Resources {
     /// The limits of this process.
     pub fn of_process() -> Resources {
         static READ: OnceLock<Resources> = OnceLock::new();
-        Resources { tiers: TIERS.load(Ordering::Relaxed), ..*READ.get_or_init(Resources::read) }
+        let read = *READ.get_or_init(Resources::read);
+
+        let chosen = CHOSEN_MEMORY_BYTES.get().copied().filter(|bytes| *bytes < read.memory_bytes());
+        let memory_limit_bytes = chosen.or(read.memory_limit_bytes);
+        Resources { memory_limit_bytes, tiers: TIERS.load(Ordering::Relaxed), ..read }
+    }
+
+    /// Lowers the memory of this process, once. Precedes the loading of the settings that it will use.
+    ///
+    /// # Errors
+    /// A sentence, if no server can work with so little.
+    pub fn limit_memory(bytes: usize) -> Result<(), String> {
+        if bytes < MEMORY_BYTES_MIN {
+            return Err(format!("memory_bytes is {bytes} bytes, but must be at least {}MiB", MEMORY_BYTES_MIN >> 20));
+        }
+
+        CHOSEN_MEMORY_BYTES.get_or_init(|| bytes);
+        Ok(())
     }
 
     /// Gives each tier half of the memory, in a process that runs both. Precedes the loading of settings.

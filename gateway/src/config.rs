@@ -177,6 +177,10 @@ cluster_settings! {
     }
 
     "Resources" {
+        /// Memory of the whole process, at least 256 MiB. The default of each budget is a part of it.
+        ///
+        /// A lower [limit of the process](deployments.md#limits-of-the-process) takes precedence.
+        memory_bytes: usize, default "the limit of the container, or the memory of the machine", flag "BYTES";
         /// Threads that serve connections, 1 to 256.
         ///
         /// With three or more, a quarter of them only carry ops to the nodes. On a machine without other programs, one thread per processor serves more requests, each at a slightly higher cost.
@@ -311,6 +315,10 @@ impl Settings for GatewayConfig {
             return Err("webhook_hosts needs public_url: receivers call it to report their progress".to_owned());
         }
         Ok(())
+    }
+
+    fn memory_bytes(&self) -> Option<usize> {
+        self.memory_bytes
     }
 
     fn check_files(&self) -> Result<(), String> {

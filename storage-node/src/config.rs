@@ -117,6 +117,10 @@ cluster_settings! {
         ///
         /// A data directory with another number is refused. See [number of groups](cluster.md#number-of-groups).
         groups: u32, default "as in the data directory; in a new one 8, or `cores` for a single process", flag "GROUPS";
+        /// Memory of the whole process, at least 256 MiB. The default of each budget is a part of it.
+        ///
+        /// A lower [limit of the process](deployments.md#limits-of-the-process) takes precedence.
+        memory_bytes: usize, default "the limit of the container, or the memory of the machine", flag "BYTES";
         /// Memory for the newest bytes of streams (the hot buffer), on all cores together.
         ///
         /// With `data_dir`, older bytes are read from the log. Without it, appends are refused with `memory_full` when the
@@ -398,6 +402,10 @@ impl Settings for NodeConfig {
         self.check_peers()?;
         self.cluster_tls().check()?;
         StoreLocation::of(self).map(drop)
+    }
+
+    fn memory_bytes(&self) -> Option<usize> {
+        self.memory_bytes
     }
 
     fn check_files(&self) -> Result<(), String> {

@@ -84,6 +84,11 @@ impl Settings for DevConfig {
         self.node.check()
     }
 
+    /// The setting of either tier is for the whole process.
+    fn memory_bytes(&self) -> Option<usize> {
+        self.gateway.memory_bytes.into_iter().chain(self.node.memory_bytes).min()
+    }
+
     fn check_files(&self) -> Result<(), String> {
         self.gateway.check_files()?;
         self.node.check_files()
@@ -197,6 +202,10 @@ pub(crate) struct DevFlags {
     #[arg(long)]
     #[serde(rename = "node.cores")]
     cores: Option<usize>,
+    /// Memory of the whole process, at least 256 MiB. The default of each budget is a part of it.
+    #[arg(long, value_name = "BYTES")]
+    #[serde(rename = "gateway.memory_bytes")]
+    memory_bytes: Option<usize>,
     /// Memory for the newest bytes of streams.
     #[arg(long, value_name = "BYTES")]
     #[serde(rename = "node.hot_bytes")]

@@ -19,9 +19,14 @@ pub(super) fn machine_memory_bytes() -> Option<usize> {
 /// `groups` has a line `ID:CONTROLLERS:PATH` for each hierarchy, and `root` is where they are mounted.
 pub(super) fn lowest_limit(groups: &str, root: &Path) -> Option<usize> {
     let files = groups.lines().flat_map(|line| limit_files(line, root));
-    // A group without a limit has the word `max`, or in version 1 a huge number.
-    let limits = files.filter_map(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
-    limits.min()
+    files.filter_map(|file| limit_in(&file)).min()
+}
+
+/// A group without a limit has the word `max`, or in version 1 a huge number.
+fn limit_in(file: &Path) -> Option<usize> {
+    let text = std::fs::read_to_string(file).ok()?;
+    let inherited = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited.unwrap_or(&text).trim().parse().ok()
 }
 
 /// The files that can limit a group. The limits of its ancestors apply, too. A container often sees only its own group,
@@ -34,7 +39,8 @@ fn limit_files(line: &str, root: &Path) -> Vec<PathBuf> {
         // Beyond `memory.high` the kernel slows the process down until it hardly runs.
         (root.to_owned(), &["memory.max", "memory.high"][..])
     } else if controllers.split(',').any(|controller| controller == "memory") {
-        (root.join("memory"), &["memory.limit_in_bytes"][..])
+        // The statistics have the limit of ancestors that a container cannot see, such as that of its task on ECS.
+        (root.join("memory"), &["memory.limit_in_bytes", "memory.stat"][..])
     } else {
         return Vec::new();
     };

@@ -40,6 +40,13 @@ fn finds_the_limit_of_a_container_with_version_1() {
 }
 
 #[test]
+fn finds_the_limit_of_an_ancestor_that_a_container_cannot_see() {
+    let none = ("memory/memory.limit_in_bytes", "9223372036854771712\n");
+    let statistics = ("memory/memory.stat", "rss 7\nhierarchical_memory_limit 1000\nhierarchical_memsw_limit 9\n");
+    assert_eq!(limit_of("9:memory:/ecs/task/container\n", &[none, statistics]), Some(1000));
+}
+
+#[test]
 fn budgets_follow_the_memory_up_to_4_gib_for_each_tier() {
     assert_eq!(container(512 * MIB, 1024).memory_part(8), 64 * MIB);
     assert_eq!(Resources { tiers: 2, ..container(512 * MIB, 1024) }.memory_part(8), 32 * MIB);
