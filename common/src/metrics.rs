@@ -12,12 +12,12 @@ use tokio::task::JoinHandle;
 pub struct Registry {
     recorder: PrometheusRecorder,
     /// Sorts the samples of histograms into buckets, also while nothing renders them.
-    upkeep: JoinHandle<()>,
+    upkeep: Option<JoinHandle<()>>,
 }
 
 impl Drop for Registry {
     fn drop(&mut self) {
-        self.upkeep.abort();
+        self.upkeep.iter().for_each(JoinHandle::abort);
     }
 }
 
@@ -65,12 +65,20 @@ impl Registry {
                 handle.run_upkeep();
             }
         });
-        let registry = Registry { recorder, upkeep };
+        let registry = Registry { recorder, upkeep: Some(upkeep) };
         let version = [("version", env!("CARGO_PKG_VERSION"))];
         registry.gauge_of("ursula_build_info", "Always 1; the label has the version", &version).set(1.0);
         #[cfg(target_os = "linux")]
         metrics::with_local_recorder(&registry.recorder, || Collector::default().describe());
         Ok(registry)
+    }
+
+    /// Renders the series that `register` sets, and forgets them. For things that come and go, such as buckets: a registry
+    /// keeps each of its series for ever.
+    pub fn render_once(register: impl FnOnce(&Registry)) -> String {
+        let registry = Registry { recorder: PrometheusBuilder::new().build_recorder(), upkeep: None };
+        register(&registry);
+        registry.recorder.handle().render()
     }
 
     /// A counter; its name ends in `_total`.

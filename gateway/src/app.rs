@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tracing::warn;
 use ursula_common::Clock;
 use ursula_common::budget::Budget;
+use ursula_common::metrics::Registry;
 use ursula_common::operations_token::OperationsToken;
 use ursula_common::traces::Traces;
 use ursula_common::workers::BackgroundThreads;
@@ -219,10 +220,13 @@ impl Gateway {
 impl App {
     /// See [`Gateway::render_metrics`].
     pub(crate) fn render_metrics(&self) -> String {
-        self.cluster.report();
+        let transient = Registry::render_once(|transient| {
+            self.cluster.report(transient);
+            self.folds.report(transient);
+        });
+
         self.hub.report();
         self.changes.report();
-        self.folds.report();
         self.scanner.report();
         self.quotas.report();
         self.subscriptions.report();
@@ -233,7 +237,7 @@ impl App {
         self.metrics.page_bytes.set(self.pages.bytes() as f64);
         self.metrics.audited_changes.set(self.audit.in_flight() as f64);
         self.access.report();
-        self.metrics.registry.render()
+        self.metrics.registry.render() + &transient
     }
 
     /// Whether the process is about to stop.

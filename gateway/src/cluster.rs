@@ -33,6 +33,7 @@ use futures_util::future::join_all;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
+use ursula_common::metrics::Registry;
 use ursula_common::task::spawn;
 use ursula_common::verb::{BucketSettings, StreamInfo, TimerList};
 use ursula_common::{BucketName, Error, GroupId, NodeId, Offset, StreamId, StreamKey, StreamName};
@@ -42,6 +43,7 @@ use ursula_proto::{NodeChannel, TargetRef, v1};
 use ursula_protocol::BucketsParts;
 
 use crate::metrics::Metrics;
+use crate::metrics::transient::NodeSeries;
 use bucket_settings::SettingsCache;
 pub(crate) use changes::WantedChanges;
 pub(crate) use contact::Contact;
@@ -125,7 +127,7 @@ impl Cluster {
         let follower = TopologyFollower { seeds, views: views.clone(), leaderless: leaderless.clone() };
         let follower = spawn(follower.run());
         let contact = Arc::new(ContactWatch::new());
-        let routes = spawn(Routes::new(views.clone(), contact.clone(), metrics.clone()).run());
+        let routes = spawn(Routes::new(views.clone(), contact.clone()).run());
         let lanes =
             Lanes::start(views.clone(), lane_threads, op_bytes_max, leaderless, jitter.clone(), metrics.clone());
         let tails = Tails::new(metrics.clone());
@@ -171,7 +173,7 @@ impl Cluster {
     }
 
     /// Updates the metrics of groups, pending ops and tails.
-    pub(crate) fn report(&self) {
+    pub(crate) fn report(&self, transient: &Registry) {
         self.0.lanes.report(&self.0.metrics);
         self.0.tails.report();
         let view = self.0.views.get();
@@ -179,6 +181,10 @@ impl Cluster {
         let leaderless = if self.contact() == Contact::Quorum { view.leaderless() } else { view.groups().count() };
         self.0.metrics.groups_leaderless.set(leaderless as f64);
         self.0.metrics.bucket_settings.set(self.0.settings.len() as f64);
+
+        for (node, link) in view.links() {
+            NodeSeries::register(transient, &node.to_string()).forwarded.set(u8::from(link.via().is_some()));
+        }
     }
 
     pub(crate) async fn describe(&self, key: &StreamKey) -> Result<StreamInfo, Error> {

@@ -1,7 +1,7 @@
 //! The metrics of a gateway. Labels have few values; the name of a stream is never a label.
 
-mod folds;
 mod subscriptions;
+pub(crate) mod transient;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,14 +9,12 @@ use std::time::Duration;
 
 use http::StatusCode;
 use metrics::{Counter, Gauge, Histogram};
-use ursula_common::NodeId;
 use ursula_common::metrics::Registry;
 use ursula_protocol::Quota;
 use ursula_tls::HandshakeFailure;
 
 use crate::config::GatewayConfig;
 use crate::http::requests::{Operation, Requests};
-pub(crate) use folds::FoldMetrics;
 use subscriptions::SubscriptionMetrics;
 
 const RETRIES: &str = "Ops sent again, by reason";
@@ -222,13 +220,6 @@ impl Metrics {
     /// Counts a fold that stopped before the end of a stream.
     pub(crate) fn fold_failed(&self, reason: &'static str) {
         fold_failures(&self.registry, reason).increment(1);
-    }
-
-    /// Records whether the calls to a storage node go through another one.
-    pub(crate) fn set_forwarded(&self, node: NodeId, is_forwarded: bool) {
-        let help = "1 while the link to this storage node is broken, and another node forwards its calls";
-        let gauge = self.registry.gauge_of("ursula_gateway_node_forwarded", help, &[("node", &node.to_string())]);
-        gauge.set(f64::from(u8::from(is_forwarded)));
     }
 
     /// Counts a request beyond a quota.

@@ -18,7 +18,6 @@ use ursula_common::{GroupId, NodeId};
 use super::contact::ContactWatch;
 use super::link::NodeLink;
 use super::view::SharedView;
-use crate::metrics::Metrics;
 
 const PING_INTERVAL: Duration = Duration::from_millis(400);
 /// A route without an answer in this time may be broken. A node that pauses for half a second keeps its route.
@@ -35,12 +34,11 @@ const RETURN_AFTER_PINGS: u32 = 10;
 pub(super) struct Routes {
     views: SharedView,
     contact: Arc<ContactWatch>,
-    metrics: Arc<Metrics>,
 }
 
 impl Routes {
-    pub(super) fn new(views: SharedView, contact: Arc<ContactWatch>, metrics: Arc<Metrics>) -> Routes {
-        Routes { views, contact, metrics }
+    pub(super) fn new(views: SharedView, contact: Arc<ContactWatch>) -> Routes {
+        Routes { views, contact }
     }
 
     /// Runs until the task is aborted.
@@ -59,9 +57,8 @@ impl Routes {
         let mut watched = BTreeMap::<NodeId, AbortHandle>::new();
         loop {
             let view = news.borrow_and_update().clone();
-            for (node, task) in watched.iter().filter(|(node, _)| view.link(**node).is_none()) {
+            for (_, task) in watched.iter().filter(|(node, _)| view.link(**node).is_none()) {
                 task.abort();
-                self.metrics.set_forwarded(*node, false);
             }
             watched.retain(|node, _| view.link(*node).is_some());
             while tasks.try_join_next().is_some() {}
@@ -81,7 +78,6 @@ impl Routes {
         loop {
             ticks.tick().await;
             let via = self.views.get().via(node);
-            self.metrics.set_forwarded(node, via.is_some());
             if !self.answers(node, via, PATIENCE).await {
                 direct_answers = 0;
                 self.replace_route(node).await;

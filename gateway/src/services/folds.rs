@@ -30,6 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ursula_common::budget::Budget;
+use ursula_common::metrics::Registry;
 use ursula_common::task::spawn;
 use ursula_common::{BucketName, Clock, StreamKey};
 use ursula_protocol::ProtocolError;
@@ -39,6 +40,7 @@ use crate::cluster::Cluster;
 use crate::cluster::pages::PageReader;
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
+use crate::metrics::transient::FoldSeries;
 use crate::platform::Executor;
 use activity::Activity;
 use bases::Bases;
@@ -126,9 +128,15 @@ impl Folds {
     }
 
     /// Updates the metrics of states.
-    pub(crate) fn report(&self) {
+    pub(crate) fn report(&self, transient: &Registry) {
         let Inner { activity, metrics, states, programs, computer, previews, fork_copies, .. } = &*self.0;
-        activity.report();
+        for fold in activity.report() {
+            let series = FoldSeries::register(transient, &fold.bucket, &fold.name);
+            series.busy_ms.absolute(fold.busy_ms);
+            series.lag_bytes.set(fold.lag_bytes as f64);
+            series.failing_streams.set(fold.failing_streams as f64);
+        }
+
         metrics.fold_state_bytes.set(states.bytes() as f64);
         metrics.fold_computations.set(states.computations() as f64);
         metrics.fold_instance_bytes.set(computer.instance_bytes() as f64);

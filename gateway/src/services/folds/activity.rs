@@ -11,7 +11,7 @@ use ursula_common::{BucketName, StreamId, StreamKey, StreamName};
 use ursula_proto::admin::v1::FoldStatus;
 use ursula_protocol::fold::{FoldEntry, FoldTable};
 
-use crate::metrics::{FoldMetrics, Metrics};
+use crate::metrics::Metrics;
 
 /// Further folds have no series of their own, and are not reported.
 const FOLDS_MAX: usize = 512;
@@ -31,12 +31,11 @@ pub(super) struct Activity {
     metrics: Arc<Metrics>,
 }
 
+#[derive(Default)]
 struct FoldActivity {
-    /// `None` after the fold was removed. The entry stays, because its series do.
-    version: Option<String>,
+    version: String,
     busy: Duration,
     lagging: BTreeMap<StreamName, Lag>,
-    metrics: FoldMetrics,
 }
 
 /// The part of a stream whose state is needed and not computed.
@@ -101,40 +100,36 @@ impl Activity {
         self.lock().iter().filter(|(_, activity)| has_problem(activity)).map(|(fold, _)| fold.clone()).collect()
     }
 
-    /// The buckets of all folds that were not removed.
+    /// The buckets of all folds.
     pub(super) fn buckets(&self) -> Vec<BucketName> {
-        let folds = self.lock();
-        let existing = folds.iter().filter(|(_, activity)| activity.version.is_some());
-        let mut buckets: Vec<BucketName> = existing.map(|((bucket, _), _)| bucket.clone()).collect();
+        let mut buckets: Vec<BucketName> = self.lock().keys().map(|(bucket, _)| bucket.clone()).collect();
         buckets.dedup();
         buckets
     }
 
-    /// Forgets the streams of folds that were removed or replaced.
+    /// Forgets the folds that were removed, and the streams of those that were replaced.
     pub(super) fn retain(&self, bucket: &BucketName, table: &FoldTable) {
-        for ((_, name), activity) in self.lock().iter_mut().filter(|((of, _), _)| of == bucket) {
-            activity.set_version(table.get(name).map(|fold| fold.version.as_str()));
-        }
+        self.lock().retain(|(of, name), activity| {
+            of != bucket || table.get(name).inspect(|fold| activity.set_version(&fold.version)).is_some()
+        });
     }
 
-    /// Updates the metrics, and returns the same figures for the folds that exist.
+    /// The figures of each fold.
     pub(super) fn report(&self) -> Vec<FoldStatus> {
         let mut folds = self.lock();
         self.metrics.folds_reported.set(folds.len() as f64);
         let status = |((bucket, name), activity): (&FoldKey, &mut FoldActivity)| {
             activity.lagging.retain(|_, lag| lag.noted_at.elapsed() < FORGET_AFTER);
-            let status = FoldStatus {
+            FoldStatus {
                 bucket: bucket.to_string(),
                 name: name.clone(),
                 busy_ms: activity.busy.as_millis() as u64,
                 lag_bytes: activity.lagging.values().map(|lag| lag.bytes).sum(),
                 failing_streams: activity.lagging.values().filter(|lag| lag.problem.is_some()).count() as u64,
                 problem: None,
-            };
-            activity.metrics.set(&status);
-            activity.version.is_some().then_some(status)
+            }
         };
-        folds.iter_mut().filter_map(status).collect()
+        folds.iter_mut().map(status).collect()
     }
 
     fn update(&self, bucket: &BucketName, fold: &FoldEntry, change: impl FnOnce(&mut FoldActivity)) {
@@ -142,11 +137,8 @@ impl Activity {
         if folds.len() >= FOLDS_MAX && !folds.contains_key(&key) {
             return;
         }
-        let activity = folds.entry(key).or_insert_with(|| {
-            let metrics = FoldMetrics::new(&self.metrics.registry, bucket.as_str(), &fold.name);
-            FoldActivity { version: None, busy: Duration::ZERO, lagging: BTreeMap::new(), metrics }
-        });
-        activity.set_version(Some(&fold.version));
+        let activity = folds.entry(key).or_default();
+        activity.set_version(&fold.version);
         change(activity);
     }
 
@@ -156,9 +148,9 @@ impl Activity {
 }
 
 impl FoldActivity {
-    fn set_version(&mut self, version: Option<&str>) {
-        if self.version.as_deref() != version {
-            self.version = version.map(str::to_owned);
+    fn set_version(&mut self, version: &str) {
+        if self.version != version {
+            version.clone_into(&mut self.version);
             self.lagging.clear();
         }
     }
