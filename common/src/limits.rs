@@ -116,6 +116,10 @@ pub const FRAME_BYTES_MAX: usize = 1 << 20;
 pub const FRAME_OPS_MAX: usize = 1024;
 /// The largest gRPC message: a frame with the largest append and its metadata.
 pub const MESSAGE_BYTES_MAX: usize = APPEND_BYTES_MAX + FRAME_BYTES_MAX;
+/// Interval at which gateways report their traffic to storage nodes.
+pub const TRAFFIC_REPORT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
+/// The most rows of a table of the busiest buckets, streams or subjects.
+pub const TOP_ROWS_MAX: usize = 50;
 /// Interval at which gateways report the activity of their folds to storage nodes.
 pub const FOLD_REPORT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 /// The most folds of a bucket.

@@ -14,6 +14,7 @@ mod quota;
 mod senders;
 mod snapshot;
 mod timer;
+mod usage;
 
 use std::sync::Arc;
 
@@ -38,6 +39,7 @@ pub use snapshot::{PublishSnapshot, RemoveSnapshot, SnapshotCondition, SnapshotI
 pub use timer::{
     ChangeTimer, FireTimer, ListedTimer, Timer, TimerChange, TimerClock, TimerFired, TimerList, TimerTime,
 };
+pub use usage::{BucketTraffic, BucketUsage, Traffic};
 
 /// A change of state. The first ops come from clients, the others from groups, leaders and operators.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +50,8 @@ pub enum Op {
     ConfigureBucket(ConfigureBucket),
     /// Removes an empty bucket (meta group).
     DeleteBucket(BucketName),
+    /// Adds to the totals of buckets (meta group).
+    CountTraffic(Vec<BucketTraffic>),
     /// Creates a stream, or a fork of one.
     Create(Create),
     /// Appends to a stream, closes it, or both.

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use tokio::sync::watch;
 use tracing::warn;
@@ -24,6 +25,7 @@ use crate::config::GatewayConfig;
 use crate::http::access::Access;
 use crate::http::audit::AuditLog;
 use crate::http::failures::FailureLog;
+use crate::http::observer::Observer;
 use crate::http::origin::TrustedProxies;
 use crate::http::quotas::Quotas;
 use crate::http::server::lingering::LingerPool;
@@ -35,7 +37,9 @@ use crate::services::folds::Folds;
 use crate::services::health::Health;
 use crate::services::outlines::Outlines;
 use crate::services::scan::Scanner;
+use crate::services::stored_bytes::StoredBytes;
 use crate::services::subscriptions::{SignedWebhooks, Subscriptions, Webhooks, WebhooksOff};
+use crate::services::traffic::TrafficMeter;
 
 /// A gateway. Cheap to clone; clones share one state.
 #[derive(Clone)]
@@ -73,6 +77,8 @@ pub(crate) struct App {
     /// `None` accepts every host.
     pub(crate) hosts: Option<AllowedHosts>,
     pub(crate) failures: FailureLog,
+    pub(crate) observer: Arc<Observer>,
+    pub(crate) stored_bytes: StoredBytes,
     pub(crate) audit: AuditLog,
     /// Set when the process begins to stop: `/ready` fails from then on.
     pub(crate) leaving: AtomicBool,
@@ -159,6 +165,13 @@ impl Gateway {
         let trusted = TrustedProxies::parse(&config.trusted_proxies).map_err(io::Error::other)?;
         let cors = config.cors().map_err(io::Error::other)?;
         let hosts = config.hosts().map_err(io::Error::other)?;
+        let observer = Arc::new(Observer {
+            traffic: TrafficMeter::start(cluster.clone(), metrics.clone()),
+            slow_after: Duration::from_millis(config.slow_request_ms),
+            log: FailureLog::default(),
+            clock: clock.clone(),
+            metrics: metrics.clone(),
+        });
         Ok(Gateway(Arc::new(App {
             health: Health::new(cluster.clone(), metrics.clone()),
             large_exports: Budget::new(config.upload_bytes_max / 4 * 3),
@@ -185,6 +198,8 @@ impl Gateway {
             cors,
             hosts,
             failures: FailureLog::default(),
+            observer,
+            stored_bytes: StoredBytes::default(),
             audit: AuditLog::new(),
             leaving: AtomicBool::new(false),
             draining: watch::channel(false).0,
@@ -223,6 +238,8 @@ impl App {
         let transient = Registry::render_once(|transient| {
             self.cluster.report(transient);
             self.folds.report(transient);
+            self.observer.traffic.report(transient);
+            self.stored_bytes.report(&self.cluster, transient);
         });
 
         self.hub.report();

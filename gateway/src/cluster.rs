@@ -22,6 +22,7 @@ mod tails;
 mod topology;
 pub(crate) mod traced;
 mod upgrade;
+mod usage;
 pub(crate) mod view;
 
 use std::sync::Arc;
@@ -44,6 +45,7 @@ use ursula_protocol::BucketsParts;
 
 use crate::metrics::Metrics;
 use crate::metrics::transient::NodeSeries;
+use crate::timing::{Phase, waiting};
 use bucket_settings::SettingsCache;
 pub(crate) use changes::WantedChanges;
 pub(crate) use contact::Contact;
@@ -384,7 +386,7 @@ impl Cluster {
         names: &[BucketName],
     ) -> Result<(Vec<(BucketName, BucketSettings)>, bool), Error> {
         self.view(self.deadline()).await?;
-        let BucketsParts { prefix, after, limit } = page.clone();
+        let BucketsParts { prefix, after, limit, .. } = page.clone();
         let request =
             &v1::ListBucketsRequest { prefix, after, limit, names: names.iter().map(ToString::to_string).collect() };
         let ask = |candidate: ReadCandidate| async move { candidate.link.list_buckets(request.clone()).await };
@@ -413,7 +415,8 @@ impl Cluster {
     {
         let Inner { views, jitter, metrics, .. } = &*self.0;
         let call = |candidate| call(candidate).boxed();
-        GroupRead { views, group, timeout, progress: Arc::default(), jitter, metrics, call: &call }.answer().await
+        let read = GroupRead { views, group, timeout, progress: Arc::default(), jitter, metrics, call: &call };
+        waiting(Phase::Nodes, read.answer()).await
     }
 
     /// Sends the activity of this gateway's folds to every node. Failures do not matter: the next report replaces this one.
@@ -455,7 +458,7 @@ impl Cluster {
         }
         let mut news = self.0.views.subscribe();
         // Boxed, because the future of every op would otherwise have room for it.
-        let known = Box::pin(timeout_at(deadline, news.wait_for(|view| view.is_known()))).await;
+        let known = Box::pin(waiting(Phase::Nodes, timeout_at(deadline, news.wait_for(|view| view.is_known())))).await;
         known.ok().and_then(Result::ok).map(|view| view.clone()).ok_or(Error::Unavailable)
     }
 }

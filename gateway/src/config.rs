@@ -156,6 +156,8 @@ cluster_settings! {
     }
 
     "Traces" {
+        /// A request that takes this long is [explained](requests.md#slow-requests) in the log and by `ursula top`.
+        slow_request_ms: u64 = 1000;
         /// Collector of traces (OTLP over gRPC), such as `http://127.0.0.1:4317`. Without it there are no traces.
         otlp_endpoint: String;
         /// Share of requests that are traced, 0 to 1. A request with a `traceparent` header decides for itself.
@@ -250,6 +252,7 @@ impl Settings for GatewayConfig {
             ("idle_timeout_ms", self.idle_timeout_ms),
             ("drain_timeout_ms", self.drain_timeout_ms),
             ("scan_timeout_ms", self.scan_timeout_ms),
+            ("slow_request_ms", self.slow_request_ms),
             ("fold_time_ms_max", self.fold_time_ms_max),
         ];
         if let Some((name, _)) = timeouts.iter().find(|(_, ms)| !(1..=TIMEOUT_MS_MAX).contains(ms)) {

@@ -18,6 +18,7 @@ mod metrics;
 mod platform;
 pub mod process;
 mod services;
+mod timing;
 
 pub use crate::http::server::{serve, serve_socket};
 pub use app::Gateway;

@@ -142,6 +142,14 @@ ursula_common::metrics! {
         pub(crate) fold_snapshots: Counter = "ursula_gateway_fold_snapshots_total",
             "States published as snapshots of streams";
         pub(crate) folds_reported: Gauge = "ursula_gateway_folds_reported", "Folds with series of their own; limit 512";
+        pub(crate) slow_requests: Counter = "ursula_gateway_slow_requests_total",
+            "Requests that took slow_request_ms or longer, apart from waiting for new events";
+        pub(crate) traffic_name_bytes: Gauge = "ursula_gateway_traffic_name_bytes",
+            "Memory with which the last traffic report counted streams and subjects; at most 2 MiB for each thread";
+        pub(crate) traffic_unsaved: Gauge = "ursula_gateway_traffic_unsaved_buckets",
+            "Buckets with traffic that is not in their totals yet; limit 65536";
+        pub(crate) traffic_lost: Counter = "ursula_gateway_traffic_lost_requests_total",
+            "Requests that may be missing from the totals of their buckets";
         pub(crate) quotas_used: Gauge = "ursula_gateway_quotas_used",
             "Buckets and access tokens whose quotas are in use; limit 65536";
     }

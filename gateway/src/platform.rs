@@ -11,6 +11,7 @@ use ursula_webhooks::Network;
 
 use crate::cluster::lanes::LaneThreads;
 use crate::cluster::view::Connect;
+use crate::timing::{Phase, waiting};
 pub(crate) use scheduler::FilterScheduler;
 
 /// The connections, the clock and the threads of a gateway.
@@ -42,7 +43,7 @@ impl Executor {
     /// Runs a job. `None` if a thread could not run it.
     pub(crate) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         match self {
-            Executor::Threads(threads) => threads.run(job).await,
+            Executor::Threads(threads) => waiting(Phase::Compute, threads.run(job)).await,
             Executor::Inline(delay) => {
                 tokio::time::sleep(delay()).await;
                 Some(job())
@@ -58,7 +59,7 @@ pub(crate) async fn compute<T: Send + 'static>(bytes: usize, job: impl FnOnce() 
     if bytes <= INLINE_BYTES_MAX {
         return job();
     }
-    match tokio::task::spawn_blocking(job).await {
+    match waiting(Phase::Compute, tokio::task::spawn_blocking(job)).await {
         Ok(result) => result,
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         // The runtime is shutting down.

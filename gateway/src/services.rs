@@ -9,4 +9,6 @@ pub(crate) mod outlines;
 pub(crate) mod register;
 pub(crate) mod scan;
 pub(crate) mod search;
+pub(crate) mod stored_bytes;
 pub(crate) mod subscriptions;
+pub(crate) mod traffic;

@@ -1,6 +1,7 @@
 //! Conversions between gRPC messages and the types of `ursula-common`.
 
 mod find;
+mod usage;
 
 use ursula_common::placement::SlotTable;
 use ursula_common::selection::Part;

@@ -55,6 +55,8 @@ ursula_common::metrics! {
             "Erasures of the cluster that are not done";
         pub(crate) erasures_overdue_seconds: Gauge = "ursula_node_erasures_overdue_seconds",
             "Time since the deadline of the oldest pending erasure; 0 before it";
+        pub(crate) traffic_report_bytes: Gauge = "ursula_node_traffic_report_bytes",
+            "Size of the latest traffic reports of all gateways; limit 16 MiB";
         pub(crate) purged_at: Gauge = "ursula_node_purged_timestamp_seconds",
             "When the last finished purge began, or else the first feature level was set, in seconds since 1970";
         pub(crate) certificate_expires: Gauge = "ursula_node_cluster_certificate_expires_timestamp_seconds",

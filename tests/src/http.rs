@@ -75,6 +75,16 @@ impl Response {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
+    /// The body of a success, as JSON.
+    ///
+    /// # Panics
+    /// After another status, or without JSON.
+    #[track_caller]
+    pub fn json(&self) -> serde_json::Value {
+        assert!((200..300).contains(&self.status), "{}: {}", self.status, self.text());
+        serde_json::from_slice(&self.body).expect("JSON")
+    }
+
     /// Whether the body is an error with this code; see `docs/reference/errors.md`.
     pub fn has_code(&self, code: &str) -> bool {
         self.text().starts_with(&format!("{{\"error\":{{\"code\":\"{code}\","))

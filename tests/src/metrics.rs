@@ -22,6 +22,11 @@ impl Metrics {
         Metrics(response.text())
     }
 
+    /// The whole page.
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+
     /// The value of a metric, summed over its labels.
     ///
     /// # Panics

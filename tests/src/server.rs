@@ -22,7 +22,7 @@ pub struct Server {
     gateway: Process,
     node: Option<Process>,
     /// Removed after the processes have ended.
-    _data: Option<TempDir>,
+    data: Option<TempDir>,
 }
 
 /// Ops across groups are the harder case. By default a single process has one group on machines with few processors.
@@ -54,7 +54,7 @@ impl Server {
     pub fn dev_on_disk(flags: &[&str]) -> Server {
         let data = TempDir::new().expect("a folder");
         let server = Server::dev_with(&[&["--store", "none", "--data-dir", text(&data)], flags].concat());
-        Server { _data: Some(data), ..server }
+        Server { data: Some(data), ..server }
     }
 
     /// A single process with these settings in TOML.
@@ -97,7 +97,7 @@ impl Server {
             node_address: None,
             gateway: process,
             node: None,
-            _data: None,
+            data: None,
         }
     }
 
@@ -120,7 +120,7 @@ impl Server {
         let node = start_node(NODE_LISTEN, &["--disk-reserve-bytes", "0", "--data-dir", text(&data)]);
         let formed = run("ursula", &["cluster", "init", "--node", &format!("1={}", node.1)], &[]);
         assert!(formed.status.success(), "{}", String::from_utf8_lossy(&formed.stderr));
-        Server { _data: Some(data), ..Server::with_gateway(node, gateway_flags) }
+        Server { data: Some(data), ..Server::with_gateway(node, gateway_flags) }
     }
 
     fn with_gateway((node, address, node_metrics_url): (Process, String, String), gateway_flags: &[&str]) -> Server {
@@ -134,7 +134,7 @@ impl Server {
             node_address,
             gateway,
             node,
-            _data: None,
+            data: None,
         };
         server.wait_until_ready()
     }
@@ -150,6 +150,15 @@ impl Server {
         let (node, _, node_metrics_url) = start_node(&address, flags);
         self.node_metrics_url = node_metrics_url;
         self.node = Some(node);
+    }
+
+    /// The same for [`Server::tiers_on_disk`], whose node keeps its data.
+    ///
+    /// # Panics
+    /// If this server has no such node.
+    pub fn restart_node_on_disk(&mut self) {
+        let data = text(self.data.as_ref().expect("a data directory")).to_owned();
+        self.restart_node(&["--disk-reserve-bytes", "0", "--data-dir", &data]);
     }
 
     /// Starts another gateway of the same storage node. The storage node still belongs to this server.
@@ -177,7 +186,7 @@ impl Server {
             node_address,
             gateway,
             node: None,
-            _data: None,
+            data: None,
         };
         server.wait_until_ready()
     }

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use ursula_cli::failure::Failure;
 use ursula_cli::output::Output;
-use ursula_cli::{bucket, certificate, cluster, debug, demo, fold, log, subscription, token};
+use ursula_cli::{bucket, certificate, cluster, debug, demo, fold, log, subscription, token, top};
 use ursula_common::cli;
 
 /// Each append passes several threads, which would wait for each other in the system's allocator.
@@ -44,6 +44,8 @@ enum Command {
     Stream(stream::StreamArguments),
     /// Create, list, change and delete buckets: sets of streams with common settings and quotas.
     Bucket(bucket::BucketArguments),
+    /// Show the busiest buckets, streams and users of all gateways, and why requests were slow.
+    Top(top::TopArguments),
     /// Create, inspect and delete subscriptions, which wake workers when streams receive data.
     Subscription(subscription::SubscriptionArguments),
     /// Create, test and push folds, which compute the state of a stream.
@@ -87,6 +89,7 @@ fn run(command: Command) -> ExitCode {
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Stream(arguments) => stream::run(&arguments),
         Command::Bucket(arguments) => bucket::run(&arguments),
+        Command::Top(arguments) => top::run(&arguments),
         Command::Subscription(arguments) => subscription::run(&arguments),
         Command::Fold(arguments) => fold::run(&arguments),
         Command::Token(arguments) => token::run(&arguments),

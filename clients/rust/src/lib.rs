@@ -26,7 +26,7 @@ mod transport;
 mod work;
 mod write;
 
-pub use admin::bucket::{Ack, BucketOptions, BucketSettings};
+pub use admin::bucket::{Ack, BucketOptions, BucketSettings, BucketUsage};
 pub use admin::deleted::{DeletedPage, DeletedStream, UndeleteOptions};
 pub use admin::erasure::{Erase, Erasure, SelectedStream};
 pub use admin::removal::TrimOptions;

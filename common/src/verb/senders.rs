@@ -24,6 +24,7 @@ impl Op {
     fn senders(&self) -> &'static [Sender] {
         match self {
             Op::DeleteBucket(_)
+            | Op::CountTraffic(_)
             | Op::Create(_)
             | Op::Append(_)
             | Op::Delete(_)

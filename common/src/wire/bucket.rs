@@ -17,6 +17,10 @@ messages! {
 
     BucketSettings = verb::BucketSettings { ack, is_public, limits, keep_deleted, default_ttl };
 
+    BucketTraffic = verb::BucketTraffic { bucket, traffic };
+
+    Traffic = verb::Traffic { requests, received_bytes, sent_bytes };
+
     BucketLimits = verb::BucketLimits { streams, bytes, requests_per_second, bytes_per_second, readers };
 }
 

@@ -2,7 +2,9 @@
 
 use super::field::Field;
 use super::op::Kind;
-use super::{BucketConfig, ConfirmDeleted, Create, Empty, Op, RequestErasure, decode_quota, encode_quota};
+use super::{
+    BucketConfig, ConfirmDeleted, CountTraffic, Create, Empty, Op, RequestErasure, decode_quota, encode_quota,
+};
 use crate::verb::{self, Ack};
 use crate::{BucketName, Error, Millis};
 
@@ -15,6 +17,7 @@ impl From<verb::Op> for Op {
             }
             verb::Op::ConfigureBucket(configure) => Kind::ConfigureBucket(configure.into_wire()),
             verb::Op::DeleteBucket(name) => Kind::DeleteBucket(name.into_wire()),
+            verb::Op::CountTraffic(buckets) => Kind::CountTraffic(CountTraffic { buckets: buckets.into_wire() }),
             verb::Op::PatchAttributes(patch) => Kind::PatchAttributes(patch.into_wire()),
             verb::Op::Create(create) if create.trimmed_bytes > 0 => Kind::CreateTrimmed(create.into_wire()),
             verb::Op::Create(create) if create.attributes.is_some() => Kind::CreateWithAttributes(create.into_wire()),
@@ -85,6 +88,7 @@ impl TryFrom<Op> for verb::Op {
             }
             Kind::ConfigureBucket(configure) => verb::Op::ConfigureBucket(Field::from_wire(configure)?),
             Kind::DeleteBucket(name) => verb::Op::DeleteBucket(BucketName::from_wire(name)?),
+            Kind::CountTraffic(CountTraffic { buckets }) => verb::Op::CountTraffic(Field::from_wire(buckets)?),
             Kind::CreateTrimmed(Create { trimmed_bytes: 0, .. })
             | Kind::Create(Create { trimmed_bytes: 1.., .. })
             | Kind::CreateWithSnapshots(Create { trimmed_bytes: 1.., .. })

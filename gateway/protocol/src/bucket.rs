@@ -115,6 +115,8 @@ pub struct BucketsParts {
     pub after: String,
     /// The most buckets to return, 1 to [`LIST_ITEMS_MAX`](ursula_common::limits::LIST_ITEMS_MAX).
     pub limit: u32,
+    /// Whether the list tells what each bucket uses.
+    pub with_usage: bool,
 }
 
 #[cfg(test)]

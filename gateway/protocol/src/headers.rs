@@ -49,6 +49,7 @@ names! {
         STREAM_TRIMMED_BYTES = "stream-trimmed-bytes";
         TRACEPARENT = "traceparent";
         TRANSFER_ENCODING = "transfer-encoding";
+        WANT_SERVER_TIMING = "want-server-timing";
         X_FORWARDED_FOR = "x-forwarded-for";
         X_FORWARDED_PROTO = "x-forwarded-proto";
     }
@@ -75,6 +76,7 @@ names! {
         RATELIMIT_POLICY = "ratelimit-policy";
         REFERRER_POLICY = "referrer-policy";
         RETRY_AFTER = "retry-after";
+        SERVER_TIMING = "server-timing";
         SETTINGS_APPLIED = "settings-applied";
         STREAM_APPENDED_AT = "stream-appended-at";
         STREAM_CREATED_AT = "stream-created-at";

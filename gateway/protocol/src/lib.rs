@@ -59,6 +59,7 @@ mod snapshot;
 pub mod sse;
 mod status;
 pub mod timers;
+pub mod top;
 
 pub use access::{header_token, take_query_token};
 pub use append::{AppendOp, AppendParts, Stored};

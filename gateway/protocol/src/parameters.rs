@@ -94,10 +94,12 @@ impl Request {
             Request::MultiAppend(_) => only!("wait", "order"),
             Request::Otlp(_) => NONE,
             Request::Trim(..) => only!("before", "lose-state"),
-            Request::ListBuckets(_) | Request::ListDeleted(_) => only!("prefix", "after", "limit"),
-            Request::DescribeBucket(_) => Taken {
+            Request::Top(_) => only!("bucket", "limit"),
+            Request::ListBuckets(_) => only!("prefix", "after", "limit", "usage"),
+            Request::ListDeleted(_) => only!("prefix", "after", "limit"),
+            Request::DescribeBucket(_) | Request::BucketUsage(_) => Taken {
+                names: &["usage"],
                 problem: "does not apply to the description of a bucket: send GET with list, live or a filter",
-                ..NONE
             },
             Request::List(_) | Request::ListDetails(_) => {
                 only!(

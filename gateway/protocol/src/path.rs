@@ -26,6 +26,8 @@ pub enum Route {
     Buckets,
     /// The health of the cluster.
     Cluster,
+    /// The busiest buckets, streams and subjects.
+    Top,
     /// A bucket.
     Bucket(BucketName),
     /// A stream.
@@ -59,7 +61,7 @@ pub enum Route {
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 36] = [
+pub const ROUTES: [(&str, &str); 37] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"),
@@ -96,6 +98,7 @@ pub const ROUTES: [(&str, &str); 36] = [
     ("/{bucket}/__ds/otlp/v1/{signal}", "POST, OPTIONS"),
     ("/{bucket}/__ds/otlp/{folder}/v1/{signal}", "POST, OPTIONS"),
     ("/{bucket}/__ds/timers/{stream}", "GET, HEAD, PUT, POST, DELETE, OPTIONS"),
+    ("/v1/top", "GET, HEAD, OPTIONS"),
 ];
 
 impl Route {
@@ -123,6 +126,7 @@ impl Route {
             Route::MultiAppend(_) => ROUTES[32],
             Route::Otlp(..) => ROUTES[33],
             Route::Timers(_) => ROUTES[35],
+            Route::Top => ROUTES[36],
             Route::Control(_, route) => return route.allow(),
         };
         methods
@@ -158,6 +162,7 @@ pub fn route(path: &str) -> Result<Route, ProtocolError> {
         "ready" => return Ok(Route::Ready),
         "v1/buckets" => return Ok(Route::Buckets),
         "v1/cluster" => return Ok(Route::Cluster),
+        "v1/top" => return Ok(Route::Top),
         _ => {}
     }
     let (bucket, name) = match below_mount(path) {

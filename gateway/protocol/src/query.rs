@@ -8,7 +8,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use crate::{ProtocolError, headers, query};
 
 /// The query parameters that the server reads. It ignores all others, except in a request that removes data.
-pub const PARAMETERS: [&str; 42] = [
+pub const PARAMETERS: [&str; 44] = [
     ACCESS_TOKEN,
     "after",
     "all",
@@ -16,6 +16,7 @@ pub const PARAMETERS: [&str; 42] = [
     "at",
     "attributes",
     "before",
+    "bucket",
     "bytes",
     "contains",
     "cursor",
@@ -48,6 +49,7 @@ pub const PARAMETERS: [&str; 42] = [
     "skip-refused",
     "stream",
     "until",
+    "usage",
     "wait",
     "where",
     "within",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ursula_common::verb::{BucketChange, RemoveSnapshot, Trim};
-use ursula_common::{BucketName, Check, StreamKey};
+use ursula_common::{BucketName, Check, StreamKey, StreamName};
 
 use crate::attributes::PatchParts;
 use crate::console::ConsoleParts;
@@ -18,6 +18,7 @@ use crate::otlp::OtlpParts;
 use crate::path::ErasureId;
 use crate::search::SearchParts;
 use crate::timers::TimerParts;
+use crate::top::TopParts;
 use crate::{
     AppendParts, BootstrapForm, BucketsParts, ControlParts, CreateBucketParts, CreateParts, FollowParts, ListParts,
     Live, PublishParts, ReadParts, SnapshotParts,
@@ -36,6 +37,8 @@ pub enum Request {
     Console(ConsoleParts),
     /// Describe the health of the cluster.
     DescribeCluster,
+    /// List the busiest buckets, streams and subjects, and slow requests.
+    Top(TopParts),
     /// List the buckets.
     ListBuckets(BucketsParts),
     /// Create a bucket.
@@ -44,6 +47,8 @@ pub enum Request {
     ChangeBucket(BucketName, BucketChange),
     /// Describe a bucket.
     DescribeBucket(BucketName),
+    /// Describe a bucket, and what it uses.
+    BucketUsage(BucketName),
     /// Remove an empty bucket.
     DeleteBucket(BucketName),
     /// List the names of streams in a bucket.
@@ -123,44 +128,50 @@ pub enum Request {
 impl Request {
     /// The bucket that it is about.
     pub fn bucket(&self) -> Option<&BucketName> {
+        self.target().map(|(bucket, _)| bucket)
+    }
+
+    /// The bucket that it is about, and the stream if that is a single one.
+    pub fn target(&self) -> Option<(&BucketName, Option<&StreamName>)> {
+        let bucket = |bucket| Some((bucket, None));
+        fn stream(key: &StreamKey) -> Option<(&BucketName, Option<&StreamName>)> {
+            Some((&key.bucket, Some(&key.name)))
+        }
+
         match self {
             Request::Health | Request::Ready | Request::Preflight | Request::Console(_) => None,
-            Request::ListBuckets(_) | Request::DescribeCluster => None,
-            Request::CreateBucket(parts) => Some(&parts.bucket),
-            Request::ChangeBucket(bucket, _) | Request::DescribeBucket(bucket) | Request::DeleteBucket(bucket) => {
-                Some(bucket)
-            }
-            Request::List(list) => Some(&list.bucket),
-            Request::ListDetails(parts) => Some(&parts.list.bucket),
-            Request::Search(parts) => Some(&parts.bucket),
-            Request::PatchAttributes(parts) => Some(&parts.key.bucket),
-            Request::ListTimers(key, _) => Some(&key.bucket),
-            Request::SetTimer(parts) | Request::CancelTimer(parts) | Request::RenewTimer(parts) => {
-                Some(&parts.key.bucket)
-            }
-            Request::Control(parts) => Some(&parts.bucket),
-            Request::Follow(parts) => Some(parts.selection.bucket()),
-            Request::Create(parts) => Some(&parts.key.bucket),
-            Request::Append(parts) => Some(&parts.key.bucket),
-            Request::MultiAppend(parts) => Some(&parts.bucket),
-            Request::Otlp(parts) => Some(parts.bucket()),
-            Request::Delete(key) | Request::Head(key) | Request::Attributes(key) => Some(&key.bucket),
-            Request::ListSnapshots(key) | Request::Bootstrap(key, _) => Some(&key.bucket),
-            Request::ListDeleted(parts) => Some(&parts.bucket),
-            Request::Undelete(parts) => Some(&parts.key.bucket),
-            Request::Erase(parts) | Request::PreviewErasure(parts) => Some(&parts.bucket),
-            Request::DescribeErasure(bucket, _) => Some(bucket),
-            Request::Trim(trim, _) => Some(&trim.key.bucket),
-            Request::Read(parts) => Some(&parts.key.bucket),
-            Request::PublishSnapshot(parts) => Some(&parts.key.bucket),
-            Request::RemoveSnapshot(remove, _) => Some(&remove.key.bucket),
-            Request::HeadSnapshot(parts) | Request::ReadSnapshot(parts) => Some(&parts.key.bucket),
-            Request::ListFolds(bucket) | Request::DescribeFold(bucket, _) | Request::RemoveFold(bucket, _) => {
-                Some(bucket)
-            }
-            Request::PushFold(parts) => Some(&parts.bucket),
-            Request::State(parts) => Some(&parts.key.bucket),
-            Request::Preview(parts) => Some(&parts.key.bucket),
+            Request::ListBuckets(_) | Request::DescribeCluster | Request::Top(_) => None,
+
+            Request::CreateBucket(parts) => bucket(&parts.bucket),
+            Request::ChangeBucket(name, _) | Request::DeleteBucket(name) => bucket(name),
+            Request::DescribeBucket(name) | Request::BucketUsage(name) => bucket(name),
+            Request::List(list) => bucket(&list.bucket),
+            Request::ListDetails(parts) => bucket(&parts.list.bucket),
+            Request::Search(parts) => bucket(&parts.bucket),
+            Request::Control(parts) => bucket(&parts.bucket),
+            Request::Follow(parts) => bucket(parts.selection.bucket()),
+            Request::MultiAppend(parts) => bucket(&parts.bucket),
+            Request::Otlp(parts) => bucket(parts.bucket()),
+            Request::ListDeleted(parts) => bucket(&parts.bucket),
+            Request::Erase(parts) | Request::PreviewErasure(parts) => bucket(&parts.bucket),
+            Request::DescribeErasure(name, _) => bucket(name),
+            Request::ListFolds(name) | Request::DescribeFold(name, _) | Request::RemoveFold(name, _) => bucket(name),
+            Request::PushFold(parts) => bucket(&parts.bucket),
+
+            Request::Create(parts) => stream(&parts.key),
+            Request::Append(parts) => stream(&parts.key),
+            Request::Read(parts) => stream(&parts.key),
+            Request::Delete(key) | Request::Head(key) | Request::Attributes(key) => stream(key),
+            Request::PatchAttributes(parts) => stream(&parts.key),
+            Request::ListTimers(key, _) | Request::ListSnapshots(key) | Request::Bootstrap(key, _) => stream(key),
+            Request::SetTimer(parts) | Request::CancelTimer(parts) | Request::RenewTimer(parts) => stream(&parts.key),
+            Request::Undelete(parts) => stream(&parts.key),
+            Request::Trim(trim, _) => stream(&trim.key),
+            Request::PublishSnapshot(parts) => stream(&parts.key),
+            Request::RemoveSnapshot(remove, _) => stream(&remove.key),
+            Request::HeadSnapshot(parts) | Request::ReadSnapshot(parts) => stream(&parts.key),
+            Request::State(parts) => stream(&parts.key),
+            Request::Preview(parts) => stream(&parts.key),
         }
     }
 

@@ -1,5 +1,7 @@
 //! What all responses have in common, and the headers that several features send.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri};
 use serde::Serialize;
@@ -8,8 +10,8 @@ use ursula_common::{ClientOffset, ContentType};
 use crate::fold_name::plain_type;
 use crate::headers::{
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE,
-    CROSS_ORIGIN_RESOURCE_POLICY, HOST, SETTINGS_APPLIED, STREAM_CLOSED, STREAM_EARLIEST_OFFSET, STREAM_NEXT_OFFSET,
-    VARY, X_CONTENT_TYPE_OPTIONS,
+    CROSS_ORIGIN_RESOURCE_POLICY, HOST, SERVER_TIMING, SETTINGS_APPLIED, STREAM_CLOSED, STREAM_EARLIEST_OFFSET,
+    STREAM_NEXT_OFFSET, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use crate::status;
 
@@ -70,6 +72,15 @@ pub fn applied(mut response: Response<Bytes>) -> Response<Bytes> {
     response.headers_mut().insert(SETTINGS_APPLIED, TRUE);
     expose(response.headers_mut(), SETTINGS_APPLIED.as_str());
     response
+}
+
+/// Tells the client how long each phase of its request has taken.
+pub fn add_timing(headers: &mut HeaderMap, phases: impl Iterator<Item = (&'static str, Duration)>) {
+    let phases = phases.map(|(name, time)| format!("{name};dur={:.1}", time.as_secs_f64() * 1000.0));
+    let text = Vec::from_iter(phases).join(", ");
+
+    headers.insert(SERVER_TIMING, HeaderValue::try_from(text).expect("words and numbers are valid in a header"));
+    expose(headers, SERVER_TIMING.as_str());
 }
 
 /// Lets web pages read further headers. Responses without these should not become longer.

@@ -17,6 +17,7 @@ use crate::path::{self, DeletionRoute};
 use crate::query::{self, list_limit};
 use crate::search::SearchParts;
 use crate::timers::{self, TimerParts};
+use crate::top::TopParts;
 use crate::{
     AppendParts, BootstrapForm, BucketsParts, ControlParts, CreateBucketParts, CreateParts, FollowParts, ListParts,
     ProtocolError, PublishParts, ReadParts, Request, Route, SnapshotParts, WantedSnapshot, bucket, encoding, route,
@@ -62,7 +63,8 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
         Route::Ready if is_read => Ok(Request::Ready),
         Route::Buckets if is_read => list_buckets(uri.query()),
         Route::Cluster if is_read => Ok(Request::DescribeCluster),
-        Route::Health | Route::Ready | Route::Buckets | Route::Cluster => unsupported,
+        Route::Top if is_read => TopParts::parse(uri.query()).map(Request::Top),
+        Route::Health | Route::Ready | Route::Buckets | Route::Cluster | Route::Top => unsupported,
         Route::Bucket(name) => match *method {
             Method::PUT => CreateBucketParts::parse(name, headers).map(Request::CreateBucket),
             Method::PATCH => Ok(Request::ChangeBucket(name, bucket::change(headers)?)),
@@ -224,7 +226,8 @@ pub fn delete_with_body() -> ProtocolError {
 fn list_buckets(text: Option<&str>) -> Result<Request, ProtocolError> {
     let (prefix, after) =
         (query::text(text, "prefix")?.unwrap_or_default(), query::text(text, "after")?.unwrap_or_default());
-    Ok(Request::ListBuckets(BucketsParts { prefix, after, limit: list_limit(text)? }))
+    let with_usage = query::flag(text, "usage")?;
+    Ok(Request::ListBuckets(BucketsParts { prefix, after, limit: list_limit(text)?, with_usage }))
 }
 
 fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, ProtocolError> {
@@ -241,7 +244,8 @@ fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, P
             &["last", "until", "ignore-case", "having", "join"],
             "needs where or contains, for a search",
         )?;
-        return Ok(Request::DescribeBucket(list.bucket));
+        let request = if query::flag(text, "usage")? { Request::BucketUsage } else { Request::DescribeBucket };
+        return Ok(request(list.bucket));
     }
     Ok(DetailsParts::parse(&list, text)?.map_or(Request::List(list), Request::ListDetails))
 }

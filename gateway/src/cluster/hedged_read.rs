@@ -21,6 +21,7 @@ use crate::cluster::link::{NodeLink, RangeRequest, ReadRange, ReportedInfo};
 use crate::cluster::progress::Progress;
 use crate::cluster::view::{SharedView, View};
 use crate::metrics::Metrics;
+use crate::timing::{self, Phase};
 
 /// Hedge delay: a node that is silent for this long does not stop the read from going to another node.
 const HEDGE_DELAY: Duration = Duration::from_millis(500);
@@ -93,15 +94,20 @@ impl<T> GroupRead<'_, T> {
     /// at the deadline [`Error::StoreUnavailable`] if a node reported that, else [`Error::Unavailable`].
     pub(super) async fn answer(&self) -> Result<T, Error> {
         let mut cause = Error::Unavailable;
+        let began = Instant::now();
         {
             let mut asking = pin!(self.ask(&mut cause));
-            let mut silent_since = Some(Instant::now());
+            let mut silent_since = Some(began);
             while let Some(since) = silent_since {
                 if let Ok(answer) = timeout_at(since + self.timeout, &mut asking).await {
                     return answer;
                 }
                 silent_since = self.progress.lock().last().filter(|sign| *sign > since);
             }
+        }
+
+        if cause == Error::StoreUnavailable {
+            timing::explain(Phase::Store, began.elapsed());
         }
         Err(cause)
     }

@@ -5,6 +5,7 @@ mod reported;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -22,6 +23,7 @@ use ursula_proto::{
 };
 
 use crate::cluster::traced;
+use crate::timing::{self, Phase};
 pub(super) use recent::{RecentQuery, RecentStreams, SharedAnswer, SharedCall};
 pub(crate) use reported::ReportedInfo;
 
@@ -182,6 +184,7 @@ impl NodeLink {
 
         let v1::ReadChunk { head, mut pieces, mut records } = first;
         let head = head.ok_or(Error::Malformed)?;
+        timing::explain(Phase::Store, Duration::from_micros(head.store_us));
         while let Some(chunk) = next(&mut chunks).await? {
             self.count_response();
             pieces.extend(chunk.pieces);

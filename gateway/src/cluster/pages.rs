@@ -21,6 +21,7 @@ use ursula_protocol::sse::DataKind;
 
 use crate::cluster::Cluster;
 use crate::cluster::link::{RangeRequest, ReadRange, ReportedInfo};
+use crate::timing::{Phase, waiting};
 pub(crate) use body::{body, lazy_body};
 pub(crate) use pace::Pace;
 pub(crate) use span::{Span, SpanError};
@@ -258,7 +259,7 @@ impl PageReader {
     /// Waits for memory in the share of a bucket.
     pub(crate) async fn reserve(&self, bucket: &BucketName, bytes: usize) -> Result<Reservation, Error> {
         let reserved = self.budget.share(bucket).reserve(bytes);
-        timeout(self.timeout, reserved).await.map_err(|_| Error::Overloaded)
+        waiting(Phase::Memory, timeout(self.timeout, reserved)).await.map_err(|_| Error::Overloaded)
     }
 
     /// The size of a further page. The nth of the pages in memory gets an nth of a sixteenth of the budget. So 300 clients

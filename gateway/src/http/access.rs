@@ -57,6 +57,11 @@ impl Caller {
         }
     }
 
+    /// The subject of its token.
+    pub(crate) fn subject(&self) -> Option<&Arc<str>> {
+        self.token()?.subject.as_ref()
+    }
+
     /// The parts of a bucket that the client may read, as far as they begin with `prefix`. No part contains another one.
     pub(crate) fn readable(&self, bucket: &BucketName, prefix: &str) -> Vec<Readable> {
         let all = || Readable { prefix: prefix.to_owned(), is_name: false };

@@ -13,6 +13,7 @@ use ursula_subscriptions::SubscriptionId;
 
 use crate::http::access::Caller;
 use crate::http::failures::RequestInfo;
+use crate::timing;
 
 /// Changes that go on when their clients leave. The outcome of a further one is unknown then.
 const TASKS_MAX: u32 = 4096;
@@ -50,7 +51,7 @@ impl AuditLog {
         change: impl Future<Output = Result<T, E>> + Send + 'static,
     ) -> Result<T, E> {
         let Ok(permit) = self.0.clone().try_acquire_owned() else { return change.await };
-        let task = tokio::spawn(async move {
+        let task = timing::in_task(async move {
             let result = change.await;
             drop(permit);
             result
@@ -88,7 +89,7 @@ impl Effect {
 pub(crate) struct AuditLine {
     change: Change,
     effect: Effect,
-    subject: Option<String>,
+    subject: Option<Arc<str>>,
     issuer: Option<String>,
     client: Option<IpAddr>,
     request_id: Option<String>,
@@ -123,7 +124,7 @@ impl AuditLine {
         Some(Box::new(AuditLine {
             change: Change::of(request, headers)?,
             effect: Effect::Unchanged,
-            subject: caller.token().and_then(|token| token.subject.clone()),
+            subject: caller.subject().cloned(),
             issuer: caller.token().and_then(|token| token.issuer.clone()),
             client: info.client(),
             request_id: info.id().map(str::to_owned),
@@ -225,7 +226,9 @@ impl Change {
             | Request::Console(_)
             | Request::ListBuckets(_)
             | Request::DescribeCluster
+            | Request::Top(_)
             | Request::DescribeBucket(_)
+            | Request::BucketUsage(_)
             | Request::List(_)
             | Request::ListDetails(_)
             | Request::Search(_)

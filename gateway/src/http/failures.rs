@@ -43,6 +43,14 @@ impl RequestInfo {
         self.client
     }
 
+    pub(crate) fn is_head(&self) -> bool {
+        self.method == Method::HEAD
+    }
+
+    pub(crate) fn has_id(&self) -> bool {
+        self.id.is_some()
+    }
+
     /// The request id that the client sent.
     pub(crate) fn id(&self) -> Option<&str> {
         self.id.as_ref().and_then(|id| id.to_str().ok())
@@ -78,9 +86,9 @@ impl FailureLog {
 
     /// Logs a failure of the server. Returns the request id for the response, if the client sent one or the server has
     /// failed. `since` is when the request arrived.
-    pub(crate) fn note(&self, request: RequestInfo, since: Instant, refusal: Option<&Refusal>) -> Option<HeaderValue> {
-        let Some(failure) = refusal.filter(|refusal| refusal.is_own_failure()) else { return request.id };
-        let id = request.id.unwrap_or_else(new_id);
+    pub(crate) fn note(&self, request: &RequestInfo, since: Instant, refusal: Option<&Refusal>) -> Option<HeaderValue> {
+        let Some(failure) = refusal.filter(|refusal| refusal.is_own_failure()) else { return request.id.clone() };
+        let id = request.id.clone().unwrap_or_else(new_id);
         if let Some(left_out) = self.line() {
             warn!(
                 request_id = id.to_str().unwrap_or_default(),

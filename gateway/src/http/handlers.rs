@@ -25,8 +25,10 @@ mod state;
 mod streams;
 mod subscriptions;
 mod timers;
+mod top;
 mod upload;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -36,22 +38,26 @@ use futures_util::future::Either;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{HeaderMap, Response, Version};
-use tokio::time::Instant;
 use ursula_common::metrics::OpenGauge;
 use ursula_common::traces::{Span, TRACEPARENT};
+use ursula_protocol::headers::WANT_SERVER_TIMING;
 use ursula_protocol::otlp::Encoding;
-use ursula_protocol::{self as protocol, ProtocolError, Request, RequestOrigin, respond};
+use ursula_protocol::{self as protocol, Live, ProtocolError, Request, RequestOrigin, respond};
 
 use crate::app::App;
 use crate::cluster::traced;
 use crate::http::access::Caller;
 use crate::http::audit::AuditLine;
 use crate::http::failures::{REQUEST_ID, RequestInfo};
+use crate::http::observer::{Observation, Observed};
 use crate::http::origin::Peer;
 use crate::http::quotas::RequestQuotas;
 use crate::http::requests::Operation;
 use crate::http::server::places::{ConnectionPlace, Held};
 use crate::http::server::response_body::hold_until_sent;
+use crate::live::outlet::Outlet;
+use crate::services::traffic::Account;
+use crate::timing::{Phase, Stopwatch, waiting};
 use answer::{Answer, HandlerError, closing, effect_of, respond_with};
 use dispatch::{handle, skip_body};
 use limited::NoPlace;
@@ -61,7 +67,8 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&ConnectionPlace>, r
     let _in_flight = OpenGauge::new(gateway.metrics.requests_under_way.clone());
     let (mut head, body) = request.into_parts();
     let peer = place.and_then(|place| place.peer);
-    let (parsed, caller, exchange) = admit(gateway, peer, &mut head).await;
+    let (parsed, caller, mut exchange) = admit(gateway, peer, &mut head).await;
+    let body = exchange.observation.observed().receive(body);
 
     // After the check of the token, so that no stranger can use up the share of a bucket.
     let taken = match (place, &parsed) {
@@ -70,27 +77,33 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&ConnectionPlace>, r
     };
     let request_place = match taken {
         Ok(request_place) => request_place,
-        Err(NoPlace) => return finish(gateway, exchange, limited::refuse_place(gateway, &head)),
+        Err(NoPlace) => return finish(gateway, &mut exchange, limited::refuse_place(gateway, &head)),
     };
 
     let quotas = match &parsed {
         Ok(request) => limited::quotas(gateway, request, &caller).await,
         Err(_) => None,
     };
+    let observed = exchange.observation.observed();
     let audited = parsed.as_ref().ok().filter(|_| gateway.config.has_audit_log());
-    let line = audited.and_then(|request| AuditLine::of(request, &head.headers, &caller, &exchange.info));
+    let line = audited.and_then(|request| AuditLine::of(request, &head.headers, &caller, &observed.info));
     // Boxed, because it would take room in the future of every append.
-    let span = start_span(gateway, exchange.operation, &head.headers).map(Box::new);
+    let span = start_span(gateway, observed.operation, &head.headers).map(Box::new);
+    let unnamed = observed.unnamed_phase();
     let answer = match (span, line) {
-        (None, None) => dispatch(gateway, parsed, quotas, peer, &caller, head, body).await,
+        (None, None) => {
+            let answer = pin!(dispatch(gateway, parsed, quotas, peer, &caller, head, body));
+            observed.stopwatch.time(unnamed, answer).await
+        }
         (span, line) => {
             let app = gateway.clone();
             let answer = Box::pin(async move { dispatch(&app, parsed, quotas, peer, &caller, head, body).await });
-            Box::pin(gateway.audit.record(line, trace(span.map(|span| *span), answer), effect_of)).await
+            let mut answer = Box::pin(gateway.audit.record(line, trace(span.map(|span| *span), answer), effect_of));
+            observed.stopwatch.time(unnamed, answer.as_mut()).await
         }
     };
 
-    let mut response = finish(gateway, exchange, answer);
+    let mut response = finish(gateway, &mut exchange, answer);
     for reservation in request_place.into_iter().flatten() {
         hold_until_sent(&mut response, reservation);
     }
@@ -110,22 +123,24 @@ pub(crate) async fn serve_fixed(
 ) -> Response<Body> {
     let _in_flight = OpenGauge::new(gateway.metrics.requests_under_way.clone());
     let (mut head, body) = request.into_parts();
-    let (parsed, caller, exchange) = admit(gateway, peer, &mut head).await;
-    let span = start_span(gateway, exchange.operation, &head.headers);
+    let (parsed, caller, mut exchange) = admit(gateway, peer, &mut head).await;
+    let span = start_span(gateway, exchange.observation.observed().operation, &head.headers);
     let answer = async {
         let is_reusable = skip_body(gateway, &caller, &head.headers, body).await;
         let answer = parsed.and_then(|request| handler(gateway, &request));
         let answer = respond_with(answer.map_err(HandlerError::from));
         if is_reusable { answer } else { closing(answer) }
     };
-    finish(gateway, exchange, trace(span, answer).await)
+    let answer = trace(span, answer).await;
+    finish(gateway, &mut exchange, answer)
 }
 
 /// What is kept of a request for its response.
-struct Exchange {
-    since: Instant,
-    info: RequestInfo,
-    operation: Operation,
+struct Exchange<'a> {
+    observation: Observation<'a>,
+    /// The connection, if a relay may write to it.
+    outlet: Option<Outlet>,
+    wants_timing: bool,
     origin: Option<RequestOrigin>,
     /// Whether it has a token.
     is_private: bool,
@@ -136,25 +151,28 @@ struct Exchange {
 }
 
 /// Parses a request, and checks its host, its origin and its token.
-async fn admit(
-    gateway: &App,
+async fn admit<'a>(
+    gateway: &'a App,
     peer: Option<Peer>,
     head: &mut Parts,
-) -> (Result<Request, ProtocolError>, Caller, Exchange) {
-    let since = Instant::now();
+) -> (Result<Request, ProtocolError>, Caller, Exchange<'a>) {
+    let mut stopwatch = Stopwatch::start();
     let in_query = protocol::take_query_token(&mut head.uri);
     let origin = gateway.cors.origin(&head.headers);
     let host = if head.version == Version::HTTP_11 { protocol::check_host(&head.headers) } else { Ok(()) };
     let allowed = host.and_then(|()| origin.as_ref().map_or(Ok(()), |origin| gateway.cors.check(&head.method, origin)));
     let mut parsed = allowed.and_then(|()| parse(gateway, head));
     if state::may_be_state(head) {
-        parsed = Box::pin(state::resolve(gateway, parsed, head, in_query.as_ref().ok().cloned().flatten())).await;
+        let mut resolved = Box::pin(state::resolve(gateway, parsed, head, in_query.as_ref().ok().cloned().flatten()));
+        parsed = stopwatch.time(None, resolved.as_mut()).await;
     }
+
     let operation = Operation::of(&parsed);
-    let exchange = Exchange {
-        since,
-        info: RequestInfo::new(&gateway.trusted, peer, head),
-        operation,
+    let observed = Observed::new(RequestInfo::new(&gateway.trusted, peer, head), operation, stopwatch);
+    let mut exchange = Exchange {
+        observation: Observation::new(&gateway.observer, observed),
+        outlet: if operation == Operation::Sse { head.extensions.get().cloned() } else { None },
+        wants_timing: false,
         origin,
         is_private: !matches!(in_query, Ok(None)) || head.headers.contains_key(AUTHORIZATION),
         chooses_events: parsed.as_ref().is_ok_and(Request::chooses_events),
@@ -162,21 +180,43 @@ async fn admit(
         needs_sandbox: head.method.is_safe() && gateway.config.has_sandbox() && operation != Operation::Console,
         otlp: if let Ok(Request::Otlp(parts)) = &parsed { Some(parts.encoding) } else { None },
     };
+
+    let observed = exchange.observation.observed();
     let caller = match (&parsed, in_query) {
-        (Err(_), _) => Ok(Caller::Anybody),
+        (Err(_), _) => return (parsed, Caller::Anybody, exchange),
         (Ok(_), Err(rejection)) => Err(rejection),
         (Ok(_), Ok(_)) if gateway.access.is_open() => Ok(Caller::Anybody),
-        (Ok(request), Ok(in_query)) => authenticate(gateway, request, &head.headers, in_query).await,
+        (Ok(request), Ok(in_query)) => {
+            let caller = pin!(waiting(Phase::Token, authenticate(gateway, request, &head.headers, in_query)));
+            observed.stopwatch.time(None, caller).await
+        }
     };
-    match caller {
-        Ok(caller) => (parsed, caller, exchange),
-        Err(rejection) => (Err(rejection), Caller::Anybody, exchange),
+    let caller = match caller {
+        Ok(caller) => caller,
+        Err(rejection) => return (Err(rejection), Caller::Anybody, exchange),
+    };
+
+    if let Ok(request) = &parsed {
+        observed.account = account(request, &caller);
+        observed.needs_success = caller.token().is_none() && !gateway.access.is_open();
+        observed.is_live = limited::liveness(request) != Live::No;
     }
+    exchange.wants_timing = head.headers.contains_key(WANT_SERVER_TIMING);
+    (parsed, caller, exchange)
+}
+
+/// Whose traffic a request is. The same requests count as for quotas.
+fn account(request: &Request, caller: &Caller) -> Option<Account> {
+    let (bucket, stream) = request.target().filter(|_| limited::is_counted(request))?;
+    Some(Account { bucket: bucket.clone(), stream: stream.cloned(), subject: caller.subject().cloned() })
 }
 
 /// Renders a refusal, adds the headers that depend only on the request, and counts the response.
-fn finish(gateway: &App, exchange: Exchange, answer: Answer<Body>) -> Response<Body> {
-    let Exchange { since, info, operation, origin, is_private, chooses_events, needs_sandbox, otlp } = exchange;
+fn finish(gateway: &App, exchange: &mut Exchange<'_>, answer: Answer<Body>) -> Response<Body> {
+    let Exchange { wants_timing, is_private, chooses_events, needs_sandbox, otlp, .. } = *exchange;
+    let Observed { info, operation, stopwatch, .. } = exchange.observation.observed();
+    let (operation, since) = (*operation, stopwatch.started());
+
     let refusal = answer.as_ref().err().map(|error| &error.refusal);
     // A failed readiness probe is not an error, and probes repeat.
     let request_id = if operation == Operation::Probe { None } else { gateway.failures.note(info, since, refusal) };
@@ -193,10 +233,17 @@ fn finish(gateway: &App, exchange: Exchange, answer: Answer<Body>) -> Response<B
     if needs_sandbox {
         respond::sandbox(response.headers_mut());
     }
-    if let Some(origin) = origin {
+    if let Some(origin) = exchange.origin.take() {
         gateway.cors.apply(origin, response.headers_mut());
     }
-    gateway.metrics.answered(operation, response.status(), since.elapsed());
+
+    let took = stopwatch.read();
+    if wants_timing {
+        let phases = stopwatch.times().named().filter(|(_, time)| !time.is_zero());
+        respond::add_timing(response.headers_mut(), phases.chain([("total", took)]));
+    }
+    gateway.metrics.answered(operation, response.status(), took);
+    exchange.observation.respond(&mut response, took, exchange.outlet.take());
     response
 }
 

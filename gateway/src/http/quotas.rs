@@ -81,7 +81,7 @@ impl<'a> Owner<'a> {
 
 /// Each kind of request has the whole quotas of its owner.
 #[derive(Debug, Clone, Copy, Hash)]
-pub(crate) enum Traffic {
+pub(crate) enum RequestKind {
     Ordinary,
     /// Renewals of timers. If other requests could crowd them out, the living runs of a busy tenant would look dead.
     Renewals,
@@ -114,7 +114,7 @@ impl Quotas {
     /// The quotas that apply to a request of a token in a bucket; `None` if there are none.
     pub(crate) fn find(
         &self,
-        traffic: Traffic,
+        kind: RequestKind,
         token: Option<Limited<'_>>,
         bucket: Option<Limited<'_>>,
     ) -> Option<RequestQuotas> {
@@ -122,7 +122,7 @@ impl Quotas {
         if limited.iter().all(Option::is_none) {
             return None;
         }
-        let allowances = limited.map(|limited| limited.map(|(owner, limits)| self.allowance(traffic, owner, limits)));
+        let allowances = limited.map(|limited| limited.map(|(owner, limits)| self.allowance(kind, owner, limits)));
         Some(RequestQuotas { since: self.since, metrics: self.metrics.clone(), allowances })
     }
 
@@ -133,8 +133,8 @@ impl Quotas {
         self.metrics.quotas_used.set(allowances.by_hash.len() as f64);
     }
 
-    fn allowance(&self, traffic: Traffic, owner: Owner<'_>, limits: Limits) -> Arc<Allowance> {
-        let hash = self.hasher.hash_one((traffic, owner, (!matches!(owner, Owner::Bucket(_))).then_some(limits)));
+    fn allowance(&self, kind: RequestKind, owner: Owner<'_>, limits: Limits) -> Arc<Allowance> {
+        let hash = self.hasher.hash_one((kind, owner, (!matches!(owner, Owner::Bucket(_))).then_some(limits)));
         let current = |all: &Allowances| all.by_hash.get(&hash).filter(|known| known.limits == limits).cloned();
         if let Some(known) = current(&self.allowances.read()) {
             return known;

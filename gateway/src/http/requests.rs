@@ -100,12 +100,13 @@ impl Operation {
             Ok(Request::Health | Request::Ready) => Operation::Probe,
             Ok(Request::Preflight) => Operation::Preflight,
             Ok(Request::Console(_)) => Operation::Console,
-            Ok(Request::DescribeCluster) => Operation::Cluster,
+            Ok(Request::DescribeCluster | Request::Top(_)) => Operation::Cluster,
             Ok(
                 Request::CreateBucket(_)
                 | Request::ListBuckets(_)
                 | Request::ChangeBucket(..)
                 | Request::DescribeBucket(_)
+                | Request::BucketUsage(_)
                 | Request::DeleteBucket(_),
             ) => Operation::Bucket,
             Ok(Request::List(_) | Request::ListDetails(_) | Request::ListDeleted(_)) => Operation::List,

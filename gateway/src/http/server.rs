@@ -63,6 +63,8 @@ const UNSENT_BYTES_MAX: u32 = 64 << 10;
 const HTTP2_STREAMS_MAX: u32 = 1000;
 /// Interval of pings on HTTP/2 connections, and the time to answer one.
 const HTTP2_PING: Duration = Duration::from_secs(20);
+/// How long a gateway that stops tries to add its last traffic to the totals of the buckets.
+const LAST_COUNT_TIME: Duration = Duration::from_secs(1);
 
 /// Tells connections of clients to drain. Each has a receiver until it ends.
 type Open = watch::Sender<bool>;
@@ -116,6 +118,7 @@ pub async fn serve(
     }
     gateway.draining.send_replace(true);
     drain(gateway, open).await;
+    let _ = tokio::time::timeout(LAST_COUNT_TIME, gateway.observer.traffic.finish()).await;
     gateway.traces.clone().stop().await;
     operations.abort();
     Ok(())

@@ -45,10 +45,15 @@ struct Shared {
     /// The error of a write of the outlet, which hyper gets with its next write or flush.
     failure: Option<io::ErrorKind>,
     socket: Box<dyn Socket>,
+    /// See [`Outlet::take_sent_bytes`].
+    sent_bytes: u64,
 }
 
 /// Bytes of a body in the chunked transfer coding, ready for any number of connections.
-pub(crate) struct EncodedChunk(Bytes);
+pub(crate) struct EncodedChunk {
+    encoded: Bytes,
+    body_bytes: u64,
+}
 
 /// The result of [`Outlet::send`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +76,7 @@ impl EncodedChunk {
         io::Write::write_fmt(&mut chunk, format_args!("{length:X}\r\n")).ok()?;
         pieces.for_each(|piece| chunk.extend_from_slice(piece));
         chunk.extend_from_slice(b"\r\n");
-        Some(EncodedChunk(chunk.into()))
+        Some(EncodedChunk { encoded: chunk.into(), body_bytes: length as u64 })
     }
 }
 
@@ -83,19 +88,26 @@ impl Outlet {
     }
 
     /// Writes a chunk without waiting.
-    pub(crate) fn send(&self, EncodedChunk(chunk): &EncodedChunk) -> Sent {
+    pub(crate) fn send(&self, chunk: &EncodedChunk) -> Sent {
         let mut shared = self.lock();
         if !shared.is_flushed {
             return Sent::Refused;
         }
 
+        shared.sent_bytes += chunk.body_bytes;
+
         // No other waker is replaced: hyper does not wait for a flushed socket.
-        match shared.poll_send(&mut Context::from_waker(Waker::noop()), chunk) {
+        match shared.poll_send(&mut Context::from_waker(Waker::noop()), &chunk.encoded) {
             Poll::Ready(Ok(())) => return Sent::Whole,
             Poll::Ready(Err(error)) => shared.failure = Some(error.kind()),
             Poll::Pending => {}
         }
         Sent::Queued
+    }
+
+    /// The bytes of the body that it has sent since the last call.
+    pub(crate) fn take_sent_bytes(&self) -> u64 {
+        std::mem::take(&mut self.lock().sent_bytes)
     }
 
     fn lock(&self) -> MutexGuard<'_, Shared> {
@@ -143,8 +155,8 @@ impl Shared {
 
 impl<S: Socket> SharedSocket<S> {
     pub(crate) fn new(socket: S) -> (SharedSocket<S>, Outlet) {
-        let shared =
-            Shared { is_flushed: false, rest: Bytes::new(), failure: None, socket: Box::new(tokio::io::empty()) };
+        let unused = Box::new(tokio::io::empty());
+        let shared = Shared { is_flushed: false, rest: Bytes::new(), failure: None, socket: unused, sent_bytes: 0 };
         let outlet = Outlet(Arc::new(OutletState { is_wanted: AtomicBool::new(false), shared: Mutex::new(shared) }));
         (SharedSocket { own: Some(socket), outlet: outlet.clone() }, outlet)
     }

@@ -4,6 +4,30 @@
 use metrics::{Counter, Gauge};
 use ursula_common::metrics::Registry;
 
+/// The label of the sum of all that have no series of their own. No bucket has this name.
+pub(crate) const OTHERS: &str = "(others)";
+
+ursula_common::metrics! {
+    /// The series of one of the busiest buckets.
+    pub(crate) struct TrafficSeries(registry: &Registry, bucket: &str) [("bucket", bucket)] {
+        pub(crate) requests: Counter = "ursula_gateway_bucket_requests_total",
+            "Requests for each of the busiest buckets, and for all others together";
+        pub(crate) received_bytes: Counter = "ursula_gateway_bucket_received_bytes_total",
+            "Bytes in the bodies of their requests";
+        pub(crate) sent_bytes: Counter = "ursula_gateway_bucket_sent_bytes_total",
+            "Bytes in the bodies of their responses";
+    }
+}
+
+ursula_common::metrics! {
+    /// The series of one of the largest buckets.
+    pub(crate) struct StoredSeries(registry: &Registry, bucket: &str) [("bucket", bucket)] {
+        pub(crate) bytes: Gauge = "ursula_gateway_bucket_stored_bytes",
+            "Stored bytes of each of the 20 largest buckets, and of all others together; the same in each gateway";
+        pub(crate) streams: Gauge = "ursula_gateway_bucket_streams", "Streams of the same buckets";
+    }
+}
+
 ursula_common::metrics! {
     /// The series of one fold.
     pub(crate) struct FoldSeries(registry: &Registry, bucket: &str, fold: &str) [("bucket", bucket), ("fold", fold)] {

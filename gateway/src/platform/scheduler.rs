@@ -5,6 +5,7 @@ use ursula_common::budget::{Budget, Limits};
 use ursula_common::{BucketName, Error, work};
 
 use super::Executor;
+use crate::timing::{Phase, waiting};
 
 /// The slices of one turn on a thread with a low priority: about a millisecond.
 const QUANTUM_SLICES: usize = 32;
@@ -61,7 +62,7 @@ impl FilterScheduler {
                 }
             }
         });
-        task.join_next().await.and_then(Result::ok).flatten().ok_or(Error::Overloaded)
+        waiting(Phase::Compute, task.join_next()).await.and_then(Result::ok).flatten().ok_or(Error::Overloaded)
     }
 
     /// Runs a computation on this thread, and lets other tasks run after each quantum. For reads without a filter, which must not wait

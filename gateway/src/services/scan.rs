@@ -21,6 +21,7 @@ use crate::cluster::pages::{LISTED_BYTES_MAX, Page, PageReader, Span};
 use crate::config::GatewayConfig;
 use crate::metrics::Metrics;
 use crate::platform::FilterScheduler;
+use crate::timing::{Phase, waiting};
 pub(crate) use select::{Direction, Room};
 use select::{Selected, Selector};
 
@@ -156,7 +157,8 @@ impl Scanner {
 
     /// Waits until a page of a span may be read.
     pub(crate) async fn place(&self, span: &Span) -> Reservation {
-        self.places.share(&span.key.bucket).part(&span.key.name).reserve(place_bytes(span)).await
+        let place = self.places.share(&span.key.bucket).part(&span.key.name).reserve(place_bytes(span));
+        waiting(Phase::Memory, place).await
     }
 
     /// Updates the metric of scans.

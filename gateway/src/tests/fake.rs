@@ -424,6 +424,18 @@ impl v1::node_server::Node for Service {
         Ok(Response::new(v1::DescribeBucketReply { ack: 0, settings: encode_settings(settings).into() }))
     }
 
+    async fn usage(&self, _: Request<v1::UsageRequest>) -> Result<Response<v1::UsageReply>, Status> {
+        Ok(Response::new(Default::default()))
+    }
+
+    async fn report_traffic(&self, _: Request<v1::TrafficReport>) -> Result<Response<v1::ReportTrafficReply>, Status> {
+        Ok(Response::new(Default::default()))
+    }
+
+    async fn top(&self, _: Request<v1::TopRequest>) -> Result<Response<v1::TopReply>, Status> {
+        Ok(Response::new(Default::default()))
+    }
+
     async fn ping(&self, _: Request<v1::PingRequest>) -> Result<Response<v1::PingReply>, Status> {
         self.alive().await?;
         Ok(Response::new(v1::PingReply { has_quorum: true, led: Vec::new() }))

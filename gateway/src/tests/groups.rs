@@ -198,7 +198,7 @@ impl FakeGroups {
         let records = first..stream.records().min(first + 3);
         let (start, next) = (records.start * RECORD_BYTES, records.end * RECORD_BYTES);
         Ok(v1::ReadChunk {
-            head: Some(v1::ReadHead { info: Some(stream.info(number)), start, next, proven: true }),
+            head: Some(v1::ReadHead { info: Some(stream.info(number)), start, next, proven: true, store_us: 0 }),
             pieces: records.clone().map(|record| text(number, record).into()).collect(),
             records: records.map(|record| stream.record(record)).collect(),
         })

@@ -276,7 +276,7 @@ impl Stored {
 }
 
 fn head(info: v1::StreamInfo, start: u64, next: u64) -> v1::ReadHead {
-    v1::ReadHead { info: Some(info), start, next, proven: true }
+    v1::ReadHead { info: Some(info), start, next, proven: true, store_us: 0 }
 }
 
 /// A tail of a stored stream.

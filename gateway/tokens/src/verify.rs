@@ -92,7 +92,7 @@ pub struct Token {
     /// The claim `iss` of the token.
     pub issuer: Option<String>,
     /// Whom the token was given to.
-    pub subject: Option<String>,
+    pub subject: Option<Arc<str>>,
     /// What it permits.
     pub grants: Vec<Grant>,
     /// Its quotas.
@@ -117,7 +117,7 @@ impl Token {
             id,
             key,
             issuer: claims.iss,
-            subject: claims.sub,
+            subject: claims.sub.map(Arc::from),
             grants,
             limits: claims.limits,
             begins: millis(begins),

@@ -54,6 +54,7 @@ mod tables;
 mod timer;
 mod timer_order;
 mod timer_rotation;
+mod traffic;
 mod trim;
 mod view;
 mod work;

@@ -4,10 +4,11 @@ use std::ops::Bound;
 
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::selection::Part;
-use ursula_common::verb::{Ack, BucketSettings, Lifetime, Sieve, SnapshotInfo, StreamInfo};
+use ursula_common::verb::{Ack, BucketSettings, BucketUsage, Lifetime, Sieve, SnapshotInfo, StreamInfo};
 use ursula_common::{BucketName, Error, Millis, Offset, Selection, StreamId, StreamKey, StreamName};
 
 use crate::entries::{LARGE_BYTES, Term};
+use crate::quota::PerQuota;
 use crate::retained::Retained;
 use crate::scan::{Among, Page, Scan};
 use crate::skew::Skew;
@@ -216,6 +217,23 @@ impl State {
             Some(bucket) if bucket.busy => Err(Error::BucketBusy),
             Some(bucket) => Ok(bucket.settings),
         }
+    }
+
+    /// The part of the use of a bucket that this group knows. Reads no stream.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`] until the streams of an earlier release are counted; [`Error::Restoring`].
+    pub fn usage(&self, name: &BucketName) -> Result<BucketUsage, Error> {
+        self.check_open()?;
+        let Some(Bucket { usage, traffic, traffic_since, .. }) = self.buckets.get(name) else {
+            return Ok(BucketUsage::default());
+        };
+        if self.stream_count > 0 && !self.maintenance.has_counted_all(name) {
+            return Err(Error::Overloaded);
+        }
+
+        let PerQuota { streams, bytes } = usage.used;
+        Ok(BucketUsage { streams, bytes, traffic: *traffic, traffic_since: *traffic_since })
     }
 
     /// The buckets in the order of their names, without those that a saga creates or removes.

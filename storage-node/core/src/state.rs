@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ursula_common::cluster::Cluster;
 use ursula_common::limits::SEARCHED_STREAMS_MAX;
-use ursula_common::verb::{BucketChange, BucketSettings, ForkRef, Op, Reply};
+use ursula_common::verb::{BucketChange, BucketSettings, ForkRef, Op, Reply, Traffic};
 use ursula_common::{
     BucketName, Error, GroupId, Millis, Offset, SagaId, SessionId, Stamp, StreamId, StreamKey, StreamName,
 };
@@ -34,7 +34,7 @@ use crate::streams::Streams;
 use crate::timer_order::TimerOrder;
 use crate::{
     Answer, Command, Effect, SharedMap, StreamEvent, append, attributes, bucket, cluster, create, expire, fork,
-    garbage, migrate, publish, timer, trim, writes,
+    garbage, migrate, publish, timer, traffic, trim, writes,
 };
 
 /// Largest number of data groups in a cluster.
@@ -118,6 +118,9 @@ pub(crate) struct Bucket {
     pub(crate) usage: Usage,
     /// What each group may use of the quotas; only in the meta group.
     pub(crate) pools: Pools,
+    /// What gateways have served since that time; only in the meta group.
+    pub(crate) traffic: Traffic,
+    pub(crate) traffic_since: Option<Millis>,
 }
 
 /// The session and sequence number of the op that waits for a saga.
@@ -217,6 +220,7 @@ impl State {
             Op::EnableBucketSettings if meta => Ok(migrate::enable_bucket_settings(self)),
             Op::EnableMaxSnapshots if meta => Ok(migrate::enable_max_snapshots(self)),
             Op::DeleteBucket(name) if meta => return bucket::delete(self, name, caller, effects),
+            Op::CountTraffic(counted) if meta => Ok(traffic::count(self, counted)),
             Op::Cluster(op) if meta => cluster::apply(self, *op),
             Op::RequestPurge if meta => Ok(purge::request(self, None)),
             Op::RequestErasure(erased) if meta => Ok(purge::request(self, Some(erased))),
@@ -271,6 +275,7 @@ impl State {
             | Op::EnableMaxSnapshots
             | Op::AskAllotment(_)
             | Op::DeleteBucket(_)
+            | Op::CountTraffic(_)
             | Op::RequestPurge
             | Op::RequestErasure(_)
             | Op::MarkErasure(_)

@@ -25,7 +25,7 @@ use crate::history::garbage::PurgePlan;
 use crate::runtime::{self, NetworkRuntime};
 pub(crate) use metrics::ObjectStoreMetrics;
 use outage_log::OutageLog;
-pub(crate) use progress::with_signs;
+pub(crate) use progress::{with_signs, with_waited};
 
 /// The read-ahead of one sequential reader.
 const AHEAD_BYTES: usize = 16 << 20;

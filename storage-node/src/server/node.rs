@@ -41,6 +41,7 @@ use crate::runtime::{self, CoreRuntime, Ended, core_of};
 use crate::server::admin::FoldReports;
 use crate::server::engine::Engine;
 use crate::server::formation::{Predecessor, SelfFormation};
+use crate::server::service::TrafficReports;
 
 /// A running storage node. Cheap to clone; clones share one node.
 #[derive(Clone)]
@@ -62,6 +63,7 @@ struct Inner {
     dir: Option<DataDir>,
     traces: Traces,
     fold_reports: FoldReports,
+    traffic: TrafficReports,
     object_store: Option<ObjectStore>,
     connect: Arc<Connect>,
     /// For connections of other processes.
@@ -228,6 +230,7 @@ impl Node {
             dir,
             traces,
             fold_reports: FoldReports::default(),
+            traffic: TrafficReports::default(),
             object_store,
             connect: platform.connect,
             tls,
@@ -346,6 +349,7 @@ impl Node {
         if let Some(cluster) = self.0.cluster.cluster() {
             self.0.metrics.placement.set(&cluster);
         }
+        self.0.metrics.traffic_report_bytes.set(self.0.traffic.bytes() as f64);
         self.0.metrics.registry.render()
     }
 

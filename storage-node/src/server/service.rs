@@ -10,10 +10,10 @@ mod read;
 mod recent;
 mod stored;
 mod tails;
+mod top;
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::StreamExt;
 use tonic::{Request, Response, Status, Streaming};
@@ -29,37 +29,28 @@ use ursula_stream_core::{ChangedQuery, FindQuery};
 use crate::cluster::{self, ClusterController};
 use crate::groups::core::NodeSignals;
 use crate::groups::directory::{Directory, Request as CoreRequest};
+use crate::groups::purge::Purger;
 use crate::groups::reads;
 use crate::groups::replica::Group;
 use crate::metrics::Metrics;
 pub(crate) use forward::next_hop;
 pub(crate) use peers::PeerService;
+pub(crate) use top::TrafficReports;
 
 /// The services of a node for gateways. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct NodeService {
-    directory: Directory,
-    cluster: ClusterController,
-    signals: NodeSignals,
-    metrics: Arc<Metrics>,
-    traces: Traces,
-    erase_deadline: Duration,
-    accepts_compression: bool,
+    pub(super) directory: Directory,
+    pub(super) cluster: ClusterController,
+    pub(super) signals: NodeSignals,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) traces: Traces,
+    pub(super) purger: Purger,
+    pub(super) traffic: TrafficReports,
+    pub(super) accepts_compression: bool,
 }
 
 impl NodeService {
-    pub(crate) fn new(
-        directory: Directory,
-        cluster: ClusterController,
-        signals: NodeSignals,
-        metrics: Arc<Metrics>,
-        traces: Traces,
-        erase_deadline: Duration,
-        accepts_compression: bool,
-    ) -> NodeService {
-        NodeService { directory, cluster, signals, metrics, traces, erase_deadline, accepts_compression }
-    }
-
     /// A span in the trace of the caller, if the request has one.
     fn part<T>(&self, name: &'static str, request: &Request<T>) -> Option<Span> {
         self.traces.part(name, request.metadata().get(TRACEPARENT)?.to_str().ok())
@@ -231,7 +222,7 @@ impl v1::node_server::Node for NodeService {
         let request = Some(Millis(request.into_inner().request)).filter(|number| *number > Millis(0));
         let purges = self.ask(GroupId::META, async move |meta| reads::purges(&meta, request).await).await?;
 
-        let deadline_ms = u64::try_from(self.erase_deadline.as_millis()).unwrap_or(u64::MAX);
+        let deadline_ms = u64::try_from(self.purger.deadlines().erase.as_millis()).unwrap_or(u64::MAX);
         let (last, done, keeps_versions) = (purges.last.0, purges.done.0, purges.store_keeps_versions);
         Ok(Response::new(v1::DescribePurgesReply { last, done, deadline_ms, keeps_versions }))
     }
@@ -255,6 +246,23 @@ impl v1::node_server::Node for NodeService {
     ) -> Result<Response<v1::ListBucketsReply>, Status> {
         let request = request.into_inner();
         self.ask(GroupId::META, async move |meta| buckets::list(&meta, request).await).await.map(Response::new)
+    }
+
+    async fn usage(&self, request: Request<v1::UsageRequest>) -> Result<Response<v1::UsageReply>, Status> {
+        let v1::UsageRequest { group, buckets: names } = request.into_inner();
+        self.ask(GroupId(group), async move |group| buckets::usage(&group, &names).await).await.map(Response::new)
+    }
+
+    async fn report_traffic(
+        &self,
+        request: Request<v1::TrafficReport>,
+    ) -> Result<Response<v1::ReportTrafficReply>, Status> {
+        self.traffic.insert(request.into_inner()).map_err(to_status)?;
+        Ok(Response::new(v1::ReportTrafficReply {}))
+    }
+
+    async fn top(&self, request: Request<v1::TopRequest>) -> Result<Response<v1::TopReply>, Status> {
+        Ok(Response::new(self.traffic.top(request.get_ref(), self.purger.stage_began_at())))
     }
 
     async fn watch_topology(

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use ursula_tests::{Http, Server, address_of};
+use ursula_tests::{Http, Server, address_of, eventually};
 
 /// What a page of metrics says about one of them.
 #[derive(Default)]
@@ -68,7 +68,11 @@ fn every_metric_is_documented() {
     assert_eq!(server.request("PUT", "/default/__ds/folds/count?prefix=", &[], "count").status, 201);
     assert_eq!(server.request("PUT", "/v1/stream/folded", &[("Content-Type", "application/json")], "1").status, 201);
     assert_eq!(server.request("GET", "/v1/stream/folded/state", &[], "").status, 200);
-    let (gateway, node) = (fetch(&server.gateway_metrics_url), fetch(&server.node_metrics_url));
+    // A scrape starts the survey of buckets for the next one.
+    let gateway = eventually("the stored bytes", || {
+        Some(fetch(&server.gateway_metrics_url)).filter(|all| all.contains_key("ursula_gateway_bucket_stored_bytes"))
+    });
+    let node = fetch(&server.node_metrics_url);
     let shared = gateway.iter().filter(|(name, _)| node.contains_key(*name));
     let parts = [
         ("gateway", table_of(&gateway, "ursula_gateway_")),

@@ -33,6 +33,9 @@ enum BucketCommand {
     Ls {
         /// Only names with this prefix.
         prefix: Option<String>,
+        /// Also show what each uses: its streams, its stored bytes and the totals of its traffic.
+        #[arg(long)]
+        usage: bool,
         #[command(flatten)]
         report: Report,
     },
@@ -47,7 +50,7 @@ enum BucketCommand {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Show the settings of a bucket.
+    /// Show the settings of a bucket, and what it uses.
     Show {
         #[command(flatten)]
         target: Target,
@@ -76,19 +79,28 @@ struct Target {
     report: Report,
 }
 
-/// The fields that `ursula bucket show` prints: their names in a response, and in the output.
-const SHOWN: [(&str, &str); 10] = [
-    ("bucket", "bucket"),
-    ("ack", "ack"),
-    ("public", "public"),
-    ("keep_deleted", "keep_deleted_seconds"),
-    ("default_ttl", "default_ttl_seconds"),
-    ("max_streams", "max_streams"),
-    ("max_bytes", "max_bytes"),
-    ("max_requests_per_second", "max_requests_per_second"),
-    ("max_bytes_per_second", "max_bytes_per_second"),
-    ("max_readers", "max_readers"),
+/// The fields that `ursula bucket show` prints: where they are in a response, and their names in the output.
+const SHOWN: [(&str, &str); 16] = [
+    ("/bucket", "bucket"),
+    ("/ack", "ack"),
+    ("/public", "public"),
+    ("/keep_deleted", "keep_deleted_seconds"),
+    ("/default_ttl", "default_ttl_seconds"),
+    ("/usage/streams", "streams"),
+    ("/max_streams", "max_streams"),
+    ("/usage/bytes", "bytes"),
+    ("/max_bytes", "max_bytes"),
+    ("/max_requests_per_second", "max_requests_per_second"),
+    ("/max_bytes_per_second", "max_bytes_per_second"),
+    ("/max_readers", "max_readers"),
+    ("/usage/requests", "requests"),
+    ("/usage/received_bytes", "received_bytes"),
+    ("/usage/sent_bytes", "sent_bytes"),
+    ("/usage/traffic_since", "traffic_since"),
 ];
+
+/// The figures that `ursula bucket ls --usage` prints.
+const USAGE: [&str; 5] = ["streams", "bytes", "requests", "received_bytes", "sent_bytes"];
 
 /// Runs a command. docs/reference/cli.md lists the exit codes.
 pub fn run(BucketArguments { command, server }: &BucketArguments) -> ExitCode {
@@ -108,7 +120,9 @@ pub fn run(BucketArguments { command, server }: &BucketArguments) -> ExitCode {
 
 async fn dispatch(command: &BucketCommand, client: &Client, output: &Output) -> Result<(), Failure> {
     match command {
-        BucketCommand::Ls { prefix, .. } => list(client, prefix.as_deref().unwrap_or_default(), output).await?,
+        BucketCommand::Ls { prefix, usage, .. } => {
+            list(client, prefix.as_deref().unwrap_or_default(), *usage, output).await?
+        }
         BucketCommand::Create { target, ack, settings } => {
             let mut request = Request::new(Method::PUT, target.path(), Repeat::Idempotent);
             request.headers = settings.headers();
@@ -121,7 +135,15 @@ async fn dispatch(command: &BucketCommand, client: &Client, output: &Output) -> 
             output.result(text, &bucket);
         }
         BucketCommand::Show { target } => {
-            let response = client.send(&Request::new(Method::GET, target.path(), Repeat::Read)).await?;
+            let get = async |query| client.send(&Request::new(Method::GET, target.path() + query, Repeat::Read)).await;
+            let response = match get("?usage=true").await {
+                Err(error) if error.code() == Some("forbidden") => {
+                    output.note("to see what the bucket uses, a token must read or manage all of it");
+                    get("").await?
+                }
+                response => response?,
+            };
+
             let bucket = description(&response)?;
             output.result(&about(&bucket), &bucket);
         }
@@ -149,13 +171,20 @@ impl Target {
     }
 }
 
-async fn list(client: &Client, prefix: &str, output: &Output) -> Result<(), Failure> {
+async fn list(client: &Client, prefix: &str, with_usage: bool, output: &Output) -> Result<(), Failure> {
     let mut after = String::new();
+    let mut headings = with_usage.then(|| usage_line(USAGE.map(str::to_owned), "bucket") + "\n");
+
     loop {
-        let page = bucket_page(client, prefix, &after).await?;
+        let page = bucket_page(client, prefix, &after, with_usage).await?;
         for bucket in &page.buckets {
-            let name = printable(bucket["bucket"].as_str().unwrap_or_default());
-            if !output.line(&name, bucket) {
+            let mut line = printable(bucket["bucket"].as_str().unwrap_or_default());
+            if with_usage {
+                let figure = |name| bucket["usage"][name].as_u64().map_or("-".to_owned(), |figure| figure.to_string());
+                line = headings.take().unwrap_or_default() + &usage_line(USAGE.map(figure), &line);
+            }
+
+            if !output.line(&line, bucket) {
                 return Err(Failure::of(End::Unread, String::new()));
             }
         }
@@ -163,6 +192,10 @@ async fn list(client: &Client, prefix: &str, output: &Output) -> Result<(), Fail
         let Some(next) = page.next else { return Ok(()) };
         after = next;
     }
+}
+
+fn usage_line(figures: [String; USAGE.len()], name: &str) -> String {
+    figures.map(|figure| format!("{figure:>14}  ")).concat() + name
 }
 
 /// The bucket that a response describes.
@@ -179,10 +212,10 @@ fn description(response: &Response) -> Result<Value, Failure> {
 fn about(bucket: &Value) -> String {
     let mut text = String::new();
     for (field, name) in SHOWN {
-        let value = match &bucket[field] {
-            Value::Null => continue,
-            Value::String(value) => printable(value),
-            value => value.to_string(),
+        let value = match bucket.pointer(field) {
+            None => continue,
+            Some(Value::String(value)) => printable(value),
+            Some(value) => value.to_string(),
         };
         text += &format!("{name:<25}{value}\n");
     }

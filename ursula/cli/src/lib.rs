@@ -16,5 +16,7 @@ pub mod log;
 pub mod output;
 pub mod stream;
 pub mod subscription;
+mod table;
 pub mod time_flag;
 pub mod token;
+pub mod top;

@@ -1,12 +1,13 @@
-//! The bucket of a client: its creation, its settings and its deletion.
+//! The bucket of a client: its creation, its settings, its use and its deletion.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use http::Method;
 use serde::{Deserialize, Deserializer};
 
 use crate::transport::request::{Repeat, Request};
+use crate::transport::time;
 use crate::{Client, Error};
 
 const DEFAULT_TTL: &str = "bucket-default-ttl";
@@ -49,6 +50,34 @@ pub struct BucketSettings {
     pub max_bytes_per_second: Option<u64>,
     /// How many live reads each gateway serves at the same time.
     pub max_readers: Option<u64>,
+}
+
+/// What a bucket uses. Streams and bytes are exact, and count as for its quotas. The traffic is some seconds behind.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct BucketUsage {
+    /// Its streams.
+    pub streams: u64,
+    /// Its stored bytes.
+    pub bytes: u64,
+    /// Its requests, at all gateways.
+    pub requests: u64,
+    /// The bytes in their bodies.
+    pub received_bytes: u64,
+    /// The bytes in the bodies of their responses.
+    pub sent_bytes: u64,
+    /// When those three totals began; `None` before the first request.
+    #[serde(default, deserialize_with = "some_time")]
+    pub traffic_since: Option<SystemTime>,
+}
+
+#[derive(Deserialize)]
+struct WithUsage {
+    usage: BucketUsage,
+}
+
+fn some_time<'de, D: Deserializer<'de>>(field: D) -> Result<Option<SystemTime>, D::Error> {
+    time::deserialize(field).map(Some)
 }
 
 fn seconds<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Duration>, D::Error> {
@@ -136,6 +165,20 @@ impl Client {
     /// The bucket is missing, or the token does not permit it.
     pub async fn bucket_settings(&self) -> Result<BucketSettings, Error> {
         self.settle_bucket(Method::GET, Repeat::Read, &BucketOptions::default()).await
+    }
+
+    /// What the bucket uses.
+    ///
+    /// # Errors
+    /// The bucket is missing, or the token may neither read nor manage all of it.
+    pub async fn bucket_usage(&self) -> Result<BucketUsage, Error> {
+        let path = format!("{}?usage=true", self.bucket_path().await?);
+        let response = self.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
+
+        let WithUsage { usage } = serde_json::from_slice(&response.body).map_err(|error| {
+            Error::malformed(format!("the server did not return the use of a bucket: {error}; check the URL"))
+        })?;
+        Ok(usage)
     }
 
     /// Changes the settings that `options` names. Returns all settings.

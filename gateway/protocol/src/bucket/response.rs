@@ -1,11 +1,14 @@
 //! Responses about buckets.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response, StatusCode};
 use serde::Serialize;
-use ursula_common::verb::{BucketLimits, BucketSettings};
+use ursula_common::verb::{BucketLimits, BucketSettings, BucketUsage, Traffic};
 use ursula_common::{BucketName, StreamName};
 
+use crate::at::in_seconds;
 use crate::headers::{
     ACCESS_CONTROL_EXPOSE_HEADERS, BUCKET_ACK, BUCKET_DEFAULT_TTL, BUCKET_KEEP_DELETED, BUCKET_MAX_BYTES,
     BUCKET_MAX_BYTES_PER_SECOND, BUCKET_MAX_READERS, BUCKET_MAX_REQUESTS_PER_SECOND, BUCKET_MAX_STREAMS, BUCKET_PUBLIC,
@@ -42,10 +45,30 @@ struct Bucket<'a> {
     keep_deleted: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     default_ttl: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    usage: Option<Usage>,
+}
+
+#[derive(Serialize)]
+struct Usage {
+    streams: u64,
+    bytes: u64,
+    requests: u64,
+    received_bytes: u64,
+    sent_bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    traffic_since: Option<String>,
+}
+
+impl From<BucketUsage> for Usage {
+    fn from(BucketUsage { streams, bytes, traffic, traffic_since }: BucketUsage) -> Usage {
+        let Traffic { requests, received_bytes, sent_bytes } = traffic;
+        Usage { streams, bytes, requests, received_bytes, sent_bytes, traffic_since: traffic_since.map(in_seconds) }
+    }
 }
 
 impl Bucket<'_> {
-    fn new(bucket: &BucketName, settings: BucketSettings) -> Bucket<'_> {
+    fn new(bucket: &BucketName, settings: BucketSettings, usage: Option<BucketUsage>) -> Bucket<'_> {
         let BucketSettings { ack, is_public, limits, keep_deleted, default_ttl } = settings;
         let BucketLimits { streams, bytes, requests_per_second, bytes_per_second, readers } = limits;
         Bucket {
@@ -59,6 +82,7 @@ impl Bucket<'_> {
             max_readers: readers,
             keep_deleted,
             default_ttl,
+            usage: usage.map(Usage::from),
         }
     }
 }
@@ -117,7 +141,7 @@ pub fn bucket_created(
     new: bool,
     location: Option<HeaderValue>,
 ) -> Response<Bytes> {
-    let mut response = configured(status::created(new), bucket, settings);
+    let mut response = configured(status::created(new), bucket, settings, None);
     if let Some(location) = location.filter(|_| new) {
         response.headers_mut().insert(LOCATION, location);
     }
@@ -126,13 +150,23 @@ pub fn bucket_created(
 
 /// The description of a bucket.
 pub fn bucket(bucket: &BucketName, settings: BucketSettings) -> Response<Bytes> {
-    configured(status::OK, bucket, settings)
+    configured(status::OK, bucket, settings, None)
 }
 
-fn configured(status: StatusCode, bucket: &BucketName, settings: BucketSettings) -> Response<Bytes> {
+/// The same with what it uses.
+pub fn bucket_with_usage(bucket: &BucketName, settings: BucketSettings, usage: BucketUsage) -> Response<Bytes> {
+    configured(status::OK, bucket, settings, Some(usage))
+}
+
+fn configured(
+    status: StatusCode,
+    bucket: &BucketName,
+    settings: BucketSettings,
+    usage: Option<BucketUsage>,
+) -> Response<Bytes> {
     let BucketSettings { ack, is_public, limits, keep_deleted, default_ttl } = settings;
     let BucketLimits { streams, bytes, requests_per_second, bytes_per_second, readers } = limits;
-    let mut response = json(status, &Bucket::new(bucket, settings));
+    let mut response = json(status, &Bucket::new(bucket, settings, usage));
     let headers = response.headers_mut();
     headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
     headers.insert(BUCKET_ACK, HeaderValue::from_static(ack.as_str()));
@@ -159,14 +193,17 @@ pub fn list(bucket: &BucketName, names: &[StreamName], more: bool) -> Response<B
     json(status::OK, &Names { bucket: bucket.as_str(), streams, next })
 }
 
-/// A page of buckets, each with what the client may do there. `more` is as in [`list`].
+/// A page of buckets, each with what the client may do there, and some with what they use. `more` is as in [`list`].
 pub fn buckets<'a>(
     page: &'a [(BucketName, BucketSettings)],
+    usage: &BTreeMap<BucketName, BucketUsage>,
     more: bool,
     access: impl Fn(&BucketName) -> Vec<Permitted<'a>>,
 ) -> Response<Bytes> {
-    let buckets =
-        page.iter().map(|(name, settings)| ListedBucket { bucket: Bucket::new(name, *settings), access: access(name) });
+    let buckets = page.iter().map(|(name, settings)| ListedBucket {
+        bucket: Bucket::new(name, *settings, usage.get(name).copied()),
+        access: access(name),
+    });
     let next = page.last().filter(|_| more).map(|(name, _)| name.as_str());
     json(status::OK, &Buckets { buckets: buckets.collect(), next })
 }

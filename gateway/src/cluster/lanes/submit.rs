@@ -12,6 +12,7 @@ use super::batch::{Batch, ReplyTo, Results};
 use super::window::Pending;
 use super::{Lanes, SESSION_BYTES_MAX, SessionKey};
 use crate::cluster::traced;
+use crate::timing::{Phase, waiting};
 
 /// The memory of a pending op beside its body.
 const OP_OVERHEAD_BYTES: usize = 256;
@@ -36,7 +37,7 @@ impl Lanes {
     /// Those of [`Lanes::submit_batch`] and of its results.
     pub(crate) async fn submit(&self, to: SessionKey, core: usize, op: &Op, deadline: Instant) -> OpResult {
         let mut results = self.submit_batch(to, core, &[op], deadline).await?;
-        let (_, result) = results.next().await.expect("invariant: each op gets a result");
+        let (_, result) = waiting(Phase::Nodes, results.next()).await.expect("invariant: each op gets a result");
         result
     }
 
@@ -59,7 +60,7 @@ impl Lanes {
         let bucket = ops[0].stream_key().map(|key| key.bucket.clone());
         let share = self.budget.share_if_any(bucket.as_ref()).part(to);
         let memory = share.reserve(ops.iter().map(|op| memory_of(op)).sum());
-        let mut memory = timeout_at(deadline, memory).await.map_err(|_| Error::Overloaded)?;
+        let mut memory = waiting(Phase::Memory, timeout_at(deadline, memory)).await.map_err(|_| Error::Overloaded)?;
 
         let (buffer, ends) = wire::encode_ops(ops);
         memory.force_resize(buffer.len().max(memory.units()));

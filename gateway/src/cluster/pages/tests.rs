@@ -157,8 +157,10 @@ async fn malformed_responses_are_errors() {
     let stored = world.node.store("stream", TEXT);
     stored.append(b"bytes");
     let headless = v1::ReadChunk { pieces: vec![Bytes::from_static(b"bytes")], ..Default::default() };
-    let nameless =
-        v1::ReadChunk { head: Some(v1::ReadHead { info: None, start: 0, next: 5, proven: true }), ..headless.clone() };
+    let nameless = v1::ReadChunk {
+        head: Some(v1::ReadHead { info: None, start: 0, next: 5, proven: true, store_us: 0 }),
+        ..headless.clone()
+    };
     for (chunks, expected) in
         [(vec![], Error::Unavailable), (vec![headless], Error::Malformed), (vec![nameless], Error::Malformed)]
     {
@@ -277,7 +279,7 @@ async fn a_page_keeps_a_known_trim_that_a_follower_has_not_applied() {
     stored.append(b"more");
     let answer_as_follower = |start: u64, record: &'static str| {
         let info = v1::StreamInfo { earliest: 0, ..stored.info() };
-        let head = v1::ReadHead { info: Some(info), start, next: start + 4, proven: false };
+        let head = v1::ReadHead { info: Some(info), start, next: start + 4, proven: false, store_us: 0 };
         let chunk = v1::ReadChunk { head: Some(head), pieces: vec![record.into()], records: Vec::new() };
         *stored.scripted.lock() = Some(vec![chunk]);
     };

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ursula_common::BucketName;
 use ursula_protocol::respond::{Permitted, PermittedStreams};
-use ursula_tokens::{Permission, Scope};
+use ursula_tokens::{Grant, Permission, Scope};
 
 use super::Caller;
 
@@ -13,6 +13,18 @@ impl Caller {
     pub(crate) fn known_buckets(&self) -> Option<Vec<BucketName>> {
         let grants = self.token()?.grants.iter().filter(|grant| !grant.permissions.is_empty());
         grants.map(|grant| grant.bucket.clone()).collect()
+    }
+
+    /// The buckets that the client manages; `None` stands for all.
+    pub(crate) fn managed_buckets(&self) -> Option<Vec<BucketName>> {
+        let manages = |grant: &&Grant| grant.scope == Scope::Bucket && grant.permissions.contains(&Permission::Manage);
+        self.token()?.grants.iter().filter(manages).map(|grant| grant.bucket.clone()).collect()
+    }
+
+    /// Whether the client may learn what a bucket uses. The users of a tenant, who have prefixes, may not.
+    pub(crate) fn sees_usage(&self, bucket: &BucketName) -> bool {
+        let Some(token) = self.token() else { return true };
+        [Permission::Read, Permission::Manage].into_iter().any(|permission| token.permits(permission, bucket, None))
     }
 
     /// The permissions of the client in a bucket. Grants for the same streams are merged.

@@ -31,6 +31,8 @@ pub(super) fn server_need(request: &Request) -> Option<ServerNeed> {
     match request {
         // The list has only the buckets that the token knows.
         Request::ListBuckets(_) => Some(ServerNeed::Token),
+        // The same for the buckets that it manages.
+        Request::Top(_) => Some(ServerNeed::Token),
         Request::DescribeCluster => Some(ServerNeed::Administrator),
         _ => None,
     }
@@ -42,9 +44,12 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
         Request::Health | Request::Ready | Request::Preflight | Request::Console(_) => [None, None],
         // See `server_need`.
         Request::ListBuckets(_) | Request::DescribeCluster => [None, None],
+        Request::Top(parts) => [parts.bucket.as_ref().and_then(|bucket| on_bucket(Permission::Manage, bucket)), None],
         Request::CreateBucket(CreateBucketParts { bucket, .. })
         | Request::ChangeBucket(bucket, _)
         | Request::DeleteBucket(bucket) => [on_bucket(Permission::Manage, bucket), None],
+        // The handler checks the rest: see `Caller::sees_usage`.
+        Request::BucketUsage(bucket) => [any_in(bucket), None],
         // A list or a search has only the streams that the token can read.
         Request::DescribeBucket(bucket) => [any_in(bucket), None],
         Request::List(list) | Request::ListDetails(DetailsParts { list, .. }) => [any_in(&list.bucket), None],

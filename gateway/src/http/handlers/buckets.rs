@@ -1,11 +1,13 @@
 //! Handlers of buckets: create, change, describe, delete, list them, and list their streams.
 
+use std::slice;
 use std::time::Duration;
 
 use tokio::time::sleep;
 use ursula_common::verb::{BucketChange, BucketSettings, ConfigureBucket, Op, Reply};
 use ursula_common::{BucketName, Error};
-use ursula_protocol::{BucketsParts, CreateBucketParts, ListParts, respond};
+use ursula_protocol::{BucketsParts, CreateBucketParts, ListParts, ProtocolError, respond};
+use ursula_tokens::Permission;
 
 use super::answer::{Answer, HandlerError, changed_if, location};
 use crate::app::App;
@@ -62,6 +64,16 @@ pub(super) async fn describe(gateway: &App, bucket: BucketName) -> Answer {
     Ok(respond::bucket(&bucket, settings))
 }
 
+pub(super) async fn describe_with_usage(gateway: &App, bucket: BucketName, caller: &Caller) -> Answer {
+    if !caller.sees_usage(&bucket) {
+        return Err(ProtocolError::Forbidden { permission: Permission::Manage.name() }.into());
+    }
+
+    let settings = gateway.cluster.describe_bucket(&bucket).await?;
+    let usage = gateway.cluster.usage(slice::from_ref(&bucket)).await?;
+    Ok(respond::bucket_with_usage(&bucket, settings, usage[&bucket]))
+}
+
 pub(super) async fn delete(gateway: &App, bucket: BucketName) -> Answer {
     // Otherwise a new private bucket of this name would begin as a public one.
     let was_public = !gateway.access.is_open() && gateway.cluster.describe_bucket(&bucket).await?.is_public;
@@ -87,7 +99,10 @@ pub(super) async fn list_buckets(gateway: &App, parts: &BucketsParts, caller: &C
         Some(names) if names.is_empty() => (Vec::new(), false),
         names => gateway.cluster.list_buckets(parts, &names.unwrap_or_default()).await?,
     };
-    Ok(respond::buckets(&page, has_more, |bucket| caller.permitted(bucket)))
+
+    let names = page.iter().map(|(name, _)| name).filter(|name| parts.with_usage && caller.sees_usage(name));
+    let usage = gateway.cluster.usage(&Vec::from_iter(names.cloned())).await?;
+    Ok(respond::buckets(&page, &usage, has_more, |bucket| caller.permitted(bucket)))
 }
 
 /// Lists the streams that the caller can read.

@@ -10,7 +10,7 @@ use ursula_protocol::{self as protocol, ProtocolError, Request};
 use super::answer::{Answer, closing, respond_with};
 use super::{
     attributes, buckets, deletions, erasures, find, folds, follow, multi_append, otlp, read, snapshots, state, streams,
-    subscriptions, timers, upload,
+    subscriptions, timers, top, upload,
 };
 use crate::app::App;
 use crate::http::access::Caller;
@@ -60,10 +60,12 @@ async fn handle_any(
         Ok(Request::Health | Request::Ready | Request::Console(_)) => Err(ProtocolError::NotFound.into()),
         Ok(Request::Preflight) => Ok(protocol::preflight(&head.headers).map(Body::from)),
         Ok(Request::DescribeCluster) => respond_with(describe_cluster(gateway).await),
+        Ok(Request::Top(parts)) => respond_with(top::serve(gateway, parts, caller).await),
         Ok(Request::ListBuckets(parts)) => respond_with(buckets::list_buckets(gateway, &parts, caller).await),
         Ok(Request::CreateBucket(parts)) => respond_with(buckets::create(gateway, parts, &head).await),
         Ok(Request::ChangeBucket(bucket, change)) => respond_with(buckets::change(gateway, bucket, change).await),
         Ok(Request::DescribeBucket(bucket)) => respond_with(buckets::describe(gateway, bucket).await),
+        Ok(Request::BucketUsage(bucket)) => respond_with(buckets::describe_with_usage(gateway, bucket, caller).await),
         Ok(Request::DeleteBucket(bucket)) => respond_with(buckets::delete(gateway, bucket).await),
         Ok(Request::List(list)) => respond_with(buckets::list(gateway, list, caller).await),
         Ok(Request::ListDetails(parts)) => respond_with(Box::pin(find::list(gateway, parts, caller)).await),

@@ -17,7 +17,7 @@ use super::upload;
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::origin::Peer;
-use crate::http::quotas::{Limits, Owner, RequestQuotas, Traffic};
+use crate::http::quotas::{Limits, Owner, RequestKind, RequestQuotas};
 use crate::http::server::places::{ConnectionPlace, Held, User};
 
 /// A refusal is sent after this time: a client that ignores `Retry-After` sends its next request at once.
@@ -32,20 +32,25 @@ pub(super) async fn quotas(gateway: &App, request: &Request, caller: &Caller) ->
     };
     let token = caller.token().map(|token| (Owner::of(token), Limits::from(&token.limits)));
     let bucket = bucket.zip(settings).map(|(bucket, settings)| (Owner::Bucket(bucket), Limits::from(&settings.limits)));
-    let traffic = if matches!(request, Request::RenewTimer(_)) { Traffic::Renewals } else { Traffic::Ordinary };
-    gateway.quotas.find(traffic, token, bucket)
+    let kind = if matches!(request, Request::RenewTimer(_)) { RequestKind::Renewals } else { RequestKind::Ordinary };
+    gateway.quotas.find(kind, token, bucket)
 }
 
 /// The bucket whose quotas and share of the connections count a request. They do not count requests for the bucket itself, so
 /// that its quotas can always be changed, nor those for the keys of webhooks, which need no token.
 fn counted_bucket(request: &Request) -> Option<&BucketName> {
+    request.bucket().filter(|_| is_counted(request))
+}
+
+pub(super) fn is_counted(request: &Request) -> bool {
     match request {
         Request::CreateBucket(_)
         | Request::ChangeBucket(..)
         | Request::DescribeBucket(_)
-        | Request::DeleteBucket(_) => None,
-        Request::Control(parts) if parts.action == ControlAction::Jwks => None,
-        request => request.bucket(),
+        | Request::BucketUsage(_)
+        | Request::DeleteBucket(_) => false,
+        Request::Control(parts) => parts.action != ControlAction::Jwks,
+        _ => true,
     }
 }
 
@@ -75,7 +80,7 @@ pub(super) async fn serve(
     answer
 }
 
-fn liveness(request: &Request) -> Live {
+pub(super) fn liveness(request: &Request) -> Live {
     match request {
         Request::Read(parts) => parts.live,
         Request::Follow(_) => Live::Sse,

@@ -22,6 +22,7 @@ use super::appender::{Appender, conclude, is_audited, submit_all};
 use super::upload::read_body;
 use crate::app::App;
 use crate::http::access::Caller;
+use crate::timing::{Phase, waiting};
 use sequence::Sequence;
 
 /// The number of a line, and its outcome once it has one.
@@ -43,6 +44,10 @@ pub(super) async fn serve(
     if !upload.reserved.grow(lines_bytes) {
         return Err(Error::Overloaded.into());
     }
+
+    let valid = lines.iter().filter_map(|(_, line)| line.as_ref().ok());
+    let sizes = valid.map(|line| (&line.append.key.name, line.data.len()));
+    gateway.observer.traffic.count_lines(&parts.bucket, caller.subject(), sizes);
 
     let mut slots: Vec<LineOutcome> = Vec::with_capacity(lines.len());
     // All have the index of each line.
@@ -77,6 +82,7 @@ pub(super) async fn serve(
     let batches = submit_all(gateway, &parts.bucket, &appends, &on_result);
     let alone = join_all(audited.into_iter().map(apply_alone));
     let all = join3(batches, alone, join_all(sequences.into_values().map(apply_in_order)));
+    let all = waiting(Phase::Nodes, all);
     match parts.wait {
         // The ops of the other lines go on.
         Some(wait) => drop(timeout(wait, all).await),
@@ -109,7 +115,7 @@ fn respond(appender: &Appender<'_>, slots: &[LineOutcome], since: Instant) -> Re
 
     let mut refusals = slots.iter().filter_map(|(_, outcome)| outcome.as_ref()?.result.as_ref().err());
     if let Some(failure) = refusals.find(|refusal| refusal.is_own_failure()) {
-        gateway.failures.note(appender.info(), since, Some(failure));
+        gateway.failures.note(&appender.info(), since, Some(failure));
     }
     body.finish()
 }

@@ -23,6 +23,7 @@ use super::answer::HandlerError;
 use super::encoding::{self, DecodeError};
 use crate::app::App;
 use crate::http::quotas;
+use crate::timing::{Phase, waiting};
 
 /// Longer bodies of requests without a valid token or beyond a quota are not read. Their connections close instead.
 pub(super) const SKIPPED_BYTES_MAX: usize = 64 << 10;
@@ -75,7 +76,7 @@ impl BodyReader {
         let mut reading = pin!(self.collect(piece, bytes_max));
         let read = match reading.as_mut().now_or_never() {
             Some(read) => read,
-            None => match timeout(time, reading).await {
+            None => match waiting(Phase::Upload, timeout(time, reading)).await {
                 Ok(read) => read,
                 Err(_) => Err(ProtocolError::BodyTimeout.into()),
             },
@@ -148,7 +149,7 @@ pub(super) async fn skip_at_most(bytes_max: usize, headers: &HeaderMap, mut body
         }
         true
     };
-    timeout(time, skipping).await.unwrap_or(false)
+    waiting(Phase::Upload, timeout(time, skipping)).await.unwrap_or(false)
 }
 
 /// The response for a body that could not be read. An incomplete body is worth a retry; a malformed one is not.

@@ -18,7 +18,7 @@ fn bucket(name: &str) -> BucketName {
 
 /// Counts a request without a body. Returns the exceeded quota.
 fn request(quotas: &Quotas, token: Option<Limited<'_>>, bucket: Option<Limited<'_>>) -> Option<Quota> {
-    quotas.find(Traffic::Ordinary, token, bucket).and_then(|found| found.take(false, false).err())
+    quotas.find(RequestKind::Ordinary, token, bucket).and_then(|found| found.take(false, false).err())
 }
 
 #[tokio::test(start_paused = true)]
@@ -26,9 +26,9 @@ async fn a_request_without_quotas_needs_no_memory() {
     let quotas = Quotas::new(metrics());
     let name = bucket("free");
     let unlimited = Limits::default();
-    assert!(quotas.find(Traffic::Ordinary, None, None).is_none());
+    assert!(quotas.find(RequestKind::Ordinary, None, None).is_none());
     let token = Some((Owner::Subject(None, "a"), unlimited));
-    assert!(quotas.find(Traffic::Ordinary, token, Some((Owner::Bucket(&name), unlimited))).is_none());
+    assert!(quotas.find(RequestKind::Ordinary, token, Some((Owner::Bucket(&name), unlimited))).is_none());
     assert!(quotas.allowances.read().by_hash.is_empty());
 }
 
@@ -70,7 +70,7 @@ async fn a_token_at_its_quota_uses_nothing_of_its_bucket() {
 async fn counts_the_bytes_that_arrive() {
     let quotas = Quotas::new(metrics());
     let name = bucket("bytes");
-    let found = quotas.find(Traffic::Ordinary, None, Some((Owner::Bucket(&name), BYTES))).expect("quotas");
+    let found = quotas.find(RequestKind::Ordinary, None, Some((Owner::Bucket(&name), BYTES))).expect("quotas");
     let is_refused = |has_body| found.take(has_body, false).is_err_and(|quota| quota.unit == QuotaUnit::Bytes);
     let mut request = Extensions::new();
     found.attach_to(&mut request);
@@ -90,7 +90,10 @@ async fn readers_keep_their_places_when_other_quotas_change() {
     let quotas = Quotas::new(metrics());
     let name = bucket("live");
     let live = |limits| {
-        quotas.find(Traffic::Ordinary, None, Some((Owner::Bucket(&name), limits))).expect("quotas").take(false, true)
+        quotas
+            .find(RequestKind::Ordinary, None, Some((Owner::Bucket(&name), limits)))
+            .expect("quotas")
+            .take(false, true)
     };
     let (permits, changed) = (live(READERS).expect("a place"), Limits { requests_per_second: Some(9), ..READERS });
     assert!(live(changed).is_err());
@@ -103,7 +106,7 @@ async fn a_reader_has_its_place_until_the_response_ends() {
     let quotas = Quotas::new(metrics());
     let name = bucket("live");
     let (token, bucket) = (Some((Owner::Token(1), READERS)), Some((Owner::Bucket(&name), READERS)));
-    let live = |token, bucket| quotas.find(Traffic::Ordinary, token, bucket).expect("quotas").take(false, true);
+    let live = |token, bucket| quotas.find(RequestKind::Ordinary, token, bucket).expect("quotas").take(false, true);
     let permits = live(token, bucket).expect("permits");
     assert_eq!(live(None, bucket).map(drop).expect_err("no place").unit, QuotaUnit::Readers);
     assert_eq!(request(&quotas, token, bucket), None, "other requests need no place");
@@ -138,7 +141,7 @@ async fn responses_have_the_quotas_of_token_and_bucket() {
     let quotas = Quotas::new(metrics());
     let name = bucket("logs");
     let found = quotas
-        .find(Traffic::Ordinary, Some((Owner::Token(1), REQUESTS)), Some((Owner::Bucket(&name), READERS)))
+        .find(RequestKind::Ordinary, Some((Owner::Token(1), REQUESTS)), Some((Owner::Bucket(&name), READERS)))
         .expect("quotas");
     let _permits = found.take(false, true).expect("permits");
     let mut headers = HeaderMap::new();

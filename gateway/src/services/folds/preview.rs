@@ -17,6 +17,7 @@ use super::read::{RESTART_BACKOFF, is_current};
 use super::states::{State, StateKey, States};
 use super::{FoldRequestError, Folds, StreamState};
 use crate::config::GatewayConfig;
+use crate::timing;
 
 /// Stands for the name of a fold in responses.
 const NAME: &str = "preview";
@@ -64,7 +65,7 @@ impl Previews {
             drop(place);
             Ok(state)
         };
-        tokio::spawn(work).await.unwrap_or(Err(Error::Unavailable.into()))
+        timing::in_task(work).await.unwrap_or(Err(Error::Unavailable.into()))
     }
 }
 

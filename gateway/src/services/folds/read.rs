@@ -19,6 +19,7 @@ use super::snapshots::Published;
 use super::states::{State, StateKey};
 use super::{FoldRequestError, Folds, origin};
 use crate::cluster::pages::Extent;
+use crate::timing::{self, Phase, waiting};
 
 /// A state that ends before a problem is computed again after this time: the problem may be gone.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -173,14 +174,14 @@ impl Folds {
         }
         let (folds, job) = (self.clone(), job.clone());
         let work = async move {
-            let _guard = computation.lock().await;
+            let _guard = waiting(Phase::Compute, computation.lock()).await;
             let state = match folds.0.states.get(&job.key) {
                 Some(state) if is_current(&job, &state) => Ok(state),
                 previous => folds.0.computer.compute(&job, previous).await.map(|state| folds.keep(&job.key, state)),
             };
             folds.account(&job, state)
         };
-        match timeout_at(deadline, tokio::spawn(work)).await {
+        match timeout_at(deadline, timing::in_task(work)).await {
             Err(_) => Err(ProtocolError::StatePending.into()),
             Ok(Err(_)) => Err(Error::Unavailable.into()),
             Ok(Ok(state)) => state,

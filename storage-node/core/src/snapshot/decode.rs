@@ -123,7 +123,9 @@ impl Decoder {
 
     fn add_bucket(&mut self, bucket: record::Bucket) -> Result<(), CodecError> {
         let name = bucket_name(&bucket.name)?;
-        let record::Bucket { name: _, order, busy, ack, is_public, limits, shares, pools, keep_deleted, default_ttl } =
+        let traffic = bucket.traffic.unwrap_or_default().try_into()?;
+        let traffic_since = bucket.traffic_since.map(Millis);
+        let record::Bucket { order, busy, ack, is_public, limits, shares, pools, keep_deleted, default_ttl, .. } =
             bucket;
         let limits = limits.map_or(Ok(BucketLimits::default()), TryInto::try_into)?;
         let settings = BucketSettings { ack: wire::decode_ack(ack)?, is_public, limits, keep_deleted, default_ttl };
@@ -132,7 +134,7 @@ impl Decoder {
         let (shares, pools) = (quota::shares_in(shares)?, quota::pools_in(pools)?);
         let is_pooled = |quota| pools.get(quota).is_some() == settings.limits.cluster_quota(quota).is_some();
         check(ClusterQuota::ALL.into_iter().all(is_pooled))?;
-        let bucket = Bucket { busy, order, settings, shares, pools, ..Bucket::default() };
+        let bucket = Bucket { busy, order, settings, shares, pools, traffic, traffic_since, ..Bucket::default() };
         let old = self.state.buckets.insert(name, bucket);
         check(old.is_none())
     }

@@ -158,7 +158,7 @@ fn replaced(replaced: &Replaced) -> record::Replaced {
 }
 
 fn bucket(name: &BucketName, bucket: &Bucket) -> Kind {
-    let Bucket { busy, order, settings, shares, usage: _, pools } = bucket;
+    let Bucket { busy, order, settings, shares, usage: _, pools, traffic, traffic_since } = bucket;
     let BucketSettings { ack, is_public, limits, keep_deleted, default_ttl } = settings;
     Kind::Bucket(record::Bucket {
         name: name.to_string(),
@@ -171,6 +171,8 @@ fn bucket(name: &BucketName, bucket: &Bucket) -> Kind {
         pools: quota::pools(pools),
         keep_deleted: *keep_deleted,
         default_ttl: *default_ttl,
+        traffic: traffic_since.map(|_| (*traffic).into()),
+        traffic_since: traffic_since.map(|since| since.0),
     })
 }
 

@@ -54,6 +54,15 @@ impl v1::node_server::Node for TopologyOnly {
     async fn keep_changes(&self, _: Request<v1::KeepChangesRequest>) -> Result<Response<v1::KeepChangesReply>, Status> {
         no()
     }
+    async fn usage(&self, _: Request<v1::UsageRequest>) -> Result<Response<v1::UsageReply>, Status> {
+        no()
+    }
+    async fn report_traffic(&self, _: Request<v1::TrafficReport>) -> Result<Response<v1::ReportTrafficReply>, Status> {
+        no()
+    }
+    async fn top(&self, _: Request<v1::TopRequest>) -> Result<Response<v1::TopReply>, Status> {
+        no()
+    }
     async fn list(&self, _: Request<v1::ListRequest>) -> Result<Response<v1::ListReply>, Status> {
         no()
     }

@@ -14,7 +14,6 @@ impl Node {
     pub(crate) fn routes(&self) -> Routes {
         let Inner { directory, metrics, peers, cluster, dir, object_store, connect, traces, .. } = &*self.0;
         let (reports, purger) = (self.0.fold_reports.clone(), self.0.purger.clone());
-        let erase_deadline = purger.deadlines().erase;
         let admin = AdminService::new(
             cluster.clone(),
             dir.clone(),
@@ -22,20 +21,20 @@ impl Node {
             connect.clone(),
             reports,
             self.tls(),
-            Some(purger),
+            Some(purger.clone()),
         )
         .with_peers(self.0.self_formation.as_ref().map(SelfFormation::peers).unwrap_or_default());
-        let signals = self.0.signals.clone();
         let link_compression = self.0.config.link_compression;
-        let node = NodeService::new(
-            directory.clone(),
-            cluster.clone(),
-            signals,
-            metrics.clone(),
-            traces.clone(),
-            erase_deadline,
-            link_compression,
-        );
+        let node = NodeService {
+            directory: directory.clone(),
+            cluster: cluster.clone(),
+            signals: self.0.signals.clone(),
+            metrics: metrics.clone(),
+            traces: traces.clone(),
+            purger,
+            traffic: self.0.traffic.clone(),
+            accepts_compression: link_compression,
+        };
         let node = InterceptedService::new(ursula_proto::node_server(node), for_this_node(cluster.clone()));
         let peer = ursula_proto::peer_server(PeerService::new(peers.clone(), directory.clone(), link_compression));
         let next_hop = next_hop(cluster.clone(), connect.clone());

@@ -2,6 +2,7 @@
 
 use std::iter;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -17,7 +18,7 @@ use super::{NodeService, records};
 use crate::groups::hot::Ends;
 use crate::groups::reads::{self, Read, ReadDone};
 use crate::groups::replica::Group;
-use crate::history::object_store::with_signs;
+use crate::history::object_store::{with_signs, with_waited};
 
 /// Bytes in one message of a read. Each message is encoded and decoded in its own buffer. With its head the buffer
 /// stays below 64 KiB; above that, an allocator retains much more freed memory.
@@ -37,10 +38,10 @@ pub(super) async fn answer(service: &NodeService, request: Request<v1::ReadReque
     let directory = service.directory.clone();
     let answer = async move {
         let _span = span;
-        let read = async move |group: Rc<Group>| with_signs(sender, reads::read(&group, &read)).await;
+        let read = async move |group: Rc<Group>| with_waited(with_signs(sender, reads::read(&group, &read))).await;
         let done = directory.on(group, read).await.map_err(to_status)?;
-        let done = done.unwrap_or(Err(Error::Unavailable)).map_err(to_status)?;
-        Ok(messages(done, with_records, stays_here))
+        let (done, in_store) = done.ok_or(Error::Unavailable).map_err(to_status)?;
+        Ok(messages(done.map_err(to_status)?, in_store, with_records, stays_here))
     };
     if with_progress { after_signs(answer.boxed(), signs).await } else { answer.await }
 }
@@ -73,9 +74,10 @@ fn decode(request: v1::ReadRequest) -> Result<(GroupId, Read), Error> {
     Ok((group, read))
 }
 
-fn messages(done: ReadDone, with_records: bool, stays_here: bool) -> Messages<v1::ReadChunk> {
+fn messages(done: ReadDone, in_store: Duration, with_records: bool, stays_here: bool) -> Messages<v1::ReadChunk> {
     let ReadDone { info, start, range, proven, memory } = done;
-    let head = v1::ReadHead { info: Some(info.into()), start: start.0, next: range.next.0, proven };
+    let store_us = in_store.as_micros() as u64;
+    let head = v1::ReadHead { info: Some(info.into()), start: start.0, next: range.next.0, proven, store_us };
     let pieces = joined(range.pieces);
     let records = records(if with_records { range.ends } else { Vec::new() });
     if stays_here {

@@ -32,13 +32,13 @@ const LAYERS: [(&str, &[&str]); 4] = [
     (
         "gateway/src",
         &[
-            "http/access/address cluster/jitter http/origin live/outlet http/requests cluster/traced",
+            "timing http/access/address cluster/jitter http/origin live/outlet http/requests cluster/traced",
             "config metrics cluster/link cluster/view cluster/lanes/threads platform",
             "cluster/lanes cluster cluster/pages cluster/companions",
             "live services",
             "http/access http/failures http/quotas http/server/lingering http/server/places",
             "http/server/busy_poll http/server/watchdog http/server/response_body",
-            "http/audit app http/handlers http/server http process",
+            "http/audit http/observer app http/handlers http/server http process",
         ],
     ),
     (
@@ -49,7 +49,7 @@ const LAYERS: [(&str, &[&str]); 4] = [
             "namesake refuse",
             // Features, each with its parser and its responses.
             "access cors quota cursor sse records filter multipart attributes exists create append read describe snapshot",
-            "multi_append otlp bootstrap bucket list search follow fold deletion erasure timers control console health",
+            "multi_append otlp bootstrap bucket list search follow fold deletion erasure timers control console health top",
             // The router.
             "respond request parameters router",
         ],

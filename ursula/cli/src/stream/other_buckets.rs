@@ -32,8 +32,13 @@ pub(crate) struct BucketPage {
 }
 
 /// The buckets with a prefix whose names come after `after`.
-pub(crate) async fn bucket_page(client: &Client, prefix: &str, after: &str) -> Result<BucketPage, Failure> {
-    let path = format!("/v1/buckets?prefix={}&after={}", encoded(prefix), encoded(after));
+pub(crate) async fn bucket_page(
+    client: &Client,
+    prefix: &str,
+    after: &str,
+    with_usage: bool,
+) -> Result<BucketPage, Failure> {
+    let path = format!("/v1/buckets?prefix={}&after={}&usage={with_usage}", encoded(prefix), encoded(after));
     let response = client.send(&Request::new(Method::GET, path, Repeat::Read)).await?;
 
     let unexpected = || Failure::refused("the server did not return a list of buckets: check --url");
@@ -126,7 +131,7 @@ impl Search<'_> {
             return candidates;
         }
 
-        let Ok(page) = bucket_page(&self.client, "", "").await else { return candidates };
+        let Ok(page) = bucket_page(&self.client, "", "", false).await else { return candidates };
         let listed = page.buckets.iter().filter_map(|bucket| bucket["bucket"].as_str());
         let others = listed.filter(|bucket| *bucket != DEFAULT_BUCKET && BucketName::parse(bucket).is_ok());
         candidates.extend(others.take(SEARCHED_BUCKETS_MAX).map(|bucket| (bucket.to_owned(), name)));

@@ -37,6 +37,14 @@ async fn next_op(lane: &mut FakeLane) -> (SentOp, Op) {
     (sent, op)
 }
 
+/// Checks that the gateway sends nothing more, except its count of the traffic.
+async fn expect_no_change(lane: &mut FakeLane) {
+    while let Ok((sent, op)) = tokio::time::timeout(Duration::from_secs(60), next_op(lane)).await {
+        assert!(matches!(op, Op::CountTraffic(_)), "{op:?}");
+        lane.answer_op(&sent, Ok(Reply::Done));
+    }
+}
+
 /// Accepts the pieces of an upload; returns its companion stream and the pieces.
 async fn take_upload(lane: &mut FakeLane, mut pieces: usize) -> (StreamKey, Vec<Bytes>) {
     let mut taken: Vec<Bytes> = Vec::new();
@@ -127,7 +135,7 @@ async fn publishes_an_empty_body() {
 #[tokio::test(start_paused = true)]
 async fn refuses_before_the_upload() {
     let mut world = World::new();
-    let _lane = world.node.lane(100).await;
+    let mut lane = world.node.lane(100).await;
     let length = (BYTES_MAX + 1).to_string();
     let response = within(put(&world, &[("content-length", &length)], channel().1)).await.expect("no panic");
     assert_eq!(header(&response, "connection"), Some("close"));
@@ -140,7 +148,7 @@ async fn refuses_before_the_upload() {
     let missing = Request::put(format!("/v1/stream/none{}", path(4))).header("host", "here").body(Body::from("x"));
     let response = within(world.ask(missing.expect("a request"))).await;
     assert_eq!(refused(response).await, (404, "stream_not_found".into()));
-    assert_eq!(world.metric("ursula_gateway_window_ops"), 0);
+    expect_no_change(&mut lane).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -173,8 +181,7 @@ async fn never_publishes_an_incomplete_body() {
         let (sent, op) = next_op(&mut lane).await;
         assert!(matches!(op, Op::Delete(key) if key.name.is_companion()), "{code}");
         lane.answer_op(&sent, Ok(Reply::Done));
-        let nothing = tokio::time::timeout(Duration::from_secs(60), lane.frame()).await;
-        assert!(nothing.is_err(), "{code}: {nothing:?}");
+        expect_no_change(&mut lane).await;
         assert_eq!(world.metric("ursula_gateway_upload_bytes"), 0, "{code}");
     }
 }

@@ -311,7 +311,7 @@ async fn bootstrap_has_a_json_form() {
 async fn bootstrap_names_the_end_of_bytes_that_are_newer_than_their_description() {
     let world = World::new();
     // The leader described 13 bytes, and a follower had 18 by the time it was read.
-    let head = v1::ReadHead { info: Some(world.stream.info()), start: 0, next: 18, proven: false };
+    let head = v1::ReadHead { info: Some(world.stream.info()), start: 0, next: 18, proven: false, store_us: 0 };
     let pieces = vec![Bytes::from_static(b"one two three four")];
     *world.stream.scripted.lock() = Some(vec![v1::ReadChunk { head: Some(head), pieces, records: Vec::new() }]);
     let body = text(world.get("/bootstrap", &[]).await.into_body()).await;
