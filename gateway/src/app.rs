@@ -238,6 +238,7 @@ impl App {
         let transient = Registry::render_once(|transient| {
             self.cluster.report(transient);
             self.folds.report(transient);
+            self.subscriptions.report(transient);
             self.observer.traffic.report(transient);
             self.stored_bytes.report(&self.cluster, transient);
         });
@@ -246,7 +247,6 @@ impl App {
         self.changes.report();
         self.scanner.report();
         self.quotas.report();
-        self.subscriptions.report();
         self.metrics.upload_bytes.set(self.uploads.used() as f64);
         self.metrics.otlp_large.set((self.large_exports.reservations() + self.large_exports.waiters()) as f64);
         self.metrics.otlp_outline_bytes.set(self.outlines.bytes() as f64);

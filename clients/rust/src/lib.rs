@@ -31,7 +31,9 @@ pub use admin::deleted::{DeletedPage, DeletedStream, UndeleteOptions};
 pub use admin::erasure::{Erase, Erasure, SelectedStream};
 pub use admin::removal::TrimOptions;
 pub use admin::subscription::SubscriptionOptions;
-pub use admin::subscription::info::{DeadLetter, DeadLetters, LastDeadLetter, Leases, LinkedStream, SubscriptionInfo};
+pub use admin::subscription::info::{
+    Backlog, DeadLetter, DeadLetters, LastDeadLetter, Leases, LinkedStream, SubscriptionInfo,
+};
 pub use client::{Client, ClientBuilder, base_url};
 pub use read::contents::{Content, Contents};
 pub use read::event::{Event, EventData};

@@ -29,6 +29,16 @@ ursula_common::metrics! {
 }
 
 ursula_common::metrics! {
+    /// The series of one subscription.
+    pub(crate) struct BacklogSeries(registry: &Registry, bucket: &str, id: &str) [("bucket", bucket), ("subscription", id)] {
+        pub(crate) streams: Gauge = "ursula_gateway_subscription_backlog_streams",
+            "Streams with unhandled events, for the 100 subscriptions that wait longest; only in the gateway that wakes workers";
+        pub(crate) age: Gauge = "ursula_gateway_subscription_backlog_age_seconds",
+            "Age of the oldest unhandled event of the same subscriptions";
+    }
+}
+
+ursula_common::metrics! {
     /// The series of one fold.
     pub(crate) struct FoldSeries(registry: &Registry, bucket: &str, fold: &str) [("bucket", bucket), ("fold", fold)] {
         pub(crate) busy_ms: Counter = "ursula_gateway_fold_busy_milliseconds_total",

@@ -8,11 +8,13 @@
 //! | `store`, `tracker`, `lister`, `locator`, `lookout` | states, tails and positions in memory; each decision |
 //! | `workers`, `waiters` | the requests of workers, and their line |
 //! | `dead_letters`, `replay`, `erasure`, `former_streams` | the count and the replay of dead letters; what an erasure removes |
+//! | `backlog` | how much work waits, and for how long |
 //! | `failed_run` | the status of a run with a dead letter |
 //! | `election` | which gateway wakes workers |
 //! | `scheduler`, `waker`, `feeds`, `registry`, `check` | which subscription is checked when |
 //! | `delivery`, `targets`, `webhooks`, `keys` | what subscriptions send, and where |
 
+mod backlog;
 mod check;
 mod dead_letters;
 mod delivery;
@@ -45,6 +47,7 @@ use bytes::Bytes;
 use tokio::time::timeout;
 use ursula_common::backoff::Temporary;
 use ursula_common::limits::LIST_ITEMS_MAX;
+use ursula_common::metrics::Registry;
 use ursula_common::{BucketName, Clock, Error, Millis};
 use ursula_protocol::in_seconds;
 use ursula_subscriptions::{
@@ -54,6 +57,7 @@ use ursula_subscriptions::{
 
 use crate::cluster::Cluster;
 use crate::metrics::Metrics;
+use backlog::Backlogs;
 use dead_letters::LetterCounts;
 use election::Election;
 use former_streams::FormerStreams;
@@ -78,6 +82,7 @@ pub(crate) struct Subscriptions {
     waker: Arc<Waker>,
     waiters: Waiters,
     letter_counts: LetterCounts,
+    backlogs: Arc<Backlogs>,
 }
 
 /// Whether the client may read the streams of a subscription. It is asked within each decision, because links can be added.
@@ -164,7 +169,8 @@ impl Subscriptions {
         sizes: Sizes,
     ) -> Subscriptions {
         let store = Arc::new(Store::new(cluster.clone(), clock, metrics.clone(), sizes));
-        let waker = Arc::new(Waker::new(cluster.clone(), store.clone(), metrics.clone(), webhooks.clone()));
+        let backlogs = Arc::new(Backlogs::new(cluster.clone()));
+        let waker = Waker::new(cluster.clone(), store.clone(), backlogs.clone(), metrics.clone(), webhooks.clone());
         let election = Arc::new(Election::new(cluster.clone()));
         let waiters = Waiters::new(metrics.clone());
         Subscriptions {
@@ -173,8 +179,9 @@ impl Subscriptions {
             webhooks,
             store,
             election,
-            waker,
+            waker: Arc::new(waker),
             waiters,
+            backlogs,
             letter_counts: LetterCounts::new(),
         }
     }
@@ -190,12 +197,13 @@ impl Subscriptions {
     }
 
     /// Updates the metrics that change without an event.
-    pub(crate) fn report(&self) {
+    pub(crate) fn report(&self, transient: &Registry) {
         let (states, tails) = self.store.cached_bytes();
         self.metrics.subscriptions.cached_bytes.set(states as f64);
         self.metrics.subscriptions.tails_bytes.set(tails as f64);
         self.metrics.subscriptions.letter_counts.set(self.letter_counts.len() as f64);
         self.waker.report();
+        self.backlogs.report(transient, self.store.now());
     }
 
     /// The public keys of webhooks.
@@ -331,9 +339,14 @@ impl Subscriptions {
             Some(name) => Listed::only(name.trim_matches('/'), &known.state, tails, pending_only),
             None => Listed::new(&known.state, tails, pending_only),
         });
+        let backlog = decided.tails().filter(|_| stream.is_none()).map(|tails| known.state.known_backlog(tails));
         drop(decided);
 
         let mut view = self.view(key, &known.state, listed).await?;
+        if let Some(backlog) = backlog {
+            let measured = Box::pin(self.backlogs.measure(key, &known.state, backlog)).await?;
+            view.backlog = Some(measured.at(self.store.now()));
+        }
         view.dead_letters = self.letter_counts.count(&self.cluster, key, &known.state).await;
         Ok(view)
     }

@@ -57,6 +57,7 @@
 
 mod apply;
 mod authorization;
+mod backlog;
 mod body;
 mod by_name;
 mod config;
@@ -94,6 +95,7 @@ mod wake;
 mod work;
 
 pub use authorization::Authorization;
+pub use backlog::{Backlog, KnownBacklog, OldWork};
 pub use body::{
     Ack, AckBody, AddBody, ClaimBody, Claimed, DeadLetterEvent, Failure, Link, MissedLetterEvent, ReleaseBody,
     RenewBody, Renewal, Renewed, ReplayBody, Replayed, WakeEvent,

@@ -215,6 +215,12 @@ impl Tails {
         !self.window.is_whole() || self.unlocated.iter().next().is_some() || self.has_many_stalled
     }
 
+    /// The time of a record that a stream has not handled: its last one when it began to wait.
+    pub(crate) fn waiting_since(&self, name: &str, tail: &Tail) -> Millis {
+        let waiting = self.all.get(name).and_then(|entry| entry.waiting.as_ref());
+        waiting.map_or(tail.appended, |waiting| waiting.ticket.appended)
+    }
+
     pub(crate) fn stream(&self, name: &str) -> Option<Stream<'_>> {
         self.all.get_key_value(name).map(|(name, entry)| (name, &entry.tail))
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use crate::backlog::Backlog;
 use crate::body::Link;
 use crate::config::{DeadLetterConfig, Kind, Leases, Start, SubscriptionId};
 use crate::limits::Sizes;
@@ -108,6 +109,9 @@ pub struct View {
     /// Whether more streams may have work than are listed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     has_backlog: bool,
+    /// Only a description has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backlog: Option<Backlog>,
     /// Whether the list leaves out the open streams without work.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     omits_idle: bool,
@@ -226,6 +230,7 @@ impl View {
             retrying_streams: NonZeroUsize::new(state.stalls.attempted()),
             retry_reason: state.stalls.worst().and_then(|(_, stalled)| stalled.reason.clone()),
             replaying: NonZeroUsize::new(state.replay_count()),
+            backlog: None,
             dead_letters: None,
             missed: state.has_missed_work().then_some(MissedView { count: state.missed.count, last }),
         }

@@ -10,6 +10,7 @@ use ursula_common::{Millis, Offset};
 use ursula_subscriptions::{Delivery, Linked, State, StreamLeases, SubscriptionError, Tails};
 
 use super::RequestError;
+use super::backlog::{Backlogs, Measured};
 use super::store::{Needs, Store, SubscriptionKey};
 
 /// A subscription whose log is lost is checked again after this time, because an operator may bring the object back.
@@ -115,6 +116,24 @@ pub(super) async fn review(store: &Store, key: &SubscriptionKey, news: News) -> 
         Err(RequestError::Refused(SubscriptionError::NotFound | SubscriptionError::Lost(_))) => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// The backlog; `None` if the subscription does not exist or is lost.
+pub(super) async fn measure(
+    store: &Store,
+    backlogs: &Backlogs,
+    key: &SubscriptionKey,
+) -> Result<Option<Measured>, RequestError> {
+    let decided = match store.update(key, Needs::Tails, |_| {}).await {
+        Ok(decided) => decided,
+        Err(RequestError::Refused(SubscriptionError::NotFound | SubscriptionError::Lost(_))) => return Ok(None),
+        Err(error) => return Err(error),
+    };
+
+    let known = decided.known.clone();
+    let Some(backlog) = decided.tails().map(|tails| known.state.known_backlog(tails)) else { return Ok(None) };
+    drop(decided);
+    Ok(Some(backlogs.measure(key, &known.state, backlog).await?))
 }
 
 impl Checked {

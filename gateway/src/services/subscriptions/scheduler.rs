@@ -4,6 +4,7 @@
 //! feeds: names of changed streams -> which idle subscriptions link them? -> check -> deliver
 //! deadlines of leases, pauses and retries -----------------------------------^
 //! changed streams and checks -> a moment later -> review: was work removed, or could it be?
+//!                            -> some seconds later -> measure the backlog
 //! ```
 //!
 //! One event too many does no harm, and none may be missing. While a wake is under way, changes of its streams cause no check.
@@ -34,6 +35,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A review waits this long, so that it covers many changes, and most work is done by then.
 const REVIEW_DELAY: Duration = Duration::from_secs(1);
+/// The same for the measurement of a backlog.
+const MEASURE_DELAY: Duration = Duration::from_secs(3);
 
 /// Work that reads the cluster. It never runs twice at the same time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +48,8 @@ pub(super) enum Task {
     Check(SubscriptionKey),
     /// Looks for missed work.
     Review(SubscriptionKey),
+    /// Measures the backlog for the metrics.
+    Measure(SubscriptionKey),
 }
 
 /// What the scheduler learns.
@@ -56,6 +61,8 @@ pub(super) enum Event {
     /// Without a result the subscription does not exist.
     Checked(SubscriptionKey, Option<Box<Checked>>),
     Reviewed(SubscriptionKey),
+    Measured(SubscriptionKey),
+    /// Also if the result is outdated.
     Failed(Task),
     /// The delivery of the wake with this id has ended.
     Delivered(SubscriptionKey, String),
@@ -133,6 +140,7 @@ impl Scheduler {
             }
             Event::Checked(key, checked) => self.on_checked(key, checked, now, &mut actions),
             Event::Reviewed(key) => self.queue.finish(&Task::Review(key)),
+            Event::Measured(key) => self.queue.finish(&Task::Measure(key)),
             Event::Failed(task) => {
                 if let Task::Check(key) = &task {
                     self.watched.abandon_check(key);
@@ -193,7 +201,7 @@ impl Scheduler {
 
                 let is_linked = checked.linked.contains(name);
                 if is_linked {
-                    self.queue.schedule_once(Task::Review(key.clone()), now + REVIEW_DELAY);
+                    schedule_follow_ups(&mut self.queue, key, now);
                 }
 
                 let task = Task::Check(key.clone());
@@ -238,10 +246,12 @@ impl Scheduler {
         self.queue.finish(&task);
         self.queue.schedule(task.clone(), checked.as_ref().and_then(|checked| checked.due_in).map(|time| now + time));
         let Some(mut checked) = checked else {
+            // That ends its series.
+            self.queue.schedule_once(Task::Measure(key.clone()), now + MEASURE_DELAY);
             self.news.remove(&key);
             return self.watched.remove(&key);
         };
-        self.queue.schedule_once(Task::Review(key.clone()), now + REVIEW_DELAY);
+        schedule_follow_ups(&mut self.queue, &key, now);
         if checked.failure.is_some() != self.watched.get(&key).is_some_and(|before| before.failure.is_some()) {
             actions.push(Action::Announce(key.clone(), checked.failure.clone()));
         }
@@ -282,6 +292,12 @@ impl Scheduler {
         self.version += 1;
         Followed { version: self.version, selections }
     }
+}
+
+/// Plans what follows each change of a subscription or of its streams.
+fn schedule_follow_ups(queue: &mut TaskQueue, key: &SubscriptionKey, now: Instant) {
+    queue.schedule_once(Task::Review(key.clone()), now + REVIEW_DELAY);
+    queue.schedule_once(Task::Measure(key.clone()), now + MEASURE_DELAY);
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use ursula_common::backoff::Backoff;
 use ursula_common::{GroupId, Millis};
 use ursula_subscriptions::SubscriptionError;
 
+use super::backlog::Backlogs;
 use super::check::{Checked, News};
 use super::delivery::Deliverer;
 use super::feeds::{self, Followed};
@@ -35,6 +36,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Waker {
     cluster: Cluster,
     store: Arc<Store>,
+    backlogs: Arc<Backlogs>,
     metrics: Arc<Metrics>,
     deliverer: Deliverer,
     /// When the oldest wake began that no worker has taken; 0 without one.
@@ -47,6 +49,7 @@ struct Reset<'a>(&'a Waker);
 impl Drop for Reset<'_> {
     fn drop(&mut self) {
         self.0.publish(&Counts::default());
+        self.0.backlogs.withdraw_all();
     }
 }
 
@@ -54,11 +57,12 @@ impl Waker {
     pub(super) fn new(
         cluster: Cluster,
         store: Arc<Store>,
+        backlogs: Arc<Backlogs>,
         metrics: Arc<Metrics>,
         webhooks: Arc<dyn Webhooks>,
     ) -> Waker {
         let deliverer = Deliverer::new(cluster.clone(), store.clone(), webhooks);
-        Waker { cluster, store, metrics, deliverer, oldest_wake: AtomicU64::new(0) }
+        Waker { cluster, store, backlogs, metrics, deliverer, oldest_wake: AtomicU64::new(0) }
     }
 
     /// Runs until the future is dropped, which ends all its tasks.
@@ -118,7 +122,7 @@ impl Waker {
                     let now = self.store.moment();
                     let news = match &task {
                         Task::Check(key) | Task::Review(key) => scheduler.news(key, now),
-                        Task::ListBuckets | Task::Search(_) => News::unknown(now),
+                        Task::ListBuckets | Task::Search(_) | Task::Measure(_) => News::unknown(now),
                     };
 
                     tasks.spawn(async move {
@@ -168,6 +172,13 @@ impl Waker {
                     self.deliverer.write_missed_letters(key, &state).await?;
                 }
                 Event::Reviewed(key.clone())
+            }
+            Task::Measure(key) => {
+                let backlog = check::measure(&self.store, &self.backlogs, key).await?;
+                self.backlogs.publish(key, backlog);
+
+                let is_outdated = backlog.is_some_and(|backlog| backlog.is_reused);
+                if is_outdated { Event::Failed(task.clone()) } else { Event::Measured(key.clone()) }
             }
         })
     }

@@ -1,7 +1,9 @@
 //! Subscriptions as text.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
+use humantime::format_duration;
 use serde_json::Value;
 use ursula_common::clock::SystemClock;
 use ursula_common::{Clock, Millis};
@@ -10,7 +12,7 @@ use crate::advice::Advice;
 use crate::stream::{counted, printable};
 
 /// The fields that `ursula subscription show` prints: their names there, and where they are in a response.
-const SHOWN: [(&str, &str); 27] = [
+const SHOWN: [(&str, &str); 26] = [
     ("id", "/id"),
     ("type", "/type"),
     ("status", "/status"),
@@ -37,7 +39,6 @@ const SHOWN: [(&str, &str); 27] = [
     ("retry_reason", "/retry_reason"),
     ("replaying", "/replaying"),
     ("omits_idle", "/omits_idle"),
-    ("has_backlog", "/has_backlog"),
 ];
 
 /// One line for a list.
@@ -51,6 +52,7 @@ pub(super) fn line(found: &Value) -> String {
 pub(super) fn about(found: &Value, replay: &Advice, streams_max: usize) -> String {
     let mut rows: Vec<Row> = SHOWN.iter().filter_map(|(name, at)| Some((*name, text(found.pointer(at)?)?))).collect();
 
+    rows.extend(backlog(&found["backlog"]));
     if found["dead_letter"].is_object() {
         rows.extend(dead_letters(found, replay));
     }
@@ -79,6 +81,17 @@ pub(super) fn about(found: &Value, replay: &Advice, streams_max: usize) -> Strin
 
 /// The name and the value in a line.
 type Row = (&'static str, String);
+
+/// The row of the work that is not done.
+fn backlog(backlog: &Value) -> Option<Row> {
+    let streams = backlog["streams"].as_u64()?;
+    let age = Duration::from_secs(backlog["age_seconds"].as_u64()?);
+
+    let about = if backlog["is_estimate"] == true { "about " } else { "" };
+    let waiting =
+        format!("{about}{}, the oldest event has waited {}", counted(streams, "stream"), format_duration(age));
+    Some(("backlog", if streams == 0 { "none".to_owned() } else { waiting }))
+}
 
 /// The row of a stream whose next message has failed.
 fn failing(stream: &Value) -> Option<Row> {
@@ -126,15 +139,10 @@ fn dead_letters(found: &Value, replay: &Advice) -> Vec<Row> {
     rows
 }
 
-/// The warning for the deletion of a subscription, from its description with the pending streams.
+/// The warning for the deletion of a subscription, from its description.
 pub(super) fn dropped_work(found: &Value) -> Option<String> {
-    let listed = found["streams"].as_array()?.len();
-    let streams = match listed {
-        _ if found["has_backlog"] == true => format!("at least {} streams", listed.max(1)),
-        0 => return None,
-        1 => "1 stream".to_owned(),
-        _ => format!("{listed} streams"),
-    };
+    let streams = found["backlog"]["streams"].as_u64().filter(|streams| *streams > 0)?;
+    let streams = counted(streams, "stream");
     Some(format!(
         "{streams} had pending work. A new subscription gets it only with --from start, together with all earlier events. \
          To change settings, use `ursula subscription update`"

@@ -88,9 +88,9 @@ fn an_update_names_only_what_changes() {
 
 #[test]
 fn a_deletion_warns_only_of_pending_work() {
-    assert_eq!(show::dropped_work(&json!({ "streams": [] })), None);
-    let warning = show::dropped_work(&json!({ "streams": [{}, {}], "has_backlog": true })).expect("a warning");
-    assert!(warning.starts_with("at least 2 streams had pending work"), "{warning}");
+    assert_eq!(show::dropped_work(&json!({ "backlog": { "streams": 0 } })), None);
+    let warning = show::dropped_work(&json!({ "backlog": { "streams": 2 } })).expect("a warning");
+    assert!(warning.starts_with("2 streams had pending work"), "{warning}");
 }
 
 #[test]

@@ -46,6 +46,8 @@ pub struct SubscriptionInfo {
     /// Whether more streams may have work than are listed.
     #[serde(default)]
     pub has_backlog: bool,
+    /// The work that is not done. Only a description has it.
+    pub backlog: Option<Backlog>,
     /// The number of streams whose next event has failed.
     #[serde(default)]
     pub retrying_streams: u64,
@@ -91,6 +93,19 @@ pub struct DeadLetters {
     pub is_partial: bool,
     /// The newest one.
     pub last: Option<LastDeadLetter>,
+}
+
+/// The streams of a subscription that have unhandled events, whether they wait, are leased or pause after a failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// Their number.
+    pub streams: u64,
+    /// The age of the oldest unhandled event.
+    pub age_seconds: u64,
+    /// Whether only a sample of the streams was counted.
+    #[serde(default)]
+    pub is_estimate: bool,
 }
 
 /// The newest dead letter of a subscription.

@@ -190,6 +190,7 @@ impl World {
                     }
                     Task::Check(key) => Event::Checked(key.clone(), self.check(key)),
                     Task::Review(key) => Event::Reviewed(key.clone()),
+                    Task::Measure(key) => Event::Measured(key.clone()),
                 };
                 self.results.push((Some(task), event));
             }
@@ -284,7 +285,8 @@ fn a_new_bucket_and_a_message_cause_no_work_for_other_subscriptions() {
     world.append(&key("one", "s").bucket, 1);
     world.settle();
     let tasks: BTreeSet<Task> = world.history.into_iter().collect();
-    assert_eq!(tasks, BTreeSet::from([Task::Search(new.bucket.clone()), Task::Check(new.clone()), Task::Review(new)]));
+    let of_new = [Task::Check, Task::Review, Task::Measure].map(|task| task(new.clone()));
+    assert_eq!(tasks, BTreeSet::from_iter(of_new.into_iter().chain([Task::Search(new.bucket)])));
 }
 
 #[test]
@@ -297,7 +299,7 @@ fn removals_cause_one_review_and_no_check() {
     let removal = |_| Change { bucket: "one".to_owned(), name: STREAMS[0].to_owned(), end: None, has_grown: false };
     world.tell(Event::Feed(FeedEvent::Changed((0..3).map(removal).collect())));
     world.settle();
-    assert_eq!(world.history, [Task::Review(key("one", "s"))]);
+    assert_eq!(world.history, [Task::Review(key("one", "s")), Task::Measure(key("one", "s"))]);
 }
 
 #[test]
