@@ -3,6 +3,7 @@
 mod body;
 mod limited;
 mod pace;
+mod sources;
 mod span;
 
 use std::time::Duration;
@@ -12,8 +13,8 @@ use metrics::Counter;
 use tokio::time::timeout;
 use ursula_common::budget::{Budget, Reservation};
 use ursula_common::limits::PAGE_BYTES_MAX;
-use ursula_common::verb::{ForkLink, ReadFrom};
-use ursula_common::{BucketName, Error, GroupId, Millis, Offset, RecordEnd, StreamKey, pieces};
+use ursula_common::verb::ReadFrom;
+use ursula_common::{BucketName, Error, GroupId, Offset, RecordEnd, StreamKey, pieces};
 use ursula_protocol::Format;
 use ursula_protocol::records::{Items, Lines};
 use ursula_protocol::respond::PageHead;
@@ -24,6 +25,7 @@ use crate::cluster::link::{RangeRequest, ReadRange, ReportedInfo};
 use crate::timing::{Phase, waiting};
 pub(crate) use body::{body, lazy_body};
 pub(crate) use pace::Pace;
+use sources::{inherited, inherited_start};
 pub(crate) use span::{Span, SpanError};
 
 /// The size of a page that lists its records, so that the list of the smallest records fits the memory of a page, too.
@@ -440,60 +442,6 @@ impl Room {
 
     fn has(self, range: &ReadRange) -> bool {
         self.within_bytes.is_none_or(|most| range.next.0 - range.start.0 <= most)
-    }
-}
-
-/// The start of the first inherited record at or after a commit time, or where the fork's own records begin.
-async fn inherited_start(cluster: &Cluster, fork: &ForkLink, time: Millis) -> Result<Offset, Error> {
-    let mut link = fork.clone();
-    loop {
-        let until = Some(link.at);
-        let request = |target| RangeRequest {
-            target,
-            from: ReadFrom::Time(time),
-            until,
-            // Only the position is needed.
-            bytes_max: 0,
-            within_bytes: None,
-            with_records: false,
-            touch: false,
-            applied_is_enough: false,
-        };
-        let read = cluster.read(&link.source, Some(link.source_id), request).await;
-        let (_, range) = read?;
-        match range.info.fork().filter(|further| range.start < further.at) {
-            Some(further) => link = ForkLink { at: further.at.min(link.at), ..further.clone() },
-            None => return Ok(range.start.min(link.at)),
-        }
-    }
-}
-
-/// Reads inherited bytes from the source that owns them, which may be several forks away.
-async fn inherited(
-    cluster: &Cluster,
-    fork: &ForkLink,
-    from: Offset,
-    room: Room,
-    format: Format,
-) -> Result<ReadRange, Error> {
-    let mut link = fork.clone();
-    loop {
-        let until = Some(link.at);
-        let request = |target| RangeRequest {
-            target,
-            from: ReadFrom::At(from),
-            until,
-            bytes_max: room.bytes_max,
-            within_bytes: room.within_bytes,
-            with_records: format == Format::Records,
-            touch: false,
-            applied_is_enough: true,
-        };
-        let (_, range) = cluster.read(&link.source, Some(link.source_id), request).await?;
-        match range.info.fork().filter(|further| from < further.at) {
-            Some(further) => link = ForkLink { at: further.at.min(link.at), ..further.clone() },
-            None => return Ok(range),
-        }
     }
 }
 
