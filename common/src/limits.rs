@@ -116,6 +116,8 @@ pub const FRAME_BYTES_MAX: usize = 1 << 20;
 pub const FRAME_OPS_MAX: usize = 1024;
 /// The largest gRPC message: a frame with the largest append and its metadata.
 pub const MESSAGE_BYTES_MAX: usize = APPEND_BYTES_MAX + FRAME_BYTES_MAX;
+/// A stream knows the age and the size of what it retains to within its limit divided by this number.
+pub const RETENTION_PARTS: u64 = 32;
 /// Interval at which gateways report their traffic to storage nodes.
 pub const TRAFFIC_REPORT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 /// The most rows of a table of the busiest buckets, streams or subjects.

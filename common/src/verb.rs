@@ -11,6 +11,7 @@ mod import;
 mod info;
 mod levels;
 mod quota;
+mod retention;
 mod senders;
 mod snapshot;
 mod timer;
@@ -34,6 +35,7 @@ pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
 pub use import::{EndImport, Import, ImportRun};
 pub use info::{ReadFrom, StreamInfo};
 pub use quota::{Allotment, AskAllotment, ClusterQuota, CollectAllotment, SetAllotment};
+pub use retention::{ChangeRetention, Lifetime, Retention, RetentionChange};
 pub use senders::Sender;
 pub use snapshot::{PublishSnapshot, RemoveSnapshot, SnapshotCondition, SnapshotInfo};
 pub use timer::{
@@ -82,6 +84,8 @@ pub enum Op {
     Garbage(GarbageStep),
     /// Removes the beginning of a stream.
     Trim(Trim),
+    /// Gives a stream another lifetime or retention.
+    ChangeRetention(Box<ChangeRetention>),
     /// Makes an upload the snapshot of a stream.
     PublishSnapshot(PublishSnapshot),
     /// Removes the snapshot of a stream.
@@ -251,6 +255,7 @@ impl Op {
             Op::PatchAttributes(patch) => Some(&patch.key),
             Op::ChangeTimer(change) => Some(&change.key),
             Op::Trim(trim) => Some(&trim.key),
+            Op::ChangeRetention(change) => Some(&change.stream.key),
             Op::PublishSnapshot(publish) => Some(&publish.key),
             Op::RemoveSnapshot(remove) => Some(&remove.key),
             _ => None,
@@ -307,49 +312,6 @@ pub struct PatchAttributes {
     pub patch: AttributePatch,
     /// Must equal the [tag](Attributes::tag) of the attributes.
     pub expected_tag: Option<u64>,
-}
-
-/// How long a stream lives.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub enum Lifetime {
-    /// Until it is deleted.
-    #[default]
-    Forever,
-    /// Only in a [`Create`]: like `Forever`, whatever the bucket or the source of a fork has.
-    NoDefault,
-    /// Until this many seconds have passed without a read or a write.
-    Ttl(u64),
-    /// Until a point in time.
-    ExpiresAt {
-        /// The text of the client, which is compared and returned verbatim.
-        text: Arc<str>,
-        /// The time that the text names.
-        at: Millis,
-    },
-}
-
-/// The limits of what a stream retains. Whole records are trimmed from the beginning, never before a limit allows it,
-/// but possibly later. Without limits, everything is retained.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Retention {
-    /// Seconds that a record is retained, at least 1.
-    pub max_age: Option<u64>,
-    /// Stored bytes before the tail that are retained, at least 1.
-    pub max_bytes: Option<u64>,
-    /// Whether records before the oldest retained snapshot are trimmed.
-    pub snapshot: bool,
-    /// How many snapshots are retained, from 1 to [`SNAPSHOTS_MAX`]. `None` means one. A small type, because it adds
-    /// nothing to the state of a stream.
-    ///
-    /// [`SNAPSHOTS_MAX`]: crate::limits::SNAPSHOTS_MAX
-    pub max_snapshots: Option<u8>,
-}
-
-impl Retention {
-    /// How many snapshots are retained.
-    pub fn snapshots(&self) -> usize {
-        self.max_snapshots.map_or(1, usize::from)
-    }
 }
 
 /// Removes the bytes of a stream before an offset.

@@ -29,7 +29,7 @@ use crate::limits::{
     APPEND_BYTES_MAX, EXPIRES_AT_BYTES_MAX, PRODUCER_ID_BYTES_MAX, PRODUCER_NUMBER_MAX, RETENTION_BYTES_MAX,
     SNAPSHOTS_MAX, STREAM_SEQ_BYTES_MAX, TTL_SECONDS_MAX,
 };
-use crate::{AttributePatch, Attributes, Error, Millis, StreamKey, verb};
+use crate::{AttributePatch, Attributes, Error, Millis, RecordEnd, StreamKey, verb};
 pub use append::OpDecoder;
 pub use bucket::{decode_settings, encode_settings};
 use field::{Field, fields, messages};
@@ -99,11 +99,7 @@ pub fn decode_ack(number: u32) -> Result<verb::Ack, Error> {
 }
 
 messages! {
-    Retention = verb::Retention { max_age, max_bytes, snapshot, max_snapshots } if |retention| {
-        retention.max_age.is_none_or(|seconds| (1..=TTL_SECONDS_MAX).contains(&seconds))
-            && retention.max_bytes.is_none_or(|bytes| (1..=RETENTION_BYTES_MAX).contains(&bytes))
-            && retention.max_snapshots.is_none_or(|snapshots| (1..=SNAPSHOTS_MAX).contains(&snapshots))
-    };
+    Retention = verb::Retention { max_age, max_bytes, snapshot, max_snapshots } if is_valid_retention;
 
     Create = verb::Create {
         key, content_type, lifetime, closed, body, fork, numbered, retention, attributes, trimmed_bytes
@@ -122,6 +118,14 @@ messages! {
     Producer = verb::Producer { id, epoch, seq } if is_valid_producer;
 
     Trim = verb::Trim { key, to, cut };
+
+    ChangeRetention = verb::ChangeRetention { stream, change, boundaries } if |op| op.stream.key.name.kind().is_visible();
+
+    RetentionChange = verb::RetentionChange { lifetime, max_age, max_bytes } if |change| {
+        is_valid_retention(&change.applied_to(verb::Retention::default())) && change.lifetime != verb::Lifetime::Ttl(0)
+    };
+
+    Boundary = RecordEnd { end, time };
 
     ForkFrom = verb::ForkFrom { source, offset, sub_offset };
 
@@ -145,6 +149,12 @@ fields! {
     verb::Lifetime as Option<Lifetime>: lifetime_into_wire, lifetime_from_wire;
     verb::Retention as Option<Retention>: |retention| (retention != verb::Retention::default()).then(|| retention.into()),
         |retention| retention.map_or(Some(verb::Retention::default()), |retention| retention.try_into().ok());
+}
+
+fn is_valid_retention(retention: &verb::Retention) -> bool {
+    retention.max_age.is_none_or(|seconds| (1..=TTL_SECONDS_MAX).contains(&seconds))
+        && retention.max_bytes.is_none_or(|bytes| (1..=RETENTION_BYTES_MAX).contains(&bytes))
+        && retention.max_snapshots.is_none_or(|snapshots| (1..=SNAPSHOTS_MAX).contains(&snapshots))
 }
 
 fn is_valid_append(append: &verb::Append) -> bool {

@@ -30,6 +30,7 @@ pub use admin::bucket::{Ack, BucketOptions, BucketSettings, BucketUsage};
 pub use admin::deleted::{DeletedPage, DeletedStream, UndeleteOptions};
 pub use admin::erasure::{Erase, Erasure, SelectedStream};
 pub use admin::removal::TrimOptions;
+pub use admin::retention::{ChangedStream, RetentionChange};
 pub use admin::subscription::SubscriptionOptions;
 pub use admin::subscription::info::{
     Backlog, DeadLetter, DeadLetters, LastDeadLetter, Leases, LinkedStream, SubscriptionInfo,

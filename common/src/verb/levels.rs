@@ -9,7 +9,7 @@ impl Op {
         match self {
             Op::Create(create) if create.trimmed_bytes > 0 => FeatureLevel::FIFTH,
             Op::Append(append) if append.expected_check != Check::NONE => FeatureLevel::FIFTH,
-            Op::BeginLevelFive | Op::CountTraffic(_) => FeatureLevel::FIFTH,
+            Op::BeginLevelFive | Op::CountTraffic(_) | Op::ChangeRetention(_) => FeatureLevel::FIFTH,
             _ => FeatureLevel::FLOOR,
         }
     }

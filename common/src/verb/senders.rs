@@ -35,6 +35,7 @@ impl Op {
             | Op::EraseUnchanged(_)
             | Op::RequestErasure(_)
             | Op::Trim(_)
+            | Op::ChangeRetention(_)
             | Op::PublishSnapshot(_)
             | Op::RemoveSnapshot(_) => &[Sender::Gateway],
 

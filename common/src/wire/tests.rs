@@ -332,6 +332,28 @@ fn ops_are_golden() {
     assert_eq!(encoded, include_str!("golden_ops.txt").lines().collect::<Vec<_>>());
 }
 
+#[test]
+fn ops_for_operators_are_golden() {
+    use crate::verb::{BucketTraffic, ChangeRetention, Incarnation, Lifetime, RetentionChange, Traffic};
+
+    let key = crate::StreamKey::parse("bk", "a").unwrap();
+    let traffic = Traffic { requests: 1, received_bytes: 2, sent_bytes: 3 };
+    let count = Op::CountTraffic(vec![BucketTraffic { bucket: key.bucket.clone(), traffic }]);
+    let change = Op::ChangeRetention(Box::new(ChangeRetention {
+        stream: Incarnation { key, id: StreamId(7) },
+        change: RetentionChange { lifetime: Lifetime::Ttl(60), max_age: Some(Some(9)), max_bytes: Some(None) },
+        boundaries: vec![crate::RecordEnd { end: Offset(4), time: Millis(5) }],
+    }));
+
+    for (op, bytes) in [
+        (count, "c2010e0a0c0a02626b1206080110021803"),
+        (change, "5a1f0a0b0a070a02626b1201611007120a0a02083c120208091a001a0408041005"),
+    ] {
+        assert_eq!(hex(&encode_op(&op)), bytes);
+        assert_eq!(decode_op(encode_op(&op).into()), Ok(op));
+    }
+}
+
 /// The 4096 slots are left out of the expected bytes.
 #[test]
 fn forming_a_cluster_is_golden() {

@@ -208,7 +208,7 @@ fn trimmed_bytes(headers: &HeaderMap) -> Result<u64, ProtocolError> {
     bytes.ok_or_else(|| headers::invalid(STREAM_TRIMMED_BYTES, problem))
 }
 
-fn point_in_time(text: &str) -> Option<Millis> {
+pub(crate) fn point_in_time(text: &str) -> Option<Millis> {
     if text.len() > EXPIRES_AT_BYTES_MAX {
         return None;
     }

@@ -53,6 +53,7 @@ mod rejection;
 mod request;
 pub mod respond;
 mod response;
+pub mod retention;
 mod router;
 pub mod search;
 mod snapshot;

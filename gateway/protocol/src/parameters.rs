@@ -67,6 +67,11 @@ impl Request {
             Request::Erase(_) | Request::PreviewErasure(_) => {
                 ("where", "and before are the only conditions, and GET is the dry run: remove the unknown parameter")
             }
+            Request::ChangeRetention(_) | Request::PreviewRetention(_) => (
+                "ttl",
+                "or expires-at, max-age and max-bytes are all that can change, and GET is the dry run: remove the \
+                 unknown parameter",
+            ),
             Request::DeleteBucket(_)
             | Request::RemoveSnapshot(..)
             | Request::RemoveFold(..)
@@ -165,6 +170,20 @@ impl Request {
                     "open-ended"
                 )
             }
+            Request::ChangeRetention(_) | Request::PreviewRetention(_) => only!(
+                "stream",
+                "prefix",
+                "all",
+                "open-ended",
+                "ttl",
+                "expires-at",
+                "max-age",
+                "max-bytes",
+                "confirm",
+                "lose-state",
+                "limit",
+                "after"
+            ),
             Request::HeadSnapshot(parts) | Request::ReadSnapshot(parts) => match parts.wanted {
                 WantedSnapshot::At(_) => NONE,
                 WantedSnapshot::Newest | WantedSnapshot::Before(_) | WantedSnapshot::AsOf(_) => {

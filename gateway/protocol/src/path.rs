@@ -54,6 +54,8 @@ pub enum Route {
     Attributes(StreamKey),
     /// The timers of a stream.
     Timers(StreamKey),
+    /// Where the lifetimes and retentions of the streams of a bucket are changed.
+    Retention(BucketName),
     /// The deleted streams of a bucket, or its erasures.
     Deletion(BucketName, DeletionRoute),
     /// Something else under `__ds`.
@@ -61,7 +63,7 @@ pub enum Route {
 }
 
 /// The paths of the server, and the methods that each supports, as in `Allow`.
-pub const ROUTES: [(&str, &str); 37] = [
+pub const ROUTES: [(&str, &str); 38] = [
     ("/health", "GET, HEAD, OPTIONS"),
     ("/ready", "GET, HEAD, OPTIONS"),
     ("/{bucket}", "GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS"),
@@ -99,6 +101,7 @@ pub const ROUTES: [(&str, &str); 37] = [
     ("/{bucket}/__ds/otlp/{folder}/v1/{signal}", "POST, OPTIONS"),
     ("/{bucket}/__ds/timers/{stream}", "GET, HEAD, PUT, POST, DELETE, OPTIONS"),
     ("/v1/top", "GET, HEAD, OPTIONS"),
+    ("/{bucket}/__ds/retention", "GET, HEAD, POST, OPTIONS"),
 ];
 
 impl Route {
@@ -127,6 +130,7 @@ impl Route {
             Route::Otlp(..) => ROUTES[33],
             Route::Timers(_) => ROUTES[35],
             Route::Top => ROUTES[36],
+            Route::Retention(_) => ROUTES[37],
             Route::Control(_, route) => return route.allow(),
         };
         methods
@@ -140,6 +144,7 @@ const SNAPSHOT: &str = "/snapshot";
 const BOOTSTRAP: &str = "/bootstrap";
 /// Paths within a bucket. No stream can have a name that begins with `__ds`.
 const APPEND: &str = "__ds/append";
+const RETENTION: &str = "__ds/retention";
 const OTLP: &str = "__ds/otlp/";
 const FOLDS: &str = "__ds/folds";
 const STATE: &str = "__ds/state/";
@@ -213,6 +218,9 @@ fn within(bucket: &str, name: &str) -> Result<Route, ProtocolError> {
     }
     if name == APPEND {
         return Ok(Route::MultiAppend(BucketName::parse(bucket)?));
+    }
+    if name == RETENTION {
+        return Ok(Route::Retention(BucketName::parse(bucket)?));
     }
     if let Some(rest) = name.strip_prefix(OTLP) {
         let (prefix, signal) = otlp::endpoint(rest).ok_or(ProtocolError::OtlpPath)?;

@@ -8,7 +8,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use crate::{ProtocolError, headers, query};
 
 /// The query parameters that the server reads. It ignores all others, except in a request that removes data.
-pub const PARAMETERS: [&str; 44] = [
+pub const PARAMETERS: [&str; 49] = [
     ACCESS_TOKEN,
     "after",
     "all",
@@ -18,9 +18,11 @@ pub const PARAMETERS: [&str; 44] = [
     "before",
     "bucket",
     "bytes",
+    "confirm",
     "contains",
     "cursor",
     "delimiter",
+    "expires-at",
     "fold",
     "forks",
     "format",
@@ -37,6 +39,8 @@ pub const PARAMETERS: [&str; 44] = [
     "live",
     "lose-state",
     "matching",
+    "max-age",
+    "max-bytes",
     "missing",
     "offset",
     "open-ended",
@@ -48,6 +52,7 @@ pub const PARAMETERS: [&str; 44] = [
     "prefix",
     "skip-refused",
     "stream",
+    "ttl",
     "until",
     "usage",
     "wait",

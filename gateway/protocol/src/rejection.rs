@@ -131,6 +131,12 @@ pub enum ProtocolError {
          effect of trimmed events: to give up that state, delete the snapshot at {0} first"
     )]
     ReplacesState(ClientOffset),
+    /// A change of the lifetime or the retention is stricter than what this stream has.
+    #[error(
+        "nothing was changed, because the stream {0:?} would lose data sooner: look at the preview (GET), and then send \
+         confirm=true (the option confirm, or --yes)"
+    )]
+    ConfirmationRequired(String),
     /// The state is still being computed.
     #[error("the state is still being computed, which takes a while for a long stream: try again in a moment")]
     StatePending,
@@ -311,6 +317,7 @@ impl ProtocolError {
             ProtocolError::FoldFailed { .. } => "fold_failed",
             ProtocolError::StateIncomplete(_) => "state_incomplete",
             ProtocolError::StateNotSaved(_) | ProtocolError::ReplacesState(_) => "state_not_saved",
+            ProtocolError::ConfirmationRequired(_) => "confirmation_required",
             ProtocolError::StatePending => "state_pending",
             ProtocolError::Method { .. } => "method_not_allowed",
             ProtocolError::RepeatedHeader(_) => "repeated_header",

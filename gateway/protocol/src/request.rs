@@ -16,6 +16,7 @@ use crate::list::DetailsParts;
 use crate::multi_append::MultiAppendParts;
 use crate::otlp::OtlpParts;
 use crate::path::ErasureId;
+use crate::retention::RetentionParts;
 use crate::search::SearchParts;
 use crate::timers::TimerParts;
 use crate::top::TopParts;
@@ -93,6 +94,10 @@ pub enum Request {
     DescribeErasure(BucketName, ErasureId),
     /// Remove the beginning of a stream.
     Trim(Trim, Check),
+    /// Give streams another lifetime or retention.
+    ChangeRetention(RetentionParts),
+    /// List what that would remove.
+    PreviewRetention(RetentionParts),
     /// Describe a stream.
     Head(StreamKey),
     /// Read a stream.
@@ -154,6 +159,7 @@ impl Request {
             Request::Otlp(parts) => bucket(parts.bucket()),
             Request::ListDeleted(parts) => bucket(&parts.bucket),
             Request::Erase(parts) | Request::PreviewErasure(parts) => bucket(&parts.bucket),
+            Request::ChangeRetention(parts) | Request::PreviewRetention(parts) => bucket(&parts.bucket),
             Request::DescribeErasure(name, _) => bucket(name),
             Request::ListFolds(name) | Request::DescribeFold(name, _) | Request::RemoveFold(name, _) => bucket(name),
             Request::PushFold(parts) => bucket(&parts.bucket),

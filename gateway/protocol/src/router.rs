@@ -15,6 +15,7 @@ use crate::multi_append::MultiAppendParts;
 use crate::otlp::OtlpParts;
 use crate::path::{self, DeletionRoute};
 use crate::query::{self, list_limit};
+use crate::retention::RetentionParts;
 use crate::search::SearchParts;
 use crate::timers::{self, TimerParts};
 use crate::top::TopParts;
@@ -133,6 +134,12 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
         Route::Otlp(bucket, prefix, signal) if method == Method::POST => {
             OtlpParts::parse(&bucket, &prefix, signal, headers).map(Request::Otlp)
         }
+        Route::Retention(bucket) if is_read => {
+            RetentionParts::parse(bucket, uri.query()).map(Request::PreviewRetention)
+        }
+        Route::Retention(bucket) if method == Method::POST => {
+            RetentionParts::parse(bucket, uri.query()).map(Request::ChangeRetention)
+        }
         Route::Folds(bucket) if is_read => Ok(Request::ListFolds(bucket)),
         Route::Fold(bucket, fold) => match *method {
             _ if is_read => Ok(Request::DescribeFold(bucket, fold)),
@@ -155,6 +162,7 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
         },
         Route::MultiAppend(_)
         | Route::Otlp(..)
+        | Route::Retention(_)
         | Route::Folds(_)
         | Route::State(_)
         | Route::Preview(_)
@@ -185,7 +193,7 @@ fn check_conditions(method: &Method, route: &Route, headers: &HeaderMap) -> Resu
                 refuse(IF_NONE_MATCH, on_offsets)?;
             }
         }
-        Method::POST if matches!(route, Route::Deletion(..) | Route::Timers(_)) => {
+        Method::POST if matches!(route, Route::Deletion(..) | Route::Timers(_) | Route::Retention(_)) => {
             let conditions = [headers::STREAM_EXPECTED_OFFSET, IF_MATCH, IF_NONE_MATCH];
             conditions.into_iter().try_for_each(|name| refuse(name, "is not supported here"))?;
         }

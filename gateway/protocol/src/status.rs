@@ -164,7 +164,7 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         ProtocolError::StateIncomplete(_) | ProtocolError::StateNotSaved(_) | ProtocolError::ReplacesState(_) => {
             StatusCode::CONFLICT
         }
-        ProtocolError::EarlierLineFailed => StatusCode::CONFLICT,
+        ProtocolError::EarlierLineFailed | ProtocolError::ConfirmationRequired(_) => StatusCode::CONFLICT,
         ProtocolError::FoldsLost => StatusCode::INTERNAL_SERVER_ERROR,
         ProtocolError::StatePending => StatusCode::SERVICE_UNAVAILABLE,
         ProtocolError::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,

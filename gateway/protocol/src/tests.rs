@@ -42,6 +42,7 @@ fn routes_support_exactly_the_methods_in_the_table() {
         ];
         let path = names.iter().fold(path.to_owned(), |path, (name, value)| path.replace(name, value));
         let path = if path.ends_with("/erasures") { path + "?all=true" } else { path };
+        let path = if path.ends_with("/retention") { path + "?all=true&ttl=1" } else { path };
         let path = if path.contains("/preview/") { path + "?fold=count" } else { path };
         let path = if path.contains("/timers/") { path + "?id=t" } else { path };
         let path = path.replace("{offset}", &ursula_common::Offset(4).to_string());

@@ -1,10 +1,11 @@
-//! Calls about what buckets use, and about the traffic of all gateways.
+//! Calls about what buckets use, what a retention would free, and the traffic of all gateways.
 
 use std::collections::BTreeMap;
 
 use futures_util::future::{join_all, try_join_all};
 use tonic::Status;
-use ursula_common::verb::BucketUsage;
+use ursula_common::verb::{BucketUsage, ChangeRetention, Op};
+use ursula_common::wire::encode_op;
 use ursula_common::{BucketName, Error, GroupId};
 use ursula_proto::{from_status, is_unknown_call, v1};
 
@@ -36,6 +37,21 @@ impl Cluster {
             }
         }
         Ok(buckets.iter().cloned().zip(sums).collect())
+    }
+
+    /// What an op would remove.
+    ///
+    /// # Errors
+    /// Those of a read of its stream.
+    pub(crate) async fn preview_retention(&self, op: &ChangeRetention) -> Result<v1::PreviewRetentionReply, Error> {
+        let group = self.group_of(&op.stream.key).await?;
+        let op = encode_op(&Op::ChangeRetention(Box::new(op.clone())));
+        let request = &v1::PreviewRetentionRequest { group: group.0, op: op.into() };
+
+        let ask = |ReadCandidate { link, .. }| async move {
+            link.client().preview_retention(request.clone()).await.map_err(error_of)
+        };
+        Ok(self.ask(group, ask).await?.into_inner())
     }
 
     /// Sends the traffic of this gateway to every node. Failures do not matter: the next report replaces this one.

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use http::HeaderMap;
 use tokio::sync::Semaphore;
 use tracing::info;
+use ursula_common::selection::Part;
+use ursula_common::verb::{Lifetime, RetentionChange};
 use ursula_common::{BucketName, ClientOffset, Error, StreamKey};
 use ursula_protocol::erasure::{EraseParts, ErasureId};
 use ursula_protocol::{ControlAction, ControlParts, Refusal, Request, headers};
@@ -169,6 +171,11 @@ impl Change {
             |action, bucket: &BucketName| Change { action, bucket: bucket.to_string(), ..Change::default() };
         let on_stream =
             |action, key: &StreamKey| Change { stream: Some(key.name.to_string()), ..on_bucket(action, &key.bucket) };
+        let on_part = |action, bucket, part: &Part| Change {
+            stream: part.is_name.then(|| part.text.clone()),
+            prefix: (!part.is_name).then(|| part.text.clone()),
+            ..on_bucket(action, bucket)
+        };
         let at = |action, key, offset| Change { offset: Some(offset), ..on_stream(action, key) };
         let with_settings = |action, bucket| Change { settings: settings(headers), ..on_bucket(action, bucket) };
         Some(match request {
@@ -186,11 +193,12 @@ impl Change {
                 let source = (parts.key != parts.target).then(|| parts.key.to_string());
                 Change { source, ..on_stream("undelete", &parts.target) }
             }
-            Request::Erase(parts @ EraseParts { bucket, part, .. }) => {
-                let (stream, prefix) =
-                    (part.is_name.then(|| part.text.clone()), (!part.is_name).then(|| part.text.clone()));
-                let settings = erasure_settings(parts);
-                Change { stream, prefix, settings, ..on_bucket("erase", bucket) }
+            Request::Erase(parts) => {
+                Change { settings: erasure_settings(parts), ..on_part("erase", &parts.bucket, &parts.part) }
+            }
+            Request::ChangeRetention(parts) => {
+                let settings = Some(retention_settings(&parts.change));
+                Change { settings, ..on_part("change_retention", &parts.bucket, &parts.part) }
             }
             Request::Trim(trim, check) => at("trim", &trim.key, ClientOffset { at: trim.to, check: *check }),
             Request::PublishSnapshot(parts) => at("publish_snapshot", &parts.key, parts.at),
@@ -239,6 +247,7 @@ impl Change {
             | Request::RenewTimer(_)
             | Request::ListDeleted(_)
             | Request::PreviewErasure(_)
+            | Request::PreviewRetention(_)
             | Request::DescribeErasure(..)
             | Request::Follow(_)
             | Request::Append(_)
@@ -272,6 +281,21 @@ fn erasure_settings(parts: &EraseParts) -> Option<String> {
         settings.push("forks: true".to_owned());
     }
     Some(settings.join(", ")).filter(|text| !text.is_empty())
+}
+
+fn retention_settings(change: &RetentionChange) -> String {
+    let lifetime = match &change.lifetime {
+        Lifetime::Forever => None,
+        Lifetime::NoDefault => Some("ttl: none".to_owned()),
+        Lifetime::Ttl(seconds) => Some(format!("ttl: {seconds}")),
+        Lifetime::ExpiresAt { text, .. } => Some(format!("expires-at: {text}")),
+    };
+    let limit =
+        |name, limit: Option<u64>| format!("{name}: {}", limit.map_or("none".to_owned(), |max| max.to_string()));
+
+    let max_age = change.max_age.map(|seconds| limit("max-age", seconds));
+    let max_bytes = change.max_bytes.map(|bytes| limit("max-bytes", bytes));
+    Vec::from_iter([lifetime, max_age, max_bytes].into_iter().flatten()).join(", ")
 }
 
 /// The settings of a bucket that a request names.

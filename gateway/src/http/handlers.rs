@@ -20,6 +20,7 @@ mod otlp;
 pub(crate) mod probes;
 mod producers;
 mod read;
+mod retention;
 mod snapshots;
 mod state;
 mod streams;

@@ -25,6 +25,7 @@ pub(crate) enum Operation {
     Attributes,
     Timer,
     Trim,
+    Retention,
     Delete,
     Undelete,
     Erasure,
@@ -46,7 +47,7 @@ pub(crate) enum Operation {
     Unknown,
 }
 
-const OPERATIONS: [(Operation, &str); 31] = [
+const OPERATIONS: [(Operation, &str); 32] = [
     (Operation::Probe, "probe"),
     (Operation::Preflight, "preflight"),
     (Operation::Bucket, "bucket"),
@@ -60,6 +61,7 @@ const OPERATIONS: [(Operation, &str); 31] = [
     (Operation::Attributes, "attributes"),
     (Operation::Timer, "timer"),
     (Operation::Trim, "trim"),
+    (Operation::Retention, "retention"),
     (Operation::Delete, "delete"),
     (Operation::Undelete, "undelete"),
     (Operation::Erasure, "erasure"),
@@ -121,6 +123,7 @@ impl Operation {
             Ok(Request::MultiAppend(_)) => Operation::MultiAppend,
             Ok(Request::Otlp(_)) => Operation::Otlp,
             Ok(Request::Trim(..)) => Operation::Trim,
+            Ok(Request::ChangeRetention(_) | Request::PreviewRetention(_)) => Operation::Retention,
             Ok(Request::Delete(_)) => Operation::Delete,
             Ok(Request::Undelete(_)) => Operation::Undelete,
             Ok(Request::Erase(_) | Request::PreviewErasure(_) | Request::DescribeErasure(..)) => Operation::Erasure,

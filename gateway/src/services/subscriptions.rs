@@ -403,6 +403,23 @@ impl Subscriptions {
         }
     }
 
+    /// The streams to which the subscriptions of a bucket move their dead letters.
+    pub(crate) async fn dead_letter_streams(&self, bucket: &BucketName) -> Result<Vec<Arc<str>>, Error> {
+        let mut streams = Vec::new();
+
+        for key in registry::search(&self.cluster, bucket).await? {
+            match self.store.load(&key).await {
+                Ok(known) => {
+                    streams.extend(known.and_then(|known| Some(known.state.config.dead_letter.clone()?.stream)))
+                }
+                // Its log is lost.
+                Err(RequestError::Refused(_)) => {}
+                Err(RequestError::Cluster(error)) => return Err(error),
+            }
+        }
+        Ok(streams)
+    }
+
     /// Returns whether the subscription existed.
     pub(crate) async fn delete(&self, key: &SubscriptionKey) -> Result<bool, Error> {
         // A subscription whose log is lost must be deleted, too.

@@ -424,6 +424,13 @@ impl v1::node_server::Node for Service {
         Ok(Response::new(v1::DescribeBucketReply { ack: 0, settings: encode_settings(settings).into() }))
     }
 
+    async fn preview_retention(
+        &self,
+        _: Request<v1::PreviewRetentionRequest>,
+    ) -> Result<Response<v1::PreviewRetentionReply>, Status> {
+        Ok(Response::new(Default::default()))
+    }
+
     async fn usage(&self, _: Request<v1::UsageRequest>) -> Result<Response<v1::UsageReply>, Status> {
         Ok(Response::new(Default::default()))
     }

@@ -1,3 +1,5 @@
+//! The phases of a request add up to its time.
+
 use tokio::time::sleep;
 
 use super::*;

@@ -54,7 +54,7 @@ impl State {
         let needs_search = !tails.window().is_whole();
 
         // Not all stalled streams are in memory.
-        let is_counted = |name: &str| !self.stalls.streams.contains(name) && (!needs_search || self.is_listed(name));
+        let is_counted = |name: &str| !self.stalls.streams.contains(name) && (!needs_search || self.has_name(name));
         let streams = self.stalls.streams.len() + pending().filter(|(name, _)| is_counted(name)).count();
 
         let mut oldest = Vec::from_iter(pending().map(|(name, tail)| (tails.waiting_since(name, tail), name, tail)));
@@ -66,10 +66,10 @@ impl State {
 
     /// Whether a linked stream has work, and the state does not name it.
     pub fn has_unlisted_work(&self, name: &str, tail: &Tail) -> bool {
-        !self.is_listed(name) && self.has_work(name, tail)
+        !self.has_name(name) && self.has_work(name, tail)
     }
 
-    fn is_listed(&self, name: &str) -> bool {
+    fn has_name(&self, name: &str) -> bool {
         self.is_explicit(name) || self.mentions(name)
     }
 

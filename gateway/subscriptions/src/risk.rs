@@ -8,7 +8,7 @@ use ursula_common::{Millis, Offset};
 
 use crate::cursors::Cursor;
 use crate::state::State;
-use crate::tail::Tail;
+use crate::tail::{Expiry, Tail};
 
 /// A mark is renewed when appends have prolonged the life of its stream by this part of its time to live.
 const MARKS_PER_TTL: u64 = 16;
@@ -54,9 +54,11 @@ impl State {
             return false;
         }
 
-        let is_outdated = tail
-            .expiry
-            .is_some_and(|expiry| marked == 0 || expiry.at.0.saturating_sub(marked) > expiry.ttl_ms / MARKS_PER_TTL);
+        let is_outdated = match tail.expiry {
+            // The lifetime can also become shorter, or be removed.
+            Some(Expiry { at, ttl_ms }) => marked == 0 || marked > at.0 || at.0 - marked > ttl_ms / MARKS_PER_TTL,
+            None => marked > 0,
+        };
         is_outdated || tail.has_retention && cursor.is_none() && self.may_have_older_gap(name, tail)
     }
 

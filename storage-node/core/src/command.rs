@@ -109,6 +109,8 @@ pub enum StreamEvent {
     Created(ClientOffset),
     /// The attributes of the stream have changed.
     Attributes,
+    /// The lifetime or the retention of the stream has changed.
+    Retention,
     /// The stream begins later for its readers, at this offset.
     Trimmed(ClientOffset),
     /// The stream was closed at this offset.

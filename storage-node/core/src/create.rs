@@ -114,7 +114,9 @@ fn same_configuration(stream: &Stream, create: &Create, default_ttl: Option<u64>
         || stream.has_lifetime(&create.lifetime)
         || default_ttl.is_some_and(|seconds| stream.has_lifetime(&Lifetime::Ttl(seconds)));
     let same_retention = is_fork && create.retention == Retention::default() || stream.retention() == create.retention;
-    same_fork && same_type && same_lifetime && same_retention && stream.closed == create.closed
+    // A program that creates its streams at each start must go on when an operator has changed these.
+    let same_limits = same_lifetime && same_retention || stream.has_changed_retention();
+    same_fork && same_type && same_limits && stream.closed == create.closed
 }
 
 fn start_fork(state: &mut State, create: Create, caller: Caller, effects: &mut Vec<Effect>) -> Answer {

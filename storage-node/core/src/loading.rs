@@ -140,6 +140,10 @@ fn only_stream(op: &Op, clock: Millis) -> Option<&StreamKey> {
         Op::Touch(key) => Some(key).filter(|key| !key.name.is_soft_deleted()),
         Op::Append(_) | Op::PatchAttributes(_) | Op::ChangeTimer(_) | Op::Trim(_) => op.stream_key(),
         Op::FireTimer(fire) => Some(&fire.key),
+        Op::ChangeRetention(op) => match &op.change.lifetime {
+            Lifetime::ExpiresAt { at, .. } if *at <= clock => None,
+            _ => Some(&op.stream.key),
+        },
         _ => None,
     }
 }

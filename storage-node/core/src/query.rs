@@ -222,7 +222,7 @@ impl State {
     /// The part of the use of a bucket that this group knows. Reads no stream.
     ///
     /// # Errors
-    /// [`Error::Overloaded`] until the streams of an earlier release are counted; [`Error::Restoring`].
+    /// [`Error::Overloaded`] until the streams of the bucket are counted; [`Error::Restoring`].
     pub fn usage(&self, name: &BucketName) -> Result<BucketUsage, Error> {
         self.check_open()?;
         let Some(Bucket { usage, traffic, traffic_since, .. }) = self.buckets.get(name) else {

@@ -8,13 +8,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ursula_common::limits::RETENTION_PARTS as PARTS;
 use ursula_common::verb::Retention;
 use ursula_common::{Millis, Offset};
 
 use crate::garbage::TrimBound;
 
-/// Each limit is divided into this many parts, and a boundary covers one part.
-const PARTS: u64 = 32;
 /// Largest number of boundaries: for both limits one for each part, and those that have just begun or just expired.
 pub(crate) const BOUNDARIES_MAX: usize = 2 * (PARTS as usize + 2);
 
@@ -106,6 +105,40 @@ impl Retained {
                 self.run = Boundary { at, time: now };
                 self.boundaries.push_back(boundary);
             }
+        }
+    }
+
+    /// Takes other limits, and trims what they do not keep. `found` are further boundaries, in any order.
+    pub(crate) fn change(
+        &mut self,
+        retention: Retention,
+        found: impl Iterator<Item = Boundary>,
+        tail: Offset,
+        now: Millis,
+    ) {
+        let known = std::mem::take(&mut self.boundaries).into_iter();
+        let all = known.chain(found).chain([Boundary { at: tail, time: now }]);
+        let mut all = Vec::from_iter(all.filter(|boundary| self.earliest < boundary.at && boundary.at <= tail));
+        all.sort_by_key(|boundary| (boundary.at, boundary.time));
+        all.dedup_by_key(|boundary| boundary.at);
+
+        // No record is younger than those after it.
+        let mut latest = Millis(u64::MAX);
+        for boundary in all.iter_mut().rev() {
+            latest = latest.min(boundary.time);
+            boundary.time = latest;
+        }
+
+        self.retention = retention;
+        self.boundaries = all.into();
+        self.trim(self.earliest_at(tail, now));
+
+        // As appends, they share boundaries as far as the new limits allow. That keeps their number within its limit.
+        let mut start = self.earliest;
+        self.run = Boundary { at: start, time: Millis(0) };
+        for Boundary { at, time } in std::mem::take(&mut self.boundaries) {
+            self.appended(start, at, time);
+            start = at;
         }
     }
 

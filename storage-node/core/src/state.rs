@@ -34,7 +34,7 @@ use crate::streams::Streams;
 use crate::timer_order::TimerOrder;
 use crate::{
     Answer, Command, Effect, SharedMap, StreamEvent, append, attributes, bucket, cluster, create, expire, fork,
-    garbage, migrate, publish, timer, traffic, trim, writes,
+    garbage, migrate, publish, retention, timer, traffic, trim, writes,
 };
 
 /// Largest number of data groups in a cluster.
@@ -259,6 +259,7 @@ impl State {
             Op::EraseUnchanged(erase) => soft_delete::erase_unchanged(self, &erase, effects),
             Op::Touch(key) => expire::touch(self, &key, effects),
             Op::Trim(trim) => trim::trim(self, trim, effects),
+            Op::ChangeRetention(change) => retention::change(self, &change, effects),
             Op::PublishSnapshot(publish) => publish::publish(self, publish, effects),
             Op::RemoveSnapshot(remove) => publish::remove(self, remove, effects),
             Op::AcquireFork(acquire) => fork::acquire(self, acquire, effects),

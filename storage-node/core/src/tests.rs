@@ -21,6 +21,7 @@ mod query;
 mod quota;
 mod random;
 mod replica;
+mod retention;
 mod session;
 mod tables;
 mod timers;

@@ -309,6 +309,8 @@ fn add(
         }
         What::Event(StreamEvent::Created(at)) => run.created = Some(at),
         What::Event(StreamEvent::Attributes) => run.has_new_attributes = true,
+        // Gateways look at the stream again, and tell readers nothing.
+        What::Event(StreamEvent::Retention) => {}
         What::Event(StreamEvent::Trimmed(to)) => run.trimmed = Some(to),
         What::Event(StreamEvent::Closed(at)) => run.closed = Some(at),
         What::Event(StreamEvent::Deleted(at)) => run.deleted = Some(at),

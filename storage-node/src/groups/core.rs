@@ -1,6 +1,7 @@
 //! A core: a thread with a single-threaded runtime that owns some groups. The mailbox is the only way in. Cores share
 //! nothing on the path of an append.
 
+mod boundaries;
 mod cut;
 mod disk_hangs;
 mod hosts;
@@ -39,6 +40,7 @@ use crate::history::object_store::ObjectStore;
 use crate::metrics::{Metrics, ReplicaGauges};
 use crate::replicas::Activity;
 use crate::replication::peers::{InboundRequest, InboundSnapshot, Peers};
+pub(crate) use boundaries::preview_retention;
 use cut::find_places;
 pub(crate) use hosts::NodeSignals;
 
@@ -295,7 +297,7 @@ impl Core {
         };
         match &*proposal.op {
             Op::AcquireFork(acquire) if acquire.offset.is_some() || acquire.sub_offset > 0 => {}
-            Op::Trim(_) | Op::PublishSnapshot(_) => {}
+            Op::Trim(_) | Op::PublishSnapshot(_) | Op::ChangeRetention(_) => {}
             Op::Delete(_) | Op::Erase(_) | Op::EraseUnchanged(_) | Op::CollectAllotment(_) => {
                 return group.load_and_enqueue(proposal);
             }

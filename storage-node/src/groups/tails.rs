@@ -60,6 +60,13 @@ impl Tails {
         }
     }
 
+    /// Notes that a stream may have got a time to live.
+    pub(crate) fn note_lifetime(&mut self, stream: StreamId) {
+        if self.streams.contains_key(&stream) {
+            self.sliding.insert(stream);
+        }
+    }
+
     /// Whether anything was noted since [`Tails::send_changes`].
     pub(crate) fn has_changes(&self) -> bool {
         !self.changed.is_empty()

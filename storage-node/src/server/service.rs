@@ -19,15 +19,15 @@ use futures_util::StreamExt;
 use tonic::{Request, Response, Status, Streaming};
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::traces::{Span, TRACEPARENT, Traces};
-use ursula_common::verb::StreamInfo;
-use ursula_common::wire::{encode_ack, encode_settings, timer};
+use ursula_common::verb::{Op, StreamInfo};
+use ursula_common::wire::{decode_op, encode_ack, encode_settings, timer};
 use ursula_common::{BucketName, Condition, Error, GroupId, Millis, RecordEnd, Selection, StreamName};
 use ursula_proto::in_process::{self, Messages};
 use ursula_proto::{TargetRef, to_status, v1};
-use ursula_stream_core::{ChangedQuery, FindQuery};
+use ursula_stream_core::{ChangedQuery, FindQuery, RetentionPreview};
 
 use crate::cluster::{self, ClusterController};
-use crate::groups::core::NodeSignals;
+use crate::groups::core::{NodeSignals, preview_retention};
 use crate::groups::directory::{Directory, Request as CoreRequest};
 use crate::groups::purge::Purger;
 use crate::groups::reads;
@@ -204,6 +204,19 @@ impl v1::node_server::Node for NodeService {
         let TargetRef { group, key, .. } = Some(request.into_inner()).try_into().map_err(to_status)?;
         let list = self.ask(group, async move |group| reads::timers(&group, &key).await).await?;
         Ok(Response::new(v1::ListTimersReply { list: timer::encode_list(list) }))
+    }
+
+    async fn preview_retention(
+        &self,
+        request: Request<v1::PreviewRetentionRequest>,
+    ) -> Result<Response<v1::PreviewRetentionReply>, Status> {
+        let v1::PreviewRetentionRequest { group, op } = request.into_inner();
+        let Ok(Op::ChangeRetention(op)) = decode_op(op) else { return Err(to_status(Error::Malformed)) };
+
+        let directory = self.directory.clone();
+        let preview = async move |group| preview_retention(group, *op, directory).await;
+        let RetentionPreview { expires, removed_bytes } = self.ask(GroupId(group), preview).await?;
+        Ok(Response::new(v1::PreviewRetentionReply { expires, removed_bytes }))
     }
 
     async fn list_stored(

@@ -23,6 +23,7 @@ mod mark;
 mod messages;
 mod other_buckets;
 mod read;
+mod retention;
 mod sink;
 mod snapshot;
 pub mod spool;
@@ -199,6 +200,7 @@ async fn dispatch(
         StreamCommand::Erase { flags, .. } if flags.dry_run => return erase::list(client, flags, output).await,
         StreamCommand::Erase { flags, .. } => erase::erase(client, server, flags, output).await?,
         StreamCommand::Erasure { id, wait, .. } => erase::show(client, server, id, wait, output).await?,
+        StreamCommand::Retention { flags, .. } => return retention::change(client, flags, output).await,
         StreamCommand::Trim { name, before, lose_state, .. } => {
             let options = TrimOptions::default().lose_state(*lose_state);
             let earliest = client.stream(name).trim_with(&Offset::from(&**before), &options).await?;

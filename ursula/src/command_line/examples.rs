@@ -42,15 +42,19 @@ ursula stream erase --prefix ada/ --dry-run
 ursula stream erase --where /user=ada --wait
 ursula stream erasure ID --wait
 ursula stream trim orders --before 0000000000000000_0000000000000028
+ursula stream retention --prefix run/ --max-age 30d --dry-run
+ursula stream retention orders --ttl none
 ursula stream restore orders orders-again --from s3://streams/production --at 1h
 ursula bucket ls
-ursula bucket ls --json
+ursula bucket ls --usage
 ursula bucket create shop
 ursula bucket create drafts --keep-deleted 7d --max-streams 1000
 ursula bucket show shop
 ursula bucket update shop --public
 ursula bucket update drafts --default-ttl 30d --max-streams none
 ursula bucket delete shop
+ursula top
+ursula top --bucket shop --once
 ursula subscription create mail --pattern 'orders/*' --wake-stream wakes/mail
 ursula subscription create billing --stream orders --webhook https://billing.example/hook --from start
 ursula subscription ls

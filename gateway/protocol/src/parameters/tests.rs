@@ -12,7 +12,7 @@ const OFFSET: &str = "0000000000000000_0000000000000004";
 const IGNORING: [&str; 5] = ["/{bucket}/{stream}", "/v1/stream/{stream}", "/health", "/ready", "/console/{file}"];
 
 /// The queries that a route needs, or that make it another kind of request. All others have none.
-const FORMS: [(&str, &str, &[&str]); 10] = [
+const FORMS: [(&str, &str, &[&str]); 11] = [
     ("POST", "/{bucket}", &["live=sse"]),
     ("GET", "/{bucket}", &["", "list", "list&order=recent", "contains=x", "where=/x", "live=sse"]),
     ("DELETE", "/{bucket}/{stream}", &["before=0000000000000000_0000000000000009"]),
@@ -21,6 +21,7 @@ const FORMS: [(&str, &str, &[&str]); 10] = [
     ("GET HEAD", "/{bucket}/__ds/state/{stream}", &["", "live=sse"]),
     ("GET HEAD", "/{bucket}/__ds/preview/{stream}", &["fold=merge"]),
     ("GET HEAD POST", "/{bucket}/__ds/erasures", &["stream=x", "prefix=x/", "all=true", "matching=true&where=/x"]),
+    ("GET HEAD POST", "/{bucket}/__ds/retention", &["stream=x&ttl=1", "prefix=x/&max-age=1", "all=true&max-bytes=1"]),
     ("GET HEAD", "/{bucket}/__ds/deleted", &["", "prefix=x"]),
     ("PUT POST DELETE", "/{bucket}/__ds/timers/{stream}", &["id=x", "id=x&key=y"]),
 ];
@@ -34,7 +35,10 @@ fn values(name: &str) -> &'static [&'static str] {
         "as" | "contains" | "key" | "missing" | "prefix" | "stream" | "within" => &["wait"],
         "at" | "cursor" | "id" | "last" | "limit" | "until" | "wait" => &["7"],
         "before" => &[OFFSET, "7"],
-        "matching" => &["true"],
+        "confirm" | "matching" | "usage" => &["true"],
+        "bucket" => &["shop"],
+        "max-age" | "max-bytes" | "ttl" => &["7", "none"],
+        "expires-at" => &["2030-01-31T12:00:00Z"],
         "offset" => &[OFFSET],
         "delimiter" => &["/"],
         "fold" => &["count"],
@@ -74,8 +78,9 @@ fn is_implied(plain: &Request, form: &str, pair: &str) -> bool {
     let is_repeated = form.split('&').any(|given| given == pair.trim_end_matches('='));
     // A cursor only makes a URL differ from the one before, and `open-ended` and `lose-state` only lift a refusal.
     let is_erasure = matches!(plain, Request::Erase(_) | Request::PreviewErasure(_));
+    let is_retention = matches!(plain, Request::ChangeRetention(_) | Request::PreviewRetention(_));
     is_repeated
-        || (is_erasure && pair == "open-ended=true")
+        || ((is_erasure || is_retention) && pair == "open-ended=true")
         || (matches!(plain, Request::Trim(..)) && pair == "lose-state=true")
         || (is_live && pair == "cursor=7")
         || (has_records && pair == "format=records")
@@ -91,7 +96,7 @@ fn each_parameter_is_honoured_or_refused_on_our_routes() {
             for form in forms.map_or(others, |(.., forms)| forms) {
                 let plain = ask(method, path, form).unwrap_or_else(|error| panic!("{method} {path}?{form}: {error}"));
                 assert_eq!(ask(method, path, &format!("{form}&access_token=a")), Ok(plain.clone()));
-                let removes_data = method == "DELETE" || path.ends_with("/erasures");
+                let removes_data = method == "DELETE" || path.ends_with("/erasures") || path.ends_with("/retention");
                 let expected = (!removes_data).then(|| plain.clone());
                 assert_eq!(ask(method, path, &format!("{form}&colour=red")).ok(), expected);
                 let takes_key = form.starts_with("id=");

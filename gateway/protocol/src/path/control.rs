@@ -75,7 +75,7 @@ impl ControlRoute {
             // The names of folds and streams that follow are parsed like those of other paths.
             ("folds" | "deleted" | "undelete" | "erasures", _)
             | ("state" | "preview" | "attributes" | "timers" | "otlp", Some(_))
-            | ("append", None) => {
+            | ("append" | "retention", None) => {
                 return Ok(None);
             }
             ("otlp", None) => return Err(ProtocolError::OtlpPath),

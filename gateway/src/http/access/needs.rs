@@ -83,6 +83,8 @@ pub(super) fn needs(request: &Request) -> [Option<Need<'_>>; 2] {
         // The handler checks the prefix and the forks.
         Request::Erase(parts) | Request::PreviewErasure(parts) => [any_in(&parts.bucket), None],
         Request::DescribeErasure(bucket, _) => [any_in(bucket), None],
+        // The handler checks the prefix.
+        Request::ChangeRetention(parts) | Request::PreviewRetention(parts) => [any_in(&parts.bucket), None],
         Request::Trim(trim, _) => [Some(on_stream(Permission::Delete, &trim.key)), None],
         Request::Head(key) | Request::Attributes(key) | Request::ListSnapshots(key) | Request::Bootstrap(key, _) => {
             [Some(on_stream(Permission::Read, key)), None]

@@ -33,6 +33,8 @@ const RULES: &[(&str, &str, &str)] = &[
     ("HEAD", "/v1/buckets", "token"),
     ("GET", "/v1/cluster", "administrator"),
     ("HEAD", "/v1/cluster", "administrator"),
+    ("GET", "/v1/top", "manage"),
+    ("HEAD", "/v1/top", "manage"),
     ("GET", "/{bucket}", "any"),
     ("HEAD", "/{bucket}", "any"),
     ("POST", "/{bucket}", "any"),
@@ -75,6 +77,9 @@ const RULES: &[(&str, &str, &str)] = &[
     ("PUT", "/{bucket}/__ds/timers/{stream}", "append"),
     ("POST", "/{bucket}/__ds/timers/{stream}", "append"),
     ("DELETE", "/{bucket}/__ds/timers/{stream}", "append"),
+    ("GET", "/{bucket}/__ds/retention", "delete"),
+    ("HEAD", "/{bucket}/__ds/retention", "delete"),
+    ("POST", "/{bucket}/__ds/retention", "delete"),
     ("GET", "/{bucket}/__ds/deleted", "any"),
     ("HEAD", "/{bucket}/__ds/deleted", "any"),
     ("POST", "/{bucket}/__ds/undelete/{stream}", "delete+create"),
@@ -163,6 +168,8 @@ async fn every_route_needs_its_permission() {
             let at = at.replace("{offset}", &ursula_common::Offset(4).to_string());
             let at = at.replace("{fold}", if method == "PUT" { "usage?prefix=" } else { "usage" });
             let at = if at.ends_with("/erasures") { at + "?all=true" } else { at.replace("{erasure}", "00000001-5") };
+            let at = if at.ends_with("/retention") { at + "?all=true&ttl=1" } else { at };
+            let at = if at.ends_with("/top") { at + "?bucket=default" } else { at };
             let at = if at.contains("/preview/") { at + "?fold=count" } else { at };
             let at = if at.contains("/timers/") { at + "?id=t" } else { at };
             let at = if (method, path) == ("POST", "/{bucket}") { at + "?live=sse" } else { at };

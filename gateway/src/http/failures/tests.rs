@@ -16,7 +16,7 @@ fn note(failures: &FailureLog, id: Option<&str>, error: Option<Error>) -> Option
     let (head, ()) = request.body(()).expect("a request").into_parts();
     let asked = RequestInfo::new(&TrustedProxies::default(), None, &head);
     let refusal = error.map(|error| Refusal::of_append(error, Context { repeatable: true, ..Context::default() }));
-    failures.note(asked, Instant::now(), refusal.as_ref()).map(|id| id.to_str().expect("ASCII").to_owned())
+    failures.note(&asked, Instant::now(), refusal.as_ref()).map(|id| id.to_str().expect("ASCII").to_owned())
 }
 
 #[tokio::test(start_paused = true)]

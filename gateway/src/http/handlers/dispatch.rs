@@ -9,8 +9,8 @@ use ursula_protocol::{self as protocol, ProtocolError, Request};
 
 use super::answer::{Answer, closing, respond_with};
 use super::{
-    attributes, buckets, deletions, erasures, find, folds, follow, multi_append, otlp, read, snapshots, state, streams,
-    subscriptions, timers, top, upload,
+    attributes, buckets, deletions, erasures, find, folds, follow, multi_append, otlp, read, retention, snapshots,
+    state, streams, subscriptions, timers, top, upload,
 };
 use crate::app::App;
 use crate::http::access::Caller;
@@ -87,6 +87,10 @@ async fn handle_any(
         Ok(Request::Read(parts)) => read::serve(gateway, parts, caller, head).await,
         Ok(Request::Head(key)) => respond_with(streams::head(gateway, key, caller, &head).await),
         Ok(Request::Trim(trim, check)) => respond_with(streams::trim(gateway, trim, check, &head, body).await),
+        Ok(Request::ChangeRetention(parts)) => respond_with(Box::pin(retention::change(gateway, &parts, caller)).await),
+        Ok(Request::PreviewRetention(parts)) => {
+            respond_with(Box::pin(retention::preview(gateway, &parts, caller)).await)
+        }
         Ok(Request::Delete(key)) => respond_with(streams::delete(gateway, key, &head, body).await),
         Ok(Request::ListDeleted(parts)) => respond_with(deletions::list(gateway, parts, caller).await),
         Ok(Request::Undelete(parts)) => respond_with(Box::pin(deletions::undelete(gateway, parts, caller)).await),

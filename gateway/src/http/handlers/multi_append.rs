@@ -46,7 +46,7 @@ pub(super) async fn serve(
     }
 
     let valid = lines.iter().filter_map(|(_, line)| line.as_ref().ok());
-    let sizes = valid.map(|line| (&line.append.key.name, line.data.len()));
+    let sizes = valid.map(|line| (&line.append.key.name, line.data.size()));
     gateway.observer.traffic.count_lines(&parts.bucket, caller.subject(), sizes);
 
     let mut slots: Vec<LineOutcome> = Vec::with_capacity(lines.len());

@@ -19,7 +19,7 @@ use crate::cluster::link::RangeRequest;
 use crate::cluster::{ChangeSearch, Cluster};
 use crate::metrics::transient::{BacklogSeries, OTHERS};
 
-/// No further group is searched once so many streams are found. The standard error is then below 1 %.
+/// No further group is searched once the sample has this size. The standard error is then below 1 %.
 const SAMPLE_STREAMS: u64 = 10_000;
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
 /// The result of a search is used for this multiple of the time that it has taken.

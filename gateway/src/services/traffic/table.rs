@@ -113,7 +113,7 @@ impl Table {
         self.buckets.iter().map(|(bucket, counts)| (bucket, counts.total.traffic))
     }
 
-    /// The rates of each bucket with its busiest streams and subjects, if the table has counted for so many seconds.
+    /// The rates of each bucket with its busiest streams and subjects, if the table has counted for `seconds`.
     pub(super) fn loads(&self, seconds: f64) -> Vec<BucketLoad> {
         let of_bucket = |(bucket, counts): (&BucketName, &BucketCounts)| {
             let total = counts.total.load(bucket.as_str(), seconds);

@@ -1,3 +1,5 @@
+//! Tables of traffic and the series of buckets stay within their limits, and keep their sums.
+
 use std::time::Duration;
 
 use rand::rngs::StdRng;

@@ -205,6 +205,9 @@ pub(super) fn stream_in(record: record::Stream) -> Result<Stream, CodecError> {
     if let (Life::Ttl(seconds), true) = (stream.life, record.has_default_ttl) {
         stream.life = Life::DefaultTtl(seconds);
     }
+    if record.has_changed_retention {
+        stream.note_changed_retention();
+    }
     stream.tail = offset(record.tail)?;
     stream.indexed = Millis(record.indexed);
     stream.closed = record.closed;

@@ -230,6 +230,7 @@ pub(super) fn stream(name: &str, stream: &Stream) -> record::Stream {
         indexed: stream.indexed.0,
         content_type: stream.content_type.to_string(),
         lifetime: lifetime(stream.lifetime()),
+        has_changed_retention: stream.has_changed_retention(),
         has_default_ttl: matches!(stream.life, Life::DefaultTtl(_)),
         closed: stream.closed,
         presence: match stream.presence {

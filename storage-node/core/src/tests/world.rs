@@ -224,6 +224,7 @@ pub(super) fn group_of(op: &Op) -> GroupId {
         Op::Delete(key) | Op::Touch(key) | Op::Trim(Trim { key, .. }) => home(key),
         Op::Undelete(stream) | Op::Erase(stream) => home(&stream.key),
         Op::EraseUnchanged(erase) => home(&erase.stream.key),
+        Op::ChangeRetention(change) => home(&change.stream.key),
         Op::PublishSnapshot(publish) => home(&publish.key),
         Op::RemoveSnapshot(remove) => home(&remove.key),
         Op::CreateBucket(..) | Op::ConfigureBucket(_) | Op::DeleteBucket(_) => GroupId::META,

@@ -63,6 +63,12 @@ impl v1::node_server::Node for TopologyOnly {
     async fn top(&self, _: Request<v1::TopRequest>) -> Result<Response<v1::TopReply>, Status> {
         no()
     }
+    async fn preview_retention(
+        &self,
+        _: Request<v1::PreviewRetentionRequest>,
+    ) -> Result<Response<v1::PreviewRetentionReply>, Status> {
+        no()
+    }
     async fn list(&self, _: Request<v1::ListRequest>) -> Result<Response<v1::ListReply>, Status> {
         no()
     }

@@ -9,6 +9,7 @@ use tokio::task::yield_now;
 use ursula_common::verb::{AcquireFork, ForkCut, Op, PublishSnapshot, StreamInfo, Trim};
 use ursula_common::{Error, Offset, StreamKey, json, pieces};
 
+use super::boundaries::find_boundaries;
 use crate::groups::directory::Directory;
 use crate::groups::hot::Ends;
 use crate::groups::replica::Group;
@@ -25,6 +26,7 @@ pub(super) async fn find_places(group: &Group, op: &mut Op, directory: &Director
     group.replica.confirm_leadership().await?;
     match op {
         Op::AcquireFork(acquire) => find_cut(group, acquire, directory).await,
+        Op::ChangeRetention(change) => find_boundaries(group, change, directory).await,
         Op::Trim(Trim { key, to: at, cut }) | Op::PublishSnapshot(PublishSnapshot { key, at, cut, .. }) => {
             *cut = find_record(group, key, *at, directory).await?;
             Ok(())

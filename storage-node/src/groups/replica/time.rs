@@ -169,10 +169,15 @@ impl Group {
     }
 }
 
-/// The `Stream-Expires-At` of a new stream, or the `at` of a new timer.
+/// The `Stream-Expires-At` of a stream, or the `at` of a new timer.
 fn absolute_deadline(op: &Op) -> Option<Millis> {
     if let Op::Create(create) = op
         && let Lifetime::ExpiresAt { at, .. } = create.lifetime
+    {
+        return Some(at);
+    }
+    if let Op::ChangeRetention(op) = op
+        && let Lifetime::ExpiresAt { at, .. } = op.change.lifetime
     {
         return Some(at);
     }

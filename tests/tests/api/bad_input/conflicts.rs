@@ -30,6 +30,7 @@ fn deletions() -> Vec<Row> {
         row("a stream that is not kept is undeleted", post("undelete/bad/gone"), 404, "deleted_stream_not_found"),
         row("a live stream is undeleted", post("undelete/bad/text"), 404, "deleted_stream_not_found"),
         row("the source of a fork is erased", post("erasures?stream=bad/gone"), 409, "stream_has_forks"),
+        row("a stricter limit is not confirmed", post("retention?stream=bad/text&ttl=9"), 409, "confirmation_required"),
         row("an empty prefix is erased", post("erasures?prefix="), 400, "invalid_query"),
         row("an erasure of another cluster", ask("GET", "/default/__ds/erasures/00000000-1"), 404, "erasure_not_found"),
     ]

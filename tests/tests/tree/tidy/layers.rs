@@ -49,7 +49,7 @@ const LAYERS: [(&str, &[&str]); 4] = [
             "namesake refuse",
             // Features, each with its parser and its responses.
             "access cors quota cursor sse records filter multipart attributes exists create append read describe snapshot",
-            "multi_append otlp bootstrap bucket list search follow fold deletion erasure timers control console health top",
+            "multi_append otlp bootstrap bucket list search follow fold deletion erasure retention timers control console health top",
             // The router.
             "respond request parameters router",
         ],

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use ursula_client::{CreateOptions, Error, Offset};
 use ursula_common::units::{self, UnitError};
 
-use super::{append, attributes, deleted, erase, export, grep, import, list, read, snapshot, state, timers};
+use super::{append, attributes, deleted, erase, export, grep, import, list, read, retention, snapshot, state, timers};
 use crate::format::Format;
 use crate::time_flag;
 
@@ -194,6 +194,13 @@ pub enum StreamCommand {
         #[command(flatten)]
         report: Report,
     },
+    /// Change the lifetime or the retention of existing streams. A stricter rule shows what it would remove, and asks.
+    Retention {
+        #[command(flatten)]
+        flags: retention::RetentionFlags,
+        #[command(flatten)]
+        report: Report,
+    },
     /// Delete the beginning of a stream.
     Trim {
         /// The name of the stream.
@@ -303,6 +310,7 @@ impl StreamCommand {
             | StreamCommand::Delete { name, .. }
             | StreamCommand::Trim { name, .. } => Some(name),
             StreamCommand::Tail { name, .. } => name.as_deref(),
+            StreamCommand::Retention { flags, .. } => flags.name.as_deref(),
             StreamCommand::Grep { flags, .. } => flags.stream.as_deref(),
             StreamCommand::Ls { .. }
             | StreamCommand::Export { .. }
@@ -351,6 +359,7 @@ impl StreamCommand {
             | StreamCommand::Undelete { report, .. }
             | StreamCommand::Erase { report, .. }
             | StreamCommand::Erasure { report, .. }
+            | StreamCommand::Retention { report, .. }
             | StreamCommand::Trim { report, .. } => Some(report),
         }
     }

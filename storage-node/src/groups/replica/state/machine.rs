@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use tracing::{debug, error};
 use ursula_common::verb::{EraseUnchanged, Op};
 use ursula_common::{Error, Millis, Offset, StreamId, StreamKey};
-use ursula_stream_core::{Answer, Command, Effect, Needs, State};
+use ursula_stream_core::{Answer, Command, Effect, Needs, State, StreamEvent};
 
 use super::{GroupState, Phase};
 use crate::disk::checkpoint::StateParts;
@@ -171,6 +171,9 @@ impl GroupState {
                 self.appended(stream, at, time, bytes, entry);
             }
             Effect::Event { key, stream, event } => {
+                if event == StreamEvent::Retention {
+                    self.tails.note_lifetime(stream);
+                }
                 if let Some(changes) = &mut self.changes {
                     changes.happened(key, stream, event, time);
                 }

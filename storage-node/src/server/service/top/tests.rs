@@ -1,3 +1,5 @@
+//! A node merges the reports of gateways.
+
 use tokio::time::advance;
 
 use super::*;
