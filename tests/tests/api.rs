@@ -1,5 +1,6 @@
 //! The HTTP API of whole servers, as their clients see it.
 
+mod backlog;
 mod bad_input;
 pub(crate) mod browser;
 mod cancellations;
@@ -17,12 +18,15 @@ mod programs;
 mod quotas;
 mod records;
 mod retention;
+mod retention_changes;
 mod serving;
+mod slow_requests;
 mod snapshots;
 mod storage_quotas;
 mod subscriptions;
 mod timers;
 mod times;
 mod undelete;
+mod usage;
 mod webhooks;
 mod writers;

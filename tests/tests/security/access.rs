@@ -22,7 +22,7 @@ const NEVER: u64 = 4_102_444_800;
 
 /// The header `Authorization` with a token that has these claims, and confirms its wide grants.
 fn bearer(mut claims: Value) -> String {
-    claims["whole_buckets"] = json!(["*", "default", "first", "second", "shop"]);
+    claims["whole_buckets"] = json!(["*", "default", "first", "second", "shop", "acme", "globex"]);
     claims["open_ended"] = json!(true);
 
     format!("Bearer {}", sign(claims))

@@ -1,6 +1,7 @@
 //! Requests that together reach every part of `docs/openapi.yaml`, in an order in which each finds what it needs.
 
 mod folds;
+mod retention;
 mod timers;
 
 use std::fmt;
@@ -75,7 +76,7 @@ const JSON: &str = "Content-Type: application/json";
 
 pub(super) fn all() -> Vec<Request> {
     let of_streams = [health(), console(), buckets(), bucket_lists(), creates(), appends(), reads(), finds()];
-    let others = [timers::all(), snapshots(), subscriptions(), folds::all(), deletes(), deletions()];
+    let others = [timers::all(), retention::all(), snapshots(), subscriptions(), folds::all(), deletes(), deletions()];
     of_streams.into_iter().chain(others).flatten().collect()
 }
 
@@ -91,10 +92,12 @@ fn console() -> Vec<Request> {
 }
 
 fn bucket_lists() -> Vec<Request> {
-    let queries = [("", 200), ("?limit=1", 200), ("?prefix=s&after=a", 200), ("?limit=0", 400)];
+    let queries = [("", 200), ("?limit=1&usage=true", 200), ("?prefix=s&after=a", 200), ("?limit=0", 400)];
     let requests =
         |operation| queries.map(|(query, status)| request(operation, &format!("/v1/buckets{query}"), status));
-    ["listBuckets", "checkBuckets"].into_iter().flat_map(requests).collect()
+    let top = ["readTop", "checkTop"].map(|operation| request(operation, "/v1/top?bucket=shop&limit=1", 200));
+
+    ["listBuckets", "checkBuckets"].into_iter().flat_map(requests).chain(top).collect()
 }
 
 fn health() -> Vec<Request> {
@@ -133,7 +136,7 @@ fn buckets() -> Vec<Request> {
             .with("Bucket-Max-Readers: none"),
         request("changeBucket", "/limited", 400).with("Bucket-Max-Readers: many"),
         request("changeBucket", "/missing", 404).with("Bucket-Max-Readers: none"),
-        request("describeBucket", "/shop", 200),
+        request("describeBucket", "/shop?usage=true", 200),
         request("checkBucket", "/shop", 200),
         request("describeBucket", "/missing", 404),
         request("checkBucket", "/missing", 404),

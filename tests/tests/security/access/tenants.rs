@@ -322,3 +322,45 @@ fn a_reader_that_waits_learns_of_a_namesake() {
     let hint = r#":hint=still waiting for the stream "demo/hello" in the bucket default, but the bucket demo has a stream "hello""#;
     assert!(text.contains(hint), "{text}");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_tenant_sees_only_its_own_use_and_its_users_see_none() {
+    let server = Guarded::start("");
+    let token = |bucket: &str, prefix: &str, subject: &str| {
+        bearer(
+            json!({ "bucket": bucket, "prefix": prefix, "sub": subject, "permissions": ["read", "create", "manage"] }),
+        )
+    };
+    let (tenant, user) = (token("acme", "", "boss"), token("acme", "ada/", "ada"));
+    for bucket in ["/acme", "/globex"] {
+        server.must("PUT", bucket, &[], "");
+    }
+
+    let top = eventually("both tenants", || {
+        server.ask(&user, "PUT", "/acme/ada/chat", &[], "1");
+        server.ask(&token("globex", "", "grace"), "PUT", "/globex/secret", &[], "1");
+        // No token admits these two.
+        server.ask(&token("globex", "", "grace"), "GET", "/acme/stranger", &[], "");
+        server.ask(&user, "POST", "/acme/__ds/subscriptions/none/ack", &[], "{}");
+
+        let top = server.ask(&tenant, "GET", "/v1/top", &[], "").json();
+        let has_both =
+            server.must("GET", "/v1/top", &[], "").text().contains("grace") && top["subjects"][0].is_object();
+        has_both.then_some(top)
+    });
+    assert_eq!([&top["subjects"][0]["name"], &top["streams"][0]["name"]], ["ada", "ada/chat"]);
+    assert_eq!(top["total"]["requests_per_second"], top["subjects"][0]["requests_per_second"]);
+    assert!(["globex", "grace", "secret", "stranger"].iter().all(|other| !top.to_string().contains(other)), "{top}");
+
+    for path in ["/v1/top?bucket=globex", "/globex?usage=true", "/globex/__ds/retention?all=true&ttl=1"] {
+        assert!(server.ask(&tenant, "GET", path, &[], "").status >= 403, "{path}");
+    }
+    for path in ["/v1/top", "/v1/top?bucket=acme", "/acme?usage=true", "/acme/__ds/retention?prefix=ada/&ttl=1"] {
+        assert_eq!(server.ask(&user, "GET", path, &[], "").status, 403, "{path}");
+    }
+
+    let listed = |token| server.ask(token, "GET", "/v1/buckets?usage=true", &[], "").json()["buckets"].take();
+    assert_eq!(listed(&tenant)[0]["usage"]["streams"], 1);
+    assert!(listed(&tenant)[1].is_null() && listed(&user)[0]["usage"].is_null());
+}
