@@ -10,6 +10,7 @@ info:
     - `/v1/stream/{stream}`, the address of the protocol, is the same as `/default/{stream}`. So is `/v1/streams/{stream}`.
     - The name of a stream may contain `/`, which clients can also send as `%2F`.
     - Every request can have `X-Request-Id`, which the response returns, and `traceparent` of W3C Trace Context.
+      With `Want-Server-Timing`, the response has `Server-Timing`.
     - These headers work as in any server and are not listed: `Host`, `Accept`, `Content-Type`, `Content-Length`, `Transfer-Encoding`, `Connection`;
       of proxies `X-Forwarded-For` and `X-Forwarded-Proto`; `X-Content-Type-Options`, `Content-Security-Policy` and `Cross-Origin-Resource-Policy`.
     - Every path answers the `OPTIONS` requests of browsers: `Origin`, `Referer`, `Sec-Fetch-Site`, `Access-Control-Request-Headers`, `Access-Control-Request-Private-Network`,
@@ -862,6 +863,60 @@ paths:
         4XX: { $ref: "#/components/responses/InvalidRequest" }
         5XX: { $ref: "#/components/responses/Failure" }
 
+  /{bucket}/__ds/retention:
+    parameters:
+      - $ref: "#/components/parameters/bucket"
+    post:
+      operationId: changeRetention
+      tags: [Streams]
+      summary: Change the lifetime or the retention of existing streams
+      description: A request has exactly one of `stream`, `prefix` and `all`, and handles one page of streams. It can be repeated safely.
+      parameters: &retention-change
+        - { name: stream, in: query, schema: { type: string } }
+        - { name: prefix, in: query, schema: { type: string, minLength: 1 } }
+        - { name: all, in: query, schema: { type: boolean } }
+        - { name: open-ended, in: query, description: Accepts a `prefix` that does not end with `/`., schema: { type: boolean } }
+        - { name: ttl, in: query, description: Seconds or `none`., schema: { type: string } }
+        - { name: expires-at, in: query, schema: { type: string, format: date-time } }
+        - { name: max-age, in: query, description: Seconds or `none`., schema: { type: string } }
+        - { name: max-bytes, in: query, description: Bytes or `none`., schema: { type: string } }
+        - { name: confirm, in: query, description: Permits a stricter rule., schema: { type: boolean } }
+        - { name: lose-state, in: query, description: Also trims where the state of a fold cannot be saved., schema: { type: boolean } }
+        - { name: limit, in: query, schema: { type: integer, minimum: 1, default: 1000 } }
+        - { name: after, in: query, description: The `next` of the response before., schema: { type: string } }
+      responses:
+        "200":
+          description: So many streams of the page were changed.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content:
+            application/json:
+              schema: { type: object, required: [streams], properties: { streams: { type: integer }, next: { type: string } } }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/Conflict" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+    get:
+      operationId: previewRetention
+      tags: [Streams]
+      summary: List the streams that such a change would alter
+      parameters: *retention-change
+      responses: &retention-preview
+        "200":
+          description: A page of streams, which can be empty before the end.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/RetentionPreview" } } }
+        "404": { $ref: "#/components/responses/NotFound" }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+    head:
+      operationId: checkRetentionPreview
+      tags: [Streams]
+      summary: The same without a body
+      parameters: *retention-change
+      responses: *retention-preview
+
   /{bucket}/__ds/deleted:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -1213,6 +1268,7 @@ paths:
       summary: Describe a bucket, list or search its streams, or follow many of them
       description: With `where` or `contains`, and without `list` and `live`, this is a search. In all three cases the path `/v1/stream` stands for `/default`.
       parameters:
+        - $ref: "#/components/parameters/usage"
         - name: list
           in: query
           description: Lists the names of streams.
@@ -1369,6 +1425,7 @@ paths:
       tags: [Buckets]
       summary: List the buckets in which the client has a permission
       parameters: &buckets-parameters
+        - $ref: "#/components/parameters/usage"
         - name: prefix
           in: query
           description: Only names that begin with this text.
@@ -1395,6 +1452,28 @@ paths:
       summary: The same without a body
       parameters: *buckets-parameters
       responses: *buckets
+  /v1/top:
+    get:
+      operationId: readTop
+      tags: [Buckets]
+      summary: Name the busiest buckets, streams and subjects that the client manages, and their slow requests
+      parameters: &top-parameters
+        - { name: bucket, in: query, description: Only this bucket., schema: { type: string } }
+        - { name: limit, in: query, description: The rows of each table., schema: { type: integer, minimum: 1, maximum: 50, default: 10 } }
+      responses: &top
+        "200":
+          description: The traffic of all gateways in the last seconds.
+          headers:
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/Top" } } }
+        4XX: { $ref: "#/components/responses/InvalidRequest" }
+        5XX: { $ref: "#/components/responses/Failure" }
+    head:
+      operationId: checkTop
+      tags: [Buckets]
+      summary: The same without a body
+      parameters: *top-parameters
+      responses: *top
   /{bucket}/__ds/subscriptions:
     parameters:
       - $ref: "#/components/parameters/bucket"
@@ -1869,6 +1948,11 @@ components:
       description: For an `EventSource`, which sends no headers.
 
   parameters:
+    usage:
+      name: usage
+      in: query
+      description: Adds what a bucket uses. Needs `read` or `manage` on all of it.
+      schema: { type: boolean }
     heartbeat:
       name: heartbeat
       in: query
@@ -2175,6 +2259,66 @@ components:
         max_requests_per_second: { type: integer }
         max_bytes_per_second: { type: integer }
         max_readers: { type: integer }
+        usage: { $ref: "#/components/schemas/Usage" }
+    Usage:
+      type: object
+      required: [streams, bytes, requests, received_bytes, sent_bytes]
+      properties:
+        streams: { type: integer }
+        bytes: { type: integer, description: Stored bytes as the quota counts them. }
+        requests: { type: integer }
+        received_bytes: { type: integer }
+        sent_bytes: { type: integer }
+        traffic_since: { type: string, format: date-time, description: When those three totals began. }
+    Load:
+      type: object
+      required: [requests_per_second, received_bytes_per_second, sent_bytes_per_second, readers]
+      properties:
+        bucket: { type: string, description: Absent in the total. }
+        name: { type: string, description: Of a stream or a subject. }
+        requests_per_second: { type: number }
+        received_bytes_per_second: { type: integer }
+        sent_bytes_per_second: { type: integer }
+        readers: { type: integer, description: Open event streams. }
+    Top:
+      type: object
+      required: [total, buckets, streams, subjects, slow]
+      properties:
+        total: { $ref: "#/components/schemas/Load" }
+        buckets: &loads { type: array, items: { $ref: "#/components/schemas/Load" } }
+        streams: *loads
+        subjects: *loads
+        slow:
+          type: array
+          items:
+            type: object
+            required: [time, bucket, operation, received_bytes, sent_bytes, took_ms, phases_ms]
+            properties:
+              time: { type: string, format: date-time }
+              bucket: { type: string }
+              stream: { type: string }
+              operation: { type: string }
+              status: { type: integer, description: Absent if the client left before the response. }
+              received_bytes: { type: integer }
+              sent_bytes: { type: integer }
+              took_ms: { type: integer }
+              phases_ms: { type: object, additionalProperties: { type: integer } }
+              request_id: { type: string }
+    RetentionPreview:
+      type: object
+      required: [streams]
+      properties:
+        streams:
+          type: array
+          items:
+            type: object
+            required: [name, stricter, expires, removed_bytes]
+            properties:
+              name: { type: string }
+              stricter: { type: boolean, description: Whether the change needs `confirm`. }
+              expires: { type: boolean, description: Whether the stream would expire within a minute. }
+              removed_bytes: { type: integer }
+        next: { type: string }
     BucketList:
       type: object
       required: [buckets]
@@ -2196,6 +2340,7 @@ components:
               max_requests_per_second: { type: integer }
               max_bytes_per_second: { type: integer }
               max_readers: { type: integer }
+              usage: { $ref: "#/components/schemas/Usage" }
               access:
                 type: array
                 description: What the client may do. Each entry has either `prefix` or `stream`.
@@ -2456,6 +2601,14 @@ components:
         leases: { enum: [stream], description: Each stream has a lease of its own. }
         leased_streams: { type: integer, description: How many have one now. }
         from: { enum: [start] }
+        backlog:
+          type: object
+          description: Absent in lists, and with the parameter `stream`.
+          required: [streams, age_seconds]
+          properties:
+            streams: { type: integer, description: "Pending streams, also leased and paused ones." }
+            age_seconds: { type: integer, description: Of the oldest unhandled event. }
+            is_estimate: { type: boolean }
         has_backlog: { type: boolean, description: More streams may have work than are listed. }
         omits_idle: { type: boolean, description: The list leaves out open streams without work. }
         retrying_streams: { type: integer, description: Streams whose next message has failed. }
