@@ -3,9 +3,10 @@
 `Ursula` is for threads, `AsyncUrsula` for asyncio. Both have the same methods.
 """
 
-from .admin.buckets import BucketOptions, BucketSettings
+from .admin.buckets import BucketOptions, BucketSettings, BucketUsage
 from .admin.deletion import DeletedStream, Erasure, SelectedStream
-from .admin.subscriptions import DeadLetters, LinkedStream, SubscriptionInfo, SubscriptionOptions
+from .admin.retention import ChangedStream, RetentionChange
+from .admin.subscriptions import Backlog, DeadLetters, LinkedStream, SubscriptionInfo, SubscriptionOptions
 from .aio import AsyncState, AsyncStream, AsyncSubscription, AsyncUrsula, AsyncWriter
 from .read.descriptions import Folded, SnapshotInfo, StreamDetails, StreamInfo
 from .read.events import Event, Position
@@ -41,9 +42,12 @@ __all__ = [
     "AsyncWorkEvent",
     "AsyncWriter",
     "Attributes",
+    "Backlog",
     "BucketOptions",
     "BucketSettings",
+    "BucketUsage",
     "Change",
+    "ChangedStream",
     "ClosedError",
     "ConflictError",
     "DeadLetters",
@@ -58,6 +62,7 @@ __all__ = [
     "LinkedStream",
     "NotFoundError",
     "Position",
+    "RetentionChange",
     "Retry",
     "SelectedStream",
     "SnapshotInfo",

@@ -12,9 +12,10 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, overload
 from urllib.parse import quote
 
-from .admin import buckets, deletion, subscriptions
-from .admin.buckets import Ack, BucketOptions, BucketSettings, bucket_headers
+from .admin import buckets, deletion, retention, subscriptions
+from .admin.buckets import Ack, BucketOptions, BucketSettings, BucketUsage, bucket_headers
 from .admin.deletion import DeletedStream, EraseConditions, Erasure, SelectedStream
+from .admin.retention import ChangedStream, RetentionChange
 from .admin.subscriptions import WAKE_STREAM, Start, SubscriptionInfo, SubscriptionOptions
 from .aio_state import AsyncState
 from .aio_stream import AsyncStream, AsyncWriter, Shared, checked_limit, flatten
@@ -180,6 +181,26 @@ class AsyncUrsula:
     async def delete_bucket(self, name: str | None = None) -> None:
         """Deletes an empty bucket, by default that of the client."""
         await self._session.delete(self._bucket_path(name))
+
+    async def bucket_usage(self, name: str | None = None) -> BucketUsage:
+        """What a bucket stores, and the totals of its traffic; by default those of the client's bucket."""
+        return buckets.bucket_usage(await self._session.ask("GET", f"{self._bucket_path(name)}?usage=true"))
+
+    # Retention
+
+    async def change_retention(self, stream: str | None = None, **change: Unpack[RetentionChange]) -> int:
+        """Changes the limits of one existing stream, of those with a `prefix`, or of `all`. Returns how many it has changed.
+
+        Stricter limits need `confirm`. Many streams take several requests. After a failure, a repeated call changes the rest.
+        """
+        target = retention.target_of(self._bucket_path(), stream, change)
+        await self._wait_for_appends(stream, change.get("prefix") or "")
+
+        return await retention.change_all(self._session, target)
+
+    def preview_retention(self, stream: str | None = None, **change: Unpack[RetentionChange]) -> AsyncGenerator[ChangedStream, None]:
+        """The streams that `change_retention` would alter now, with what they would lose. Needs the same permission."""
+        return flatten(retention.preview(self._session, retention.target_of(self._bucket_path(), stream, change)))
 
     # Undelete and erase
 

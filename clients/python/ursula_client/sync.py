@@ -8,9 +8,10 @@ from datetime import datetime
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, overload
 
-from .admin import deletion
-from .admin.buckets import Ack, BucketOptions, BucketSettings
+from .admin import deletion, retention
+from .admin.buckets import Ack, BucketOptions, BucketSettings, BucketUsage
 from .admin.deletion import DeletedStream, EraseConditions, Erasure, SelectedStream
+from .admin.retention import ChangedStream, RetentionChange
 from .admin.subscriptions import WAKE_STREAM, Start, SubscriptionInfo, SubscriptionOptions
 from .aio import AsyncSubscription, AsyncUrsula
 from .read.descriptions import StreamDetails
@@ -170,6 +171,24 @@ class Ursula:
     def delete_bucket(self, name: str | None = None) -> None:
         """Deletes an empty bucket, by default that of the client."""
         portal.call(self._client.delete_bucket(name))
+
+    def bucket_usage(self, name: str | None = None) -> BucketUsage:
+        """What a bucket stores, and the totals of its traffic; by default those of the client's bucket."""
+        return portal.call(self._client.bucket_usage(name))
+
+    # Retention
+
+    def change_retention(self, stream: str | None = None, **change: Unpack[RetentionChange]) -> int:
+        """Changes the limits of one existing stream, of those with a `prefix`, or of `all`. Returns how many it has changed.
+
+        Stricter limits need `confirm`. Many streams take several requests. After a failure, a repeated call changes the rest.
+        """
+        return portal.call(self._client.change_retention(stream, **change))
+
+    def preview_retention(self, stream: str | None = None, **change: Unpack[RetentionChange]) -> Generator[ChangedStream, None, None]:
+        """The streams that `change_retention` would alter now, with what they would lose. Needs the same permission."""
+        target = retention.target_of(self._client._bucket_path(), stream, change)
+        return portal.iterate(retention.preview(self._client._session, target))
 
     # Undelete and erase
 

@@ -1,9 +1,11 @@
 // The client for one bucket of a server.
 
-import { bucketSettings, configureBucket } from "./admin/buckets.js"
-import type { BucketOptions, BucketSettings } from "./admin/buckets.js"
+import { bucketSettings, bucketUsage, configureBucket } from "./admin/buckets.js"
+import type { BucketOptions, BucketSettings, BucketUsage } from "./admin/buckets.js"
 import { erase, erasure, listDeleted, preview, selectorOf, undelete, waitForErasure } from "./admin/deletion.js"
 import type { DeletedStream, EraseOptions, Erasure, SelectedStream, UndeleteOptions } from "./admin/deletion.js"
+import { changeRetention, previewRetention } from "./admin/retention.js"
+import type { ChangedStream, RetentionChange } from "./admin/retention.js"
 import { Content, Events } from "./read/iterable.js"
 import { followMany, list } from "./read/many.js"
 import type { FollowManyOptions, StreamEvent, StreamMessage } from "./read/many.js"
@@ -78,6 +80,21 @@ export class Ursula {
   async deleteBucket(): Promise<void> {
     // An earlier attempt may have deleted it.
     await this.#http.remove("", { isBucket: true }).catch(ignoring("bucket_not_found"))
+  }
+
+  /** What the bucket stores, and the totals of its traffic. */
+  bucketUsage(): Promise<BucketUsage> {
+    return bucketUsage(this.#http)
+  }
+
+  /** Changes the limits of existing streams. Resolves with their number. Stricter limits need `confirm`. */
+  changeRetention(change: RetentionChange): Promise<number> {
+    return changeRetention(this.#http, change)
+  }
+
+  /** The streams that `changeRetention` would alter now: an array if you await it, or one after the other. Changes nothing. */
+  previewRetention(change: RetentionChange): Content<ChangedStream> {
+    return new Content(change.signal, (signal) => previewRetention(this.#http, change, signal))
   }
 
   /** The deleted streams that the bucket keeps and whose names begin with `prefix`: an array if you await it, or one after the other. */

@@ -1,8 +1,10 @@
 // What programs import from `ursula-client`.
 
-export type { BucketOptions, BucketSettings } from "./admin/buckets.js"
+export type { BucketOptions, BucketSettings, BucketUsage } from "./admin/buckets.js"
 export type { DeletedStream, EraseOptions, Erasure, SelectedStream, UndeleteOptions } from "./admin/deletion.js"
+export type { ChangedStream, RetentionChange } from "./admin/retention.js"
 export type {
+  Backlog,
   DeadLetters,
   PendingStream,
   SubscriptionChanges,

@@ -16,7 +16,7 @@ import { Server, clientOf, freshName } from "./lib/processes.js"
 const folder = fileURLToPath(new URL("..", import.meta.url))
 
 /** Erasures, timers and workers are reached through methods of the client, so no bundler can leave them out. */
-const MAIN_BYTES_MAX = 43_999
+const MAIN_BYTES_MAX = 44_499
 const BUNDLE_BYTES_MAX = 12_000
 /** Alone, with the readers that it shares with the main entry; and what it adds to a program that has these. */
 const FIND_BYTES_MAX = 14_000

@@ -1,14 +1,16 @@
-"""The settings of buckets: as options, as the headers of a request, and as the server describes them. Pure."""
+"""The settings of buckets, as options, as headers and as the server describes them, and their usage. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Literal, TypedDict
 
 from ..read.descriptions import number
 from ..transport.errors import parsing
 from ..transport.retries import Answer
+from ..transport.times import from_text
 from ..write.settings import header_text
 
 Ack = Literal["quorum", "offloaded"]
@@ -47,6 +49,19 @@ class BucketSettings:
     """The `ttl` of new streams that name no lifetime, except forks."""
 
 
+@dataclass(slots=True)
+class BucketUsage:
+    """What a bucket uses. Streams and bytes are exact, and count as for its quotas. The traffic is some seconds behind."""
+
+    streams: int
+    bytes: int
+    requests: int
+    received_bytes: int
+    sent_bytes: int
+    traffic_since: datetime | None
+    """When those three totals began; None before the first request."""
+
+
 def bucket_headers(options: Mapping[str, Any]) -> dict[str, str]:
     for name in options.keys() - BucketOptions.__annotations__.keys():
         raise TypeError(f"{name!r} is not a setting of a bucket that can be changed: those are {', '.join(BucketOptions.__annotations__)}")
@@ -68,3 +83,10 @@ def bucket_settings(answer: Answer) -> BucketSettings:
             number(headers, "bucket-keep-deleted"),
             number(headers, "bucket-default-ttl"),
         )
+
+
+def bucket_usage(answer: Answer) -> BucketUsage:
+    with parsing("usage of the bucket"):
+        usage = answer.json()["usage"]
+        traffic = usage["requests"], usage["received_bytes"], usage["sent_bytes"]
+        return BucketUsage(usage["streams"], usage["bytes"], *traffic, from_text(usage.get("traffic_since")))

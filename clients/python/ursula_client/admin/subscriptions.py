@@ -77,6 +77,17 @@ class DeadLetters:
 
 
 @dataclass(slots=True)
+class Backlog:
+    """The streams of a subscription that have unhandled events, whether they wait, are leased or pause after a failure."""
+
+    streams: int
+    age: float
+    """The age of the oldest unhandled event, in seconds."""
+    is_estimate: bool
+    """Whether only a sample of the streams was counted."""
+
+
+@dataclass(slots=True)
 class SubscriptionInfo:
     """What the server knows about a subscription. The settings are those of `create`."""
 
@@ -108,6 +119,7 @@ class SubscriptionInfo:
     """None if the gateway has not counted them."""
     missed: int = 0
     """How often work has expired or was trimmed before it was handled."""
+    backlog: Backlog | None = None
 
 
 def fields_of(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -282,7 +294,12 @@ def info_of(answer: Answer) -> SubscriptionInfo:
             retry_reason=described.get("retry_reason"),
             dead_letters=dead_letters_of(described["dead_letters"]) if "dead_letters" in described else None,
             missed=described.get("missed", {}).get("count", 0),
+            backlog=backlog_of(described["backlog"]) if "backlog" in described else None,
         )
+
+
+def backlog_of(described: Mapping[str, Any]) -> Backlog:
+    return Backlog(described["streams"], described["age_seconds"], described.get("is_estimate", False))
 
 
 def dead_letters_of(counted: Mapping[str, Any]) -> DeadLetters:

@@ -1,4 +1,4 @@
-// Reads and changes the settings of a bucket.
+// Reads and changes the settings of a bucket, and reads its usage.
 
 import { defined } from "../transport/content.js"
 import { malformed } from "../transport/errors.js"
@@ -32,6 +32,17 @@ export interface BucketSettings extends Partial<Record<keyof typeof BUCKET_NUMBE
   public: boolean
 }
 
+/** What a bucket uses. Streams and bytes are exact, and count as for its quotas. The traffic is some seconds behind. */
+export interface BucketUsage {
+  streams: number
+  bytes: number
+  requests: number
+  receivedBytes: number
+  sentBytes: number
+  /** When those three totals began; `undefined` before the first request. */
+  trafficSince: Date | undefined
+}
+
 /** The settings of a bucket that are numbers, with their names in JSON. Those of the headers follow from them. */
 const BUCKET_NUMBERS = {
   keepDeletedSeconds: "keep_deleted",
@@ -45,6 +56,15 @@ const BUCKET_NUMBERS = {
 
 export async function bucketSettings(http: Http): Promise<BucketSettings> {
   return settingsIn(await http.send("", { isBucket: true }))
+}
+
+export async function bucketUsage(http: Http): Promise<BucketUsage> {
+  const { body } = await http.send("?usage=true", { isBucket: true })
+  const { usage } = parseObject(body)
+  if (!usage) throw malformed("no usage of a bucket")
+
+  const { streams, bytes, requests, received_bytes: receivedBytes, sent_bytes: sentBytes, traffic_since: since } = usage
+  return { streams, bytes, requests, receivedBytes, sentBytes, trafficSince: since && new Date(since) }
 }
 
 export async function configureBucket(http: Http, method: "PUT" | "PATCH", options: BucketOptions): Promise<BucketSettings> {

@@ -62,6 +62,7 @@ export interface SubscriptionInfo {
   /** Streams with work. With `hasBacklog` there may be more. */
   pending: PendingStream[]
   hasBacklog: boolean
+  backlog?: Backlog | undefined
   /** The number of streams whose next message has failed. */
   retryingStreams: number
   /** The number of dead letters that wait to be handled again. */
@@ -70,6 +71,15 @@ export interface SubscriptionInfo {
   retryReason?: string | undefined
   /** Absent if the gateway has not counted them. */
   deadLetters?: DeadLetters | undefined
+}
+
+/** The streams of a subscription that have unhandled messages, whether they wait, are leased or pause after a failure. */
+export interface Backlog {
+  streams: number
+  /** The age of the oldest unhandled message. */
+  ageSeconds: number
+  /** Whether only a sample of the streams was counted. */
+  isEstimate: boolean
 }
 
 /** The dead letters of a subscription that were not replayed. */
@@ -154,7 +164,7 @@ export function infoOf(json: any): SubscriptionInfo {
     retryAt: link.retry_at === undefined ? undefined : new Date(link.retry_at),
     reason: link.reason,
   })
-  const dead = json.dead_letters
+  const { dead_letters: dead, backlog } = json
 
   return {
     id: json.id,
@@ -173,6 +183,7 @@ export function infoOf(json: any): SubscriptionInfo {
     missed: json.missed?.count ?? 0,
     pending: (json.streams ?? []).map(pendingOf),
     hasBacklog: json.has_backlog ?? false,
+    backlog: backlog && { streams: backlog.streams, ageSeconds: backlog.age_seconds, isEstimate: backlog.is_estimate ?? false },
     retryingStreams: json.retrying_streams ?? 0,
     replaying: json.replaying ?? 0,
     retryReason: json.retry_reason,
