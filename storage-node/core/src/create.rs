@@ -113,10 +113,14 @@ fn same_configuration(stream: &Stream, create: &Create, default_ttl: Option<u64>
     let same_lifetime = is_fork && create.lifetime == Lifetime::Forever
         || stream.has_lifetime(&create.lifetime)
         || default_ttl.is_some_and(|seconds| stream.has_lifetime(&Lifetime::Ttl(seconds)));
-    let same_retention = is_fork && create.retention == Retention::default() || stream.retention() == create.retention;
-    // A program that creates its streams at each start must go on when an operator has changed these.
-    let same_limits = same_lifetime && same_retention || stream.has_changed_retention();
-    same_fork && same_type && same_limits && stream.closed == create.closed
+
+    // A program that creates its streams at each start must go on when an operator has changed their limits.
+    let is_changed = stream.has_changed_retention();
+    let Retention { max_age, max_bytes, .. } = if is_changed { stream.retention() } else { create.retention };
+    let wanted = Retention { max_age, max_bytes, ..create.retention };
+    let same_retention = is_fork && create.retention == Retention::default() || stream.retention() == wanted;
+
+    same_fork && same_type && (same_lifetime || is_changed) && same_retention && stream.closed == create.closed
 }
 
 fn start_fork(state: &mut State, create: Create, caller: Caller, effects: &mut Vec<Effect>) -> Answer {

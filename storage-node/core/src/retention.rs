@@ -57,7 +57,9 @@ fn apply(stream: &mut Stream, ChangeRetention { change, boundaries, .. }: &Chang
 
     if let Lifetime::Ttl(seconds) = change.lifetime {
         let earliest_use = (now.0 + GRACE_MS).saturating_sub(seconds * 1000).min(now.0);
-        stream.touched = stream.touched.max(Millis(earliest_use));
+        // Only a stream with a time to live records its reads. Any other may have been read just now.
+        let knows_last_use = matches!(stream.lifetime(), Lifetime::Ttl(_));
+        stream.touched = stream.touched.max(if knows_last_use { Millis(earliest_use) } else { now });
     }
     if change.lifetime != Lifetime::Forever {
         stream.set_lifetime(change.lifetime.clone());

@@ -28,6 +28,7 @@ fn lifetime(lifetime: Lifetime) -> RetentionChange {
 #[test]
 fn a_new_time_to_live_counts_from_the_last_use_but_leaves_a_minute() {
     let mut world = world_with("a");
+    apply(&mut world, lifetime(Lifetime::Ttl(3000)), &[]);
     world.pass(1000.0);
     assert!(!apply(&mut world, lifetime(Lifetime::Ttl(2000)), &[]).expires);
 
@@ -39,6 +40,18 @@ fn a_new_time_to_live_counts_from_the_last_use_but_leaves_a_minute() {
     world.pass(1.0);
     world.apply(home(&key("a")), Op::Expire, None);
     assert_eq!(world.state(home(&key("a"))).stats().streams, 0);
+}
+
+#[test]
+fn a_first_time_to_live_counts_from_now_because_reads_were_not_recorded() {
+    let mut world = world_with("a");
+    world.pass(1000.0);
+    assert!(!apply(&mut world, lifetime(Lifetime::Ttl(500)), &[]).expires);
+
+    world.pass(499.0);
+    assert!(world.info("a").is_ok());
+    world.pass(1.0);
+    assert!(world.info("a").is_err());
 }
 
 #[test]
@@ -66,6 +79,9 @@ fn the_creation_of_a_program_still_matches() {
     assert_eq!(world.run(Create { retention, ..create("a") }), created(false, 0));
     assert_eq!(world.info("a").unwrap().retention.max_age, Some(30));
     assert!(matches!(world.run(Create { closed: true, ..create("a") }), Err(Error::StreamExists { .. })));
+
+    let retention = Retention { snapshot: true, ..retention };
+    assert!(matches!(world.run(Create { retention, ..create("a") }), Err(Error::StreamExists { .. })));
 }
 
 #[test]
