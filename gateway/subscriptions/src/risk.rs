@@ -82,7 +82,8 @@ impl State {
             tail.found.is_some() && tail.has_bytes() && cursor.is_none_or(|cursor| cursor.since.is_some());
         let is_older = cursor.is_none() && self.may_have_older_gap(name, tail);
         if position == tail.start && (is_searched || is_older) {
-            return position.max(tail.earliest);
+            let known = tail.earliest_before_retention.filter(|_| !is_searched);
+            return position.max(known.unwrap_or(tail.earliest));
         }
 
         position.max(cursor.map_or(position, |cursor| Offset(cursor.offset().0 + cursor.counted)))

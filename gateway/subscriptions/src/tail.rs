@@ -32,6 +32,8 @@ pub struct Tail {
     pub expiry: Option<Expiry>,
     /// Whether the server trims it, and not only its clients.
     pub has_retention: bool,
+    /// Where it began when it got its retention, if this gateway has seen that.
+    pub earliest_before_retention: Option<Offset>,
 }
 
 /// The end of the lifetime of a stream.
@@ -90,6 +92,14 @@ impl Tail {
         }
     }
 
+    /// Keeps what only an earlier description of the same stream tells.
+    pub(crate) fn after(self, before: &Tail) -> Tail {
+        let has_new_retention = self.has_retention && !before.has_retention;
+        let earliest = has_new_retention.then_some(before.earliest).or(before.earliest_before_retention);
+
+        Tail { found: self.found.or(before.found), earliest_before_retention: earliest, ..self }
+    }
+
     /// Adds the offset that a search by time has returned together with this description of the stream.
     ///
     /// A search also returns inherited records, and does not say whether wanted records were trimmed. So unless it has
@@ -131,6 +141,7 @@ impl From<&StreamInfo> for Tail {
             lineage: info.lineage.clone(),
             expiry,
             has_retention: has_limit || is_folded,
+            earliest_before_retention: None,
         }
     }
 }

@@ -129,7 +129,7 @@ impl Tails {
     /// Enters a stream that is new or has changed.
     pub fn insert(&mut self, name: Arc<str>, tail: Tail) {
         let entry = match self.take(&name).filter(|before| before.tail.id == tail.id) {
-            Some(before) => Entry { tail: Tail { found: tail.found.or(before.tail.found), ..tail }, ..before },
+            Some(before) => Entry { tail: tail.after(&before.tail), ..before },
             None => Entry::new(tail),
         };
         self.gone.remove(&name);

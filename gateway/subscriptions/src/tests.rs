@@ -69,6 +69,7 @@ fn tail(at: u64) -> Tail {
         former: Box::default(),
         expiry: None,
         has_retention: false,
+        earliest_before_retention: None,
         lineage: Lineage::default(),
     }
 }

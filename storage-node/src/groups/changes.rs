@@ -78,6 +78,7 @@ pub(crate) struct StreamChanges {
     pub(crate) stream: StreamId,
     pub(crate) created: Option<ClientOffset>,
     pub(crate) has_new_attributes: bool,
+    pub(crate) has_new_limits: bool,
     pub(crate) trimmed: Option<ClientOffset>,
     /// Where the first record begins.
     pub(crate) start: Offset,
@@ -309,8 +310,7 @@ fn add(
         }
         What::Event(StreamEvent::Created(at)) => run.created = Some(at),
         What::Event(StreamEvent::Attributes) => run.has_new_attributes = true,
-        // Gateways look at the stream again, and tell readers nothing.
-        What::Event(StreamEvent::Retention) => {}
+        What::Event(StreamEvent::Retention) => run.has_new_limits = true,
         What::Event(StreamEvent::Trimmed(to)) => run.trimmed = Some(to),
         What::Event(StreamEvent::Closed(at)) => run.closed = Some(at),
         What::Event(StreamEvent::Deleted(at)) => run.deleted = Some(at),
@@ -344,6 +344,7 @@ impl StreamChanges {
             stream,
             created: None,
             has_new_attributes: false,
+            has_new_limits: false,
             trimmed: None,
             start: Offset::ZERO,
             records: Vec::new(),

@@ -103,6 +103,26 @@ fn a_new_lifetime_spares_connected_readers_and_dead_letters_and_counts_missed_wo
 }
 
 #[test]
+#[ignore = "slow"]
+fn work_that_waited_before_a_change_counts_as_missed() {
+    let server = Server::dev();
+    let mail = "/default/__ds/subscriptions/mail";
+    let config = json!({ "type": "pull-wake", "pattern": "jobs/*", "wake_stream": "wakes", "from": "start" });
+    for stream in ["wakes", "jobs/expired", "jobs/trimmed"] {
+        fill(&server, stream);
+    }
+    server.request("PUT", mail, &[JSON], config.to_string()).json();
+
+    let described = || server.request("GET", mail, &[], "").json();
+    eventually("the end of all reviews", || (described()["backlog"]["age_seconds"].as_u64() > Some(3)).then_some(()));
+
+    ask(&server, "POST", "stream=jobs/expired&ttl=5&confirm=true").json();
+    eventually("the expiry", || (described()["missed"]["count"] == 1).then_some(()));
+    ask(&server, "POST", "stream=jobs/trimmed&max-bytes=4&confirm=true").json();
+    eventually("the trim", || (described()["missed"]["count"] == 2).then_some(()));
+}
+
+#[test]
 fn unclear_requests_change_nothing() {
     let server = Server::dev();
     fill(&server, "runs/1");
@@ -122,6 +142,8 @@ fn unclear_requests_change_nothing() {
     ] {
         assert!(ask(&server, "POST", &format!("{query}&confirm=true")).has_code("invalid_query"), "{query}");
     }
+    let with_body = server.request("POST", "/default/__ds/retention?all=true&ttl=1&confirm=true", &[], "dry_run");
+    assert!(with_body.has_code("invalid_header"));
     assert!(ask(&server, "POST", "stream=missing&ttl=1").has_code("stream_not_found"));
     assert!(server.request("POST", "/missing/__ds/retention?all=true&ttl=1", &[], "").has_code("bucket_not_found"));
     assert_eq!(header(&server, "runs/1", "stream-ttl"), None);

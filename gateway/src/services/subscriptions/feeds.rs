@@ -120,6 +120,6 @@ impl FeedConsumer for GroupFeed {
 
 /// A close or new attributes neither make work nor remove it.
 fn is_relevant(change: &v1::StreamChange) -> bool {
-    let has_shrunk = change.trimmed.is_some() || change.deleted.is_some();
-    change.created.is_some() || !change.records.is_empty() || has_shrunk || is_internal(&change.name)
+    let may_shrink = change.trimmed.is_some() || change.deleted.is_some() || change.has_new_limits;
+    change.created.is_some() || !change.records.is_empty() || may_shrink || is_internal(&change.name)
 }

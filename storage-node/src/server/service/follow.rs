@@ -147,7 +147,7 @@ fn messages(page: ChangesPage) -> VecDeque<v1::FollowEvent> {
 
 fn change(changes: StreamChanges, content: Content) -> v1::StreamChange {
     let lineage = content.lineage.unwrap_or_else(|| changes.lineage_of_events());
-    let StreamChanges { key, created, trimmed, start, records, closed, deleted, .. } = changes;
+    let StreamChanges { key, created, trimmed, start, records, closed, deleted, has_new_limits, .. } = changes;
     let records = records.into_iter().map(|(end, time)| v1::Record { end: end.0, time_ms: time.0 }).collect();
 
     v1::StreamChange {
@@ -163,6 +163,7 @@ fn change(changes: StreamChanges, content: Content) -> v1::StreamChange {
         deleted: deleted.map(|offset| offset.at.0),
         lineage: Some(lineage.into()),
         is_damaged: content.is_damaged,
+        has_new_limits,
         attributes: content.attributes.map(|attributes| attributes.as_str().to_owned()),
     }
 }
