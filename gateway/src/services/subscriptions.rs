@@ -345,7 +345,7 @@ impl Subscriptions {
         let mut view = self.view(key, &known.state, listed).await?;
         if let Some(backlog) = backlog {
             let measured = Box::pin(self.backlogs.measure(key, &known.state, backlog)).await?;
-            view.backlog = Some(measured.at(self.store.now()));
+            view.backlog = measured.map(|measured| measured.at(self.store.now()));
         }
         view.dead_letters = self.letter_counts.count(&self.cluster, key, &known.state).await;
         Ok(view)

@@ -55,7 +55,8 @@ impl State {
 
         // Not all stalled streams are in memory.
         let is_counted = |name: &str| !self.stalls.streams.contains(name) && (!needs_search || self.has_name(name));
-        let streams = self.stalls.streams.len() + pending().filter(|(name, _)| is_counted(name)).count();
+        let deleted = tails.gone().iter().filter(|name| self.stalls.streams.contains(name)).count();
+        let streams = self.stalls.streams.len() - deleted + pending().filter(|(name, _)| is_counted(name)).count();
 
         let mut oldest = Vec::from_iter(pending().map(|(name, tail)| (tails.waiting_since(name, tail), name, tail)));
         oldest.sort_by_key(|(since, ..)| *since);

@@ -61,6 +61,25 @@ fn counts_work_until_it_is_acknowledged() {
 }
 
 #[test]
+fn a_deleted_stream_leaves_the_backlog_during_its_pause() {
+    let server = subscribed();
+    create_jobs(&server, 0..2);
+
+    let claim = eventually("a lease", || {
+        let response = server.request("POST", &format!("{MAIL}/claim"), &[JSON], r#"{"worker":"w"}"#);
+        (response.status == 200).then(|| response.json())
+    });
+    let failed = json!([{ "stream": "jobs/0", "retry_after_ms": 600_000 }]);
+    let body = json!({ "wake_id": claim["wake_id"], "generation": claim["generation"], "acks": [], "failed": failed, "done": true });
+    let token = format!("Bearer {}", claim["token"].as_str().expect("a token"));
+    server.request("POST", &format!("{MAIL}/ack"), &[JSON, ("Authorization", &token)], body.to_string()).json();
+    assert_eq!(backlog(&server)["streams"], 2);
+
+    server.request("DELETE", "/default/jobs/0", &[], "");
+    eventually("the smaller backlog", || (backlog(&server)["streams"] == 1).then_some(()));
+}
+
+#[test]
 #[ignore = "slow"]
 fn estimates_more_streams_than_a_gateway_has_in_memory() {
     let server = subscribed();

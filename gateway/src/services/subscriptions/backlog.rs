@@ -4,13 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Shared, join_all};
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 use ursula_common::metrics::Registry;
+use ursula_common::task::spawn;
 use ursula_common::verb::Sieve;
-use ursula_common::{BucketName, Error, Millis, Offset, Selection, StreamKey};
+use ursula_common::{BucketName, Error, GroupId, Millis, Offset, Selection, StreamKey};
 use ursula_subscriptions::{Backlog, KnownBacklog, OldWork, State, Tail};
 
 use super::lister::record_at;
@@ -21,7 +23,10 @@ use crate::metrics::transient::{BacklogSeries, OTHERS};
 
 /// No further group is searched once the sample has this size. The standard error is then below 1 %.
 const SAMPLE_STREAMS: u64 = 10_000;
-const SEARCH_TIME_MAX: Duration = Duration::from_secs(5);
+/// Nor after this time.
+const SAMPLE_TIME: Duration = Duration::from_secs(2);
+/// How long a caller waits for a search, which goes on without it.
+const SEARCH_PATIENCE: Duration = Duration::from_secs(5);
 /// The result of a search is used for this multiple of the time that it has taken.
 const REUSE_FACTOR: u32 = 4;
 /// The subscriptions whose last searches are kept.
@@ -44,10 +49,29 @@ pub(super) struct Measured {
 
 pub(super) struct Backlogs {
     cluster: Cluster,
-    /// Each with the time until which it is used.
-    searches: Cache<SubscriptionKey, (Measured, Instant)>,
+    searches: Cache<SubscriptionKey, Search>,
     /// Those of all subscriptions, while this gateway wakes workers.
     published: Mutex<BTreeMap<SubscriptionKey, Measured>>,
+}
+
+/// The latest search for the backlog of a subscription.
+#[derive(Clone)]
+struct Search {
+    /// With the time until which it is used.
+    result: Shared<BoxFuture<'static, Result<(Measured, Instant), Error>>>,
+    /// That of the search before.
+    earlier: Option<Measured>,
+}
+
+impl Search {
+    fn is_outdated(&self) -> bool {
+        self.result.peek().is_some_and(|result| !result.as_ref().is_ok_and(|(_, until)| Instant::now() < *until))
+    }
+
+    fn latest(&self) -> Option<Measured> {
+        let found = self.result.peek().and_then(|result| result.as_ref().ok());
+        found.map(|(measured, _)| *measured).or(self.earlier)
+    }
 }
 
 impl Measured {
@@ -67,32 +91,33 @@ impl Backlogs {
         Backlogs { cluster, searches: Cache::new(SEARCHES_MAX), published: Mutex::default() }
     }
 
-    /// Completes what the tails tell.
+    /// Completes what the tails tell. `None` while the first search of a large backlog takes long.
     pub(super) async fn measure(
         &self,
         key: &SubscriptionKey,
         state: &State,
         known: KnownBacklog,
-    ) -> Result<Measured, Error> {
+    ) -> Result<Option<Measured>, Error> {
         let times = join_all(known.oldest.iter().map(|work| self.time_of(&key.bucket, work))).await;
         let mut here = Measured::default();
         here.add(known.streams, times.into_iter().min());
         if !known.needs_search {
-            return Ok(here);
+            return Ok(Some(here));
         }
 
-        self.searches.remove_if(key, |(_, until)| *until <= Instant::now());
+        let outdated = self.searches.remove_if(key, Search::is_outdated);
         let mut is_reused = true;
-        let search = async {
+        let search = self.searches.get_or_insert_with(key, || {
             is_reused = false;
-            let began = Instant::now();
-            let mut all = self.search(&key.bucket, state).await?;
+            let result = search(self.cluster.clone(), key.bucket.clone(), state.clone(), here).boxed().shared();
+            spawn(result.clone().map(drop));
+            Ok::<_, Error>(Search { result, earlier: outdated.and_then(|(_, search)| search.latest()) })
+        })?;
 
-            all.add(here.streams, here.oldest);
-            Ok::<_, Error>((all, Instant::now() + REUSE_FACTOR * began.elapsed()))
-        };
-        let (all, _) = self.searches.get_or_insert_async(key, search).await?;
-        Ok(Measured { is_reused, ..all })
+        Ok(match timeout(SEARCH_PATIENCE, search.result).await {
+            Ok(result) => Some(Measured { is_reused, ..result?.0 }),
+            Err(_) => search.earlier.map(|earlier| Measured { is_reused: true, is_estimate: true, ..earlier }),
+        })
     }
 
     /// Sets the backlog that the metrics have, or removes it.
@@ -136,50 +161,51 @@ impl Backlogs {
         };
         timeout(READ_TIMEOUT, read).await.ok().flatten().unwrap_or(work.not_after)
     }
+}
 
-    /// Counts the streams with work that the state does not name, group by group. If not even one group ends in time, the
-    /// estimate is too low.
-    async fn search(&self, bucket: &BucketName, state: &State) -> Result<Measured, Error> {
-        let groups = self.cluster.data_group_ids().await?;
-        let deadline = Instant::now() + SEARCH_TIME_MAX;
-        let mut sample = Measured::default();
-        let mut searched = 0;
+/// Adds the streams with work that the state does not name, group by group. Also returns until when the sum is used.
+async fn search(
+    cluster: Cluster,
+    bucket: BucketName,
+    state: State,
+    here: Measured,
+) -> Result<(Measured, Instant), Error> {
+    let began = Instant::now();
+    let groups = cluster.data_group_ids().await?;
+    let mut sample = Measured::default();
+    let mut searched = 0;
 
-        for group in &groups {
-            let search = ChangeSearch::new(*group, state.low_watermark_from(""), Sieve::All);
-            let mut found = Measured::default();
-            let ended = timeout_at(deadline, self.count(bucket, state, search, &mut found)).await.ok().transpose()?;
-
-            if ended.is_some() || searched == 0 {
-                sample.add(found.streams, found.oldest);
-                searched += 1;
-            }
-            sample.is_estimate = ended.is_none() || searched < groups.len();
-            if ended.is_none() || sample.streams >= SAMPLE_STREAMS {
-                break;
-            }
+    for group in &groups {
+        count(&cluster, &bucket, &state, *group, &mut sample).await?;
+        searched += 1;
+        if sample.streams >= SAMPLE_STREAMS || began.elapsed() >= SAMPLE_TIME {
+            break;
         }
-        Ok(Measured { streams: sample.streams * groups.len() as u64 / searched as u64, ..sample })
     }
 
-    async fn count(
-        &self,
-        bucket: &BucketName,
-        state: &State,
-        mut search: ChangeSearch,
-        found: &mut Measured,
-    ) -> Result<(), Error> {
-        let linked = state.linked();
-        let pattern = Selection::new(bucket.clone(), Vec::from_iter(linked.pattern_part()));
+    let mut all = Measured { is_estimate: searched < groups.len(), ..here };
+    all.add(sample.streams * groups.len() as u64 / searched as u64, sample.oldest);
+    Ok((all, Instant::now() + REUSE_FACTOR * began.elapsed()))
+}
 
-        while let Some(page) = search.next_page(&self.cluster, &pattern).await? {
-            for (name, info) in page.iter().filter(|(name, _)| linked.contains(name.as_str())) {
-                let tail = Tail::from(info);
-                if state.has_unlisted_work(name.as_str(), &tail) {
-                    found.add(1, Some(tail.appended));
-                }
+async fn count(
+    cluster: &Cluster,
+    bucket: &BucketName,
+    state: &State,
+    group: GroupId,
+    found: &mut Measured,
+) -> Result<(), Error> {
+    let linked = state.linked();
+    let pattern = Selection::new(bucket.clone(), Vec::from_iter(linked.pattern_part()));
+    let mut search = ChangeSearch::new(group, state.low_watermark_from(""), Sieve::All);
+
+    while let Some(page) = search.next_page(cluster, &pattern).await? {
+        for (name, info) in page.iter().filter(|(name, _)| linked.contains(name.as_str())) {
+            let tail = Tail::from(info);
+            if state.has_unlisted_work(name.as_str(), &tail) {
+                found.add(1, Some(tail.appended));
             }
         }
-        Ok(())
     }
+    Ok(())
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::debug;
-use ursula_common::{Millis, Offset};
+use ursula_common::{Error, Millis, Offset};
 use ursula_subscriptions::{Delivery, Linked, State, StreamLeases, SubscriptionError, Tails};
 
 use super::RequestError;
@@ -133,7 +133,9 @@ pub(super) async fn measure(
     let known = decided.known.clone();
     let Some(backlog) = decided.tails().map(|tails| known.state.known_backlog(tails)) else { return Ok(None) };
     drop(decided);
-    Ok(Some(backlogs.measure(key, &known.state, backlog).await?))
+
+    // A search that takes long is like a failure: the task is repeated.
+    Ok(Some(backlogs.measure(key, &known.state, backlog).await?.ok_or(Error::Overloaded)?))
 }
 
 impl Checked {
