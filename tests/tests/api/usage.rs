@@ -70,6 +70,20 @@ fn all_gateways_add_to_totals_that_survive_restarts() {
 
 #[test]
 #[ignore = "slow"]
+fn an_abandoned_response_counts_only_with_its_beginning() {
+    let server = Server::dev();
+    server.request("PUT", "/default/large", &[], vec![7; 15_000_000]);
+
+    let mut reader = server.connect();
+    reader.send_request("GET", "/default/large", &[], "");
+    reader.try_head(false).expect("a head");
+
+    let sent = eventually("the total", || usage(&server, "default")["sent_bytes"].as_u64().filter(|sent| *sent > 0));
+    assert!(sent < 5_000_000, "{sent}");
+}
+
+#[test]
+#[ignore = "slow"]
 fn top_and_the_metrics_name_the_hot_tenant_of_another_gateway() {
     let asked = Server::tiers();
     let busy = asked.another_gateway();

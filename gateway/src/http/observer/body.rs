@@ -13,8 +13,13 @@ use crate::live::outlet::Outlet;
 use crate::services::traffic::{Account, OpenResponse};
 use crate::timing::Phase;
 
+/// A connection takes the next piece only when it has room. So little is counted that a client which leaves never gets.
+const PIECE_BYTES: usize = 256 << 10;
+
 pub(super) struct ObservedBody {
     body: Body,
+    /// What is left of its last frame.
+    rest: Bytes,
     observer: Arc<Observer>,
     open: Arc<OpenResponse>,
     /// `None` once an event stream has caught up: from then on it mostly waits, and needs no memory for that.
@@ -32,7 +37,7 @@ impl ObservedBody {
         let is_event_stream = observed.is_live && body.size_hint().exact().is_none();
         let open = observer.traffic.open(account, is_event_stream, outlet);
 
-        ObservedBody { body, observer, open, observed: Some(Box::new(observed)) }
+        ObservedBody { body, rest: Bytes::new(), observer, open, observed: Some(Box::new(observed)) }
     }
 
     fn end_timing(&mut self) {
@@ -48,8 +53,8 @@ impl HttpBody for ObservedBody {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let ObservedBody { body, open, observed, .. } = &mut *self;
-        let mut poll = || Pin::new(&mut *body).poll_frame(cx);
+        let ObservedBody { body, rest, open, observed, .. } = &mut *self;
+        let mut poll = || poll_piece(body, rest, cx);
         let polled = match observed {
             Some(observed) => observed.stopwatch.poll(observed.unnamed_phase(), poll),
             None => poll(),
@@ -72,11 +77,11 @@ impl HttpBody for ObservedBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.rest.is_empty() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        self.body.size_hint() + SizeHint::with_exact(self.rest.len() as u64)
     }
 }
 
@@ -85,4 +90,22 @@ impl Drop for ObservedBody {
         self.end_timing();
         self.observer.traffic.close(&self.open);
     }
+}
+
+fn poll_piece(
+    body: &mut Body,
+    rest: &mut Bytes,
+    cx: &mut Context<'_>,
+) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    let first_piece = |rest: &mut Bytes| rest.split_to(rest.len().min(PIECE_BYTES));
+    if !rest.is_empty() {
+        return Poll::Ready(Some(Ok(Frame::data(first_piece(rest)))));
+    }
+
+    Pin::new(body).poll_frame(cx).map_ok(|frame| {
+        frame.map_data(|data| {
+            *rest = data;
+            first_piece(rest)
+        })
+    })
 }
