@@ -6,7 +6,7 @@ mod busiest;
 mod table;
 mod totals;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -31,6 +31,8 @@ use totals::Totals;
 /// The slow requests of a report, and those of one bucket among them.
 const SLOW_MAX: usize = 50;
 const BUCKET_SLOW_MAX: usize = 5;
+/// The cleared buckets that wait for a report.
+const CLEARED_MAX: usize = 1000;
 
 /// The traffic of a gateway.
 pub(crate) struct TrafficMeter {
@@ -39,6 +41,7 @@ pub(crate) struct TrafficMeter {
     responses: Mutex<BTreeMap<u64, Arc<OpenResponse>>>,
     next_response: AtomicU64,
     slow: Mutex<Vec<SlowRequest>>,
+    cleared: Mutex<BTreeSet<String>>,
     busiest: Mutex<Busiest>,
     totals: Totals,
     cluster: Cluster,
@@ -63,6 +66,7 @@ impl TrafficMeter {
             responses: Mutex::default(),
             next_response: AtomicU64::default(),
             slow: Mutex::default(),
+            cleared: Mutex::default(),
             busiest: Mutex::default(),
             totals: Totals::new(metrics.clone()),
             cluster,
@@ -123,6 +127,15 @@ impl TrafficMeter {
         }
     }
 
+    /// Removes the slow requests of a bucket from the tables.
+    pub(crate) fn clear_slow(&self, bucket: &BucketName) {
+        let mut cleared = self.cleared.lock();
+
+        if cleared.len() < CLEARED_MAX {
+            cleared.insert(bucket.to_string());
+        }
+    }
+
     /// Updates the metrics.
     pub(crate) fn report(&self, transient: &Registry) {
         self.busiest.lock().report(transient);
@@ -170,6 +183,7 @@ async fn keep_reporting(meter: Weak<TrafficMeter>) {
     let mut gateway = None;
     let mut since = Instant::now();
     let mut had_traffic = false;
+    let mut cleared_before = BTreeSet::new();
 
     loop {
         tokio::time::sleep_until(since + TRAFFIC_REPORT_INTERVAL).await;
@@ -179,10 +193,16 @@ async fn keep_reporting(meter: Weak<TrafficMeter>) {
         let slow = std::mem::take(&mut *meter.slow.lock());
         since = Instant::now();
 
+        // Two reports name each, because that of another gateway can come between them.
+        let cleared = std::mem::take(&mut *meter.cleared.lock());
+        let cleared_buckets = Vec::from_iter(cleared.union(&cleared_before).cloned());
+        cleared_before = cleared;
+
         // The first empty report ends the last one.
-        let has_traffic = !buckets.is_empty() || !slow.is_empty();
+        let has_traffic = !buckets.is_empty() || !slow.is_empty() || !cleared_buckets.is_empty();
         if has_traffic || had_traffic {
-            let report = TrafficReport { gateway: *gateway.get_or_insert_with(rand::random), buckets, slow };
+            let gateway = *gateway.get_or_insert_with(rand::random);
+            let report = TrafficReport { gateway, buckets, slow, cleared_buckets };
             let _ = timeout(TRAFFIC_REPORT_INTERVAL / 2, meter.cluster.report_traffic(&report)).await;
         }
         had_traffic = has_traffic;

@@ -14,6 +14,7 @@ mod top;
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use tonic::{Request, Response, Status, Streaming};
@@ -29,7 +30,6 @@ use ursula_stream_core::{ChangedQuery, FindQuery, RetentionPreview};
 use crate::cluster::{self, ClusterController};
 use crate::groups::core::{NodeSignals, preview_retention};
 use crate::groups::directory::{Directory, Request as CoreRequest};
-use crate::groups::purge::Purger;
 use crate::groups::reads;
 use crate::groups::replica::Group;
 use crate::metrics::Metrics;
@@ -45,7 +45,7 @@ pub(crate) struct NodeService {
     pub(super) signals: NodeSignals,
     pub(super) metrics: Arc<Metrics>,
     pub(super) traces: Traces,
-    pub(super) purger: Purger,
+    pub(super) erase_deadline: Duration,
     pub(super) traffic: TrafficReports,
     pub(super) accepts_compression: bool,
 }
@@ -235,7 +235,7 @@ impl v1::node_server::Node for NodeService {
         let request = Some(Millis(request.into_inner().request)).filter(|number| *number > Millis(0));
         let purges = self.ask(GroupId::META, async move |meta| reads::purges(&meta, request).await).await?;
 
-        let deadline_ms = u64::try_from(self.purger.deadlines().erase.as_millis()).unwrap_or(u64::MAX);
+        let deadline_ms = u64::try_from(self.erase_deadline.as_millis()).unwrap_or(u64::MAX);
         let (last, done, keeps_versions) = (purges.last.0, purges.done.0, purges.store_keeps_versions);
         Ok(Response::new(v1::DescribePurgesReply { last, done, deadline_ms, keeps_versions }))
     }
@@ -275,7 +275,7 @@ impl v1::node_server::Node for NodeService {
     }
 
     async fn top(&self, request: Request<v1::TopRequest>) -> Result<Response<v1::TopReply>, Status> {
-        Ok(Response::new(self.traffic.top(request.get_ref(), self.purger.stage_began_at())))
+        Ok(Response::new(self.traffic.top(request.get_ref())))
     }
 
     async fn watch_topology(

@@ -87,6 +87,9 @@ pub(super) async fn delete(gateway: &App, bucket: BucketName) -> Answer {
         deleted = gateway.cluster.submit(&op).await;
     }
     deleted?;
+
+    // Another tenant may get the name.
+    gateway.observer.traffic.clear_slow(&bucket);
     if was_public {
         sleep(WITHDRAWAL_TIME).await;
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ursula_common::{Error, StreamKey};
+use ursula_common::{BucketName, Error, StreamKey};
 use ursula_protocol::ProtocolError;
 use ursula_protocol::erasure::{self, EraseParts, Erased, ErasureId, Phase, Position};
 use ursula_tokens::Permission;
@@ -45,8 +45,14 @@ async fn erase_piece(
     caller: Caller,
     from: Position,
 ) -> Result<Piece, ErasureError> {
-    let selector = Selector { cluster: &gateway.cluster, parts: &parts, may_erase: &|key| may_erase(&caller, key) };
-    service::erase_piece(selector, &gateway.subscriptions, from).await
+    // Slow requests name streams, also the forks in other buckets.
+    let clear_slow = |bucket: &BucketName| gateway.observer.traffic.clear_slow(bucket);
+    let admit_fork = |fork: &StreamKey| may_erase(&caller, fork).then(|| clear_slow(&fork.bucket)).is_some();
+
+    let selector = Selector { cluster: &gateway.cluster, parts: &parts, may_erase: &admit_fork };
+    let piece = service::erase_piece(selector, &gateway.subscriptions, from).await;
+    clear_slow(&parts.bucket);
+    piece
 }
 
 pub(super) async fn preview(gateway: &App, parts: &EraseParts, caller: &Caller) -> Answer {

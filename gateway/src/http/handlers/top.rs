@@ -11,6 +11,10 @@ use crate::app::App;
 use crate::http::access::Caller;
 
 pub(super) async fn serve(gateway: &App, parts: TopParts, caller: &Caller) -> Answer {
+    if let Some(bucket) = &parts.bucket {
+        gateway.cluster.describe_bucket(bucket).await?;
+    }
+
     let buckets = parts.bucket.map(|bucket| vec![bucket]).or_else(|| caller.managed_buckets());
     if buckets.as_ref().is_some_and(Vec::is_empty) {
         return Err(ProtocolError::Forbidden { permission: Permission::Manage.name() }.into());

@@ -14,6 +14,7 @@ impl Node {
     pub(crate) fn routes(&self) -> Routes {
         let Inner { directory, metrics, peers, cluster, dir, object_store, connect, traces, .. } = &*self.0;
         let (reports, purger) = (self.0.fold_reports.clone(), self.0.purger.clone());
+        let erase_deadline = purger.deadlines().erase;
         let admin = AdminService::new(
             cluster.clone(),
             dir.clone(),
@@ -21,7 +22,7 @@ impl Node {
             connect.clone(),
             reports,
             self.tls(),
-            Some(purger.clone()),
+            Some(purger),
         )
         .with_peers(self.0.self_formation.as_ref().map(SelfFormation::peers).unwrap_or_default());
         let link_compression = self.0.config.link_compression;
@@ -31,7 +32,7 @@ impl Node {
             signals: self.0.signals.clone(),
             metrics: metrics.clone(),
             traces: traces.clone(),
-            purger,
+            erase_deadline,
             traffic: self.0.traffic.clone(),
             accepts_compression: link_compression,
         };

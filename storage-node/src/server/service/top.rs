@@ -47,6 +47,7 @@ impl TrafficReports {
         let mut reports = self.current();
 
         reports.slow.extend(report.slow.into_iter().map(|request| (request, arrived)));
+        reports.slow.retain(|(request, _)| !report.cleared_buckets.contains(&request.bucket));
         let surplus = reports.slow.len().saturating_sub(SLOW_REQUESTS_MAX);
         reports.slow.drain(..surplus);
 
@@ -58,17 +59,13 @@ impl TrafficReports {
         Ok(())
     }
 
-    /// Adds up the loads of the wanted buckets. Slow requests from before `purged_at` lose the names of their streams,
-    /// which may be erased.
-    pub(super) fn top(&self, request: &TopRequest, purged_at: Option<Instant>) -> TopReply {
+    /// Adds up the loads of the wanted buckets.
+    pub(super) fn top(&self, request: &TopRequest) -> TopReply {
         let wanted: BTreeSet<&str> = request.buckets.iter().map(String::as_str).collect();
         let is_wanted = |bucket: &str| wanted.is_empty() || wanted.contains(bucket);
         let limit = TOP_ROWS_MAX.min(request.limit as usize);
 
-        let mut reports = self.current();
-        for (request, arrived) in &mut reports.slow {
-            request.stream.take_if(|_| purged_at.is_some_and(|at| *arrived <= at + TRAFFIC_REPORT_INTERVAL));
-        }
+        let reports = self.current();
         let slow = reports.slow.iter().rev().map(|(request, _)| request);
         let slow = slow.filter(|request| is_wanted(&request.bucket)).take(limit).cloned().collect();
         let loads: Vec<_> = reports.by_gateway.values().map(|loads| loads.buckets.clone()).collect();

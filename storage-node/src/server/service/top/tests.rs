@@ -29,15 +29,17 @@ fn requests(rows: &[TopRow]) -> Vec<(&str, f64)> {
 async fn adds_up_gateways_and_ranks_by_the_larger_share() {
     let reports = TrafficReports::default();
     let buckets = vec![bucket("calm", 10.0, 10.0), bucket("chatty", 40.0, 10.0), bucket("heavy", 1.0, 1e6)];
-    reports.insert(TrafficReport { gateway: 1, buckets, slow: Vec::new() }).unwrap();
-    reports.insert(TrafficReport { gateway: 2, buckets: vec![bucket("chatty", 40.0, 0.0)], slow: Vec::new() }).unwrap();
+    reports.insert(TrafficReport { gateway: 1, buckets, ..Default::default() }).unwrap();
+    reports
+        .insert(TrafficReport { gateway: 2, buckets: vec![bucket("chatty", 40.0, 0.0)], ..Default::default() })
+        .unwrap();
 
-    let top = reports.top(&of(&[]), None);
+    let top = reports.top(&of(&[]));
     assert_eq!(requests(&top.buckets), [("heavy", 1.0), ("chatty", 80.0), ("calm", 10.0)]);
     assert_eq!(requests(&top.streams), requests(&top.buckets));
 
     advance(LOAD_AGE_MAX).await;
-    assert_eq!(reports.top(&of(&[]), None).buckets, []);
+    assert_eq!(reports.top(&of(&[])).buckets, []);
     assert_eq!(reports.bytes(), 0);
 }
 
@@ -45,27 +47,27 @@ async fn adds_up_gateways_and_ranks_by_the_larger_share() {
 async fn tells_nothing_of_other_buckets() {
     let reports = TrafficReports::default();
     let buckets = vec![bucket("own", 1.0, 2.0), bucket("other", 50.0, 50.0)];
-    reports.insert(TrafficReport { gateway: 1, buckets, slow: vec![slow("own"), slow("other")] }).unwrap();
+    reports
+        .insert(TrafficReport { gateway: 1, buckets, slow: vec![slow("own"), slow("other")], ..Default::default() })
+        .unwrap();
 
-    let top = reports.top(&of(&["own"]), None);
+    let top = reports.top(&of(&["own"]));
     assert_eq!(top.total, Some(load("", 1.0, 2.0)));
     assert!(!format!("{top:?}").contains("other"), "{top:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_requests_are_limited_and_lose_their_names_in_a_purge() {
+async fn slow_requests_are_limited_and_cleared_by_bucket() {
     let reports = TrafficReports::default();
-    let report = |slow| reports.insert(TrafficReport { gateway: 1, buckets: Vec::new(), slow }).unwrap();
+    let report = |slow| reports.insert(TrafficReport { gateway: 1, slow, ..Default::default() }).unwrap();
     report(vec![slow("first")]);
     report(vec![slow("before"); SLOW_REQUESTS_MAX]);
-    assert_eq!(reports.top(&of(&["first"]), None).slow, []);
+    assert_eq!(reports.top(&of(&["first"])).slow, []);
 
-    let purged_at = Instant::now();
-    advance(2 * TRAFFIC_REPORT_INTERVAL).await;
     report(vec![slow("after")]);
-    let top = reports.top(&of(&[]), Some(purged_at));
-    assert_eq!(top.slow[..2], [slow("after"), SlowRequest { stream: None, ..slow("before") }]);
+    reports.insert(TrafficReport { cleared_buckets: vec!["before".to_owned()], ..Default::default() }).unwrap();
+    assert_eq!(reports.top(&of(&[])).slow, [slow("after")]);
 
     advance(SLOW_AGE_MAX).await;
-    assert_eq!(reports.top(&of(&[]), None).slow, []);
+    assert_eq!(reports.top(&of(&[])).slow, []);
 }
