@@ -40,6 +40,9 @@ class Retention(ServerTest):
         info = stream.info()
         self.assertEqual((info.ttl, info.expires_at, info.max_age, info.max_bytes), (None, end, None, 600))
 
+        self.client.change_retention(ODD, expires_at=None)
+        self.assertIsNone(stream.info().expires_at)
+
     def test_changes_all_pages(self):
         for number in range(1002):
             self.client.stream(f"s/{number}").create()

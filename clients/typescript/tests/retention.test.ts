@@ -46,6 +46,9 @@ suite("retention", () => {
     await u.changeRetention({ stream: ODD, expiresAt: end, maxAgeSeconds: null, confirm: true })
     const { ttlSeconds, expiresAt, maxAgeSeconds, maxBytes } = (await stream.info())!
     assert.deepEqual([ttlSeconds, expiresAt, maxAgeSeconds, maxBytes], [undefined, end, undefined, 600])
+
+    await u.changeRetention({ stream: ODD, expiresAt: null })
+    assert.equal((await stream.info())?.expiresAt, undefined)
   })
 
   test("changes all pages, with the streams of earlier appends", async () => {

@@ -69,8 +69,8 @@ impl Request {
             }
             Request::ChangeRetention(_) | Request::PreviewRetention(_) => (
                 "ttl",
-                "or expires-at, max-age and max-bytes are all that can change, and GET is the dry run: remove the \
-                 unknown parameter",
+                "can be changed, and so can expires-at, max-age and max-bytes, but the request has an unknown \
+                 parameter: check its spelling. GET is the dry run",
             ),
             Request::DeleteBucket(_)
             | Request::RemoveSnapshot(..)

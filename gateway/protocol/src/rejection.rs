@@ -133,8 +133,8 @@ pub enum ProtocolError {
     ReplacesState(ClientOffset),
     /// A change of the lifetime or the retention is stricter than what this stream has.
     #[error(
-        "nothing was changed, because the stream {0:?} would lose data sooner: look at the preview (GET), and then send \
-         confirm=true (the option confirm, or --yes)"
+        "the stream {0:?} would lose data sooner, so no stream has got a stricter rule: look at the preview (GET), and \
+         then send confirm=true (the option confirm, or --yes)"
     )]
     ConfirmationRequired(String),
     /// The state is still being computed.

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http::Response;
+use http::header::CONTENT_LENGTH;
 use serde::Serialize;
 use ursula_common::limits::{RETENTION_BYTES_MAX, TTL_SECONDS_MAX};
 use ursula_common::selection::Part;
@@ -90,13 +91,16 @@ fn part(bucket: &BucketName, text: Option<&str>) -> Result<Part, ProtocolError> 
 }
 
 fn lifetime(text: Option<&str>) -> Result<Lifetime, ProtocolError> {
-    match (limit(text, "ttl", TTL_SECONDS_MAX, SECONDS)?, query::single(text, "expires-at")?) {
-        (None, None) => Ok(Lifetime::Forever),
+    let ttl = limit(text, "ttl", TTL_SECONDS_MAX, SECONDS)?;
+    let end = query::single(text, "expires-at")?.map(|time| (time != "none").then_some(time));
+    let is_named = ttl.is_some() || end.is_some();
+
+    match (ttl.flatten(), end.flatten()) {
+        (None, None) => Ok(if is_named { Lifetime::NoDefault } else { Lifetime::Forever }),
         (Some(_), Some(_)) => Err(invalid("ttl", "cannot be combined with expires-at: send one of them")),
-        (Some(seconds), None) => Ok(seconds.map_or(Lifetime::NoDefault, Lifetime::Ttl)),
+        (Some(seconds), None) => Ok(Lifetime::Ttl(seconds)),
         (None, Some(time)) => {
-            let problem =
-                "must be an RFC 3339 date and time with a zone, like 2030-01-31T12:00:00Z; ttl=none removes it";
+            let problem = "must be an RFC 3339 date and time with a zone, like 2030-01-31T12:00:00Z, or none";
             let at = point_in_time(&time).ok_or(invalid("expires-at", problem))?;
             Ok(Lifetime::ExpiresAt { text: time.into(), at })
         }
@@ -116,6 +120,11 @@ fn limit(
         Some(_) | None => Err(invalid(name, problem)),
     };
     query::single(text, name)?.map(parse).transpose()
+}
+
+/// Refuses a body, which may be meant to change less.
+pub fn with_body() -> ProtocolError {
+    headers::invalid(CONTENT_LENGTH, "must be 0: only the query says what to change, and GET is the dry run")
 }
 
 /// A stream that a request would change.

@@ -22,7 +22,7 @@ class RetentionChange(TypedDict, total=False):
     open_ended: bool
     """Permits a prefix that does not end with `/`: `user/1` then also changes `user/10`."""
     ttl: int | Literal["none"] | None
-    expires_at: datetime
+    expires_at: datetime | None
     max_age: int | None
     max_bytes: int | None
     confirm: bool

@@ -17,7 +17,7 @@ export type RetentionChange = (
   /** Accepts a `prefix` that does not end with a slash: `user/1` then also changes `user/10`. */
   openEnded?: boolean
   ttlSeconds?: number | "none" | null
-  expiresAt?: Date
+  expiresAt?: Date | null
   maxAgeSeconds?: number | null
   maxBytes?: number | null
   /** Permits limits that are stricter than those of a stream, and so can remove data at once. */
@@ -72,5 +72,6 @@ function pathOf({ stream, prefix, all, openEnded, expiresAt, confirm, loseState,
 
   const limits = Object.fromEntries(entries(LIMITS).map(([name, parameter]) => [parameter, rest[name] === null ? "none" : rest[name]]))
   const flags = { "open-ended": openEnded, "lose-state": loseState, confirm }
-  return `/__ds/retention?${query({ stream, prefix, all, "expires-at": expiresAt?.toISOString(), ...limits, ...flags })}&`
+  const end = expiresAt === null ? "none" : expiresAt?.toISOString()
+  return `/__ds/retention?${query({ stream, prefix, all, "expires-at": end, ...limits, ...flags })}&`
 }

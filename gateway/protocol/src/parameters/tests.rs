@@ -37,7 +37,7 @@ fn values(name: &str) -> &'static [&'static str] {
         "before" => &[OFFSET, "7"],
         "confirm" | "matching" | "usage" => &["true"],
         "bucket" => &["shop"],
-        "max-age" | "max-bytes" | "ttl" => &["7", "none"],
+        "max-age" | "max-bytes" | "ttl" => &["7"],
         "expires-at" => &["2030-01-31T12:00:00Z"],
         "offset" => &[OFFSET],
         "delimiter" => &["/"],

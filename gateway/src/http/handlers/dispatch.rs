@@ -49,6 +49,7 @@ async fn handle_any(
         Ok(Request::Append(_) | Request::Create(_) | Request::PublishSnapshot(_) | Request::PushFold(_)) => true,
         Ok(Request::PatchAttributes(_) | Request::MultiAppend(_) | Request::Otlp(_)) => true,
         Ok(Request::SetTimer(_) | Request::RenewTimer(_) | Request::Delete(_) | Request::Trim(..)) => true,
+        Ok(Request::ChangeRetention(_)) => true,
         Ok(Request::Control(parts)) if parts.takes_body() => true,
         Ok(Request::Follow(parts)) if parts.takes_body => true,
         _ => skip_body(gateway, caller, &head.headers, std::mem::take(&mut body)).await,
@@ -87,7 +88,9 @@ async fn handle_any(
         Ok(Request::Read(parts)) => read::serve(gateway, parts, caller, head).await,
         Ok(Request::Head(key)) => respond_with(streams::head(gateway, key, caller, &head).await),
         Ok(Request::Trim(trim, check)) => respond_with(streams::trim(gateway, trim, check, &head, body).await),
-        Ok(Request::ChangeRetention(parts)) => respond_with(Box::pin(retention::change(gateway, &parts, caller)).await),
+        Ok(Request::ChangeRetention(parts)) => {
+            respond_with(Box::pin(retention::change(gateway, &parts, caller, &head, body)).await)
+        }
         Ok(Request::PreviewRetention(parts)) => {
             respond_with(Box::pin(retention::preview(gateway, &parts, caller)).await)
         }

@@ -1,7 +1,9 @@
 //! Handlers that change the lifetime and the retention of existing streams, a page at a time, or list what that would
 //! remove. A request can always be repeated: it leaves out the streams that have the new values.
 
+use axum::body::Body;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use http::request::Parts;
 use ursula_common::verb::{ChangeRetention, Incarnation, Lifetime, ListOrder, ListPosition, Op, StreamInfo};
 use ursula_common::{Error, Selection, StreamKey};
 use ursula_protocol::ProtocolError;
@@ -10,6 +12,7 @@ use ursula_protocol::retention::{self, Previewed, RetentionParts};
 use ursula_tokens::Permission;
 
 use super::answer::{Answer, HandlerError, changed_if};
+use super::streams::require_no_body;
 use crate::app::App;
 use crate::cluster::listing::Listing;
 use crate::http::access::Caller;
@@ -32,7 +35,9 @@ pub(super) async fn preview(gateway: &App, parts: &RetentionParts, caller: &Call
     Ok(retention::preview(&Vec::from_iter(previews.into_iter().flatten()), next))
 }
 
-pub(super) async fn change(gateway: &App, parts: &RetentionParts, caller: &Caller) -> Answer {
+pub(super) async fn change(gateway: &App, parts: &RetentionParts, caller: &Caller, head: &Parts, body: Body) -> Answer {
+    require_no_body(gateway, head, body, retention::with_body).await?;
+
     let (page, next) = select(gateway, parts, caller).await?;
     if let Some(stricter) = page.iter().find(|selected| selected.is_stricter() && !parts.is_confirmed) {
         return Err(ProtocolError::ConfirmationRequired(stricter.key().name.to_string()).into());

@@ -124,11 +124,16 @@ async fn submit_create(gateway: &App, op: &Op) -> OpResult {
     reply
 }
 
-/// Refuses a `DELETE` with a body. The connection stays open if a body of known length could be skipped.
-async fn require_no_body(gateway: &App, head: &Parts, body: Body) -> Result<(), HandlerError> {
+/// Refuses a request with a body. The connection stays open if a body of known length could be skipped.
+pub(super) async fn require_no_body(
+    gateway: &App,
+    head: &Parts,
+    body: Body,
+    refusal: fn() -> ProtocolError,
+) -> Result<(), HandlerError> {
     let announced = body.size_hint().lower().min(upload::SKIPPED_BYTES_MAX as u64) as usize;
     let is_skipped = upload::skip_at_most(announced, &head.headers, body, gateway.config.body_timeout()).await;
-    let refusal = || HandlerError::from(ursula_protocol::delete_with_body());
+    let refusal = || HandlerError::from(refusal());
 
     match (is_skipped, announced) {
         (true, 0) => Ok(()),
@@ -138,14 +143,14 @@ async fn require_no_body(gateway: &App, head: &Parts, body: Body) -> Result<(), 
 }
 
 pub(super) async fn delete(gateway: &App, key: StreamKey, head: &Parts, body: Body) -> Answer {
-    require_no_body(gateway, head, body).await?;
+    require_no_body(gateway, head, body, ursula_protocol::delete_with_body).await?;
 
     gateway.cluster.submit(&Op::Delete(key)).await?;
     Ok(respond::deleted())
 }
 
 pub(super) async fn trim(gateway: &App, trim: Trim, check: Check, head: &Parts, body: Body) -> Answer {
-    require_no_body(gateway, head, body).await?;
+    require_no_body(gateway, head, body, ursula_protocol::delete_with_body).await?;
 
     let may_lose_state = ursula_protocol::fold::may_lose_state(head.uri.query())?;
     let info = gateway.cluster.describe(&trim.key).await?;

@@ -6,12 +6,11 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use clap::{ArgGroup, Args};
 use serde_json::json;
-use ursula_client::{ChangedStream, Client, RetentionChange};
+use ursula_client::{ChangedStream, Client, Error, RetentionChange};
 use ursula_common::units::{self, UnitError};
 
-use super::deleted::failure;
 use super::terminal::{Meter, counted, printable};
-use super::{say, until_stopped};
+use super::{deleted, say, until_stopped};
 use crate::failure::{End, Failure};
 use crate::output::Output;
 use crate::time_flag;
@@ -35,7 +34,7 @@ pub(super) struct RetentionFlags {
     /// All streams of the bucket.
     #[arg(long)]
     all: bool,
-    /// Delete a stream when it was not used for this time, counted from its last use: a time such as 30d, or none.
+    /// Delete a stream when it was not used for this time: a time such as 30d, or none.
     #[arg(long, value_name = "DURATION", value_parser = |text: &str| Limit::parse(text, units::seconds))]
     ttl: Option<Limit>,
     /// Delete a stream at this time, such as 2030-01-31T12:00:00Z or 10m (from now).
@@ -185,6 +184,20 @@ async fn preview(
         meter.show(|| format!("looked at {}", counted(summary.streams, "stream")));
     }
     Ok(summary)
+}
+
+/// Says what the server has refused in the words of this command.
+fn failure(error: Error) -> Failure {
+    if let Some(code @ "stream_not_found") = error.code() {
+        let failure = Failure::refused("the stream does not exist; --prefix changes the streams of a folder");
+        return Failure { code: Some(code.to_owned()), ..failure };
+    }
+
+    let mut failure = deleted::failure(error);
+    for (parameter, flag) in [("--stream", "the stream"), ("all=true", "--all"), ("open-ended=true", "--open-ended")] {
+        failure.text = failure.text.replace(parameter, flag);
+    }
+    failure
 }
 
 fn line(stream: &ChangedStream) -> String {
