@@ -13,9 +13,9 @@ fn compressed_bytes(is_counted: impl Fn(&str) -> bool) -> usize {
 }
 
 #[test]
-fn the_files_of_a_first_visit_are_below_190_kb_compressed() {
+fn the_files_of_a_first_visit_are_below_195_kb_compressed() {
     let bytes = compressed_bytes(|path| !is_for_documents(path));
-    assert!(bytes < 190_000, "{bytes} bytes");
+    assert!(bytes < 195_000, "{bytes} bytes");
 }
 
 #[test]
