@@ -85,8 +85,10 @@ pub fn add_timing(headers: &mut HeaderMap, phases: impl Iterator<Item = (&'stati
 
 /// Lets web pages read further headers. Responses without these should not become longer.
 pub(crate) fn expose(headers: &mut HeaderMap, names: &str) {
-    let before = headers.get(ACCESS_CONTROL_EXPOSE_HEADERS).map_or(&[][..], HeaderValue::as_bytes);
-    if let Ok(all) = HeaderValue::from_bytes(&[before, b", ", names.as_bytes()].concat()) {
+    let before = headers.get(ACCESS_CONTROL_EXPOSE_HEADERS).map(HeaderValue::as_bytes);
+    let all = Vec::from_iter(before.into_iter().chain([names.as_bytes()]));
+
+    if let Ok(all) = HeaderValue::from_bytes(&all.join(&b", "[..])) {
         headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, all);
     }
 }

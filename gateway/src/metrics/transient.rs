@@ -23,7 +23,7 @@ ursula_common::metrics! {
     /// The series of one of the largest buckets.
     pub(crate) struct StoredSeries(registry: &Registry, bucket: &str) [("bucket", bucket)] {
         pub(crate) bytes: Gauge = "ursula_gateway_bucket_stored_bytes",
-            "Stored bytes of each of the 20 largest buckets, and of all others together; the same in each gateway";
+            "Stored bytes of each of the 20 largest buckets, and of all others together, at the previous scrape; the same in each gateway";
         pub(crate) streams: Gauge = "ursula_gateway_bucket_streams", "Streams of the same buckets";
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use metrics::Counter;
 use tokio::time::Instant;
+use ursula_common::Millis;
 use ursula_proto::v1;
 
 use super::*;
