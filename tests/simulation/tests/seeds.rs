@@ -249,6 +249,7 @@ fn nightly_passes_when_power_losses_delay_the_start_of_the_load() {
 #[ignore = "slow"]
 fn reports_what_the_models_have_checked() {
     reach("--load features", &["selection_events", "states", "claims", "webhooks", "quota_decisions"]);
+    reach("--load features", &["usages", "totals_of_traffic", "retention_changes"]);
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! The models of many-stream reads, states, subscriptions, quotas, deletions, finding, forks and timers. They get what
-//! clients sent and received, and do no I/O.
+//! The models of many-stream reads, states, subscriptions, quotas, retentions, deletions, finding, forks and timers.
+//! They get what clients sent and received, and do no I/O.
 //!
 //! The first three compare responses with one [`History`].
 
@@ -10,6 +10,7 @@ pub(crate) mod fork;
 mod history;
 mod lease;
 mod quota;
+mod retention;
 mod selection;
 pub(crate) mod sequence;
 mod state;
@@ -22,7 +23,8 @@ pub(crate) use drafts::Draft;
 pub(crate) use finding::{Bound, Entry, Filter, Hit, Question, Run, Runs, check_list, check_search, compare};
 pub(crate) use history::{History, MESSAGE_BYTES, NewStream, Position, Record, Retention, StreamId, Tick};
 pub(crate) use lease::Leases;
-pub(crate) use quota::{Change, Decision, Quota, Usage};
+pub(crate) use quota::{Change, Decision, Quota, Reading, Usage};
+pub(crate) use retention::Trimmed;
 pub(crate) use selection::{Begin, Lifecycle, Selection, View};
 pub(crate) use state::{Fold, State, Wanted, apply_patch};
 pub(crate) use subscription::{Link, List, Subscription};

@@ -1,4 +1,4 @@
-//! The load of many-stream reads, states, subscriptions and quotas, which `crate::model` checks.
+//! The load of many-stream reads, states, subscriptions, quotas and retentions, which `crate::model` checks.
 //!
 //! It runs in rounds, each in a bucket of its own. In a round, owners change their streams for a number of steps while readers
 //! and workers run. Then everything must arrive, and the bucket is deleted, so memory is bounded here and in the server.
@@ -9,6 +9,7 @@ mod owner;
 mod quota;
 mod reader;
 mod receiver;
+mod retention;
 mod round;
 mod states;
 mod worker;
@@ -56,10 +57,11 @@ impl Shared {
                 }
             }
         };
-        let mut quotas = JoinSet::new();
-        quotas.spawn(self.clone().check_quotas());
+        let mut limits = JoinSet::new();
+        limits.spawn(self.clone().check_quotas());
+        limits.spawn(self.clone().check_retentions());
         rounds.await;
-        quotas.join_all().await;
+        limits.join_all().await;
         if let Some(missing) = self.checked.missing().filter(|_| self.findings.counts().is_empty()) {
             self.findings.add(Violation::new(ViolationKind::Unexpected, format!("the load has checked no {missing}")));
         }

@@ -1,4 +1,4 @@
-//! Clients that compete for the small quotas of a bucket: they create, fork, append, trim and delete.
+//! Clients that compete for the small quotas of a bucket: they create, fork, append, trim and delete, and ask for its usage.
 //!
 //! A request is never repeated. After an unknown outcome its stream is left alone, and the uncertainty stays in the model. So
 //! the clients move to a new bucket from time to time.
@@ -10,11 +10,11 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::round::{RETRY_PAUSE, pause};
+use super::round::{RETRY_PAUSE, expect, parse, pause};
 use crate::answer::{Answer, Done};
 use crate::client::{Client, Request};
 use crate::load::{PATIENCE, Shared};
-use crate::model::{Change, Decision, Quota, Usage};
+use crate::model::{Change, Decision, Quota, Reading, Usage};
 use crate::record::offset;
 use crate::violation::{Violation, ViolationKind};
 
@@ -105,6 +105,10 @@ impl Competitor {
     }
 
     async fn step(&mut self) -> Result<(), Violation> {
+        if self.random.random_ratio(1, 5) {
+            self.check_usage().await?;
+        }
+
         let (choice, body) = (self.random.random_range(0..10), vec![b'x'; self.random.random_range(1..=30)]);
         let changeable: Vec<usize> = (0..self.streams.len()).filter(|index| !self.streams[*index].is_source).collect();
         if changeable.is_empty() || choice < 3 {
@@ -130,6 +134,30 @@ impl Competitor {
         }
         self.streams.push(stream);
         Ok(())
+    }
+
+    async fn check_usage(&mut self) -> Result<(), Violation> {
+        // A gateway of the last release ignores the parameter.
+        if self.shared.gateways.old().contains(&self.client.gateway()) {
+            return Ok(());
+        }
+
+        self.quota.lock().unwrap_or_else(PoisonError::into_inner).asked(self.index);
+        let response =
+            self.client.request(&Request::new("GET", &format!("{}?usage=true", self.bucket)), PATIENCE).await;
+        let Some(response) = response.ok().filter(|response| response.status < 429) else { return Ok(()) };
+        expect(&response, &[200])?;
+
+        let told = &parse(&response.text())?["usage"];
+        let number = |name: &str| told[name].as_i64().unwrap_or(-1);
+        let usage = Usage { streams: number("streams"), bytes: number("bytes") };
+        let reading = Reading { usage, requests: number("requests") as u64 };
+
+        self.shared.checked.count("usages");
+        if reading.requests > 0 {
+            self.shared.checked.count("totals_of_traffic");
+        }
+        self.quota.lock().unwrap_or_else(PoisonError::into_inner).told(self.index, reading)
     }
 
     /// Creates a stream with a first record. A client has at most one source of forks.
