@@ -47,7 +47,7 @@ impl View<'_> {
 
         apply(&mut stream, op, now);
         let expires = stream.due(Millis(now.0 + GRACE_MS), self.skew);
-        let begins = if expires { stream.tail } else { stream.begins() };
+        let begins = if expires { stream.tail } else { stream.earliest(now) };
         Ok(RetentionPreview { expires, removed_bytes: begins.0 - before.earliest.0 })
     }
 }
