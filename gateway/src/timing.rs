@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// What a request waits for. If it waits for several things, the last one here counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
-    /// The gateway's own work before the first wait.
+    /// The gateway's own work before the first wait, and on the body.
     Gateway,
     /// New events, for a live read.
     Idle,
@@ -110,6 +110,12 @@ impl Stopwatch {
         // Tasks without a stopwatch leave their notes, too.
         AWAITED.set(None);
         EXPLAINED.take();
+
+        // The client must not be blamed for the time that it takes to parse its body.
+        if self.phase == Phase::Upload {
+            self.enter(Phase::Gateway);
+        }
+
         let polled = poll();
 
         if let Some(explained) = EXPLAINED.take() {

@@ -61,3 +61,12 @@ async fn counts_the_phases_of_its_own_task_and_of_no_other() {
     assert_eq!(phases(None, async { in_task(work).await.unwrap() }).await, [("nodes", 2), ("compute", 3)]);
     other.await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_time_after_an_upload_is_that_of_the_gateway() {
+    let request = async {
+        wait(Phase::Upload, 1).await;
+        sleep(Duration::from_secs(2)).await;
+    };
+    assert_eq!(phases(None, request).await, [("gateway", 2), ("upload", 1)]);
+}
