@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use http::Response;
-use http::header::CONTENT_LENGTH;
 use serde::Serialize;
 use ursula_common::limits::{RETENTION_BYTES_MAX, TTL_SECONDS_MAX};
 use ursula_common::selection::Part;
@@ -124,7 +123,7 @@ fn limit(
 
 /// Refuses a body, which may be meant to change less.
 pub fn with_body() -> ProtocolError {
-    headers::invalid(CONTENT_LENGTH, "must be 0: only the query says what to change, and GET is the dry run")
+    headers::invalid(headers::CONTENT_LENGTH, "must be 0: only the query says what to change, and GET is the dry run")
 }
 
 /// A stream that a request would change.

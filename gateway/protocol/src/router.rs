@@ -77,7 +77,7 @@ fn parse_leniently(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Re
                 "is needed in a POST to a bucket, which follows many streams: to append, send it to /<bucket>/<name>",
             )),
             Method::GET => describe_or_list(name, uri.query()),
-            Method::HEAD => Ok(Request::DescribeBucket(name)),
+            Method::HEAD => describe(name, uri.query()),
             Method::DELETE => Ok(Request::DeleteBucket(name)),
             _ => unsupported,
         },
@@ -238,6 +238,11 @@ fn list_buckets(text: Option<&str>) -> Result<Request, ProtocolError> {
     Ok(Request::ListBuckets(BucketsParts { prefix, after, limit: list_limit(text)?, with_usage }))
 }
 
+fn describe(bucket: BucketName, text: Option<&str>) -> Result<Request, ProtocolError> {
+    let request = if query::flag(text, "usage")? { Request::BucketUsage } else { Request::DescribeBucket };
+    Ok(request(bucket))
+}
+
 fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, ProtocolError> {
     let is_list = query::has(text, "list");
     if !is_list && (query::has(text, "where") || query::has(text, "contains")) {
@@ -252,8 +257,7 @@ fn describe_or_list(bucket: BucketName, text: Option<&str>) -> Result<Request, P
             &["last", "until", "ignore-case", "having", "join"],
             "needs where or contains, for a search",
         )?;
-        let request = if query::flag(text, "usage")? { Request::BucketUsage } else { Request::DescribeBucket };
-        return Ok(request(list.bucket));
+        return describe(list.bucket, text);
     }
     Ok(DetailsParts::parse(&list, text)?.map_or(Request::List(list), Request::ListDetails))
 }

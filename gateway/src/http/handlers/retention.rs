@@ -28,7 +28,8 @@ struct Selected {
 }
 
 pub(super) async fn preview(gateway: &App, parts: &RetentionParts, caller: &Caller) -> Answer {
-    let (page, next) = select(gateway, parts, caller).await?;
+    caller.permit_on_part(Permission::Delete, &parts.bucket, &parts.part)?;
+    let (page, next) = select(gateway, parts).await?;
 
     let previews = Vec::from_iter(page.iter().map(|selected| preview_stream(gateway, selected)));
     let previews: Vec<_> = stream::iter(previews).buffered(AT_ONCE).try_collect().await?;
@@ -36,9 +37,10 @@ pub(super) async fn preview(gateway: &App, parts: &RetentionParts, caller: &Call
 }
 
 pub(super) async fn change(gateway: &App, parts: &RetentionParts, caller: &Caller, head: &Parts, body: Body) -> Answer {
+    caller.permit_on_part(Permission::Delete, &parts.bucket, &parts.part)?;
     require_no_body(gateway, head, body, retention::with_body).await?;
 
-    let (page, next) = select(gateway, parts, caller).await?;
+    let (page, next) = select(gateway, parts).await?;
     if let Some(stricter) = page.iter().find(|selected| selected.is_stricter() && !parts.is_confirmed) {
         return Err(ProtocolError::ConfirmationRequired(stricter.key().name.to_string()).into());
     }
@@ -75,12 +77,7 @@ impl Selected {
 }
 
 /// The streams of a page that the request alters, and the name after which the next page begins.
-async fn select(
-    gateway: &App,
-    parts: &RetentionParts,
-    caller: &Caller,
-) -> Result<(Vec<Selected>, Option<String>), HandlerError> {
-    caller.permit_on_part(Permission::Delete, &parts.bucket, &parts.part)?;
+async fn select(gateway: &App, parts: &RetentionParts) -> Result<(Vec<Selected>, Option<String>), HandlerError> {
     parts.check_time(gateway.clock.system_time())?;
     let (streams, next) = list(gateway, parts).await?;
 

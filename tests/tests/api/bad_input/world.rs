@@ -211,7 +211,7 @@ impl Snapshot {
             let shown = http.response(method == "HEAD");
             let headers = shown.head.headers.iter().filter(|(name, _)| name.starts_with("stream-"));
             let headers: Vec<_> = headers.map(|(name, value)| format!("{name}: {value}")).collect();
-            let text = shown.text();
+            let text = without_age(shown.text());
             let body = if text.len() > 300 { format!("{} bytes, {:?}", text.len(), &text[..300]) } else { text };
             lines.push(format!("{method} {path}: {} {headers:?} {body}", shown.status));
         }
@@ -222,6 +222,14 @@ impl Snapshot {
     pub(crate) fn changes(&self, before: &Snapshot) -> String {
         let differing = before.0.iter().zip(&self.0).filter(|(old, new)| old != new);
         differing.map(|(old, new)| format!("\n    was {old}\n    now {new}")).collect()
+    }
+}
+
+/// The backlog of a subscription grows older by itself.
+fn without_age(text: String) -> String {
+    match text.split_once("\"age_seconds\":") {
+        Some((before, after)) => format!("{before}{}", after.trim_start_matches(|digit: char| digit.is_ascii_digit())),
+        None => text,
     }
 }
 

@@ -30,19 +30,24 @@ fn channel() -> (mpsc::UnboundedSender<Chunk>, Body) {
 
 /// The next op, decoded.
 async fn next_op(lane: &mut FakeLane) -> (SentOp, Op) {
-    let mut ops = lane.frame().await.expect("a frame");
-    assert_eq!(ops.len(), 1);
-    let sent = ops.remove(0);
-    let op = wire::decode_op(sent.op.clone()).expect("an op");
-    (sent, op)
+    let decode = |sent: SentOp| (sent.clone(), wire::decode_op(sent.op).expect("an op"));
+
+    loop {
+        let frame = lane.frame().await.expect("a frame").into_iter().map(decode);
+        let (counts, mut ops): (Vec<_>, Vec<_>) = frame.partition(|(_, op)| matches!(op, Op::CountTraffic(_)));
+        counts.iter().for_each(|(sent, _)| lane.answer_op(sent, Ok(Reply::Done)));
+
+        assert!(ops.len() <= 1);
+        if let Some(op) = ops.pop() {
+            return op;
+        }
+    }
 }
 
 /// Checks that the gateway sends nothing more, except its count of the traffic.
 async fn expect_no_change(lane: &mut FakeLane) {
-    while let Ok((sent, op)) = tokio::time::timeout(Duration::from_secs(60), next_op(lane)).await {
-        assert!(matches!(op, Op::CountTraffic(_)), "{op:?}");
-        lane.answer_op(&sent, Ok(Reply::Done));
-    }
+    let nothing = tokio::time::timeout(Duration::from_secs(60), next_op(lane)).await;
+    assert!(nothing.is_err(), "{nothing:?}");
 }
 
 /// Accepts the pieces of an upload; returns its companion stream and the pieces.
