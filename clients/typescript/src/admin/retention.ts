@@ -65,9 +65,9 @@ export async function* previewRetention(http: Http, change: RetentionChange, sig
 }
 
 /** The server refuses every selection that is unclear. */
-function pathOf({ stream, prefix, all, openEnded, expiresAt, confirm, loseState, signal: _, ...rest }: RetentionChange): string {
+function pathOf({ stream, prefix, all, openEnded, expiresAt, confirm, loseState, ...rest }: RetentionChange): string {
   // It may be meant to change less.
-  const other = Object.keys(rest).find((name) => !(name in LIMITS))
+  const other = Object.keys(rest).find((name) => !(name in LIMITS) && name !== "signal")
   if (other) throw new TypeError(`a change of the retention has no option \`${other}\``)
 
   const limits = Object.fromEntries(entries(LIMITS).map(([name, parameter]) => [parameter, rest[name] === null ? "none" : rest[name]]))
