@@ -3,7 +3,7 @@
 //! A full table takes no further streams and subjects. The busiest ones are nearly always in it by then, because they come
 //! first. The sum of a bucket is exact either way.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::ops::AddAssign;
 use std::sync::Arc;
@@ -122,7 +122,9 @@ impl Table {
 
             BucketLoad { streams: busiest(streams, &total), subjects: busiest(subjects, &total), total: Some(total) }
         };
-        self.buckets.iter().map(of_bucket).collect()
+
+        // Nothing may depend on the order of a hash table, or a seed would not determine a simulation.
+        BTreeMap::from_iter(&self.buckets).into_iter().map(of_bucket).collect()
     }
 }
 
@@ -190,10 +192,12 @@ fn merge<K: Eq + Hash>(counts: &mut HashMap<K, Count, RandomState>, more: HashMa
 
 fn busiest(loads: impl Iterator<Item = Load>, total: &Load) -> Vec<Load> {
     let mut loads = Vec::from_iter(loads);
+    let order = |a: &Load, b: &Load| b.share_of(total).total_cmp(&a.share_of(total)).then_with(|| a.name.cmp(&b.name));
 
     if loads.len() > TOP_ROWS_MAX {
-        loads.select_nth_unstable_by(TOP_ROWS_MAX, |a, b| b.share_of(total).total_cmp(&a.share_of(total)));
+        loads.select_nth_unstable_by(TOP_ROWS_MAX, order);
         loads.truncate(TOP_ROWS_MAX);
     }
+    loads.sort_unstable_by(order);
     loads
 }
