@@ -81,11 +81,13 @@ pub(crate) async fn serve(gateway: &Arc<App>, place: Option<&ConnectionPlace>, r
         Err(NoPlace) => return finish(gateway, &mut exchange, limited::refuse_place(gateway, &head)),
     };
 
+    let observed = exchange.observation.observed();
     let quotas = match &parsed {
-        Ok(request) => limited::quotas(gateway, request, &caller).await,
+        Ok(request) => {
+            observed.stopwatch.time(Some(Phase::Nodes), pin!(limited::quotas(gateway, request, &caller))).await
+        }
         Err(_) => None,
     };
-    let observed = exchange.observation.observed();
     let audited = parsed.as_ref().ok().filter(|_| gateway.config.has_audit_log());
     let line = audited.and_then(|request| AuditLine::of(request, &head.headers, &caller, &observed.info));
     // Boxed, because it would take room in the future of every append.
