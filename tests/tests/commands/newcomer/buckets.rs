@@ -20,11 +20,14 @@ fn creates_lists_changes_and_deletes() {
     assert_eq!(object(&bucket("list sh --json"))["max_streams"], 5);
 
     assert_eq!(bucket("update shop --public --max-streams none"), "updated\n");
-    let expected = json!({ "bucket": "shop", "ack": "quorum", "public": true, "keep_deleted": 604_800 });
+    let usage = json!({ "streams": 0, "bytes": 0, "requests": 0, "received_bytes": 0, "sent_bytes": 0 });
+    let expected =
+        json!({ "bucket": "shop", "ack": "quorum", "public": true, "keep_deleted": 604_800, "usage": usage });
     assert_eq!(object(&bucket("show shop --json")), expected);
     let shown = bucket("show shop");
-    let words = ["bucket", "shop", "ack", "quorum", "public", "true", "keep_deleted_seconds", "604800"];
-    assert!(shown.split_whitespace().eq(words), "{shown}");
+    let words = "bucket shop ack quorum public true keep_deleted_seconds 604800 \
+                 streams 0 bytes 0 requests 0 received_bytes 0 sent_bytes 0";
+    assert!(shown.split_whitespace().eq(words.split(' ')), "{shown}");
 
     assert_eq!(object(&bucket("edit shop --public=false --json"))["public"], Value::Null);
     assert_eq!(bucket("rm shop"), "deleted\n");
