@@ -253,7 +253,11 @@ class World {
 
   async #expire(): Promise<void> {
     let end = 0
-    await this.#delete(true, () => new Date((end = Date.now() + this.lifeMs)))
+    await this.#delete(true, () => new Date((end = Date.now() + this.lifeMs))).catch((error) => {
+      // The server refuses a time that has passed before the request arrives.
+      throw error.code === "invalid_header" && end > 0 && Date.now() >= end ? TOO_SLOW : error
+    })
+
     this.#append()
     this.#write()
     await sleep(30)
