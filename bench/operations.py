@@ -114,7 +114,12 @@ def measure_backlog(launcher: Launcher, streams: int) -> bool:
     began = time.monotonic()
 
     def close_estimate() -> int | None:
-        told: int = json.loads(chats.client.send("GET", f"{SUBSCRIPTION}?pending_only=true").body)["backlog"]["streams"]
+        subscription = json.loads(chats.client.send("GET", f"{SUBSCRIPTION}?pending_only=true").body)
+        # The first count can take longer than a response waits for it.
+        if "backlog" not in subscription:
+            return None
+
+        told: int = subscription["backlog"]["streams"]
         return told if abs(told - streams) <= streams / 20 else None
 
     told = wait_for("the backlog", close_estimate)
