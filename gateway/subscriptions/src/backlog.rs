@@ -50,15 +50,16 @@ pub struct OldWork {
 impl State {
     /// What the tails tell of the backlog.
     pub fn known_backlog(&self, tails: &Tails) -> KnownBacklog {
-        let pending = || tails.iter().filter(|(name, tail)| self.has_work(name, tail));
+        let pending = Vec::from_iter(tails.iter().filter(|(name, tail)| self.has_work(name, tail)));
         let needs_search = !tails.window().is_whole();
 
         // Not all stalled streams are in memory.
         let is_counted = |name: &str| !self.stalls.streams.contains(name) && (!needs_search || self.has_name(name));
         let deleted = tails.gone().iter().filter(|name| self.stalls.streams.contains(name)).count();
-        let streams = self.stalls.streams.len() - deleted + pending().filter(|(name, _)| is_counted(name)).count();
+        let streams = self.stalls.streams.len() - deleted + pending.iter().filter(|(name, _)| is_counted(name)).count();
 
-        let mut oldest = Vec::from_iter(pending().map(|(name, tail)| (tails.waiting_since(name, tail), name, tail)));
+        let mut oldest =
+            Vec::from_iter(pending.into_iter().map(|(name, tail)| (tails.waiting_since(name, tail), name, tail)));
         oldest.sort_by_key(|(since, ..)| *since);
         let oldest = oldest.into_iter().take(OLDEST_MAX).map(|(_, name, tail)| self.old_work(name, tail));
 
