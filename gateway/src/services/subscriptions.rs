@@ -344,8 +344,9 @@ impl Subscriptions {
 
         let mut view = self.view(key, &known.state, listed).await?;
         if let Some(backlog) = backlog {
-            let measured = Box::pin(self.backlogs.measure(key, &known.state, backlog)).await?;
-            view.backlog = measured.map(|measured| measured.at(self.store.now()));
+            // Workers ask for the description too, and need no backlog.
+            let measured = Box::pin(self.backlogs.measure(key, &known.state, backlog)).await;
+            view.backlog = measured.ok().flatten().map(|measured| measured.at(self.store.now()));
         }
         view.dead_letters = self.letter_counts.count(&self.cluster, key, &known.state).await;
         Ok(view)
