@@ -141,8 +141,14 @@ fn dead_letters(found: &Value, replay: &Advice) -> Vec<Row> {
 
 /// The warning for the deletion of a subscription, from its description.
 pub(super) fn dropped_work(found: &Value) -> Option<String> {
-    let streams = found["backlog"]["streams"].as_u64().filter(|streams| *streams > 0)?;
-    let streams = counted(streams, "stream");
+    let lists_work = found["has_backlog"] == true || found["streams"][0].is_object();
+    let streams = match found["backlog"]["streams"].as_u64() {
+        Some(streams @ 1..) => counted(streams, "stream"),
+        // The server has not finished its first count.
+        None if lists_work => "some streams".to_owned(),
+        _ => return None,
+    };
+
     Some(format!(
         "{streams} had pending work. A new subscription gets it only with --from start, together with all earlier events. \
          To change settings, use `ursula subscription update`"

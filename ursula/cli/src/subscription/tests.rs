@@ -94,6 +94,16 @@ fn a_deletion_warns_only_of_pending_work() {
 }
 
 #[test]
+fn a_deletion_warns_before_the_backlog_is_counted() {
+    assert_eq!(show::dropped_work(&json!({ "streams": [] })), None);
+
+    for found in [json!({ "streams": [{ "path": "a" }] }), json!({ "streams": [], "has_backlog": true })] {
+        let warning = show::dropped_work(&found).expect("a warning");
+        assert!(warning.starts_with("some streams had pending work"), "{warning}");
+    }
+}
+
+#[test]
 fn failing_streams_come_before_the_list() {
     let found = json!({ "streams": [{ "path": "a" }, { "path": "b", "attempts": 2, "retry_at": 1 }] });
     assert_eq!(about(&found).lines().next(), Some("failing       b  attempts 2, next in 0 s"));
