@@ -12,6 +12,7 @@ pub mod demo;
 pub mod failure;
 pub mod fold;
 pub mod format;
+mod limit_flag;
 pub mod log;
 pub mod output;
 pub mod stream;

@@ -1,17 +1,16 @@
 //! Gives existing streams another lifetime or retention. A stricter rule shows what it would remove first.
 
 use std::io::{IsTerminal, stdin};
-use std::time::Duration;
 
 use bytesize::ByteSize;
 use clap::{ArgGroup, Args};
 use serde_json::json;
 use ursula_client::{ChangedStream, Client, Error, RetentionChange};
-use ursula_common::units::{self, UnitError};
 
 use super::terminal::{Meter, counted, printable};
 use super::{deleted, say, until_stopped};
 use crate::failure::{End, Failure};
+use crate::limit_flag::Limit;
 use crate::output::Output;
 use crate::time_flag;
 
@@ -35,16 +34,16 @@ pub(super) struct RetentionFlags {
     #[arg(long)]
     all: bool,
     /// Delete a stream when it was not used for this time: a time such as 30d, or none.
-    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Limit::parse(text, units::seconds))]
+    #[arg(long, value_name = "DURATION", value_parser = Limit::seconds)]
     ttl: Option<Limit>,
     /// Delete a stream at this time, such as 2030-01-31T12:00:00Z or 10m (from now).
     #[arg(long, value_name = "TIME", conflicts_with = "ttl", value_parser = time_flag::future)]
     expires_at: Option<String>,
     /// Delete records that are older: a time such as 30d, or none.
-    #[arg(long, value_name = "DURATION", value_parser = |text: &str| Limit::parse(text, units::seconds))]
+    #[arg(long, value_name = "DURATION", value_parser = Limit::seconds)]
     max_age: Option<Limit>,
     /// Delete the oldest records when a stream is larger: a size such as 64MiB, or none.
-    #[arg(long, value_name = "BYTES", value_parser = |text: &str| Limit::parse(text, units::bytes))]
+    #[arg(long, value_name = "BYTES", value_parser = Limit::bytes)]
     max_bytes: Option<Limit>,
     /// Print each stream that would change with what it would lose, and change nothing.
     #[arg(long)]
@@ -55,21 +54,6 @@ pub(super) struct RetentionFlags {
     /// Go on if the state of a stream's fold cannot be saved first, and so becomes incomplete.
     #[arg(long)]
     lose_state: bool,
-}
-
-/// The value of a flag that `none` removes.
-#[derive(Debug, Clone, Copy)]
-struct Limit(Option<u64>);
-
-impl Limit {
-    fn parse(text: &str, quantity: fn(&str) -> Result<u64, UnitError>) -> Result<Limit, String> {
-        let limit = (text != "none").then(|| quantity(text)).transpose();
-        limit.map(Limit).map_err(|error| format!("{error}, or none"))
-    }
-
-    fn time(self) -> Option<Duration> {
-        self.0.map(Duration::from_secs)
-    }
 }
 
 impl RetentionFlags {
