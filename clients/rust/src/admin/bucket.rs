@@ -1,4 +1,4 @@
-//! The bucket of a client: its creation, its settings, its use and its deletion.
+//! The bucket of a client: its creation, its settings, its usage and its deletion.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -67,17 +67,13 @@ pub struct BucketUsage {
     /// The bytes in the bodies of their responses.
     pub sent_bytes: u64,
     /// When those three totals began; `None` before the first request.
-    #[serde(default, deserialize_with = "some_time")]
+    #[serde(default, deserialize_with = "time::deserialize_some")]
     pub traffic_since: Option<SystemTime>,
 }
 
 #[derive(Deserialize)]
 struct WithUsage {
     usage: BucketUsage,
-}
-
-fn some_time<'de, D: Deserializer<'de>>(field: D) -> Result<Option<SystemTime>, D::Error> {
-    time::deserialize(field).map(Some)
 }
 
 fn seconds<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Duration>, D::Error> {
