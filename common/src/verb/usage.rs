@@ -39,7 +39,7 @@ pub struct BucketTraffic {
     pub traffic: Traffic,
 }
 
-/// The use of a bucket, or the part of it that one group knows.
+/// The usage of a bucket: its total, or one group's share.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct BucketUsage {
     /// As [`BucketLimits::streams`](super::BucketLimits::streams) counts them.

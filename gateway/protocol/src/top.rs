@@ -83,7 +83,7 @@ pub struct SlowRequest {
     pub time: String,
     /// Its bucket.
     pub bucket: String,
-    /// Its stream, unless that may have been erased since.
+    /// Its stream, if the request has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stream: Option<String>,
     /// As in the metrics.

@@ -1,4 +1,4 @@
-//! Converts the use of buckets, and ranks loads.
+//! Converts the usage of buckets, and ranks loads.
 
 use std::ops::AddAssign;
 

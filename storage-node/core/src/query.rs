@@ -219,7 +219,7 @@ impl State {
         }
     }
 
-    /// The part of the use of a bucket that this group knows. Reads no stream.
+    /// This group's share of the usage of a bucket. Reads no stream.
     ///
     /// # Errors
     /// [`Error::Overloaded`] until the streams of the bucket are counted; [`Error::Restoring`].

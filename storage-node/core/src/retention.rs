@@ -7,8 +7,8 @@ use crate::retained::Boundary;
 use crate::stream::Stream;
 use crate::{Effect, State, StreamEvent, View, trim};
 
-/// A new time to live counts from the last use, but leaves at least this long. So connected readers renew it first, and
-/// subscriptions learn that the stream will expire.
+/// A time to live that replaces another counts from the last use, but leaves at least this long. So connected readers
+/// renew it first, and subscriptions learn that the stream will expire.
 const GRACE_MS: u64 = 60_000;
 
 /// What a change would remove of a stream.

@@ -1,4 +1,4 @@
-//! What buckets use, and who is busy: in the API, in the metrics and in the commands.
+//! Bucket usage, and the busiest buckets, streams and subjects: in the API, the metrics and the commands.
 
 use serde_json::{Value, json};
 use ursula_tests::{Server, eventually, run};

@@ -37,7 +37,8 @@ impl RetentionChange {
         self.with("open-ended", is_open_ended)
     }
 
-    /// The time without use after which a stream expires, in whole seconds. It counts from the last use.
+    /// The time without use after which a stream expires, in whole seconds. The first one of a stream counts from now,
+    /// and one that replaces another from the last use.
     pub fn ttl(self, time: impl Into<Option<Duration>>) -> RetentionChange {
         self.limit("ttl", time.into().map(|time| time.as_secs()))
     }

@@ -13,7 +13,7 @@ use crate::live::outlet::Outlet;
 use crate::services::traffic::{Account, OpenResponse};
 use crate::timing::Phase;
 
-/// A connection takes the next piece only when it has room. So little is counted that a client which leaves never gets.
+/// Frames are counted in pieces of this size, as the connection takes them. So an abandoned response does not count in full.
 const PIECE_BYTES: usize = 256 << 10;
 
 pub(super) struct ObservedBody {
