@@ -10,6 +10,7 @@ mod damage;
 mod determinism;
 mod formation;
 mod gateway;
+mod kill;
 mod loss;
 mod machine;
 mod moving;

@@ -16,6 +16,7 @@ use ursula_soak::Packed;
 use ursula_storage_node::restore::{self, Backup, Guide, Restore, Store};
 
 use crate::clock::SimulatedClock;
+use crate::kill::Kill;
 use crate::machine::LOOK_EVERY;
 use crate::nemesis::Nemesis;
 use crate::objects::Objects;
@@ -34,8 +35,8 @@ const FAULTS: Duration = Duration::from_secs(5);
 pub(crate) const RESTORED_MAX: Duration = Duration::from_secs(120);
 /// After this time the command is run again at another node, because its node may have left the cluster.
 const ATTEMPT_MAX: Duration = Duration::from_secs(40);
-/// When a restore is killed, in milliseconds.
-const KILL_MS: Range<u64> = 0..400;
+/// When a restore is killed.
+const KILL_WITHIN: Duration = Duration::from_millis(400);
 /// Latency of late PUTs, in milliseconds.
 const LATE_MS: Range<u64> = 0..600;
 /// Pause between attempts.
@@ -189,13 +190,14 @@ pub(crate) struct Job {
 }
 
 /// Logs the progress of a restore.
-pub(crate) struct LogGuide;
+pub(crate) struct LogGuide<'a>(pub(crate) &'a Kill);
 
-impl Guide for LogGuide {
+impl Guide for LogGuide<'_> {
     type Failure = String;
 
     fn progress(&self, line: &str) {
         tracing::info!("restore: {line}");
+        self.0.see(line);
     }
 
     fn warning(&self, line: &str) {
@@ -229,12 +231,12 @@ impl Job {
             late.await?;
         }
         for number in 0.. {
-            let once = self.once(&self.hosts[number % self.hosts.len()]);
             let is_killed = number < kills as usize;
-            let time = if is_killed { Duration::from_millis(rand::random_range(KILL_MS)) } else { ATTEMPT_MAX };
-            match timeout(time, once).await.unwrap_or(Err("killed".to_owned())) {
-                Ok(()) => break,
-                Err(why) => LogGuide.progress(&why),
+            let kill = if is_killed { Kill::random(KILL_WITHIN, ATTEMPT_MAX) } else { Kill::after(ATTEMPT_MAX) };
+            match kill.run(Box::pin(self.once(&self.hosts[number % self.hosts.len()], &LogGuide(&kill)))).await {
+                Some(Ok(())) => break,
+                Some(Err(why)) => tracing::info!("restore: {why}"),
+                None => tracing::info!("restore: killed"),
             }
             sleep(PAUSE).await;
         }
@@ -260,7 +262,7 @@ impl Job {
     }
 
     /// Runs the command once.
-    async fn once(&self, host: &str) -> Result<(), String> {
+    async fn once(&self, host: &str, guide: &LogGuide<'_>) -> Result<(), String> {
         let (from, to) = (retrying(&self.from), retrying(&self.to));
         let backup = self.read_backup(&from).await?;
 
@@ -273,12 +275,12 @@ impl Job {
         plan.renumber();
         // Simulated segments are far smaller than real ones can be.
         plan.step_bytes = 64 << 10;
-        plan.skipped.iter().for_each(|out| LogGuide.progress(&format!("left out: {out:?}")));
+        plan.skipped.iter().for_each(|out| guide.progress(&format!("left out: {out:?}")));
         // With little memory there are many packs, so that a killed attempt leaves some for the next.
         let memory_bytes = 1 << rand::random_range(16..28);
-        let restore = Restore { guide: &LogGuide, node, from: &from, backup: &backup, plan: &plan, memory_bytes };
+        let restore = Restore { guide, node, from: &from, backup: &backup, plan: &plan, memory_bytes };
         while !restore.owns(&*to).await? {
-            LogGuide.pause("the new cluster does not own its prefix yet", Instant::now()).await?;
+            guide.pause("the new cluster does not own its prefix yet", Instant::now()).await?;
         }
         restore.work(to, &SimulatedClock::default()).await.map(|_| ())
     }

@@ -1,7 +1,6 @@
 //! A move to a cluster with another number of groups. The steps of `ursula restore --ahead` follow the old cluster during the
 //! whole load and its faults. Then its writes are stopped, and the new cluster must have every append at its offset.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,9 +9,10 @@ use tokio::time::{sleep, timeout};
 use ursula_common::verb::Op;
 use ursula_common::{FeatureLevel, GroupId};
 use ursula_proto::admin_client;
-use ursula_storage_node::restore::{self, CopyAhead, Ends, Guide as _, Pass};
+use ursula_storage_node::restore::{self, CopyAhead, Ends, Pass};
 
 use crate::clock::SimulatedClock;
+use crate::kill::Kill;
 use crate::loss::{Job, LogGuide, LossOutcome, PAUSE, RESTORED_MAX, delete_some, describe, retrying};
 use crate::machine::Machine;
 use crate::nemesis::Nemesis;
@@ -22,8 +22,8 @@ use crate::operator::{OperatorHandle, Order, PATIENCE};
 use crate::plan::{Loss, Plan};
 use crate::simulation::{LoadControl, World};
 
-/// When a copy is killed, in milliseconds.
-const KILL_MS: Range<u64> = 0..4000;
+/// When a copy is killed.
+const KILL_WITHIN: Duration = Duration::from_secs(4);
 /// The pauses between passes. During the longest, the old cluster merges and deletes packs that the copy has not seen.
 const PAUSES_MS: [u64; 4] = [50, 200, 700, 3000];
 /// After this time, a node knows of an erasure that was requested.
@@ -61,6 +61,14 @@ impl Move {
     /// Stops the writes of the old cluster, and sends the clients to the new one.
     pub(crate) fn finish(self, world: &mut World, desk: &LoadControl) -> LossOutcome {
         delete_some(world, desk);
+        if let Some(ended) = desk.ended() {
+            world.sim.client("expiring", async move {
+                ended.create_expiring().await;
+                Ok(())
+            });
+            world.step_until(RESTORED_MAX, |_, clients_ended| clients_ended);
+        }
+
         let hosts = world.machines.iter().map(|machine| machine.host.clone()).collect();
         world.sim.client("stop-writes", stop_writes(hosts, self.groups));
 
@@ -109,18 +117,20 @@ async fn stop_writes(hosts: Vec<String>, groups: u32) -> turmoil::Result {
 }
 
 impl Job {
-    /// Runs the command until it succeeds. Kills it as often as planned.
+    /// Runs the command until it has succeeded twice. Kills it as often as planned.
     async fn follow(self) -> turmoil::Result {
         let mut kills = self.loss.kills;
+        let mut is_repeated = false;
 
         for host in self.hosts[..self.loss.nodes as usize].iter().cycle() {
-            let time = if kills > 0 { Duration::from_millis(rand::random_range(KILL_MS)) } else { Duration::MAX };
-            match timeout(time, self.copy_ahead(host)).await {
-                Ok(Ok(())) => break,
-                Ok(Err(why)) => LogGuide.progress(&why),
-                Err(_) => kills -= 1,
+            let kill = if kills > 0 { Kill::random(KILL_WITHIN, Duration::MAX) } else { Kill::after(Duration::MAX) };
+            match kill.run(Box::pin(self.copy_ahead(host, &LogGuide(&kill)))).await {
+                Some(Ok(())) if is_repeated => break,
+                Some(Ok(())) => is_repeated = true,
+                Some(Err(why)) => tracing::info!("restore: {why}"),
+                None => kills -= 1,
             }
-            sleep(PAUSE).await;
+            sleep(Duration::from_millis(PAUSES_MS[rand::random_range(0..PAUSES_MS.len())])).await;
         }
 
         // The new cluster erases what the last pass has left.
@@ -134,7 +144,7 @@ impl Job {
     }
 
     /// Runs the command once.
-    async fn copy_ahead(&self, host: &str) -> Result<(), String> {
+    async fn copy_ahead(&self, host: &str, guide: &LogGuide<'_>) -> Result<(), String> {
         let (from, to) = (retrying(&self.from), retrying(&self.to));
         let backup = self.read_backup(&from).await?;
 
@@ -147,7 +157,7 @@ impl Job {
         // With little memory, a pass scrubs few packs.
         let memory_bytes = 1 << rand::random_range(12..26);
         let clock = &SimulatedClock::default();
-        let ends = Ends { guide: &LogGuide, clock, from: (from, "old"), to, cluster, node, memory_bytes };
+        let ends = Ends { guide, clock, from: (from, "old"), to, cluster, node, memory_bytes };
         let mut copy = CopyAhead::new(ends, backup)?;
         while copy.pass().await? != Pass::Final {
             sleep(Duration::from_millis(PAUSES_MS[rand::random_range(0..PAUSES_MS.len())])).await;

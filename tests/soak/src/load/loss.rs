@@ -26,6 +26,8 @@ use crate::violation::{Violation, ViolationKind};
 const DELETED_MAX: usize = 256;
 /// One of this many streams is deleted at the end.
 const DELETE_EVERY: usize = 4;
+/// The streams that expire after the load, one in each second.
+const EXPIRING: u32 = 12;
 /// Concurrent checks.
 const READERS: usize = 8;
 
@@ -245,6 +247,17 @@ impl Ended {
         let mut client = self.0.client(0);
         for path in paths {
             self.0.delete(&mut client, &path).await;
+        }
+    }
+
+    /// Creates streams that expire one after the other, also while writes are stopped. Nothing checks them.
+    pub async fn create_expiring(self) {
+        let mut client = self.0.client(0);
+
+        for seconds in (1..=EXPIRING).map(|seconds| seconds.to_string()) {
+            let path = format!("/v1/stream/expiring-{seconds}");
+            let request = Request { headers: &[("Stream-TTL", &seconds)], ..Request::new("PUT", &path) };
+            self.0.settle(&mut client, &request).await;
         }
     }
 
