@@ -97,6 +97,13 @@ data "aws_iam_policy_document" "store" {
     actions   = ["s3:ListBucket", "s3:ListBucketVersions"]
     resources = [aws_s3_bucket.store.arn]
   }
+  dynamic "statement" {
+    for_each = var.restore_from == null ? [] : ["arn:aws:s3:::${var.restore_from}"]
+    content {
+      actions   = ["s3:GetObject", "s3:ListBucket"]
+      resources = [statement.value, "${statement.value}/*"]
+    }
+  }
 }
 
 # Gateways have no access to the bucket.

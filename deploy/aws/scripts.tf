@@ -85,5 +85,7 @@ locals {
 
     token_audience  = var.token_audience == null ? "" : jsonencode(var.token_audience)
     token_providers = local.token_providers
+
+    environment = join("\n", [for name, value in var.gateway_settings : "URSULA_GATEWAY_${upper(name)}=${value}"])
   })
 }

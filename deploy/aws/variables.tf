@@ -87,6 +87,26 @@ variable "node_settings" {
   }
 }
 
+variable "gateway_settings" {
+  description = "Further settings of gateways, such as { slow_request_ms = 200 }: see docs/reference/configuration.md. A change replaces the gateways."
+  type        = map(string)
+  default     = {}
+  validation {
+    condition     = alltrue([for name, value in var.gateway_settings : can(regex("^[a-z_]+$", name)) && can(regex("^.+$", value))])
+    error_message = "Each setting needs its name in lower case, such as slow_request_ms, and a value of one line."
+  }
+  validation {
+    condition     = !anytrue([for name, value in var.gateway_settings : can(regex("^(nodes|(operations_)?listen|operations_token_file|public_url|allowed_.*|token_(keys|audience|providers)|(cluster|tls|without)_.*)$", name))])
+    error_message = "The module sets the nodes, addresses, origins, tokens and TLS of a gateway: use its variables."
+  }
+}
+
+variable "restore_from" {
+  description = "Name of the bucket of an earlier deployment, which the storage nodes may then read for `ursula restore`."
+  type        = string
+  default     = null
+}
+
 variable "store_prefix" {
   description = "Prefix of the offloaded data in the bucket. Change it only after the loss of every node."
   type        = string

@@ -52,6 +52,10 @@ allowed_hosts = ${hosts}
 %{ endif ~}
 TOML
 
+cat > /etc/ursula-gateway.env <<'SETTINGS'
+${environment}
+SETTINGS
+
 cat > /etc/systemd/system/ursula-gateway.service <<'UNIT'
 [Unit]
 Description=Ursula gateway
@@ -66,7 +70,7 @@ TimeoutStopSec=60
 Environment=HOME=/root
 ExecStartPre=-/usr/bin/docker rm --force ursula-gateway
 ExecStart=/usr/bin/docker run --name ursula-gateway --network host --ulimit nofile=1048576:1048576 \
-  --log-driver json-file --log-opt max-size=10m --log-opt max-file=3 \
+  --log-driver json-file --log-opt max-size=10m --log-opt max-file=3 --env-file /etc/ursula-gateway.env \
 %{ if tls != "off" ~}
   --volume /etc/ursula/secrets:/etc/ursula/secrets:ro \
 %{ endif ~}

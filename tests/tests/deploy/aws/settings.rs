@@ -60,6 +60,18 @@ fn only_the_variables_for_tls_and_tokens_accept_risks() {
 }
 
 #[test]
+fn gateways_get_further_settings() {
+    let script =
+        text(&module_with(&json!({ "gateway_settings": { "slow_request_ms": "200" } })).local("gateway_script"));
+    assert!(here_document(&script, "UNIT").contains("--env-file /etc/ursula-gateway.env"));
+
+    let environment = here_document(&script, "SETTINGS");
+    let mut gateway = Command::new(program("ursula-gateway"));
+    let printed = succeed(gateway.envs(environment.split_once('=')).arg("--print-config"));
+    assert!(printed.contains("slow_request_ms = 200"), "{printed}");
+}
+
+#[test]
 fn new_and_existing_nodes_get_the_same_settings() {
     const UNIT: &str = "systemd/system/ursula-storage-node.service";
     const SETTINGS: &str = "URSULA_NODE_FEATURE_LEVEL_MAX=4";
