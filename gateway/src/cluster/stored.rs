@@ -140,13 +140,38 @@ impl Cluster {
 
     /// Of the streams of a name that can be undeleted, the one that was deleted last.
     pub(crate) async fn last_soft_deleted(&self, key: &StreamKey) -> Result<Option<StreamId>, Error> {
+        self.last_soft_deleted_with(key, |_| true).await
+    }
+
+    /// The id of the stream of a name that had another id before a restore. It may be undeleted already.
+    pub(crate) async fn restored_id(&self, former: &Incarnation) -> Result<Option<StreamId>, Error> {
+        let had_id = |info: &StreamInfo| info.former.iter().any(|it| it.id == former.id && it.id != StreamId(0));
+        if let Some(id) = self.last_soft_deleted_with(&former.key, had_id).await? {
+            return Ok(Some(id));
+        }
+
+        match self.describe(&former.key).await {
+            Ok(info) => Ok(had_id(&info).then_some(info.id)),
+            Err(Error::StreamNotFound | Error::StreamGone) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn last_soft_deleted_with(
+        &self,
+        key: &StreamKey,
+        is_wanted: impl Fn(&StreamInfo) -> bool,
+    ) -> Result<Option<StreamId>, Error> {
         let part = &Part::name(key.name.as_str());
         let query = StoredQuery::soft_deleted(&key.bucket, part);
         let (mut last, mut after) = (None, None);
+
         loop {
             let streams;
             (streams, after) = self.list_stored(query, after.as_ref()).await?;
-            let kept = streams.into_iter().filter_map(|stream| Some((stream.deletion?.0, stream.info.id)));
+            let wanted = streams.into_iter().filter(|stream| is_wanted(&stream.info));
+            let kept = wanted.filter_map(|stream| Some((stream.deletion?.0, stream.info.id)));
+
             last = last.into_iter().chain(kept).max_by_key(|(deleted_at, _)| *deleted_at);
             if after.is_none() {
                 return Ok(last.map(|(_, id)| id));

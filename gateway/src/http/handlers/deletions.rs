@@ -51,11 +51,22 @@ pub(super) async fn undelete(gateway: &App, parts: UndeleteParts, caller: &Calle
         None => gateway.cluster.last_soft_deleted(&key).await?.ok_or(Error::NotKept)?,
     };
     let stream = Incarnation { key, id };
-    let created = match target == stream.key {
-        true => created(gateway.cluster.submit(&Op::Undelete(stream)).await?)?,
-        false => undelete_as(gateway, &stream, &target).await?,
+    let created = match undelete_to(gateway, &stream, &target).await {
+        // A restore gives streams new ids, and an application may have noted the old one.
+        Err(Error::NotKept) => {
+            let id = gateway.cluster.restored_id(&stream).await?.ok_or(Error::NotKept)?;
+            undelete_to(gateway, &Incarnation { id, ..stream }, &target).await?
+        }
+        created => created?,
     };
     Ok(changed_if(created.new, respond::created(&created, None)))
+}
+
+async fn undelete_to(gateway: &App, stream: &Incarnation, target: &StreamKey) -> Result<Created, Error> {
+    match *target == stream.key {
+        true => created(gateway.cluster.submit(&Op::Undelete(stream.clone())).await?),
+        false => undelete_as(gateway, stream, target).await,
+    }
 }
 
 /// Another name may belong to another group, so the stream comes back as a fork of the kept one, with copies of its snapshots.
