@@ -174,25 +174,29 @@ def times_query(at: Time, until: Time) -> str:
 
 async def search(session: Session, bucket: str, query: str, limit: int | None) -> AsyncGenerator[list[Event], None]:
     searched: set[str] = set()
+    damage: TrimmedError | None = None
     after = ""
     while limit != 0:
         size = "" if limit is None else f"&limit={min(limit, MATCHES_MAX)}"
         answer = await session.ask("GET", f"{bucket}?{query}{size}" + (f"&after={quote(after, safe='')}" if after else ""))
         is_complete = not has_more(answer.headers)
-        found, damage = matches(answer.body, searched)
+        found, damage_here = matches(answer.body, searched)
+        damage = damage or damage_here
         yield found
-        if damage:
-            raise damage
         if is_complete:
-            return
+            break
         if after == (after := answer.header("stream-next-page")):
             raise malformed("the search does not advance")
         limit = None if limit is None else max(limit - len(found), 0)
 
+    if damage:
+        raise damage
+
 
 def matches(body: bytes, searched: set[str]) -> tuple[list[Event], TrimmedError | None]:
-    """The new matches of a page up to the first error. `searched` has the streams whose lines came at their regular place."""
+    """The new matches of a page, and its first damage. `searched` has the streams whose lines came at their regular place."""
     found: list[Event] = []
+    damage: TrimmedError | None = None
     with parsing("match"):
         for record in map(json.loads, body.splitlines()):
             stream = record["stream"]
@@ -202,10 +206,11 @@ def matches(body: bytes, searched: set[str]) -> tuple[list[Event], TrimmedError 
                 continue
             if code := record.get("error"):
                 message = f"the stream {stream} cannot be searched from {record['offset']} to {record['next']} ({code})"
-                return found, TrimmedError(message, code=code)
+                damage = damage or TrimmedError(message, code=code)
+                continue
             found.append(events.from_record(record, stream))
             found[-1].joined = record.get("joined")
-    return found, None
+    return found, damage
 
 
 def checked_count(name: str, count: int) -> int:

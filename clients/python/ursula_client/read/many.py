@@ -142,6 +142,9 @@ class Feed:
             skipped = json.loads(event.data)
             if "stream" in skipped and not selection.has(skipped["stream"]):
                 return None
+            if skipped.get("lost"):
+                log.warning("%s", skipped["message"])
+                return None
             if skipped["code"] != "old_position":
                 raise TrimmedError(skipped["message"], code=skipped["code"])
             log.warning("%s", skipped["message"])

@@ -287,6 +287,8 @@ struct AttributesBody {
 struct SkippedBody {
     code: String,
     message: String,
+    #[serde(default)]
+    lost: bool,
 }
 
 /// An event about a stream; `None` for a type that this version does not know.
@@ -302,8 +304,12 @@ fn change(kind: &[u8], data: &[u8]) -> Result<Option<Event>, Error> {
         }
         b"skipped" => match parsed::<SkippedBody>(data)? {
             SkippedBody { code, .. } if code == "old_position" => EventData::Skipped,
+            SkippedBody { lost: true, message, .. } => {
+                crate::transport::error::warn(&message);
+                return Ok(None);
+            }
             // No program may miss messages without knowing.
-            SkippedBody { code, message } => return Err(Error::reported(&code, message)),
+            SkippedBody { code, message, .. } => return Err(Error::reported(&code, message)),
         },
         _ => return Ok(None),
     };

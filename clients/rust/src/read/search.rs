@@ -107,7 +107,7 @@ impl Search {
 
 impl Client {
     /// The matches of a search. The stream with the latest append comes first, and its matches are in their order. Damaged records
-    /// are an error, which follows the matches before them.
+    /// are an error, which follows all matches.
     pub fn search(&self, search: Search) -> Found<Event> {
         self.search_with_progress(search, |_| {})
     }
@@ -140,7 +140,7 @@ struct Pages {
     after: Option<String>,
     /// The streams whose lines came at their regular place.
     searched: BTreeSet<Arc<str>>,
-    /// The error after the last matches.
+    /// The first damage, which follows the last matches.
     damage: Option<Error>,
     progress: SearchProgress,
     on_progress: Box<dyn FnMut(&SearchProgress) + Send>,
@@ -162,13 +162,9 @@ impl Pages {
         if self.search.having.has_texts() {
             return Err(Error::invalid("having takes only conditions on attributes"));
         }
-        if self.search.limit == Some(0) {
-            return Ok(None);
-        }
-        if let Some(damage) = self.damage.take() {
-            return Err(damage);
-        }
-        let Some(after) = self.after.take() else { return Ok(None) };
+        let Some(after) = self.after.take().filter(|_| self.search.limit != Some(0)) else {
+            return self.damage.take().map_or(Ok(None), Err);
+        };
         self.progress.next.clone_from(&after);
         (self.on_progress)(&self.progress);
         let rest = if after.is_empty() { String::new() } else { format!("&after={}", encoded(&after)) };
@@ -186,7 +182,7 @@ impl Pages {
         Ok(Some(matches))
     }
 
-    /// The new matches of a page, up to the first damage.
+    /// The new matches of a page.
     fn matches(&mut self, body: &Bytes) -> Result<Vec<Event>, Error> {
         let (mut matches, mut stream) = (Vec::new(), Arc::from(""));
         for line in lines(body) {
@@ -203,8 +199,8 @@ impl Pages {
             }
             if let Some(code) = error {
                 let message = format!("{stream} cannot be searched from {} to {} ({code})", event.offset, event.next);
-                self.damage = Some(Error::reported(&code, message));
-                break;
+                self.damage.get_or_insert(Error::reported(&code, message));
+                continue;
             }
             matches.push(event);
         }

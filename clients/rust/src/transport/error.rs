@@ -301,7 +301,7 @@ impl Error {
     }
 
     /// Where a stream continues after bytes whose loss an operator has accepted.
-    pub(crate) fn end_of_loss(&self) -> Option<Offset> {
+    pub fn end_of_loss(&self) -> Option<Offset> {
         self.next_offset().filter(|_| self.header("stream-lost") == Some("true"))
     }
 

@@ -89,7 +89,8 @@ export async function* followMany<T>(
       if (parseObject(data).upToDate) options.onUpToDate?.()
     } else if (kind === "skipped") {
       // No program may miss messages without knowing.
-      const { code, message } = parseObject(data)
+      const { code, message, lost } = parseObject(data)
+      if (lost) return void console.warn(`ursula: ${message}`)
       if (code !== "old_position") throw new UrsulaError(code, message)
       received.skip()
       if (options.changes) return { kind, stream: "", offset: "" }

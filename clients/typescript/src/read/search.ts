@@ -59,6 +59,7 @@ async function* matches<T>(http: Requests, options: SearchOptions): AsyncGenerat
   // A stream that gets an append between two pages is searched at the end, also if an earlier page had it.
   const searched = new Set<string>()
   let after: string | undefined
+  let damage: UrsulaError | undefined
   for (let left = limit; left > 0; ) {
     const path = `?${query({ ...question, limit: Math.min(left, COUNT_MAX), after })}${filter}${havingQuery(options.having)}`
     const answer = await http.send(path, { signal, isBucket: true, isHedged: false })
@@ -69,13 +70,18 @@ async function* matches<T>(http: Requests, options: SearchOptions): AsyncGenerat
       if (stream === undefined) throw malformed("a match without a stream")
       if (!line.maybe_repeated) searched.add(stream)
       else if (searched.has(stream)) continue
-      if (error) throw new UrsulaError(error, `${JSON.stringify(stream)} cannot be read from ${line.offset} to ${line.next}: ${error}`)
+      if (error) {
+        damage ??= new UrsulaError(error, `${JSON.stringify(stream)} cannot be read from ${line.offset} to ${line.next}: ${error}`)
+        continue
+      }
       yield { ...message<T>(line), stream, ...(joined !== undefined && { joined }) }
       left -= 1
     }
-    if (isLast) return
+    if (isLast) break
     const next = answer.headers.get("stream-next-page")
     if (next === null || next === after) throw malformed("a search that does not advance")
     after = next
   }
+
+  if (damage) throw damage
 }

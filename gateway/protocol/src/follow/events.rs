@@ -39,6 +39,8 @@ pub struct StreamChange {
     pub stream: String,
     /// Whether records are left out, because their stored bytes are damaged.
     pub is_damaged: bool,
+    /// Whether an operator has accepted the loss of those records.
+    pub is_lost: bool,
     /// Where the own records of the new stream begin.
     pub created: Option<ClientOffset>,
     /// Its attributes, if they may be new.
@@ -184,7 +186,7 @@ impl Events {
     async fn open_change(&mut self, change: &mut StreamChange, choice: &EventChoice, meter: &mut Meter) {
         let stream = change.stream.as_str();
         if change.is_damaged {
-            self.skip_damaged(stream);
+            self.skip_damaged(stream, change.is_lost);
         }
         self.report("created", stream, change.created);
         if let Some(attributes) = change.attributes.as_ref().filter(|_| choice.has_attributes) {
@@ -209,14 +211,15 @@ impl Events {
         self.0.push('\n');
     }
 
-    fn skip_damaged(&mut self, stream: &str) {
+    fn skip_damaged(&mut self, stream: &str, is_lost: bool) {
+        let lost = if is_lost { r#","lost":true"# } else { "" };
         let message =
             quoted(&format!("records of {stream} are damaged and were left out: a read of the stream says which"));
         self.begin();
         let stream = quoted(stream);
         writeln!(
             self.0,
-            "event: skipped\ndata:{{\"code\":\"history_damaged\",\"message\":{message},\"stream\":{stream}}}"
+            "event: skipped\ndata:{{\"code\":\"history_damaged\",\"message\":{message},\"stream\":{stream}{lost}}}"
         )
         .expect("a string takes all");
     }

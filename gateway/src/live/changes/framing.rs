@@ -161,6 +161,8 @@ pub(super) fn stream_change(change: v1::StreamChange) -> StreamChange {
     StreamChange {
         stream: name,
         is_damaged: change.is_damaged,
+        // A node sends only recent records, whose loss nobody can have accepted yet.
+        is_lost: false,
         created: created.map(show),
         attributes: change.attributes.and_then(|text| Attributes::from_stored(&text).ok()),
         trimmed: trimmed.map(show),

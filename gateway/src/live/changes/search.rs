@@ -130,8 +130,9 @@ impl StreamSearch {
                 {
                     (from, change.trimmed) = (ReadFrom::At(earliest), change.trimmed.max(trimmed(earliest)));
                 }
-                Err(Error::HistoryDamaged { until, .. }) if until.at > offset => {
-                    let damage = StreamChange { stream: change.stream, is_damaged: true, ..StreamChange::default() };
+                Err(Error::HistoryDamaged { until, is_lost, .. }) if until.at > offset => {
+                    let damage =
+                        StreamChange { stream: change.stream, is_damaged: true, is_lost, ..StreamChange::default() };
                     return Ok((Found { change: Some(damage), reserved: None }, Some(until.at)));
                 }
                 Err(error) => return Err(error),

@@ -303,8 +303,19 @@ impl Computer {
         // The next slice gets the pending bytes again, so this one must have completed an event.
         let has_advanced = |reached: Offset, instance: &Instance| reached.0 - instance.pending() > first.0;
         let is_preview = matches!(self.purpose, Purpose::Previews);
-        let mut next = self.range(job, reached).await?;
-        while let Some(mut range) = next.take() {
+        let mut next = self.range(job, reached).await;
+        loop {
+            let mut range = match next {
+                Ok(Some(range)) => range,
+                Ok(None) => break,
+                Err(Error::HistoryDamaged { from, until, is_lost: true }) => {
+                    let problem =
+                        format!("lost: an operator has accepted the loss of the events from {from} to {until}");
+                    return Ok((Run { program, instance, reached, origin }, Some(problem.into())));
+                }
+                Err(error) => return Err(error),
+            };
+
             let rest = range.split_off(job.info.content_type.is_json());
             let Range { next: end, pieces } = range;
             let page = respond::part(&job.info.content_type, pieces, Part { is_first: true, is_last: true });
@@ -324,12 +335,12 @@ impl Computer {
             self.metrics.folded_bytes.increment(bytes);
             next = match folded {
                 // A preview caches what it has folded. Its next slice reads the page again, and reports the error.
-                Ok(()) if following.is_err() && is_preview && has_advanced(reached, &instance) => None,
-                Ok(()) => following?,
-                Err(error) if error.is_interruption() => None,
+                Ok(()) if following.is_err() && is_preview && has_advanced(reached, &instance) => Ok(None),
+                Ok(()) => following,
+                Err(error) if error.is_interruption() => Ok(None),
                 // Each skipped event restarts a module, so a page can need more than its time.
                 Err(error) if error.cause == Cause::Time && job.key.skip_refused && bytes > 0 => {
-                    self.range(job, reached).await?
+                    self.range(job, reached).await
                 }
                 Err(error) => return Ok((Run { program, instance, reached, origin }, Some(self.problem(&error)))),
             };

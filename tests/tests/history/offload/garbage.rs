@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use ursula_tests::{Matches, Response, Server, eventually, example, noise, run};
+use ursula_tests::{Matches, Process, Response, Server, eventually, example, noise, run};
 
 const BINARY: (&str, &str) = ("Content-Type", "application/octet-stream");
 /// More than half of `store_object_bytes`, so that no merge takes the pack with it.
@@ -343,6 +343,58 @@ fn an_accepted_loss_leaves_a_gap_that_survives_erasures_and_restores() {
     };
     assert_gap(&world);
     assert_gap(&world.restored(""));
+}
+
+#[test]
+#[ignore = "slow"]
+fn exports_searches_followers_and_folds_get_past_an_accepted_loss() {
+    const JSON: (&str, &str) = ("Content-Type", "application/json");
+    let message = |text: &str, padding: usize| json!({ "text": text, "padding": "-".repeat(padding) }).to_string();
+
+    let old = World::start("");
+    old.send("PUT", "chat", &[JSON], message("first word", 100_000).as_bytes());
+    old.send("POST", "chat", &[JSON], message("the lost record", 60_000).as_bytes());
+    old.send("POST", "chat", &[JSON], message("last word", 100_000).as_bytes());
+    let world = old.restored("scrub_interval_ms = 1");
+
+    let object = world.damage("the lost record");
+    let name = object.strip_prefix(world.store()).expect("in the store").to_str().expect("text");
+    let accept = ["backup", "accept-loss", name, "--store", world.store().to_str().expect("text")].map(str::to_owned);
+    eventually("an accepted loss", || run("ursula", &accept, &[]).status.success().then_some(()));
+
+    let command = |words: &[&str]| {
+        let output =
+            run("ursula", &[&["stream"], words, &["--url", &world.server.base_url, "--bucket=app"]].concat(), &[]);
+        let [out, errors] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
+        (output.status.code(), out, errors)
+    };
+
+    let (code, matches, errors) = command(&["grep", "word"]);
+    assert!(code == Some(1) && matches.contains("last word") && errors.contains("chat cannot be searched"), "{errors}");
+
+    let (code, export, errors) = command(&["export", "--prefix=chat"]);
+    assert!(code == Some(0) && errors.contains("chat has lost its records"), "{errors}");
+    let file = world.folder.path().join("export.jsonl");
+    fs::write(&file, export).expect("written");
+    let (code, said, errors) = command(&["import", file.to_str().expect("text"), "--new-prefix=copy"]);
+    assert!(code == Some(0) && said.contains("1 gap"), "{said}{errors}");
+    let copy = world.send("GET", "copy", &[], b"").json();
+    assert_eq!(
+        [&copy[0]["text"], &copy[1]["text"], &copy[2]],
+        [&json!("first word"), &json!("last word"), &Value::Null]
+    );
+
+    let follower = Process::start(
+        "ursula",
+        &["stream", "tail", "--prefix=chat", "--at=1h", "--url", &world.server.base_url, "--bucket=app"],
+        &[],
+    );
+    follower.line_with("records of chat are damaged");
+    follower.line_with("last word");
+
+    world.send("PUT", "__ds/folds/count?prefix=chat", &[], b"count");
+    assert!(world.server.request("GET", "/app/chat/state", &[], "").has_code("state_incomplete"));
+    assert_eq!(world.send("GET", "chat/state?partial=true", &[], b"").json(), 1);
 }
 
 #[test]

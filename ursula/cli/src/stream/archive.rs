@@ -21,6 +21,7 @@ pub(super) enum Line<'a> {
     Export(Box<Beginning>),
     Stream(Box<Description>),
     Record(Record<'a>),
+    Gap(Gap),
     Snapshot(SnapshotPart),
     End(Totals),
 }
@@ -158,6 +159,14 @@ pub(super) struct Record<'a> {
     pub(super) base64: Option<String>,
 }
 
+/// In the place of records whose loss an operator has accepted.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Gap {
+    pub(super) stream: String,
+    pub(super) offset: Offset,
+    pub(super) next: Offset,
+}
+
 /// A snapshot, or a part of a large one. It follows the record that ends at its offset.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SnapshotPart {
@@ -180,6 +189,8 @@ pub(super) struct Totals {
     pub(super) records: u64,
     #[serde(default)]
     pub(super) snapshots: u64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) gaps: u64,
 }
 
 impl Totals {
@@ -187,8 +198,13 @@ impl Totals {
     pub(super) fn text(self) -> String {
         let mut text = format!("{} with {}", counted(self.streams, "stream"), counted(self.records, "record"));
         text.extend((self.snapshots > 0).then(|| format!(" and {}", counted(self.snapshots, "snapshot"))));
+        text.extend((self.gaps > 0).then(|| format!(", and {} where records are lost", counted(self.gaps, "gap"))));
         text
     }
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 /// Tells the message `null` from an absent field.

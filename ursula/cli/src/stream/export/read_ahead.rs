@@ -109,6 +109,7 @@ impl Buffer {
         totals.streams += self.totals.streams;
         totals.records += self.totals.records;
         totals.snapshots += self.totals.snapshots;
+        totals.gaps += self.totals.gaps;
         target.write(self.lines).await
     }
 }

@@ -7,11 +7,14 @@ use http::Method;
 use serde_json::value::{RawValue, to_raw_value};
 use ursula_client::request::{Repeat, Request, Response, encoded};
 use ursula_client::{Attributes, Client, ContentKind, Error, Info, List, Offset, Stream, StreamDetails};
+use ursula_common::ClientOffset;
 
 use super::snapshots::Snapshots;
 use super::{Target, invalid, lost};
 use crate::failure::Failure;
-use crate::stream::archive::{Description, Kept, Line, Record, SnapshotPart, beginning, converted_charset, position};
+use crate::stream::archive::{
+    Description, Gap, Kept, Line, Record, SnapshotPart, beginning, converted_charset, position,
+};
 use crate::stream::copy::fork_without_snapshot;
 use crate::stream::filter::unconfirmed;
 use crate::stream::sink::json_line;
@@ -37,7 +40,14 @@ struct Begun {
     attributes: Attributes,
     timers: Vec<Box<RawValue>>,
     /// Its first records, unless it is empty.
-    page: Option<Response>,
+    page: Option<Page>,
+}
+
+/// What a stream has at an offset.
+enum Page {
+    Records(Response),
+    /// An operator has accepted the loss of the records up to this offset.
+    LostUntil(Offset),
 }
 
 impl<T: Target> Reader<'_, T> {
@@ -76,35 +86,77 @@ impl<T: Target> Reader<'_, T> {
         &mut self,
         stream: &Stream,
         info: &Info,
-        mut page: Option<Response>,
+        mut page: Option<Page>,
         mut snapshots: Snapshots,
     ) -> Result<(), Failure> {
         let mut at = beginning(info.earliest_offset.as_ref()).map_err(invalid)?;
         let end = position(&info.tail.to_string()).map_err(invalid)?;
+        let mut offset = info.earliest_offset.clone().unwrap_or_else(|| first_offset(&info.tail));
         self.snapshot(stream, &mut snapshots, at).await?;
-        while let Some(response) = page {
-            if response.header("stream-has-more").is_none() {
-                return Err(unconfirmed());
-            }
-            let (began, mut lines) = (at, String::new());
-            for (line, next) in self.lines(stream, info, &response.body, &mut at).await? {
-                lines += &line;
-                if snapshots.has(next) {
-                    self.target.write(std::mem::take(&mut lines)).await?;
-                    self.snapshot(stream, &mut snapshots, next).await?;
+
+        while let Some(read) = page {
+            let began = at;
+            offset = match read {
+                Page::Records(response) => self.page_lines(stream, info, &response, &mut snapshots, &mut at).await?,
+                Page::LostUntil(next) => {
+                    let gap = Gap { stream: stream.name().to_owned(), offset, next: next.min(info.tail.clone()) };
+                    self.gap(stream, gap, &mut snapshots, &mut at).await?
                 }
-            }
-            self.target.write(lines).await?;
-            let next = response.next_offset()?.to_string();
+            };
+
             page = match at {
                 _ if at == end => None,
                 _ if at == began || at > end => {
                     return Err(invalid(format!("the records do not end at {}", info.tail)));
                 }
-                _ => Some(self.page(stream, &next, &info.tail).await.map_err(lost)?),
+                _ => Some(self.page(stream, &offset.to_string(), &info.tail).await.map_err(lost)?),
             };
         }
         if snapshots.is_empty() { Ok(()) } else { Err(invalid("none of them ends at the offset of a snapshot")) }
+    }
+
+    /// Prints a page with its snapshots, and returns the offset after it.
+    async fn page_lines(
+        &mut self,
+        stream: &Stream,
+        info: &Info,
+        response: &Response,
+        snapshots: &mut Snapshots,
+        at: &mut u64,
+    ) -> Result<Offset, Failure> {
+        if response.header("stream-has-more").is_none() {
+            return Err(unconfirmed());
+        }
+
+        let mut lines = String::new();
+        for (line, next) in self.lines(stream, info, &response.body, at).await? {
+            lines += &line;
+            if snapshots.has(next) {
+                self.target.write(std::mem::take(&mut lines)).await?;
+                self.snapshot(stream, snapshots, next).await?;
+            }
+        }
+        self.target.write(lines).await?;
+        Ok(response.next_offset()?)
+    }
+
+    /// Prints a gap, and returns the offset after it. A copy has no place for the snapshots within it or at its end.
+    async fn gap(
+        &mut self,
+        stream: &Stream,
+        gap: Gap,
+        snapshots: &mut Snapshots,
+        at: &mut u64,
+    ) -> Result<Offset, Failure> {
+        let next = gap.next.clone();
+        *at = position(&next.to_string()).map_err(invalid)?;
+        snapshots.trim(*at + 1);
+
+        let name = stream.name();
+        self.target.say(&format!("{name} has lost its records from {} to {next}, and its snapshots there", gap.offset));
+        self.target.totals().gaps += 1;
+        self.target.write(json_line(&Line::Gap(gap))).await?;
+        Ok(next)
     }
 
     /// Prints the snapshot at a position, if there is one.
@@ -155,8 +207,11 @@ impl<T: Target> Reader<'_, T> {
             if start != end {
                 // A retention may trim the stream between the requests.
                 let read = self.page(stream, "-1", &info.tail).await.map_err(lost)?;
-                let earliest = read.header("stream-earliest-offset").map(Offset::from);
-                (info.earliest_offset, page) = (earliest.map(|at| at.min(info.tail.clone())), Some(read));
+                if let Page::Records(response) = &read {
+                    let earliest = response.header("stream-earliest-offset").map(Offset::from);
+                    info.earliest_offset = earliest.map(|at| at.min(info.tail.clone()));
+                }
+                page = Some(read);
             }
             snapshots.trim(beginning(info.earliest_offset.as_ref()).map_err(invalid)?);
             let has_changed = first.snapshot_offset.is_some() || first.earliest_offset != info.earliest_offset;
@@ -187,8 +242,11 @@ impl<T: Target> Reader<'_, T> {
         Ok(now.attributes)
     }
 
-    async fn page(&self, stream: &Stream, from: &str, tail: &Offset) -> Result<Response, Error> {
-        self.read(stream, from, &tail.to_string(), &format!("&format=records&limit={PAGE_RECORDS}")).await
+    async fn page(&self, stream: &Stream, from: &str, tail: &Offset) -> Result<Page, Error> {
+        match self.read(stream, from, &tail.to_string(), &format!("&format=records&limit={PAGE_RECORDS}")).await {
+            Ok(response) => Ok(Page::Records(response)),
+            Err(error) => error.end_of_loss().map(Page::LostUntil).ok_or(error),
+        }
     }
 
     async fn read(&self, stream: &Stream, from: &str, until: &str, how: &str) -> Result<Response, Error> {
@@ -240,6 +298,12 @@ impl<T: Target> Reader<'_, T> {
         };
         Ok(records.into_iter().map(line).collect())
     }
+}
+
+/// The offset of the first byte of the stream with this tail.
+fn first_offset(tail: &Offset) -> Offset {
+    let Ok(tail) = tail.to_string().parse::<ClientOffset>() else { return tail.clone() };
+    Offset::from(ClientOffset { at: tail.at.first(), ..tail }.to_string().as_str())
 }
 
 /// Whether the attributes and timers in the list belong to this content.

@@ -186,6 +186,10 @@ impl Scan {
                 self.stream_at(&place)?.at = position(place.next?).ok()?;
                 self.totals.records += 1;
             }
+            "gap" => {
+                self.stream_at(&place)?.at = position(place.next?).ok()?;
+                self.totals.gaps += 1;
+            }
             "snapshot" => {
                 self.stream_at(&place)?;
                 self.totals.snapshots += u64::from(place.part? == 0);

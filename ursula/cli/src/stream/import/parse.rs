@@ -21,7 +21,7 @@ use super::source::{LinePosition, Source};
 use crate::cluster::paint::size;
 use crate::failure::Failure;
 use crate::stream::archive::{
-    Beginning, Description, Kind, Record, SnapshotPart, Totals, VERSION, beginning, position,
+    Beginning, Description, Gap, Kind, Record, SnapshotPart, Totals, VERSION, beginning, position,
 };
 use crate::stream::copy::Snapshot;
 use crate::stream::messages::MESSAGE_BYTES_MAX;
@@ -183,6 +183,7 @@ impl Parser {
             }
             "stream" => self.stream(parsed(line)?).map(|wanted| Some(Item::Stream(Box::new(wanted)))),
             "record" => self.record(parsed(line)?).map(|stored| Some(Item::Record(stored))),
+            "gap" => self.gap(&parsed(line)?).map(|()| None),
             "snapshot" => self.snapshot(parsed(line)?).map(|whole| whole.map(Item::Snapshot)),
             "end" => self.end(parsed(line)?).map(|()| None),
             "export" => Err(format!("{CUT_OFF}, and another one begins")),
@@ -286,6 +287,21 @@ impl Parser {
             1..=APPEND_BYTES_MAX => Ok(Stored { bytes, has_last_time }),
             _ => Err(too_long()),
         }
+    }
+
+    /// The copy gets nothing for a gap.
+    fn gap(&mut self, gap: &Gap) -> Result<(), String> {
+        let (offset, next) = (position(&gap.offset.to_string())?, position(&gap.next.to_string())?);
+        let fits = |current: &&mut Current| {
+            current.name == gap.stream && current.at == offset && (offset + 1..=current.tail).contains(&next)
+        };
+        let Some(current) = self.current.as_mut().filter(fits) else {
+            return Err(format!("the gap at {} does not continue its stream {:?}", gap.offset, gap.stream));
+        };
+
+        (current.at, current.time) = (next, None);
+        self.totals.gaps += 1;
+        Ok(())
     }
 
     /// `None` if more parts follow.
