@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::store::{
-    Answer, Body, Listed, Name, Next, ObjectVersion, Page, Put, Store, StoreError, VersionMarker, VersionPage,
+    Answer, Body, Listed, Movement, Name, Next, ObjectVersion, Page, Put, Store, StoreError, VersionMarker, VersionPage,
 };
 use breaker::Breaker;
 pub use breaker::Health;
@@ -31,11 +31,11 @@ pub use breaker::Health;
 /// Deadlines and retries.
 #[derive(Debug, Clone, Copy)]
 pub struct RetryOptions {
-    /// The timeout of an attempt, without the time for its bytes.
+    /// The timeout of an attempt, without the time for its bytes. It begins again whenever bytes move.
     pub try_timeout: Duration,
     /// The timeout of a call with all attempts and pauses, without the time for its bytes.
     pub deadline: Duration,
-    /// The lowest accepted transfer rate.
+    /// Gives the time for the bytes. A store may need it after the last byte, and a directory reports no bytes at all.
     pub bytes_per_second_min: u64,
     /// The most attempts of a call.
     pub tries_max: u32,
@@ -152,9 +152,11 @@ impl RetryingStore {
             let permitted = timeout_at(deadline, breaker.enter()).await.map_err(|_| late(self.options.deadline))??;
             tries += 1;
             calls.tries.fetch_add(1, Ordering::Relaxed);
-            let try_deadline = deadline.min(Instant::now() + try_timeout + transfer);
-            let answer =
-                timeout_at(try_deadline, attempt()).await.unwrap_or_else(|_| Err(late(try_timeout + transfer)));
+
+            let patience = try_timeout + transfer;
+            let movement = Movement::new(deadline.min(Instant::now() + patience), patience);
+            let answer = movement.limit(attempt()).await.unwrap_or_else(|| Err(late(patience)));
+
             let goes_on = permitted.settle(answer.as_ref().err());
             let error = match answer {
                 Ok(answer) => {
@@ -247,18 +249,20 @@ impl Store for RetryingStore {
         Box::pin(async move {
             let attempt = || self.read(name, move || self.inner.stream(name, start..end));
             let body = self.call(&self.reads, calls, 0, attempt).await?;
-            let deadline = Instant::now() + timeout;
+            let movement = Movement::new(Instant::now() + timeout, timeout);
+
             // A response that has begun is not retried here: the caller knows what is missing.
-            let timely = stream::unfold(Some(body), move |body| async move {
-                let mut body = body?;
-                let late = |_| Some(Err(late(timeout)));
-                let piece = timeout_at(deadline, body.next()).await.unwrap_or_else(late)?;
-                match &piece {
-                    Ok(piece) => calls.bytes.fetch_add(piece.len() as u64, Ordering::Relaxed),
-                    Err(_) => calls.errors.fetch_add(1, Ordering::Relaxed),
+            let timely = stream::unfold(Some((body, movement)), move |reading| async move {
+                let (mut body, movement) = reading?;
+                let piece = movement.limit(body.next()).await.unwrap_or_else(|| Some(Err(late(timeout))))?;
+
+                let Ok(bytes) = piece.as_ref().map(Bytes::len) else {
+                    calls.errors.fetch_add(1, Ordering::Relaxed);
+                    return Some((piece, None));
                 };
-                let rest = piece.is_ok().then_some(body);
-                Some((piece, rest))
+                calls.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+                movement.add(bytes);
+                Some((piece, Some((body, movement))))
             });
             Ok(timely.boxed())
         })

@@ -7,6 +7,7 @@ mod directory;
 #[cfg(any(test, feature = "fault"))]
 pub mod fault;
 mod memory;
+mod movement;
 #[cfg(feature = "s3")]
 mod s3;
 mod s3_options;
@@ -24,6 +25,7 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 
 pub use directory::DirectoryStore;
 pub use memory::MemoryStore;
+pub(crate) use movement::Movement;
 #[cfg(feature = "s3")]
 pub use s3::S3Store;
 pub use s3_options::{Encryption, S3Options};

@@ -11,7 +11,7 @@ use tokio::time::{Instant, advance};
 
 use super::{Calls, Health, RetryOptions, RetryingStore};
 use crate::store::fault::{Fault, FaultStore};
-use crate::store::{Answer, Body, Listed, MemoryStore, Name, Put, Store, StoreError};
+use crate::store::{Answer, Body, Listed, MemoryStore, Movement, Name, Put, Store, StoreError};
 
 const OPTIONS: RetryOptions = RetryOptions {
     try_timeout: Duration::from_secs(10),
@@ -302,4 +302,26 @@ async fn concurrent_calls_to_a_silent_store_begin_a_break_after_one_timeout() {
 
     fan_out(&store).await.expect_err("silence");
     assert_eq!(failing(&store).expect("a break").0, start + OPTIONS.try_timeout);
+}
+
+/// Moves some bytes in each second, and then stands still.
+async fn moving(bytes: usize, seconds: u32) {
+    for _ in 0..seconds {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        Movement::current().expect("a request").add(bytes);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_ends_only_when_its_bytes_stand_still() {
+    let store = RetryingStore::new(Arc::new(MemoryStore::default()), RetryOptions { tries_max: 1, ..OPTIONS }, 7);
+    let seconds = async |request: fn() -> Answer<'static, ()>| {
+        let start = Instant::now();
+        let result = store.call(&store.uploads, &store.counters.puts, 0, || -> Answer<'_, ()> { request() }).await;
+        (result.is_ok(), start.elapsed().as_secs())
+    };
+
+    assert_eq!(seconds(|| moving(8 << 10, 600).map(Ok).boxed()).await, (true, 600));
+    assert_eq!(seconds(|| moving(8 << 10, 60).then(|()| std::future::pending()).boxed()).await, (false, 70));
+    assert_eq!(seconds(|| moving(1, 600).map(Ok).boxed()).await, (false, 10));
 }

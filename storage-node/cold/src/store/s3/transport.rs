@@ -13,23 +13,36 @@ use aws_sdk_s3::error::ConnectorError;
 use aws_sdk_s3::primitives::SdkBody;
 use aws_smithy_runtime_api::client::connection::{CaptureSmithyConnection, ConnectionMetadata};
 use aws_smithy_runtime_api::client::http::{HttpConnector, HttpConnectorFuture, SharedHttpConnector, http_client_fn};
-use futures_util::TryFutureExt as _;
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use futures_util::{TryFutureExt as _, TryStreamExt as _, stream};
 use http::Uri;
 use http::uri::Scheme;
+use http_body::Frame;
+use http_body_util::{BodyExt as _, StreamBody};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector as TcpConnector, capture_connection};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_io_timeout::TimeoutWriter;
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt as _, service_fn};
 use ursula_tls::Connector;
 
+use crate::store::Movement;
+
 /// Time limit for a connection, with its tunnel and its TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A connection ends if the server takes no bytes for this time. hyper would otherwise keep it, and the body, even after the
+/// request was given up.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
+/// A body is sent in pieces of this size, and neither hyper nor the system takes much more in advance. So the next piece is
+/// asked for when the line has carried one.
+const PIECE_BYTES: usize = 64 << 10;
 const PROTOCOLS: &[&[u8]] = &[b"http/1.1"];
 
 type BoxError = Box<dyn Error + Send + Sync>;
@@ -92,6 +105,7 @@ impl Transport {
         });
 
         let mut builder = Client::builder(TokioExecutor::new());
+        builder.http1_max_buf_size(4 * PIECE_BYTES);
         let pool: Pool = builder.pool_timer(TokioTimer::new()).build(BoxCloneSyncService::new(connect));
         http_client_fn(move |settings, _| {
             let response_timeout = settings.read_timeout().unwrap_or(Duration::MAX);
@@ -115,7 +129,7 @@ impl Transport {
 
     fn connect_directly(self: Arc<Self>, uri: Uri) -> Connecting {
         Box::pin(async move {
-            let socket: Socket = Box::new(self.tcp.clone().oneshot(uri.clone()).await?.into_inner());
+            let socket = with_write_limits(self.tcp.clone().oneshot(uri.clone()).await?.into_inner());
             if uri.scheme() != Some(&Scheme::HTTPS) {
                 return Ok(socket);
             }
@@ -153,14 +167,49 @@ impl HttpConnector for Sender {
             let mut request = request.try_into_http1x().map_err(|error| ConnectorError::user(error.into()))?;
             allow_closing(&mut request);
 
+            let movement = Movement::current();
+            if let Some(movement) = movement.clone() {
+                request = request.map(|body| in_pieces(body, movement));
+            }
+
             let response = timeout(response_timeout, pool.request(request)).await;
             let response = response.map_err(|error| ConnectorError::timeout(error.into()))?;
             let response = response.map_err(|error| ConnectorError::io(error.into()))?;
 
-            let response = response.map(SdkBody::from_body_1_x);
+            let report = move |frame: &Frame<Bytes>| {
+                movement.iter().zip(frame.data_ref()).for_each(|(movement, data)| movement.add(data.len()));
+            };
+            let response = response.map(|body| SdkBody::from_body_1_x(body.inspect_frame(report)));
             HttpResponse::try_from(response).map_err(|error| ConnectorError::other(error.into(), None))
         })
     }
+}
+
+fn with_write_limits(socket: TcpStream) -> Socket {
+    // The connection works without the option, too.
+    #[cfg(target_os = "linux")]
+    let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(2 * PIECE_BYTES as u32);
+
+    let mut socket = TimeoutWriter::new(socket);
+    socket.set_timeout(Some(WRITE_TIMEOUT));
+    Box::new(Box::pin(socket))
+}
+
+/// A large body that reports each piece that the connection takes. The request has its `Content-Length` already.
+fn in_pieces(body: SdkBody, movement: Movement) -> SdkBody {
+    if body.bytes().is_none_or(|bytes| bytes.len() <= PIECE_BYTES) {
+        return body;
+    }
+
+    let pieces = body.into_data_stream().map_ok(move |mut rest| {
+        let movement = movement.clone();
+        stream::iter(std::iter::from_fn(move || {
+            let piece = rest.split_to(rest.len().min(PIECE_BYTES));
+            movement.add(piece.len());
+            (!piece.is_empty()).then_some(Ok::<_, BoxError>(Frame::data(piece)))
+        }))
+    });
+    SdkBody::from_body_1_x(StreamBody::new(pieces.try_flatten()))
 }
 
 /// Lets the SDK close the connection after a transient error, so that the next request may reach another server.

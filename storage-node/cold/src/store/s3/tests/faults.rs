@@ -144,3 +144,28 @@ async fn supports_buckets_with_object_lock() {
     assert!(matches!(archived, StoreError::Archived(_)) && archived.to_string().contains("lifecycle"), "{archived}");
     assert_eq!(server.faults().counts().gets, 1, "it is not tried again");
 }
+
+#[tokio::test]
+async fn an_upload_that_the_server_does_not_take_frees_its_body() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
+    let store = super::store(&endpoint, "bucket", "secret", None).await;
+    let (object, body) = (name("large"), Bytes::from(vec![0; 16 << 20]));
+
+    // The caller gives up when the first bytes have arrived.
+    let hanging = async {
+        let (socket, _) = listener.accept().await.expect("a connection");
+        socket.readable().await.expect("a request");
+        socket
+    };
+    let _socket = tokio::select! {
+        socket = hanging => socket,
+        result = store.put(&object, body.clone()) => panic!("{result:?}"),
+    };
+
+    tokio::time::pause();
+    for _ in 0..100 {
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+    assert!(body.is_unique());
+}
