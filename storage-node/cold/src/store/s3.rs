@@ -29,7 +29,7 @@ use ursula_common::watched::Watched;
 use super::memory::ends_early;
 use super::{
     Answer, Body, Encryption, LISTED_MAX, Listed, Name, Next, ObjectVersion, Page, Put, S3Options, Store, StoreError,
-    VersionMarker, VersionPage, list_all,
+    VersionMarker, VersionPage,
 };
 use complete::Complete;
 use explain::Failure;
@@ -235,9 +235,23 @@ impl Store for S3Store {
 
     fn list<'a>(&'a self, folder: &'a Name, after: Option<&'a Name>) -> Answer<'a, Vec<Listed>> {
         Box::pin(async move {
-            // S3 Express does not sort and has no `StartAfter`.
-            let mut listed = list_all(self, folder).await?;
-            listed.retain(|listed| after.is_none_or(|after| listed.name > *after));
+            let mut listed = Vec::new();
+            let mut next = after.cloned().map(Next::After);
+            loop {
+                let page = self.page(folder, next.as_ref()).await?;
+                listed.extend(page.listed.into_iter().filter(|listed| after.is_none_or(|after| listed.name > *after)));
+
+                // S3 Express does not sort, so its first names can be on any page.
+                if page.next.is_none() || (!listed.is_empty() && !self.is_express()) {
+                    break;
+                }
+                if page.next == next {
+                    return Err(StoreError::Unavailable(format!("its listing of {folder} does not go on")));
+                }
+                next = page.next;
+            }
+
+            listed.sort_unstable_by(|a, b| a.name.cmp(&b.name));
             listed.truncate(LISTED_MAX);
             Ok(listed)
         })
