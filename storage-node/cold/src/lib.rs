@@ -4,6 +4,7 @@
 
 pub mod history;
 pub mod pack;
+pub mod probe;
 pub mod reader;
 pub mod retry;
 pub mod store;

@@ -2,6 +2,7 @@
 
 mod metrics;
 mod outage_log;
+mod owner;
 mod progress;
 mod reach;
 mod timed;
@@ -20,11 +21,12 @@ use ursula_cold::retry::{Health, RetryOptions, RetryingStore};
 use ursula_cold::store::{Name, Put, Store, StoreError};
 use ursula_common::{ClusterId, Millis, Offset};
 
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, StoreLocation};
 use crate::history::garbage::PurgePlan;
 use crate::runtime::{self, NetworkRuntime};
 pub(crate) use metrics::ObjectStoreMetrics;
 use outage_log::OutageLog;
+pub use owner::owner_of;
 pub(crate) use progress::{with_signs, with_waited};
 
 /// The read-ahead of one sequential reader.
@@ -33,8 +35,6 @@ const AHEAD_BYTES: usize = 16 << 20;
 const PERMIT_BYTES: usize = 1 << 10;
 /// The most that the scrubs of all groups of a node read.
 const SCRUB_BYTES_PER_SECOND: f64 = (4 << 20) as f64;
-/// The size of the object that names the owner of the store, in this version.
-const OWNER_BYTES: u64 = "ursula 1 \n".len() as u64 + 32;
 
 /// A handle to the store and its cache. Cheap to clone.
 #[derive(Clone)]
@@ -60,6 +60,8 @@ struct Inner {
     log_bytes: u64,
     /// Set once the store is known to belong to this cluster.
     claimed: OnceCell<()>,
+    /// Whether another program implements the store.
+    is_remote: bool,
     outage_log: OutageLog,
 }
 
@@ -128,6 +130,7 @@ impl ObjectStore {
             next_scrub: Mutex::new(None),
             log_bytes: config.log_retain_bytes(),
             claimed: OnceCell::new(),
+            is_remote: matches!(StoreLocation::of(config), Ok(Some(StoreLocation::S3(_)))),
             outage_log: OutageLog::default(),
         }))
     }
@@ -323,61 +326,9 @@ impl ObjectStore {
     /// # Errors
     /// If the store belongs to another cluster, or has no owner although there are packs, or the store fails.
     pub(crate) async fn claim(&self, cluster: ClusterId, has_packs: bool) -> Result<(), StoreError> {
-        let claim = || self.ask(move |store| claim(store, cluster, has_packs));
+        let claim = owner::Claim { cluster, has_packs, needs_probe: self.0.is_remote };
+        let claim = || self.ask(move |store| async move { claim.make(&*store).await });
         self.0.claimed.get_or_try_init(claim).await.copied()
-    }
-}
-
-async fn claim(store: Arc<RetryingStore>, cluster: ClusterId, has_packs: bool) -> Result<(), StoreError> {
-    let (name, own) = (Name::owner(), format!("ursula 1 {cluster}\n"));
-    match read_owner(&*store, &name).await {
-        Err(StoreError::NotFound(_)) if has_packs => {
-            return Err(StoreError::Foreign(format!(
-                "the store has no object {name}, so the packs that cluster {cluster} has already are elsewhere: give the \
-                 setting `store` the value that it had, or copy everything that is there"
-            )));
-        }
-        // Of two clusters that write at the same time, one finds the name of the other when it reads.
-        Err(StoreError::NotFound(_)) => drop(store.put(&name, own.clone().into()).await?),
-        found => drop(found?),
-    }
-    let found = read_owner(&*store, &name).await?;
-    if found == own.as_bytes() {
-        return Ok(());
-    }
-    let found = String::from_utf8_lossy(&found).trim_end().to_owned();
-    Err(StoreError::Foreign(format!(
-        "the object {name} of the store says {found:?}, so what is there belongs to another cluster than {cluster}, or to \
-         another version: choose another prefix in the setting `store`. To get the streams of that cluster back, then run \
-         `ursula restore --from` with this prefix, before any client writes"
-    )))
-}
-
-/// The id of the cluster that owns the store; `None` if it is unused.
-///
-/// # Errors
-/// If the store fails, or the content is unknown.
-pub(crate) async fn owner_of(store: &dyn Store) -> Result<Option<ClusterId>, StoreError> {
-    let name = Name::owner();
-    let found = match read_owner(store, &name).await {
-        Err(StoreError::NotFound(_)) => return Ok(None),
-        found => found?,
-    };
-    let text = String::from_utf8_lossy(&found);
-    let cluster = text.strip_prefix("ursula 1 ").and_then(|rest| rest.trim_end().parse().ok());
-    cluster
-        .map(Some)
-        .ok_or_else(|| StoreError::Foreign(format!("the object {name} says {text:?}: it is of another version")))
-}
-
-async fn read_owner(store: &dyn Store, name: &Name) -> Result<Bytes, StoreError> {
-    // Often the first request to a store. The response to a GET explains an error, unlike one to a HEAD.
-    match store.get(name, 0..OWNER_BYTES).await {
-        Err(StoreError::Damaged { .. }) => {
-            let bytes = store.size(name).await?;
-            store.get(name, 0..bytes).await
-        }
-        read => read,
     }
 }
 
