@@ -43,6 +43,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) had_own_streams: bool,
     /// Whether a restore has filled the group, so that it refuses every other one.
     pub(crate) is_restored: bool,
+    /// Whether a restore has begun to fill the group, so that it serves no clients.
+    pub(crate) is_restoring: bool,
     /// Whether a change of buckets, or a stop of writes or its end, waits for a pack.
     pub(crate) has_unpacked_settings: bool,
     /// How far the time of the group is ahead of the clocks; zero if they agree.

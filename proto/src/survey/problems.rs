@@ -39,6 +39,7 @@ pub enum Runbook {
     BackupDamaged,
     ErasureOverdue,
     WritesStopped,
+    Restoring,
 }
 
 impl Runbook {
@@ -76,6 +77,7 @@ impl Survey {
     /// The problems that nodes report about themselves.
     pub fn reports(&self) -> Vec<Problem> {
         let mut reports = Vec::from_iter(self.stopped_writes());
+        reports.extend(self.restoring());
         reports.extend(self.times_ahead());
         let overdue = erasures::pending(self).filter(|pending| erasures::is_overdue(pending));
         reports.extend(overdue.map(|pending| Runbook::ErasureOverdue.problem(erasures::sentence(pending))));
@@ -93,6 +95,16 @@ impl Survey {
         let message =
             format!("writes are stopped in {stopped} of {all} groups: `ursula cluster resume-writes` undoes that");
         (stopped > 0).then(|| Runbook::WritesStopped.problem(message))
+    }
+
+    fn restoring(&self) -> Option<Problem> {
+        let is_restoring = |group: &&GroupId| self.leader(**group).is_some_and(|(_, leader)| leader.is_restoring);
+        let (restoring, all) = (self.cluster.groups.keys().filter(is_restoring).count(), self.cluster.data_groups());
+
+        let message = format!(
+            "{restoring} of {all} groups are being restored, and serve no clients: if `ursula restore` has ended, run it again"
+        );
+        (restoring > 0).then(|| Runbook::Restoring.problem(message))
     }
 
     /// Names the groups whose time is ahead of the clocks.

@@ -317,6 +317,7 @@ fn group_status(status: ReplicaStatus, task: Option<Task>) -> v1::GroupStatus {
         writes_stopped: status.writes_stopped,
         had_own_streams: status.had_own_streams,
         is_restored: status.is_restored,
+        is_restoring: status.is_restoring,
         has_unpacked_settings: status.has_unpacked_settings,
         ahead_ms: status.ahead.as_millis() as u64,
     }

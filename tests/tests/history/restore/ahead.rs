@@ -52,6 +52,8 @@ fn a_move_under_load_keeps_offsets_and_loses_erased_text() {
     let first = start_copy(&s3, &new);
     assert!(is_in_copy(&s3, "first secret"));
     assert!(connect(&new, 0).request("PUT", &busy(0), &[TEXT], "").has_code("restoring"));
+    let status = new.command(&["status"], 1).unwrap_or_else(|said| said);
+    assert!(status.contains("4 of 4 groups are being restored"), "{status}");
     erase(0);
     eventually("a copy without the erased stream", || (!is_in_copy(&s3, "first secret")).then_some(()));
 

@@ -130,6 +130,7 @@ impl Hosting for Engine {
             writes_stopped: false,
             had_own_streams: false,
             is_restored: false,
+            is_restoring: false,
             has_unpacked_settings: false,
             ahead: Duration::ZERO,
             damaged_objects: Vec::new(),
