@@ -32,7 +32,7 @@ pub use bucket::{BucketChange, BucketLimits, BucketSettings, ConfigureBucket};
 pub use erase::{EraseUnchanged, GarbageStep, Incarnation, MarkErasure, PurgeStep, StoreReport};
 pub use find::{ListEntry, ListOrder, ListPart, ListPosition, Sieve};
 pub use fork::{AcquireFork, ForkCut, ForkFrom, ForkLink, ForkPoint, ForkRef};
-pub use import::{EndImport, Import, ImportRun};
+pub use import::{EndImport, Import, ImportRun, ImportStatus};
 pub use info::{ReadFrom, StreamInfo};
 pub use quota::{Allotment, AskAllotment, ClusterQuota, CollectAllotment, SetAllotment};
 pub use retention::{ChangeRetention, Lifetime, Retention, RetentionChange};
@@ -419,6 +419,8 @@ pub enum Reply {
         /// Whether the packs can contain commit times.
         pack_times: bool,
     },
+    /// The group has begun an import at some time.
+    ImportStatus(ImportStatus),
 }
 
 /// The stream after a create.

@@ -14,7 +14,20 @@ pub struct ImportRun {
     pub attempt: u64,
 }
 
-/// A part of an import: streams, and packs with their bytes.
+/// How far the last import of a group has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ImportStatus {
+    /// Its latest attempt.
+    pub run: ImportRun,
+    /// Whether the group serves clients.
+    pub is_ended: bool,
+    /// The streams that the group has.
+    pub streams: u64,
+    /// The id of its next stream.
+    pub next_stream: StreamId,
+}
+
+/// A part of an import: streams, and packs with their bytes. A part without either asks for the [`ImportStatus`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Import {
     /// The attempt that this belongs to.

@@ -14,6 +14,7 @@ messages! {
         if |merge| (1..=MERGED_OBJECTS_MAX).contains(&merge.replaced.len());
 
     ImportRun = verb::ImportRun { import, attempt };
+    ImportStatus = verb::ImportStatus { run, is_ended, streams, next_stream };
 
     Import = verb::Import { run, packs, records };
 

@@ -122,6 +122,7 @@ impl From<Result<Reply, Error>> for Outcome {
             Ok(Reply::ImportBegun { newest, pack_times }) => {
                 Kind::ImportBegun(ImportBegun { newest: newest.into_wire(), pack_times })
             }
+            Ok(Reply::ImportStatus(status)) => Kind::ImportStatus(status.into_wire()),
             Err(error) => Kind::Failed(error.into()),
         };
         Outcome { kind: Some(kind) }
@@ -158,6 +159,7 @@ impl TryFrom<Outcome> for Result<Reply, Error> {
             Kind::ImportBegun(ImportBegun { newest, pack_times }) => {
                 Ok(Reply::ImportBegun { newest: Field::from_wire(newest)?, pack_times })
             }
+            Kind::ImportStatus(status) => Ok(Reply::ImportStatus(Field::from_wire(status)?)),
             Kind::Failed(failure) => Err(failure.into()),
         })
     }

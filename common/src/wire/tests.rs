@@ -254,6 +254,12 @@ fn replies() -> Vec<Result<Reply, Error>> {
         Ok(Reply::PurgeRequested(Millis(5))),
         Ok(Reply::BucketSettings(BucketSettings { keep_deleted: Some(60), ..BucketSettings::default() })),
         Ok(Reply::AttributesPatched(258)),
+        Ok(Reply::ImportStatus(crate::verb::ImportStatus {
+            run: ImportRun { import: 7, attempt: 258 },
+            is_ended: true,
+            streams: 3,
+            next_stream: StreamId(4),
+        })),
     ]
 }
 

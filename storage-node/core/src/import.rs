@@ -7,7 +7,7 @@ use std::mem;
 use std::sync::Arc;
 
 use ursula_common::packs::PackRef;
-use ursula_common::verb::{EndImport, Import as More, ImportRun, Op, Reply, TimerClock};
+use ursula_common::verb::{EndImport, Import as More, ImportRun, ImportStatus, Op, Reply, TimerClock};
 use ursula_common::{Error, GroupId, StreamId};
 
 use crate::offload::Packs;
@@ -64,6 +64,14 @@ impl State {
         self.import.as_ref().is_some_and(|import| import.ended)
     }
 
+    /// `None` if the group has never begun an import.
+    pub fn import_status(&self) -> Option<ImportStatus> {
+        let Import { run, ended, .. } = **self.import.as_ref()?;
+        let (streams, next_stream) = (self.stream_count as u64, StreamId(self.next_stream));
+
+        Some(ImportStatus { run, is_ended: ended, streams, next_stream })
+    }
+
     /// Whether the group never had a stream, or a reference on one.
     pub(crate) fn is_new(&self) -> bool {
         let is_empty = self.stream_count == 0 && self.sagas.running.is_empty() && self.released_forks.is_empty();
@@ -99,6 +107,10 @@ pub(crate) fn begin(state: &mut State, run: ImportRun) -> Result<Reply, Error> {
 /// Takes in streams and packs. A repeated command changes nothing.
 pub(crate) fn import(state: &mut State, more: More) -> Result<Reply, Error> {
     let More { run, packs, records } = more;
+    if packs.is_empty() && records.is_empty() {
+        return Ok(state.import_status().map_or(Reply::Done, Reply::ImportStatus));
+    }
+
     let newest = state.packs.as_ref().map_or(0, |packs| packs.catalogue.next() - 1);
     let known = &state.importing(run)?.packs;
     let mut last = known.last().map_or(newest, |pack| pack.last);
