@@ -18,7 +18,7 @@ use ursula_common::{Zone, cluster_settings, workers};
 use ursula_tls::ClusterTls;
 
 use crate::platform::Sizes;
-pub(crate) use store_location::StoreLocation;
+pub use store_location::StoreLocation;
 pub use zone_name::ZoneName;
 
 cluster_settings! {

@@ -9,6 +9,7 @@ mod disk;
 mod groups;
 mod history;
 mod metrics;
+pub mod offline;
 mod platform;
 pub mod process;
 mod replicas;
@@ -17,8 +18,6 @@ mod runtime;
 mod server;
 
 pub use config::{Formation, NodeConfig, NodeFlags, ZoneName};
-pub use history::restore;
-pub use history::stopped_server::StoppedServer;
 pub use history::store_owner::StoreOwner;
 pub use platform::{Connect, Platform, Sizes};
 pub use runtime::{Blocking, CallDuration, Runtime, Work};

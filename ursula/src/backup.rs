@@ -2,37 +2,29 @@
 //! `ursula restore` begins with the same steps.
 
 mod accept_loss;
+mod check_store;
 mod histories;
+mod source;
+pub(crate) mod store;
 
-use std::collections::BTreeSet;
-use std::pin::pin;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
-use tokio::time::timeout;
 use ursula_cli::cluster::paint::size;
 use ursula_cli::failure::Failure;
 use ursula_cli::format::Format;
 use ursula_cli::output::{Output, on_runtime};
 use ursula_common::clock::{Clock as _, SystemClock};
-use ursula_common::{ClusterId, GroupId, Millis, StreamId};
-use ursula_storage_node::restore::{
-    self, Backup, Damage, LocationOptions, MissingBytes, PatientStore, Progress, ReadCounts, Scan, Tracker,
-    duration_text,
-};
+use ursula_common::{GroupId, Millis};
+use ursula_restore::{Backup, Damage, GroupCut, MissingBytes, Progress, Scan, Source, Tracker, duration_text};
 
-/// The time between two lines about objects that are being opened.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) use source::SourceFlags;
 
 /// How long a command waits for a store or a node that fails, unless it has a flag for that.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(600);
-
-/// An object store that is only read.
-pub(crate) type Store = Arc<dyn restore::Store>;
 
 /// Arguments of `ursula backup`.
 #[derive(Debug, Args)]
@@ -46,172 +38,53 @@ enum BackupCommand {
     /// Read all objects, and report damaged or missing data and the affected streams.
     Verify {
         #[command(flatten)]
-        from: Source,
+        from: SourceFlags,
         /// Output format. With json, one object on standard output; progress goes to standard error.
         #[arg(long, value_enum, default_value_t = Format::Text)]
         output: Format,
     },
     /// Give up the bytes of damaged objects that cannot be repaired. Readers are told of the gaps, and all other events stay.
     AcceptLoss(accept_loss::AcceptLossFlags),
+    /// Tell whether an object store does what Ursula relies on. Stores and deletes a small object.
+    CheckStore(check_store::CheckStoreFlags),
 }
 
-/// The flags that name the data to read.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct Source {
-    /// Object store to read: s3://BUCKET, s3://BUCKET/PREFIX or file:///DIRECTORY, like the setting `store` of the nodes.
-    #[arg(long, value_name = "URL")]
-    pub(crate) from: String,
-    /// Use only packs that were written until this time, such as 2030-01-31T12:00:00Z, 14:32Z or 10m (ago).
-    #[arg(long, value_name = "TIME", value_parser = ursula_cli::time_flag::past)]
-    pub(crate) at: Option<Millis>,
-    /// Which history to use if the store has two, because a server ran on an outdated copy of its data directory.
-    #[arg(long, value_enum)]
-    pub(crate) history: Option<histories::History>,
-    #[command(flatten)]
-    pub(crate) options: StoreFlags,
-}
+/// Reads the bytes of streams, too. Returns the damage, and what it has found of each stream.
+pub(crate) async fn scan(
+    Source { store, backup, .. }: &Source,
+    output: &Output,
+) -> Result<(Vec<Damage>, Tracker), Failure> {
+    let mut objects = Scan::all(store, backup);
+    let (mut tracker, mut damages) = (Tracker::default(), backup.damages.clone());
+    let mut progress = Progress::new("read", backup.bytes());
 
-/// How to access the store, like the settings of nodes.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct StoreFlags {
-    /// URL of an S3-compatible server that is not AWS.
-    #[arg(long, value_name = "URL")]
-    store_endpoint: Option<String>,
-    /// Region of the S3 bucket, if the environment does not name it.
-    #[arg(long)]
-    store_region: Option<String>,
-    /// Whether requests name the S3 bucket in the path instead of the host.
-    #[arg(long, value_name = "BOOLEAN", default_value_t = false, action = clap::ArgAction::Set)]
-    store_path_style: bool,
-    /// Server-side encryption of new objects: sse-s3, sse-kms or sse-kms:KEY.
-    #[arg(long)]
-    store_encryption: Option<String>,
-}
-
-impl StoreFlags {
-    /// Opens a store.
-    pub(crate) async fn open(&self, url: &str, patience: Duration) -> Result<Store, Failure> {
-        let store = restore::open(url, &self.location()).await.map_err(Failure::refused)?;
-        Ok(patient(store, patience))
-    }
-
-    pub(crate) fn location(&self) -> LocationOptions {
-        LocationOptions {
-            endpoint: self.store_endpoint.clone(),
-            region: self.store_region.clone(),
-            path_style: self.store_path_style,
-            encryption: self.store_encryption.clone(),
+    while let Some(scan) = objects.next().await {
+        let Scan { group, bytes, pieces, damages: more, .. } = scan.map_err(failed)?;
+        for piece in pieces {
+            tracker.take(backup, group, piece).map_err(failed)?;
         }
+        damages.extend(more.into_iter().filter(|damage| !backup.damages.contains(damage)));
+        progress.add(bytes, |line| output.progress(line));
     }
-}
-
-/// Lets the command wait while a store fails.
-pub(crate) fn patient(store: Store, patience: Duration) -> Store {
-    PatientStore::around(store, patience, |text| Output::new(false).warning(text))
-}
-
-/// The data of a cluster in a store.
-#[derive(Debug)]
-pub(crate) struct Found {
-    pub(crate) store: Store,
-    pub(crate) backup: Backup,
-}
-
-impl Source {
-    /// Opens the store, and finds the cluster that it belongs to.
-    pub(crate) async fn open(&self, patience: Duration) -> Result<(Store, ClusterId), Failure> {
-        let store = self.options.open(&self.from, patience).await?;
-        let owner = restore::owner(&*store).await.map_err(failed)?;
-        Ok((store, owner.ok_or_else(|| Failure::refused(self.no_data()))?))
-    }
-
-    fn no_data(&self) -> String {
-        format!("{} has no data of a cluster", self.from)
-    }
-
-    /// Reads everything except the bytes of streams.
-    pub(crate) async fn read(&self, output: &Output, patience: Duration) -> Result<Found, Failure> {
-        let (store, cluster) = self.open(patience).await?;
-        output.progress(&format!("reading the packs of cluster {cluster} in {}", self.from));
-        let counts = ReadCounts::default();
-        let mut reading = pin!(Backup::read_counting(&store, cluster, self.at, &counts));
-        let backup = loop {
-            match timeout(PROGRESS_INTERVAL, &mut reading).await {
-                Ok(backup) => break backup.map_err(failed)?,
-                Err(_) => output.progress(&counts.line()),
-            }
-        };
-        if let (Some(at), Some(earliest)) = (self.at, backup.earliest_point(&store).await.map_err(failed)?) {
-            return Err(Failure::refused(format!(
-                "{} no longer has the state of {}, which is before an erasure, or further back than `gc_grace_ms`: the earliest \
-                 time after it that all groups can give is {}",
-                self.from,
-                text_of(at),
-                text_of(earliest)
-            )));
-        }
-        if backup.is_unfinished_copy {
-            return Err(Failure::refused(format!(
-                "{} is no backup, because a restore into it has not finished: run that restore again, or use its source",
-                self.from
-            )));
-        }
-        if !backup.groups.is_empty() {
-            return Ok(Found { store: store.clone(), backup });
-        }
-        let Some(at) = self.at else { return Err(Failure::refused(self.no_data())) };
-        let all = Backup::read(&store, cluster, None).await.map_err(failed)?;
-        let made = all.groups.values().filter_map(|group| Some(group.history.objects.first()?.head.made)).min();
-        Err(Failure::refused(match made {
-            None => self.no_data(),
-            Some(made) => format!(
-                "{} has no data from before {}: its oldest pack was made at {}",
-                self.from,
-                text_of(at),
-                text_of(made)
-            ),
-        }))
-    }
-}
-
-impl Found {
-    /// Reads the bytes of streams, too. Returns the damage, and what streams lose by it.
-    pub(crate) async fn scan(&self, output: &Output) -> Result<(Vec<Damage>, Vec<MissingBytes>), Failure> {
-        let (damages, tracker) = self.track(output).await?;
-        Ok((damages, tracker.finish(&self.backup).map_err(failed)?))
-    }
-
-    async fn track(&self, output: &Output) -> Result<(Vec<Damage>, Tracker), Failure> {
-        let mut objects = Scan::all(&self.store, &self.backup);
-        let (mut tracker, mut damages) = (Tracker::default(), self.backup.damages.clone());
-        let mut progress = Progress::new("read", self.backup.bytes());
-        while let Some(scan) = objects.next().await {
-            let Scan { group, bytes, pieces, damages: more, .. } = scan.map_err(failed)?;
-            for piece in pieces {
-                tracker.take(&self.backup, group, piece).map_err(failed)?;
-            }
-            for damage in more.into_iter().filter(|damage| !self.backup.damages.contains(damage)) {
-                damages.push(damage);
-            }
-            progress.add(bytes, |line| output.progress(line));
-        }
-        Ok((damages, tracker))
-    }
+    Ok((damages, tracker))
 }
 
 /// Runs a command. The exit code is 0 if nothing is damaged, else 1.
 pub(crate) fn run(arguments: &BackupArguments) -> ExitCode {
     match &arguments.command {
         BackupCommand::Verify { from, output } => on_runtime(*output, async |output| verify(from, output).await),
+        BackupCommand::CheckStore(flags) => {
+            on_runtime(flags.output, async |output| check_store::run(flags, output).await)
+        }
         BackupCommand::AcceptLoss(flags) => {
             on_runtime(flags.output, async |output| accept_loss::run(flags, output).await)
         }
     }
 }
 
-async fn verify(from: &Source, output: &Output) -> Result<ExitCode, Failure> {
+async fn verify(from: &SourceFlags, output: &Output) -> Result<ExitCode, Failure> {
     let (found, splits) = from.read_histories(output, PATIENCE).await?;
-    let (damages, tracker) = found.track(output).await?;
+    let (damages, tracker) = scan(&found, output).await?;
     let accepted = tracker.accepted(&found.backup).map_err(failed)?;
     let lost = tracker.finish(&found.backup).map_err(failed)?;
 
@@ -258,18 +131,13 @@ fn damage_summary(ranges: usize, streams: usize, has_all_metadata: bool) -> Stri
     format!("{ranges} ranges are damaged or missing{effect}; `ursula restore --without-damaged` restores the others")
 }
 
-/// The streams that have lost data.
-pub(crate) fn lost_places(lost: &[MissingBytes]) -> BTreeSet<(GroupId, StreamId)> {
-    lost.iter().map(|lost| (lost.group, lost.id)).collect()
-}
-
 pub(crate) fn failed(error: impl std::fmt::Display) -> Failure {
     Failure::refused(error.to_string())
 }
 
 /// Describes the data of each group in one line.
 pub(crate) fn groups_text(backup: &Backup) -> String {
-    let line = |(group, cut): (&GroupId, &restore::GroupCut)| {
+    let line = |(group, cut): (&GroupId, &GroupCut)| {
         let bytes = cut.history.objects.iter().map(|object| object.bytes).sum();
         let newest = cut.history.objects.last().map_or(0, |object| object.head.id.last);
         let made = cut.history.made().map_or_else(
@@ -284,7 +152,7 @@ pub(crate) fn groups_text(backup: &Backup) -> String {
 
 /// Describes the data of each group as JSON.
 pub(crate) fn groups_json(backup: &Backup) -> Vec<Value> {
-    let group = |(group, cut): (&GroupId, &restore::GroupCut)| {
+    let group = |(group, cut): (&GroupId, &GroupCut)| {
         json!({
             "group": group.0,
             "made": cut.history.made().map(text_of),

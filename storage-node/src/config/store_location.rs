@@ -14,7 +14,7 @@ const LOCAL: &str = "store";
 
 /// Where the objects are stored.
 #[derive(Debug)]
-pub(crate) enum StoreLocation {
+pub enum StoreLocation {
     /// A bucket.
     S3(S3Options),
     /// A directory, for a single process.
@@ -26,7 +26,7 @@ impl StoreLocation {
     ///
     /// # Errors
     /// If the settings are invalid.
-    pub(crate) fn of(config: &NodeConfig) -> Result<Option<StoreLocation>, String> {
+    pub fn of(config: &NodeConfig) -> Result<Option<StoreLocation>, String> {
         let encryption = encryption(config.store_encryption.as_deref())?;
         let Some(url) = config.store.as_deref().filter(|_| config.has_store()) else { return Ok(None) };
         if url == NodeConfig::STORE_LOCAL
@@ -56,6 +56,7 @@ impl StoreLocation {
             region: config.store_region.clone(),
             path_style: config.store_path_style,
             encryption,
+            ..S3Options::default()
         })))
     }
 

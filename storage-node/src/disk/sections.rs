@@ -15,7 +15,7 @@ pub(crate) const CRC_BYTES: usize = 4;
 ///
 /// # Panics
 /// If the body has 4 GiB or more.
-pub(crate) fn put(to: &mut Vec<u8>, kind: u8, body: &[u8]) {
+pub fn put(to: &mut Vec<u8>, kind: u8, body: &[u8]) {
     let len = u32::try_from(body.len()).expect("invariant: sections are small");
     let start = to.len();
     to.push(kind);
@@ -34,7 +34,7 @@ pub(crate) fn body_bytes(head: &[u8]) -> u32 {
 ///
 /// # Errors
 /// If its checksum is wrong.
-pub(crate) fn take(from: &mut Bytes) -> io::Result<Option<(u8, Bytes)>> {
+pub fn take(from: &mut Bytes) -> io::Result<Option<(u8, Bytes)>> {
     if from.len() < HEAD_BYTES {
         return Ok(None);
     }

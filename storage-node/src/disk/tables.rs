@@ -8,6 +8,7 @@ mod merge;
 mod shared;
 mod store;
 mod table;
+mod temporary;
 mod writer;
 
 use std::any::Any;
@@ -24,6 +25,7 @@ pub(crate) use merge::{Merge, Merged};
 pub(crate) use shared::SharedTables;
 pub(crate) use store::TableStore;
 pub(crate) use table::{Table, TableRef};
+pub use temporary::TemporaryTables;
 pub(crate) use writer::TableOutput;
 use writer::Writer;
 

@@ -11,7 +11,7 @@ use ursula_common::{Offset, Record, StreamId};
 use crate::history::buffered::BufferedObject;
 
 /// An object, and the blocks that its undamaged tables name.
-pub(crate) struct Blocks {
+pub struct Blocks {
     object: BufferedObject,
     pack: Pack,
     /// In the order of streams and offsets.
@@ -32,18 +32,22 @@ pub struct Piece {
 }
 
 /// A block with a correct checksum, which is not decoded.
-pub(crate) struct StoredBlock {
-    pub(crate) stream: StreamId,
-    pub(crate) version: Version,
-    pub(crate) block: Block,
+pub struct StoredBlock {
+    /// Its stream.
+    pub stream: StreamId,
+    /// That of its pack.
+    pub version: Version,
+    /// Its position and its time.
+    pub block: Block,
     /// The offset after its last record.
-    pub(crate) end: Offset,
-    pub(crate) bytes: Bytes,
+    pub end: Offset,
+    /// As they are stored.
+    pub bytes: Bytes,
 }
 
 impl StoredBlock {
     /// The position in the block of the record with a byte of it.
-    pub(crate) fn record_start(&self, at: u64) -> u64 {
+    pub fn record_start(&self, at: u64) -> u64 {
         if at == 0 || self.block.is_gap() {
             return at;
         }
@@ -73,7 +77,7 @@ struct BlockPage {
 
 impl Blocks {
     /// Reads the tables of an object, and adds their damage to `errors`. `None` if the object cannot be opened.
-    pub(crate) async fn open(id: PackId, body: Bytes, errors: &mut Vec<StoreError>) -> Option<Blocks> {
+    pub async fn open(id: PackId, body: Bytes, errors: &mut Vec<StoreError>) -> Option<Blocks> {
         let bytes = body.len() as u64;
         let object = BufferedObject::new(id.name(), body);
         let pack = match Pack::open_sized(&object, id, bytes).await {
@@ -99,7 +103,7 @@ impl Blocks {
     }
 
     /// The undamaged blocks of an object, and whether these are all.
-    pub(crate) async fn stored(id: PackId, body: Bytes) -> (Vec<StoredBlock>, bool) {
+    pub async fn stored(id: PackId, body: Bytes) -> (Vec<StoredBlock>, bool) {
         let mut errors = Vec::new();
         let Some(blocks) = Blocks::open(id, body, &mut errors).await else { return (Vec::new(), false) };
         let has_all_tables = errors.is_empty();
@@ -148,17 +152,18 @@ impl Blocks {
         }
     }
 
-    pub(crate) fn count(&self) -> usize {
+    /// The number of blocks.
+    pub fn count(&self) -> usize {
         self.entries.len()
     }
 
     /// Whether records can have buffers of their own. Otherwise they share that of the object.
-    pub(crate) fn is_compressed(&self) -> bool {
+    pub fn is_compressed(&self) -> bool {
         self.pack.version() >= Version::V3
     }
 
     /// Forgets the blocks of other streams.
-    pub(crate) fn retain(&mut self, is_wanted: impl Fn(StreamId) -> bool) {
+    pub fn retain(&mut self, is_wanted: impl Fn(StreamId) -> bool) {
         self.entries.retain(|entry| is_wanted(entry.stream));
     }
 
@@ -180,7 +185,7 @@ impl Blocks {
     ///
     /// # Errors
     /// If it is damaged.
-    pub(crate) async fn decode(&self, index: usize) -> Result<Piece, StoreError> {
+    pub async fn decode(&self, index: usize) -> Result<Piece, StoreError> {
         let Entry { stream, block, end_max } = &self.entries[index];
         if block.is_gap() {
             return Ok(Piece { stream: *stream, start: block.start, end: *end_max, records: Vec::new() });

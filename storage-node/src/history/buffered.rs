@@ -8,13 +8,14 @@ use ursula_cold::store::{Answer, Listed, Name, Put, Store, StoreError};
 
 /// An object in memory that can be read like a store.
 #[derive(Debug)]
-pub(crate) struct BufferedObject {
+pub struct BufferedObject {
     name: Name,
     body: Bytes,
 }
 
 impl BufferedObject {
-    pub(crate) fn new(name: Name, body: Bytes) -> BufferedObject {
+    /// An object with its whole content.
+    pub fn new(name: Name, body: Bytes) -> BufferedObject {
         BufferedObject { name, body }
     }
 }

@@ -38,7 +38,7 @@ pub(crate) struct Kept {
 }
 
 /// The first offset to keep of each stream that exists.
-pub(crate) type Floors = BTreeMap<StreamId, Offset>;
+pub type Floors = BTreeMap<StreamId, Offset>;
 
 /// Consecutive objects and the one that replaces them.
 pub(crate) struct Merge<'a> {
@@ -165,30 +165,24 @@ impl Merge<'_> {
     }
 }
 
-/// A pack of a restore with only what must be kept, as the object `id`. Its cluster gives it references later.
+/// Consecutive packs of a restore with only what must be kept, as the object `id`. Its cluster gives it references later.
 ///
 /// # Errors
-/// See [`MergeError`].
-pub(crate) async fn without_garbage(
+/// If the store fails, or a pack is damaged.
+pub async fn without_garbage(
     store: &dyn Store,
     cluster: ClusterId,
     id: PackId,
-    pack: PackRef,
-    kept: &Kept,
-) -> Result<Packed, MergeError> {
+    run: &[PackRef],
+    floors: Floors,
+) -> Result<Packed, StoreError> {
     let (packs, outdated_removals, now) = (&Catalogue::default(), &BTreeSet::new(), Millis(0));
-    let merge = Merge { cluster, id, run: &[pack], packs, kept, outdated_removals, now };
-    merge.build(store, false).await
-}
+    let merge = Merge { cluster, id, run, packs, kept: &Kept::new(floors), outdated_removals, now };
 
-impl MergeError {
-    /// The same as an error of the store about an object.
-    pub(crate) fn about(self, id: PackId) -> StoreError {
-        match self {
-            MergeError::Store(error) => error,
-            error => StoreError::Damaged { name: id.name(), reason: error.to_string() },
-        }
-    }
+    merge.build(store, false).await.map_err(|error| match error {
+        MergeError::Store(error) => error,
+        error => StoreError::Damaged { name: id.name(), reason: error.to_string() },
+    })
 }
 
 fn damaged(object: &PackRef, reason: String) -> MergeError {

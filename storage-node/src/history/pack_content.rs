@@ -12,14 +12,14 @@ use crate::history::blocks::Blocks;
 
 /// The first offset and the bytes of each stream.
 #[derive(Debug, Default)]
-pub(crate) struct PackContent(BTreeMap<StreamId, (Offset, Vec<u8>)>);
+pub struct PackContent(BTreeMap<StreamId, (Offset, Vec<u8>)>);
 
 impl PackContent {
     /// Reads a pack. One that is damaged or gone proves nothing, and has no content.
     ///
     /// # Errors
     /// If the store fails.
-    pub(crate) async fn read(store: &dyn Store, pack: &Object) -> Result<PackContent, StoreError> {
+    pub async fn read(store: &dyn Store, pack: &Object) -> Result<PackContent, StoreError> {
         let Some(blocks) = intact_blocks(store, pack).await? else { return Ok(PackContent::default()) };
 
         let mut content = PackContent::default();
@@ -32,12 +32,12 @@ impl PackContent {
     }
 
     /// The offsets of each stream, by ascending ids.
-    pub(crate) fn ranges(&self) -> impl Iterator<Item = (StreamId, Range<Offset>)> {
+    pub fn ranges(&self) -> impl Iterator<Item = (StreamId, Range<Offset>)> {
         self.0.iter().map(|(stream, (start, bytes))| (*stream, *start..Offset(start.0 + bytes.len() as u64)))
     }
 
     /// Whether the pack has other bytes at the offsets of these records.
-    pub(crate) fn contradicts(&self, stream: StreamId, from: Offset, records: &[Record]) -> bool {
+    pub fn contradicts(&self, stream: StreamId, from: Offset, records: &[Record]) -> bool {
         let Some((start, own)) = self.0.get(&stream) else { return false };
 
         let own = own.iter().skip(from.0.saturating_sub(start.0) as usize);
@@ -50,7 +50,7 @@ impl PackContent {
 ///
 /// # Errors
 /// If the store fails.
-pub(crate) async fn intact_blocks(store: &dyn Store, object: &Object) -> Result<Option<Blocks>, StoreError> {
+pub async fn intact_blocks(store: &dyn Store, object: &Object) -> Result<Option<Blocks>, StoreError> {
     let body = match store.get(&object.head.id.name(), 0..object.bytes).await {
         Ok(body) => body,
         Err(error) if error.defective().is_some() => return Ok(None),

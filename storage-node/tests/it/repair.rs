@@ -11,8 +11,8 @@ use tempfile::TempDir;
 use ursula_common::StreamKey;
 use ursula_common::clock::SystemClock;
 use ursula_common::verb::{Op, Trim};
+use ursula_restore::{Backup, Location, Scan, Tracker, owner_of};
 use ursula_storage_node::NodeConfig;
-use ursula_storage_node::restore::{self, Backup, LocationOptions, Scan, Tracker};
 
 use crate::gate::{Gate, Mood};
 use crate::world::{BINARY, GROUPS, World, eventually, within};
@@ -53,8 +53,8 @@ pub(crate) fn objects(dir: &Path) -> Vec<PathBuf> {
 
 /// What a restore would give; `None` if it finds damage.
 async fn restorable(dir: &Path) -> Option<Streams> {
-    let store = restore::open(&url(dir), &LocationOptions::default()).await.ok()?;
-    let backup = Backup::read(&store, restore::owner(&*store).await.ok()??, None).await.ok()?;
+    let store = Location { url: url(dir), ..Location::default() }.open().await.ok()?;
+    let backup = Backup::read(&store, owner_of(&*store).await.ok()??, None).await.ok()?;
     let all = backup.all().map(|stream| stream.expect("read").1);
     let mut streams: Streams = all.map(|stream| (stream.key().clone(), Vec::new())).collect();
     let (mut scans, mut tracker, mut is_whole) = (Scan::all(&store, &backup), Tracker::default(), true);

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use ursula_cold::retry::{RetryOptions, RetryingStore};
-use ursula_common::{BucketName, GroupId};
+use ursula_common::{BucketName, FeatureLevel, GroupId, NodeId};
 use ursula_proto::admin::v1::{DescribeRequest, NodeStatus};
 use ursula_proto::{AdminClient, admin_client, node_client};
+use ursula_restore::{Backup, Guide, Mode, Options, Restore, RestoreError, Source, Store, Target, is_owner, owner_of};
 use ursula_soak::Packed;
-use ursula_storage_node::restore::{self, Backup, Guide, Restore, Store};
 
 use crate::clock::SimulatedClock;
 use crate::kill::Kill;
@@ -39,6 +39,8 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(40);
 const KILL_WITHIN: Duration = Duration::from_millis(400);
 /// Latency of late PUTs, in milliseconds.
 const LATE_MS: Range<u64> = 0..600;
+/// The pauses between the passes and the runs of a move.
+const PAUSES_MS: [u64; 4] = [50, 200, 700, 3000];
 /// Pause between attempts.
 pub(crate) const PAUSE: Duration = Duration::from_millis(200);
 
@@ -189,33 +191,39 @@ pub(crate) struct Job {
     pub(crate) restored: Arc<AtomicBool>,
 }
 
-/// Logs the progress of a restore.
-pub(crate) struct LogGuide<'a>(pub(crate) &'a Kill);
+/// Logs the progress of a run, and shows it to its kill.
+struct LogGuide<'a> {
+    kill: &'a Kill,
+    is_move: bool,
+}
 
 impl Guide for LogGuide<'_> {
-    type Failure = String;
-
     fn progress(&self, line: &str) {
         tracing::info!("restore: {line}");
-        self.0.see(line);
+        self.kill.see(line);
     }
 
     fn warning(&self, line: &str) {
         self.progress(line);
     }
 
-    async fn pause(&self, _: &str, _: Instant) -> Result<(), String> {
-        sleep(PAUSE).await;
-        Ok(())
+    fn planned(&self, _: &Backup, plan: &ursula_restore::Plan) {
+        assert!(!self.is_move || plan.skipped.is_empty(), "a move leaves out {:?}", plan.skipped);
+        plan.skipped.iter().for_each(|out| self.progress(&format!("left out: {out:?}")));
     }
 
-    fn refused(&self, why: String) -> String {
-        why
+    fn pass_interval(&self) -> Duration {
+        random_pause()
     }
 }
 
+/// During the longest, the old cluster merges and deletes packs that a copy has not seen, and streams expire.
+pub(crate) fn random_pause() -> Duration {
+    Duration::from_millis(PAUSES_MS[rand::random_range(0..PAUSES_MS.len())])
+}
+
 impl Job {
-    /// Runs the command until it succeeds. Kills it as often as planned.
+    /// Runs the command until it has succeeded twice. Kills it as often as planned.
     async fn run(self) -> turmoil::Result {
         let Loss { kills, late_puts, .. } = self.loss;
         // A PUT that arrives after its group was restored would change the input of the next attempt.
@@ -230,11 +238,16 @@ impl Job {
         if kills > 0 {
             late.await?;
         }
+
+        let mut is_repeated = false;
         for number in 0.. {
             let is_killed = number < kills as usize;
             let kill = if is_killed { Kill::random(KILL_WITHIN, ATTEMPT_MAX) } else { Kill::after(ATTEMPT_MAX) };
-            match kill.run(Box::pin(self.once(&self.hosts[number % self.hosts.len()], &LogGuide(&kill)))).await {
-                Some(Ok(())) => break,
+
+            match self.once(&self.hosts[number % self.hosts.len()], &kill).await {
+                // A late PUT or a stale listing changes what the store has.
+                Some(Ok(()) | Err(RestoreError::OtherState)) if is_repeated => break,
+                Some(Ok(()) | Err(RestoreError::OtherState)) => is_repeated = true,
                 Some(Err(why)) => tracing::info!("restore: {why}"),
                 None => tracing::info!("restore: killed"),
             }
@@ -245,9 +258,10 @@ impl Job {
     }
 
     /// The content of the old store, unless the command would refuse that.
-    pub(crate) async fn read_backup(&self, from: &Arc<dyn Store>) -> Result<Backup, String> {
-        let owner = restore::owner(&**from).await.map_err(|error| error.to_string())?.ok_or("the store is empty")?;
-        let backup = Backup::read(from, owner, None).await.map_err(|error| error.to_string())?;
+    async fn source(&self) -> Result<Source, String> {
+        let store = retrying(&self.from);
+        let owner = owner_of(&*store).await.map_err(|error| error.to_string())?.ok_or("the store is empty")?;
+        let backup = Backup::read(&store, owner, None).await.map_err(|error| error.to_string())?;
 
         if backup.groups.is_empty() {
             return Err("the store is empty".to_owned());
@@ -257,36 +271,52 @@ impl Job {
         }
         match backup.damages.first() {
             Some(damage) => Err(format!("the store is damaged: {damage:?}")),
-            None => Ok(backup),
+            None => Ok(Source { store, url: "old".to_owned(), backup, damaged: BTreeSet::new() }),
         }
     }
 
-    /// Runs the command once.
-    async fn once(&self, host: &str, guide: &LogGuide<'_>) -> Result<(), String> {
-        let (from, to) = (retrying(&self.from), retrying(&self.to));
-        let backup = self.read_backup(&from).await?;
-
+    /// The new cluster, unless the command would wait for it.
+    async fn target<'a>(&self, host: &str, level: FeatureLevel, guide: &'a dyn Guide) -> Result<Target<'a>, String> {
         let (node, status) = describe(host).await?;
         let cluster = status.known_cluster().map_err(|error| error.to_string())?.ok_or("the node knows no cluster")?;
-        if cluster.feature_level < backup.feature_level() {
-            return Err("the node does not know the feature level of the backup yet".to_owned());
+
+        let store = retrying(&self.to);
+        if cluster.feature_level < level || !is_owner(cluster.id, &*store).await? {
+            return Err("the new cluster is not ready".to_owned());
         }
-        let mut plan = restore::Plan::new(&backup, &BTreeSet::new(), &cluster).map_err(|error| error.to_string())?;
-        plan.renumber();
-        // Simulated segments are far smaller than real ones can be.
-        plan.step_bytes = 64 << 10;
-        plan.skipped.iter().for_each(|out| guide.progress(&format!("left out: {out:?}")));
-        // With little memory there are many packs, so that a killed attempt leaves some for the next.
-        let memory_bytes = 1 << rand::random_range(16..28);
-        let restore = Restore { guide, node, from: &from, backup: &backup, plan: &plan, memory_bytes };
-        while !restore.owns(&*to).await? {
-            guide.pause("the new cluster does not own its prefix yet", Instant::now()).await?;
-        }
-        restore.work(to, &SimulatedClock::default()).await.map(|_| ())
+        let clocks = [(NodeId(status.node), node.clone())].into();
+        Ok(Target { cluster, store, node, clocks, patience: Duration::MAX, guide })
+    }
+
+    /// Runs the command once. `None` if it was killed.
+    pub(crate) async fn once(&self, host: &str, kill: &Kill) -> Option<Result<(), RestoreError>> {
+        let is_move = self.loss.is_move;
+        let (guide, clock) = (LogGuide { kill, is_move }, SimulatedClock::default());
+        let options = Options {
+            mode: if is_move { Mode::Ahead } else { Mode::NewOffsets },
+            clock: &clock,
+            // With little memory, a killed attempt leaves many packs for the next, and a pass scrubs few.
+            memory_bytes: 1 << rand::random_range(if is_move { 12..26 } else { 16..28 }),
+            // Simulated segments are far smaller than real ones can be.
+            step_bytes: 64 << 10,
+        };
+
+        let run = async {
+            let source = self.source().await.map_err(RestoreError::Refused)?;
+            let level = if is_move { FeatureLevel::LATEST } else { source.backup.feature_level() };
+            let target = self.target(host, level, &guide).await.map_err(RestoreError::Refused)?;
+
+            let mut restore = Restore::new(source, target, options)?;
+            if is_move {
+                restore.follow("stop the writes", || false).await?;
+            }
+            restore.finish().await.map(drop)
+        };
+        kill.run(Box::pin(run)).await
     }
 }
 
-pub(crate) fn retrying(objects: &Arc<Objects>) -> Arc<dyn Store> {
+fn retrying(objects: &Arc<Objects>) -> Arc<dyn Store> {
     Arc::new(RetryingStore::new(objects.clone(), RetryOptions::default(), rand::random()))
 }
 

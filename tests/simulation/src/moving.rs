@@ -9,11 +9,9 @@ use tokio::time::{sleep, timeout};
 use ursula_common::verb::Op;
 use ursula_common::{FeatureLevel, GroupId};
 use ursula_proto::admin_client;
-use ursula_storage_node::restore::{self, CopyAhead, Ends, Pass};
 
-use crate::clock::SimulatedClock;
 use crate::kill::Kill;
-use crate::loss::{Job, LogGuide, LossOutcome, PAUSE, RESTORED_MAX, delete_some, describe, retrying};
+use crate::loss::{Job, LossOutcome, PAUSE, RESTORED_MAX, delete_some, describe, random_pause};
 use crate::machine::Machine;
 use crate::nemesis::Nemesis;
 use crate::network;
@@ -24,8 +22,6 @@ use crate::simulation::{LoadControl, World};
 
 /// When a copy is killed.
 const KILL_WITHIN: Duration = Duration::from_secs(4);
-/// The pauses between passes. During the longest, the old cluster merges and deletes packs that the copy has not seen.
-const PAUSES_MS: [u64; 4] = [50, 200, 700, 3000];
 /// After this time, a node knows of an erasure that was requested.
 const ERASURE_KNOWN: Duration = Duration::from_secs(2);
 
@@ -124,13 +120,13 @@ impl Job {
 
         for host in self.hosts[..self.loss.nodes as usize].iter().cycle() {
             let kill = if kills > 0 { Kill::random(KILL_WITHIN, Duration::MAX) } else { Kill::after(Duration::MAX) };
-            match kill.run(Box::pin(self.copy_ahead(host, &LogGuide(&kill)))).await {
+            match self.once(host, &kill).await {
                 Some(Ok(())) if is_repeated => break,
                 Some(Ok(())) => is_repeated = true,
                 Some(Err(why)) => tracing::info!("restore: {why}"),
                 None => kills -= 1,
             }
-            sleep(Duration::from_millis(PAUSES_MS[rand::random_range(0..PAUSES_MS.len())])).await;
+            sleep(random_pause()).await;
         }
 
         // The new cluster erases what the last pass has left.
@@ -141,33 +137,6 @@ impl Job {
         }
         self.restored.store(true, Ordering::Relaxed);
         Ok(())
-    }
-
-    /// Runs the command once.
-    async fn copy_ahead(&self, host: &str, guide: &LogGuide<'_>) -> Result<(), String> {
-        let (from, to) = (retrying(&self.from), retrying(&self.to));
-        let backup = self.read_backup(&from).await?;
-
-        let (node, status) = describe(host).await?;
-        let cluster = status.known_cluster().map_err(|error| error.to_string())?.ok_or("the node knows no cluster")?;
-        if cluster.feature_level < FeatureLevel::LATEST || !restore::is_owner(cluster.id, &*to).await? {
-            return Err("the new cluster is not ready".to_owned());
-        }
-
-        // With little memory, a pass scrubs few packs.
-        let memory_bytes = 1 << rand::random_range(12..26);
-        let clock = &SimulatedClock::default();
-        let ends = Ends { guide, clock, from: (from, "old"), to, cluster, node, memory_bytes };
-        let mut copy = CopyAhead::new(ends, backup)?;
-        while copy.pass().await? != Pass::Final {
-            sleep(Duration::from_millis(PAUSES_MS[rand::random_range(0..PAUSES_MS.len())])).await;
-        }
-
-        let mut plan = copy.plan()?;
-        // Simulated segments are far smaller than real ones can be.
-        plan.step_bytes = 64 << 10;
-        assert_eq!(plan.skipped, [], "a move leaves out no stream");
-        copy.finish(&plan).await.map(drop)
     }
 
     async fn has_pending_erasures(&self) -> bool {

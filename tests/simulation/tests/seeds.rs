@@ -278,6 +278,12 @@ fn moves_to_other_groups_with_erasures_between_the_passes() {
 }
 
 #[test]
+#[ignore = "nightly"]
+fn nightly_finishes_a_move_that_was_killed_in_its_last_step_although_streams_expire() {
+    reach("--profile moves", &["restores_ended_later", "restores_repeated_after_expiry"]);
+}
+
+#[test]
 #[ignore = "slow"]
 fn passes_when_zones_lose_their_power_and_their_network() {
     reach("--load zones", &["zones_without_power", "zones_without_network"]);

@@ -4,8 +4,10 @@ mod ahead;
 mod interrupted;
 mod offsets;
 mod planned;
+mod repeated;
 mod settings;
 mod single_server;
+mod stores;
 mod streams;
 
 use std::fs;
@@ -391,7 +393,7 @@ fn restores_everything(streams: usize) {
     let groups = plan["groups"].as_array().expect("groups");
     assert!(early && groups.iter().all(|cut| cut["made"].as_str() <= Some(&first)), "{plan}");
     let (other, why) = command(&s3, &["restore"], &target(&["--at", &first]));
-    assert!(!other && why["error"]["message"].to_string().contains("streams of its own"), "{why}");
+    assert!(!other && why["error"]["message"].to_string().contains("an earlier restore is finished"), "{why}");
 
     // A byte of an old pack is damaged.
     damage(&s3.folder(OLD).join("packs/00000001"));

@@ -9,9 +9,10 @@ use tokio::time::{Instant, sleep};
 use ursula_cli::failure::Failure;
 use ursula_cli::format::Format;
 use ursula_cli::output::Output;
-use ursula_storage_node::restore::LostObject;
+use ursula_restore::LostObject;
 
-use super::{PATIENCE, StoreFlags, failed};
+use super::store::{StoreFlags, open, store_url};
+use super::{PATIENCE, failed};
 
 /// The time between two checks whether an object is replaced.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -23,7 +24,7 @@ pub(super) struct AcceptLossFlags {
     #[arg(value_name = "OBJECT", required = true)]
     objects: Vec<LostObject>,
     /// Object store of the running cluster or server, like its setting `store`.
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", value_parser = store_url)]
     store: String,
     #[command(flatten)]
     options: StoreFlags,
@@ -37,7 +38,7 @@ pub(super) struct AcceptLossFlags {
 
 pub(super) async fn run(flags: &AcceptLossFlags, output: &Output) -> Result<ExitCode, Failure> {
     let patience = Duration::from_secs(flags.timeout);
-    let store = flags.options.open(&flags.store, patience).await?;
+    let store = open(&flags.options.location(&flags.store), patience).await?;
 
     for object in &flags.objects {
         if !object.is_damaged(&*store).await.map_err(failed)? {

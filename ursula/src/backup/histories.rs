@@ -6,9 +6,9 @@ use clap::ValueEnum;
 use serde_json::{Value, json};
 use ursula_cli::failure::Failure;
 use ursula_cli::output::Output;
-use ursula_storage_node::restore::Split;
+use ursula_restore::{Source, Split};
 
-use super::{Found, Source, failed, text_of};
+use super::{SourceFlags, failed, text_of};
 
 /// What two histories mean, and what to do.
 pub(super) const ADVICE: &str = "the store has two histories, because a server ran on an outdated copy of its data directory. \
@@ -22,9 +22,9 @@ pub(crate) enum History {
     Later,
 }
 
-impl Source {
-    /// Like [`Source::read`], but refuses a store with two histories unless the flags choose one.
-    pub(crate) async fn read_one_history(&self, output: &Output, patience: Duration) -> Result<Found, Failure> {
+impl SourceFlags {
+    /// Like [`SourceFlags::read`], but refuses a store with two histories unless the flags choose one.
+    pub(crate) async fn read_one_history(&self, output: &Output, patience: Duration) -> Result<Source, Failure> {
         let (found, splits) = self.read_histories(output, patience).await?;
         if splits.is_empty() {
             return Ok(found);
@@ -37,7 +37,7 @@ impl Source {
         &self,
         output: &Output,
         patience: Duration,
-    ) -> Result<(Found, Vec<Split>), Failure> {
+    ) -> Result<(Source, Vec<Split>), Failure> {
         let found = self.read(output, patience).await?;
         let splits = found.backup.splits(&*found.store).await.map_err(failed)?;
         let Some(history) = self.history.filter(|_| !splits.is_empty()) else { return Ok((found, splits)) };
@@ -46,9 +46,8 @@ impl Source {
             History::Earlier => split.earlier.id,
             History::Later => split.later.id,
         });
-        let Found { store, backup } = found;
-        let backup = backup.with_histories(&store, self.at, newest).await.map_err(failed)?;
-        Ok((Found { store, backup }, Vec::new()))
+        let backup = found.backup.with_histories(&found.store, self.at, newest).await.map_err(failed)?;
+        Ok((self.source(found.store, backup), Vec::new()))
     }
 }
 

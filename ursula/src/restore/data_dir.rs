@@ -3,39 +3,37 @@
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use ursula_cli::advice::shell_flag;
 use ursula_cli::cluster::change::Worker;
 use ursula_cli::failure::Failure;
-use ursula_cli::output::Output;
 use ursula_common::clock::SystemClock;
 use ursula_common::logs::{self, LogFormat};
 use ursula_common::{Error, resources};
-use ursula_storage_node::restore::{Backup, owner};
-use ursula_storage_node::{Formation, Node, NodeConfig, StoppedServer};
+use ursula_restore::{Backup, Restore, Source, StoppedServer, owner_of};
+use ursula_storage_node::{Formation, Node, NodeConfig};
 
-use super::ahead::Ahead;
-use super::{RestoreFlags, new_cluster, restore};
-use crate::backup::{Found, Source, failed};
+use super::{Command, failure};
+use crate::backup::store::{about, open};
+use crate::backup::{SourceFlags, failed};
 use crate::dev::LOG_FILTER;
 
 /// A wait for the offload begins again after this time, so that the command can give up.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The data directory that contains the store, and may have later changes.
-pub(super) fn around(from: &Source, backup: &Backup) -> Option<PathBuf> {
+pub(super) fn around(from: &SourceFlags, backup: &Backup) -> Option<PathBuf> {
     // A restore point promises no later change.
     let folder = from.from.strip_prefix("file://").filter(|_| from.at.is_none())?;
     StoppedServer::around(Path::new(folder), backup.cluster)
 }
 
 /// Refuses a store that lacks changes of the data directory around it. The server cannot start while the result exists.
-pub(super) fn check_around(from: &Source, backup: &Backup) -> Result<Option<StoppedServer>, Failure> {
+pub(super) fn check_around(from: &SourceFlags, backup: &Backup) -> Result<Option<StoppedServer>, Failure> {
     let Some(dir) = around(from, backup) else { return Ok(None) };
     let why = match StoppedServer::read(&dir) {
         Ok(server) if !server.is_ahead_of(backup) => return Ok(Some(server)),
@@ -51,7 +49,7 @@ pub(super) fn check_around(from: &Source, backup: &Backup) -> Result<Option<Stop
 }
 
 /// The URL of the store of the server in `dir`.
-pub(super) fn store_url(dir: &Path, from: &Source) -> Result<String, Failure> {
+pub(super) fn store_url(dir: &Path, from: &SourceFlags) -> Result<String, Failure> {
     if from.from != NodeConfig::STORE_LOCAL {
         return Ok(from.from.clone());
     }
@@ -60,7 +58,7 @@ pub(super) fn store_url(dir: &Path, from: &Source) -> Result<String, Failure> {
 }
 
 /// A move needs the whole directory. The store alone lacks the last appends, so the operator must ask for that.
-fn unusable(why: impl Display, from: &Source) -> Failure {
+fn unusable(why: impl Display, from: &SourceFlags) -> Failure {
     let is_absent = from.from.strip_prefix("file://").is_some_and(|folder| !Path::new(folder).exists());
     let store = if is_absent { "ITS_STORE" } else { &from.from };
     let from_store = shell_flag("--from", store);
@@ -70,107 +68,113 @@ fn unusable(why: impl Display, from: &Source) -> Failure {
     ))
 }
 
-/// Makes the store of a stopped server final, and restores it. All checks come before the first change.
-pub(super) async fn move_server(
-    dir: &Path,
-    flags: &RestoreFlags,
-    output: &Output,
-    begun: Instant,
-) -> Result<ExitCode, Failure> {
-    let from = Source { from: store_url(dir, &flags.from)?, ..flags.from.clone() };
-    let guide = flags.guide(output);
-    let mut ahead = None;
-    if flags.ahead && StoppedServer::is_running(dir) {
-        let found = read_running(dir, &from, output, flags.patience()).await?;
-        if flags.dry_run {
-            return restore(&found, flags, output, begun).await;
+impl Command<'_> {
+    /// Makes the store of a stopped server final, and restores it. All checks come before the first change.
+    pub(super) async fn move_server(&self, dir: &Path) -> Result<(), Failure> {
+        let mut from = self.flags.from.clone();
+        from.from = store_url(dir, &from)?;
+
+        let mut ahead = None;
+        if self.flags.ahead && StoppedServer::is_running(dir) {
+            let source = from.read(self.report.output, self.patience()).await?;
+            if StoppedServer::cluster_in(dir) != Some(source.backup.cluster) {
+                return Err(of_other_server(dir, &from));
+            }
+
+            let target = self.new_cluster(source.backup.cluster, source.backup.feature_level()).await?;
+            if self.flags.dry_run {
+                return self.report.preview(&source, &target.cluster, &[]);
+            }
+            let restore = ahead.insert(self.restore(source, target)?);
+            restore.follow("stop the old server", || !StoppedServer::is_running(dir)).await.map_err(failure)?;
         }
 
-        let ahead = ahead.insert(Ahead::new(found, &from.from, flags, &guide).await?);
-        ahead.follow("stop the old server", || !StoppedServer::is_running(dir)).await?;
+        Box::pin(self.move_stopped_server(dir, &from, ahead)).await
     }
 
-    let mut server = StoppedServer::read(dir).map_err(|why| unusable(why, &from))?;
-    let stored = read_store(&server, dir, &from, flags.patience(), ahead.as_mut()).await?;
-    let worker = flags.worker(output)?;
-    let (view, _) = new_cluster(&worker, flags, server.cluster, server.feature_level).await?;
-    // New packs would make it another restore than the one that an earlier run has begun.
-    let found = match stored.filter(|found| server.is_final_in(&found.backup)) {
-        Some(found) => found,
-        None if view.nodes.values().flatten().flat_map(|node| &node.hosted).any(|replica| replica.is_restored) => {
+    async fn move_stopped_server(
+        &self,
+        dir: &Path,
+        from: &SourceFlags,
+        mut ahead: Option<Restore<'_>>,
+    ) -> Result<(), Failure> {
+        let (output, name) = (self.report.output, dir.display());
+        let mut server = StoppedServer::read(dir).map_err(|why| unusable(why, from))?;
+        let stored = read_store(&server, dir, from, self.patience(), ahead.as_mut()).await?;
+
+        let view = self.look_at_new_cluster(server.cluster, server.feature_level).await?;
+        let target = match ahead {
+            Some(_) => None,
+            None => Some(self.new_cluster(server.cluster, server.feature_level).await?),
+        };
+
+        let is_restored = view.nodes.values().flatten().flat_map(|node| &node.hosted).any(|group| group.is_restored);
+        if is_restored && !server.is_stopped() {
             return Err(Failure::refused(format!(
                 "cluster {} has the streams of another restore, and nothing was restored: restore into a new cluster",
                 view.cluster.id
             )));
         }
-        None if flags.dry_run => {
-            let (from, to) = (server.cluster.to_string(), view.cluster.id.to_string());
-            let text =
-                format!("would stop the writes of {}, and restore all its streams into cluster {to}", dir.display());
-            output.result(&text, &json!({ "from": from, "to": to, "dry_run": true }));
-            return Ok(ExitCode::SUCCESS);
-        }
-        None => {
-            output.progress(&format!("stopping the writes of {}, and offloading to {}", dir.display(), from.from));
-            stop_writes(&server.into_config(&from.from, &from.options.location()), &from, &worker).await?;
-            server = StoppedServer::read(dir).map_err(|why| unusable(why, &from))?;
-            let found = match &mut ahead {
-                Some(ahead) => ahead.read_source().await?,
-                None => from.read(output, flags.patience()).await?,
-            };
-            if server.has_packs_beyond(&found.backup) {
-                return Err(lacks_history(dir, &from));
+
+        let mut source = match stored.filter(|source| server.is_final_in(&source.backup)) {
+            Some(source) => source,
+            None if self.flags.dry_run => {
+                let (from, to) = (server.cluster.to_string(), view.cluster.id.to_string());
+                let text = format!("would stop the writes of {name}, and restore all its streams into cluster {to}");
+                output.result(&text, &json!({ "from": from, "to": to, "dry_run": true }));
+                return Ok(());
             }
-            found
-        }
-    };
-    output.progress(&format!("{} refuses writes; `ursula dev --resume-writes` undoes that", dir.display()));
-    if server.pending_erasures > 0 {
-        output.progress(&format!(
-            "warning: {} erasures are pending: their data is not moved, but stays in {} and its store until you delete them",
-            server.pending_erasures,
-            dir.display()
-        ));
-    }
+            None => {
+                output.progress(&format!("stopping the writes of {name}, and offloading to {}", from.from));
+                stop_writes(&server.into_config(&from.location()), from, &self.worker()?).await?;
 
-    let restored = match ahead {
-        Some(ahead) => ahead.finish(flags, begun).await,
-        None if flags.ahead && !flags.dry_run => {
-            async { Ahead::new(found, &from.from, flags, &guide).await?.finish(flags, begun).await }.await
-        }
-        None => restore(&found, flags, output, begun).await,
-    };
-    restored.map_err(|failure| {
-        let undo = format!("{} refuses writes until `ursula dev --resume-writes` gives the move up", dir.display());
-        Failure { text: format!("{}; {undo}", failure.text), ..failure }
-    })
-}
+                server = StoppedServer::read(dir).map_err(|why| unusable(why, from))?;
+                let stored = read_store(&server, dir, from, self.patience(), ahead.as_mut()).await?;
+                stored.ok_or_else(|| lacks_history(dir, from))?
+            }
+        };
 
-/// What the store of a running server has.
-async fn read_running(dir: &Path, from: &Source, output: &Output, patience: Duration) -> Result<Found, Failure> {
-    let found = from.read(output, patience).await?;
-    if StoppedServer::cluster_in(dir) != Some(found.backup.cluster) {
-        return Err(of_other_server(dir, from));
+        output.progress(&format!("{name} refuses writes; `ursula dev --resume-writes` undoes that"));
+        if server.pending_erasures > 0 {
+            let count = server.pending_erasures;
+            output.warning(&format!(
+                "{count} erasures are pending: their data is not moved, but stays in {name} and its store until you delete them"
+            ));
+        }
+
+        let restored = async {
+            self.check_source(&mut source).await?;
+            let restore = match (ahead, target) {
+                (Some(restore), _) => restore,
+                (None, Some(target)) if !self.flags.dry_run => self.restore(source, target)?,
+                (None, _) => return self.report.preview(&source, &view.cluster, &[]),
+            };
+            self.report.result(&restore.finish().await.map_err(failure)?, &[]);
+            Ok(())
+        };
+        restored.await.map_err(|failure| {
+            let again = "run the same command again, or give the move up with `ursula dev --resume-writes`";
+            Failure { text: format!("{}; {name} refuses writes: {again}", failure.text), ..failure }
+        })
     }
-    Ok(found)
 }
 
 /// What the store of the server has; `None` if the server has used none yet.
 async fn read_store(
     server: &StoppedServer,
     dir: &Path,
-    from: &Source,
+    from: &SourceFlags,
     patience: Duration,
-    ahead: Option<&mut Ahead<'_>>,
-) -> Result<Option<Found>, Failure> {
+    ahead: Option<&mut Restore<'_>>,
+) -> Result<Option<Source>, Failure> {
     let is_absent = from.from.strip_prefix("file://").is_some_and(|folder| !Path::new(folder).exists());
     if !is_absent {
-        let store = from.options.open(&from.from, patience).await?;
-        match owner(&*store).await.map_err(failed)? {
+        let store = open(&from.location(), patience).await?;
+        match owner_of(&*store).await.map_err(about(&from.from))? {
             None => {}
             Some(cluster) if cluster == server.cluster => {
                 let backup = match ahead {
-                    Some(ahead) => ahead.read_source().await?.backup,
+                    Some(ahead) => ahead.read_source().await.map_err(failure)?.backup.clone(),
                     None => Backup::read(&store, cluster, None).await.map_err(failed)?,
                 };
                 if server.is_behind(&backup) {
@@ -183,7 +187,7 @@ async fn read_store(
                 }
                 return match server.has_packs_beyond(&backup) {
                     true => Err(lacks_history(dir, from)),
-                    false => Ok(Some(Found { store, backup })),
+                    false => Ok(Some(from.source(store, backup))),
                 };
             }
             Some(_) => return Err(of_other_server(dir, from)),
@@ -192,7 +196,7 @@ async fn read_store(
     if server.has_packs() { Err(lacks_history(dir, from)) } else { Ok(None) }
 }
 
-fn of_other_server(dir: &Path, from: &Source) -> Failure {
+fn of_other_server(dir: &Path, from: &SourceFlags) -> Failure {
     Failure::refused(format!(
         "{} belongs to another server than {}: name the `store` of that server with --from",
         from.from,
@@ -200,7 +204,7 @@ fn of_other_server(dir: &Path, from: &Source) -> Failure {
     ))
 }
 
-fn lacks_history(dir: &Path, from: &Source) -> Failure {
+fn lacks_history(dir: &Path, from: &SourceFlags) -> Failure {
     Failure::refused(format!(
         "{} lacks history that the server in {} has offloaded, and nothing was restored: name the `store` that it ran with \
          in --from",
@@ -210,7 +214,7 @@ fn lacks_history(dir: &Path, from: &Source) -> Failure {
 }
 
 /// Runs the storage node of the server, without any listener, until its writes are stopped and its store has everything.
-async fn stop_writes(config: &NodeConfig, from: &Source, worker: &Worker<'_>) -> Result<(), Failure> {
+async fn stop_writes(config: &NodeConfig, from: &SourceFlags, worker: &Worker<'_>) -> Result<(), Failure> {
     // The node says why the store fails.
     logs::start(LOG_FILTER, LogFormat::Text);
     resources::raise_descriptor_limit();

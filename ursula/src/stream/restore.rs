@@ -15,11 +15,11 @@ use ursula_cli::stream::spool::Spool;
 use ursula_cli::stream::{ServerFlags, until_stopped};
 use ursula_client::{Client, Settings};
 use ursula_common::{BucketName, StreamKey, StreamName};
-use ursula_storage_node::restore::{ExtractError, Extraction};
+use ursula_restore::{ExtractError, Extraction, Source};
 
 use self::erasures::Candidate;
 use self::target::Target;
-use crate::backup::{Found, PATIENCE, Source, damages_text};
+use crate::backup::{PATIENCE, SourceFlags, damages_text};
 
 /// The records in memory, which are stored together.
 const WAVE_BYTES: usize = 4 << 20;
@@ -45,7 +45,7 @@ pub(super) struct RestoreFlags {
     #[arg(long)]
     not_erased: bool,
     #[command(flatten)]
-    from: Source,
+    from: SourceFlags,
 }
 
 /// Restores the streams. Returns the result as text and as JSON.
@@ -122,7 +122,7 @@ fn taken(name: &str) -> Failure {
 }
 
 /// Creates, fills and closes the copies. They get the order by activity that their sources had.
-async fn copy(found: &Found, extraction: Extraction<'_>, targets: &mut [Target<'_>]) -> Result<(), Failure> {
+async fn copy(found: &Source, extraction: Extraction<'_>, targets: &mut [Target<'_>]) -> Result<(), Failure> {
     // A snapshot is published as soon as the records reach it, before a fold can publish a later one.
     let (snapshots, uploads) = extraction.snapshots().map_err(unreadable)?;
     let mut spool = Spool::default();

@@ -19,6 +19,10 @@ pub struct S3Options {
     pub path_style: bool,
     /// The encryption at rest.
     pub encryption: Encryption,
+    /// The AWS profile that gives the credentials, whatever the environment has.
+    pub profile: Option<String>,
+    /// If a command has these options as flags: how their names begin, such as `--from`.
+    pub flags: Option<&'static str>,
 }
 
 /// Encryption at rest.

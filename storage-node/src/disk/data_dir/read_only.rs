@@ -20,9 +20,9 @@ use crate::disk::tables::{TableStore, Tables};
 use crate::disk::versioned::decode;
 
 /// A data directory in which no server can start until this value is dropped.
-pub(crate) struct ReadOnlyDir {
+pub struct ReadOnlyDir {
     path: PathBuf,
-    pub(crate) identity: Identity,
+    identity: Identity,
     log: LogDir,
     groups: BTreeMap<GroupId, RecoveredGroup>,
     _lock: Option<fs::File>,
@@ -30,14 +30,34 @@ pub(crate) struct ReadOnlyDir {
 
 impl ReadOnlyDir {
     /// Whether a process has locked a directory.
-    pub(crate) fn is_in_use(path: &Path) -> bool {
+    pub fn is_in_use(path: &Path) -> bool {
         fs::File::open(path.join(LOCK))
             .is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
     }
 
+    /// The cluster that a directory belongs to; `None` if it is new, or is no data directory.
+    ///
+    /// # Errors
+    /// A sentence, if its identity cannot be read.
+    pub fn cluster_in(path: &Path) -> Result<Option<ClusterId>, String> {
+        stored_cluster(path).map_err(|error| error.to_string())
+    }
+
+    /// The id of its node.
+    pub fn node_id(&self) -> u64 {
+        self.identity.node_id
+    }
+
+    /// The number of its groups with streams.
+    pub fn data_groups(&self) -> u32 {
+        self.identity.groups
+    }
+
+    /// Locks a directory, and reads its log.
+    ///
     /// # Errors
     /// A sentence, if a process uses the directory, or a single server could not start in it.
-    pub(crate) fn open(path: &Path) -> Result<ReadOnlyDir, String> {
+    pub fn open(path: &Path) -> Result<ReadOnlyDir, String> {
         let name = path.display();
         let identity = read_identity(path).map_err(|error| error.to_string())?;
         let identity =
@@ -60,7 +80,7 @@ impl ReadOnlyDir {
     ///
     /// # Errors
     /// If its checkpoint or an entry is damaged or missing.
-    pub(crate) fn state(&self, group: GroupId) -> io::Result<State> {
+    pub fn state(&self, group: GroupId) -> io::Result<State> {
         let file = self.path.join(checkpoints::DIR).join(checkpoints::checkpoint_name(group));
         let store =
             TableStore::open(Arc::default(), Arc::new(ReadOnlyIo), &self.path.join(checkpoints::TABLES_DIR), group)?;

@@ -16,7 +16,7 @@ struct Rule {
     never: &'static [&'static str],
 }
 
-const RULES: [Rule; 24] = [
+const RULES: [Rule; 25] = [
     Rule {
         package: "ursula-fuzz",
         ours: &["ursula-common", "ursula-folds", "ursula-protocol", "ursula-subscriptions", "ursula-tokens"],
@@ -72,6 +72,11 @@ const RULES: [Rule; 24] = [
         never: &["axum*"],
     },
     Rule {
+        package: "ursula-restore",
+        ours: &["ursula-cold", "ursula-common", "ursula-proto", "ursula-storage-node", "ursula-stream-core"],
+        never: &["axum*"],
+    },
+    Rule {
         package: "ursula-gateway",
         ours: &[
             "ursula-common",
@@ -94,6 +99,7 @@ const RULES: [Rule; 24] = [
             "ursula-common",
             "ursula-gateway",
             "ursula-proto",
+            "ursula-restore",
             "ursula-storage-node",
         ],
         never: &[],
@@ -128,6 +134,7 @@ const RULES: [Rule; 24] = [
             "ursula-common",
             "ursula-gateway",
             "ursula-proto",
+            "ursula-restore",
             "ursula-soak",
             "ursula-storage-node",
             "ursula-tests",

@@ -7,7 +7,11 @@ use super::{assert_none, files, read};
 
 /// Modules from the lowest to the highest, a layer on each line. An entry below a module, such as `http/origin`, gives a file
 /// a place of its own. Modules that `+` joins may import each other.
-const LAYERS: [(&str, &[&str]); 4] = [
+const LAYERS: [(&str, &[&str]); 5] = [
+    (
+        "restore/src",
+        &["error progress temporary patient store loss", "source origin stopped_server plan guide copy target driver"],
+    ),
     ("clients/rust/src", &["transport client stream", "write request read admin work", "subscription scripted"]),
     (
         "storage-node/src",
@@ -16,8 +20,7 @@ const LAYERS: [(&str, &[&str]); 4] = [
             "runtime platform config",
             "disk disk/sections disk/versioned disk/syncs disk/tables disk/journal disk/record_index disk/checkpoint disk/data_dir",
             "history history/buffered history/blocks history/pack_content history/garbage history/object_store",
-            "history/compaction history/restore",
-            "history/stopped_server history/store_owner",
+            "history/compaction history/store_owner offline",
             "replicas metrics",
             "replication replication/fitness replication/peers replication/transfer replication/raft",
             "cluster",

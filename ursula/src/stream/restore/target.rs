@@ -17,7 +17,7 @@ use ursula_cli::stream::spool::Spool;
 use ursula_client::{Client, CreateOptions, Error, Settings};
 use ursula_common::verb::SnapshotInfo;
 use ursula_common::{Attributes, ContentType, Stamp};
-use ursula_storage_node::restore::Extraction;
+use ursula_restore::Extraction;
 
 use super::taken;
 

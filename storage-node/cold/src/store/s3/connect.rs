@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use aws_config::profile::ProfileFileCredentialsProvider;
+use aws_config::provider_config::ProviderConfig;
 use aws_config::retry::RetryConfig;
 use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
 use aws_config::{BehaviorVersion, ConfigLoader, Region, SdkConfig};
@@ -24,6 +26,8 @@ use super::{S3Options, S3Store};
 
 /// Time limit for getting credentials after a change of the files, and the pause before the next attempt.
 const RENEWAL_TIME: Duration = Duration::from_secs(10);
+/// Where a profile assumes its role, if the options name no region.
+const STS_REGION: &str = "us-east-1";
 
 impl S3Store {
     /// Prepares the store; sends no request yet. Credentials come from the default chain of the SDK: the environment,
@@ -52,6 +56,7 @@ impl S3Store {
             http: Transport::new(variable)?.into_client(),
             region: options.region.clone().map(Region::new),
             endpoint: options.endpoint.clone(),
+            profile: options.profile.clone(),
         };
         let loaded = loader.load().await;
         loader.region = loaded.region().cloned();
@@ -83,6 +88,7 @@ struct Loader {
     http: SharedHttpClient,
     region: Option<Region>,
     endpoint: Option<String>,
+    profile: Option<String>,
 }
 
 impl Loader {
@@ -97,6 +103,13 @@ impl Loader {
         }
         if let Some(endpoint) = &self.endpoint {
             loader = loader.endpoint_url(endpoint);
+        }
+        if let Some(profile) = &self.profile {
+            // The default chain would prefer keys in the environment.
+            let config = ProviderConfig::without_region().with_http_client(self.http.clone());
+            let config = config.with_region(self.region.clone().or(Some(Region::from_static(STS_REGION))));
+            let credentials = ProfileFileCredentialsProvider::builder().configure(&config).profile_name(profile);
+            loader = loader.profile_name(profile).credentials_provider(credentials.build());
         }
         Box::pin(loader.load()).await
     }

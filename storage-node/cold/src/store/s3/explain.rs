@@ -70,10 +70,11 @@ impl S3Store {
             ("InvalidObjectState", _) => StoreError::Archived(name.clone()),
             (_, Some(301 | 400)) if region.is_some() => {
                 let region = region.unwrap_or_default();
-                StoreError::Foreign(format!("bucket {bucket:?} is in region {region}: set `store_region` to that"))
+                let option = self.option("region");
+                StoreError::Foreign(format!("bucket {bucket:?} is in region {region}: set {option} to that"))
             }
             ("PermanentRedirect" | "AuthorizationHeaderMalformed", _) | (_, Some(301)) => {
-                let what = "correct `store_region` or `store_endpoint`";
+                let what = format!("correct {} or {}", self.option("region"), self.option("endpoint"));
                 StoreError::Foreign(format!("bucket {bucket:?} is not served here: {text}; {what}"))
             }
             // The SDK reports a refused session as the cause of a request that it did not send.
@@ -119,6 +120,11 @@ impl S3Store {
             }
             _ => self.explain(name, error).only(),
         }
+    }
+
+    /// The name by which the user knows an option.
+    fn option(&self, name: &str) -> String {
+        self.options.flags.map_or_else(|| format!("`store_{name}`"), |flags| format!("{flags}-{name}"))
     }
 
     fn said<E>(&self, error: &SdkError<E>) -> Said

@@ -168,7 +168,7 @@ impl Compactor {
             round.read.insert(id.nonce);
         }
 
-        // The lowest one stays. It tells a restore of an earlier time that streams are missing: see `restore/point.rs`.
+        // The lowest one stays. It tells a restore of an earlier time that streams are missing: see `restore/src/source/point.rs`.
         let outdated = findings.removals.iter().copied().filter(|stream| !round.removed.may_have(*stream));
         outdated.skip(1).collect()
     }

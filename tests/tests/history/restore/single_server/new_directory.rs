@@ -234,7 +234,7 @@ fn an_interrupted_restore_does_not_start_and_can_be_repeated() {
         if !machine.path("restored/identity.toml").exists() {
             machine.run(&line).expect("the same restore");
         }
-        assert!(machine.run(&line).expect_err("it is complete").contains("is not empty"));
+        assert!(machine.run(&line).expect("it is complete").contains("already restored"));
         let store = if line.contains("dev-2") { "s3://streams/dev-2" } else { "local" };
         let dev = machine.serve(&format!("ursula dev --data-dir restored --store {store}"));
         assert_has_runs(&mut dev.connect());
