@@ -1,6 +1,7 @@
 //! How commands name and open an object store.
 
 use std::fmt::Display;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,9 +45,9 @@ impl StoreFlags {
     }
 }
 
-/// Parses the name of a store. A path stands for its directory.
+/// Parses the name of a store. The path of an existing directory stands for that.
 pub(crate) fn store_url(text: &str) -> Result<String, std::io::Error> {
-    if text.contains("://") || text == NodeConfig::STORE_LOCAL {
+    if text == NodeConfig::STORE_LOCAL || !Path::new(text).is_dir() {
         return Ok(text.to_owned());
     }
 
