@@ -77,7 +77,7 @@ def main(program: Path, servers: Path) -> None:
         os.environ.update(AWS_ACCESS_KEY_ID=NEW_KEY, AWS_SECRET_ACCESS_KEY=NEW_SECRET, AWS_SHARED_CREDENTIALS_FILE=str(profiles))
         start_seaweed(new_side, servers / "weed")
         new_store = [f"--store=s3://{BUCKET}/new", f"--store-endpoint={SEAWEED}", "--store-path-style=true", "--store-region=eu-west-1"]
-        check = [program, "backup", "check-store", *new_store]
+        check = [str(program), "backup", "check-store", *new_store]
         wait_for("a suitable store", lambda: subprocess.run(check, capture_output=True).returncode == 0)
         print(new_side.ursula("backup", "check-store", *new_store))
         new = new_side.cluster(*new_store, "--groups=4", *SMALL)

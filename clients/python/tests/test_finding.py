@@ -238,14 +238,15 @@ class Scripted(ServerTest):
         self.scripted.script(page, {**refusal(410, "offset_gone"), "headers": {"stream-earliest-offset": f"{1:016}{ZERO[16:]}"}})
         self.assertRaises(TrimmedError, self.client.stream("s").last, 2)
 
-    def test_a_search_skips_repeats_and_reports_damage_after_the_matches_before_it(self) -> None:
+    def test_a_search_skips_repeats_and_reports_damage_after_all_matches(self) -> None:
         def page(*found: dict[str, Any], **headers: str) -> dict[str, Any]:
             body = "".join(json.dumps({**RECORDS[0], **line}) + "\n" for line in found)
             return response(body, "application/x-ndjson", stream_has_more="true", **headers)
 
         again = [{"stream": name, "maybe_repeated": True} for name in "abb"]
         damaged = page(*again, {"stream": "run/7", "error": "history_damaged"}, {"stream": "c"})
+        damaged["headers"]["stream-has-more"] = "false"
         self.scripted.script(page({"stream": "a"}, stream_next_page="1"), page(stream_next_page="2"), {**damaged, "path": "after=2$"})
         found = self.client.search(contains="n")
-        self.assertEqual([event.stream for event in take(found, 3)], ["a", "b", "b"])
+        self.assertEqual([event.stream for event in take(found, 4)], ["a", "b", "b", "c"])
         self.assertRaisesRegex(TrimmedError, "run/7.*history_damaged", next, found)

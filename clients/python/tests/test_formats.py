@@ -112,6 +112,14 @@ class Formats(ServerTest):
         self.assertEqual(next(follow).data, {"n": 1})
         self.assertRaises(TrimmedError, next, follow)
 
+    def test_a_reader_of_many_streams_warns_of_an_accepted_loss(self) -> None:
+        lost = ("skipped", {"code": "history_damaged", "message": "records are lost", "stream": "p", "lost": True}, None)
+        self.scripted.script(events(lost, ("data", {"stream": "p", **RECORDS[0]}, "t1")))
+
+        with self.assertLogs("ursula_client") as logs:
+            self.assertEqual(next(self.client.follow("p", "t0")).data, {"n": 1})
+        self.assertIn("records are lost", logs.output[0])
+
     def test_another_service_is_reported(self) -> None:
         self.scripted.script({"fault": "status", "status": 404, "body": "<html>", "times": 10})
         with self.assertRaisesRegex(UrsulaError, "does not come from an Ursula server"):

@@ -33,10 +33,21 @@ test("a reader of attributes waits for the end of an upgrade", async () => {
   await events.return()
 })
 
-test("a search continues after an empty page, and fails at damaged records", async () => {
+test("a reader of many streams warns of an accepted loss, and goes on", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {})
+  const lost = 'event: skipped\ndata:{"code":"history_damaged","message":"records are lost","lost":true}\n\n'
+  const change = 'event: attributes\ndata:{"stream":"a","attributes":{}}\nid:7\n\n'
+
+  const events = follow(scripted([{ ...EVENTS, "stream-has-more": "true" }, lost + change]), { attributes: true })
+  assert.equal((await events.next()).value?.stream, "a")
+  assert.deepEqual(warn.mock.calls[0]?.arguments, ["ursula: records are lost"])
+  await events.return()
+})
+
+test("a search continues after an empty page, and fails for damaged records after its last match", async () => {
   const u = scripted(
     [{ ...RECORDS, "stream-has-more": "true", "stream-next-page": "1" }, ""],
-    [{ ...RECORDS, "stream-has-more": "false" }, line({ stream: "a", data: 1 }) + line({ stream: "b", error: "history_damaged" })],
+    [{ ...RECORDS, "stream-has-more": "false" }, line({ stream: "b", error: "history_damaged" }) + line({ stream: "a", data: 1 })],
   )
   const matches = search(u, { contains: "1" })
   assert.equal((await matches.next()).value?.stream, "a")

@@ -11,7 +11,7 @@ use crate::error::{BackupError, RestoreError};
 use crate::plan::Plan;
 use crate::source::Source;
 
-/// A source that compacts can look damaged for a moment. So many passes in a row prove damage.
+/// A source that compacts can look damaged for a moment. This number of passes in a row proves damage.
 const DAMAGED_PASSES_MAX: u32 = 5;
 /// After a pass of at most this time, the last one will be short, too.
 const SHORT_PASS: Duration = Duration::from_secs(30);

@@ -35,7 +35,7 @@ pub enum Fault {
     OddList,
     /// 412 to a PUT, although there is no such object.
     Precondition,
-    /// 409 `ConditionalRequestConflict` to a PUT.
+    /// 409 `ConditionalRequestConflict` to a PUT, except that of a probe.
     Conflict,
     /// 400 `ExpiredToken`.
     Expired,
@@ -214,7 +214,8 @@ impl Faults {
                 *method == Method::GET && listing.is_none()
             }
             Fault::StaleList | Fault::OddList => listing.is_some(),
-            Fault::Precondition | Fault::Conflict | Fault::UnansweredPut => *method == Method::PUT,
+            Fault::Conflict => *method == Method::PUT && !path.contains("/probes/"),
+            Fault::Precondition | Fault::UnansweredPut => *method == Method::PUT,
             Fault::Unconditional => *method == Method::PUT && headers.contains_key("if-none-match"),
             Fault::Undigested => *method == Method::PUT && !headers.contains_key("content-md5"),
             Fault::UnansweredMerge => *method == Method::PUT && crate::is_merged(path),

@@ -89,6 +89,7 @@ ursula token create --key signing.pem --prefix run/ --allow read,append --expire
 ursula token inspect TOKEN --keys signing.json
 ursula backup verify --from s3://streams/production
 ursula backup accept-loss packs/00000001/0000000000000001-0000000000000009-5f3a9c0e12d47b68 --store s3://streams/production
+ursula backup check-store --store s3://streams/production
 ursula restore --from file:///backup/store --to-data-dir restored
 ursula restore --from s3://streams/old --store s3://streams/new --address node-1:4438
 ursula certificate server streams.example.com --out certificates

@@ -376,7 +376,7 @@ fn exports_searches_followers_and_folds_get_past_an_accepted_loss() {
     assert!(code == Some(0) && errors.contains("chat has lost its records"), "{errors}");
     let file = world.folder.path().join("export.jsonl");
     fs::write(&file, export).expect("written");
-    let (code, said, errors) = command(&["import", file.to_str().expect("text"), "--new-prefix=copy"]);
+    let (code, said, errors) = command(&["import", file.to_str().expect("text"), "--as=copy"]);
     assert!(code == Some(0) && said.contains("1 gap"), "{said}{errors}");
     let copy = world.send("GET", "copy", &[], b"").json();
     assert_eq!(

@@ -45,13 +45,13 @@ async fn a_list_skips_repeats_and_continues_after_empty_pages() {
 }
 
 #[tokio::test]
-async fn a_search_skips_repeats_and_reports_damage_after_earlier_matches() {
+async fn a_search_skips_repeats_and_reports_damage_after_all_matches() {
     let (marked, damaged) = (r#""maybe_repeated":true,"#, r#""error":"history_damaged","#);
     let last = [("a", marked), ("a", marked), ("b", marked), ("c", damaged), ("d", "")];
     let server =
         Scripted::start([matches(&[("b", "")], Some("1")), matches(&[], Some("2")), matches(&last, None)]).await;
     let mut found = server.client.search(Search::new("", text()));
-    for expected in ["b", "a", "a"] {
+    for expected in ["b", "a", "a", "d"] {
         assert_eq!(&*found.next().await.expect("a match").expect("no error").stream, expected);
     }
     assert_eq!(found.next().await.expect("an end").expect_err("damage").code(), Some("history_damaged"));

@@ -235,3 +235,9 @@ fn skipped_messages_are_an_error() {
     let error = skipped("history_damaged").expect_err("messages are missing");
     assert_eq!((error.code(), error.message(), error.is_temporary()), (Some("history_damaged"), "why", false));
 }
+
+#[test]
+fn an_accepted_loss_is_passed_over() {
+    let lost = super::change(b"skipped", br#"{"code":"history_damaged","message":"why","lost":true}"#);
+    assert!(matches!(lost, Ok(None)));
+}
