@@ -92,6 +92,9 @@ pub(super) async fn import(
     let mut value = json!({
         "streams": read.streams, "records": read.records, "new_streams": new.streams, "new_records": new.records,
     });
+    if read.gaps > 0 {
+        value["gaps"] = read.gaps.into();
+    }
     if timers > 0 {
         meter.borrow_mut().say(&timers_not_set("the export", timers, server));
         value["timers_not_set"] = timers.into();
@@ -128,6 +131,8 @@ async fn contents(parser: &mut Parser, meter: &RefCell<Meter>) -> Result<Content
         }
         meter.borrow_mut().show(|| format!("checking: {}", counted(found.total.records, "record")));
     }
+
+    found.total.gaps = parser.gaps();
     Ok(found)
 }
 

@@ -123,6 +123,11 @@ impl Parser {
         self.version > 1
     }
 
+    /// The gaps so far, which are no items.
+    pub(super) fn gaps(&self) -> u64 {
+        self.totals.gaps
+    }
+
     /// Goes back to the place of a stream. The items then end with that stream.
     pub(super) fn repeat(&mut self, stream: LinePosition) -> Result<(), Failure> {
         (self.reads_one, self.current, self.has_ended) = (true, None, false);
