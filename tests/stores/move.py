@@ -26,15 +26,18 @@ PADDING = "-" * 20_000
 
 
 def send(method: str, url: str, body: object = None) -> bytes:
-    data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(url, data, {"Content-Type": "application/json"}, method=method)
+    request = urllib.request.Request(url, method=method)
+    if body is not None:
+        request.data = json.dumps(body).encode()
+        request.add_header("Content-Type", "application/json")
+
     with urllib.request.urlopen(request, timeout=60) as response:
         return response.read()
 
 
 def write_until_stopped(url: str) -> int:
     """Returns the number of acknowledged appends."""
-    send("PUT", url)
+    send("PUT", url, [])
     for number in itertools.count():
         try:
             send("POST", url, {"number": number, "padding": PADDING})
@@ -56,7 +59,7 @@ def start_seaweed(launcher: Launcher, program: Path) -> None:
 
     def has_bucket() -> bool:
         with contextlib.suppress(OSError):
-            return send("POST", f"http://127.0.0.1:8888/buckets/{BUCKET}/", None) is not None
+            return send("POST", f"http://127.0.0.1:8888/buckets/{BUCKET}/") is not None
         return False
 
     wait_for("a bucket", has_bucket)
