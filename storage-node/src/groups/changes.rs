@@ -110,7 +110,7 @@ impl RecentChanges {
         }
     }
 
-    /// Forgets everything, because the state was replaced.
+    /// Forgets everything, because the state was replaced or imported.
     pub(crate) fn restart(&mut self) {
         let news = self.news.clone();
         *self = RecentChanges { news, ..RecentChanges::new(None, self.kept_until) };

@@ -68,6 +68,7 @@ impl StateMachine for GroupState {
         streams.into_iter().for_each(|streams| self.replace_streams(streams));
         let (mut effects, mut ended) = (Vec::new(), Ended::new());
         let mut answers = Vec::with_capacity(commands.len());
+        let ends_import = commands.iter().any(|command| matches!(command.op, Op::EndImport(_)));
         for command in commands {
             let appended_to = match &command.op {
                 Op::Append(append) if self.changes.is_some() => Some(append.key.clone()),
@@ -102,6 +103,10 @@ impl StateMachine for GroupState {
         ended.into_iter().for_each(|(stream, error)| self.tails.end(stream, &error));
         if let Some(changes) = &mut self.changes {
             changes.finish(self.streams.now());
+            // Imported streams are not among the changes. Readers from before must search for them.
+            if ends_import {
+                changes.restart();
+            }
         }
         self.hot.borrow_mut().evict();
         self.publish_cluster();
