@@ -19,21 +19,33 @@ const CLAIM_TIMEOUT: Duration = Duration::from_secs(30);
 impl Command<'_> {
     /// The cluster at `--address` with its store, if it can take the streams of the cluster `from`.
     pub(super) async fn new_cluster(&self, from: ClusterId, level: FeatureLevel) -> Result<Target<'_>, Failure> {
-        let View { survey, .. } = self.look_at_new_cluster(from, level).await?;
+        let view = self.look_at_new_cluster(from, level).await?;
+        self.target(&view).await
+    }
+
+    /// The cluster of a view with its store, once its nodes use that.
+    pub(super) async fn target(&self, view: &View) -> Result<Target<'_>, Failure> {
         let worker = self.worker()?;
 
         let store = open(&self.new_store(), self.patience()).await?;
-        wait_for_store(&worker, survey.cluster.id, &store, &self.flags.store).await?;
+        wait_for_store(&worker, view.cluster.id, &store, &self.flags.store).await?;
         self.probe_new_store(&store).await?;
 
         let connect = |address| client(&worker.dialer, address).map_err(Failure::refused);
         let mut clocks = BTreeMap::new();
-        for (id, node) in survey.cluster.nodes.iter().filter(|(id, _)| survey.answers(**id)) {
+        for (id, node) in view.cluster.nodes.iter().filter(|(id, _)| view.answers(**id)) {
             clocks.insert(*id, connect(&node.address)?);
         }
 
         let node = connect(&self.flags.address)?;
-        Ok(Target { cluster: survey.cluster, store, node, clocks, patience: self.patience(), guide: &self.report })
+        Ok(Target {
+            cluster: view.cluster.clone(),
+            store,
+            node,
+            clocks,
+            patience: self.patience(),
+            guide: &self.report,
+        })
     }
 
     /// What the nodes say, if they can take the streams of the cluster `from`.

@@ -57,10 +57,14 @@ pub(super) fn store_url(dir: &Path, from: &SourceFlags) -> Result<String, Failur
     Ok(format!("file://{}", dir.join("store").display()))
 }
 
+/// Whether the store is a folder that does not exist.
+fn is_absent(from: &SourceFlags) -> bool {
+    from.from.strip_prefix("file://").is_some_and(|folder| !Path::new(folder).exists())
+}
+
 /// A move needs the whole directory. The store alone lacks the last appends, so the operator must ask for that.
 fn unusable(why: impl Display, from: &SourceFlags) -> Failure {
-    let is_absent = from.from.strip_prefix("file://").is_some_and(|folder| !Path::new(folder).exists());
-    let store = if is_absent { "ITS_STORE" } else { &from.from };
+    let store = if is_absent(from) { "ITS_STORE" } else { &from.from };
     let from_store = shell_flag("--from", store);
     Failure::refused(format!(
         "{why}. If the directory is damaged, `{from_store} --at 0s` instead of --from-data-dir gives the cluster \
@@ -105,7 +109,7 @@ impl Command<'_> {
         let view = self.look_at_new_cluster(server.cluster, server.feature_level).await?;
         let target = match ahead {
             Some(_) => None,
-            None => Some(self.new_cluster(server.cluster, server.feature_level).await?),
+            None => Some(self.target(&view).await?),
         };
 
         let is_restored = view.nodes.values().flatten().flat_map(|node| &node.hosted).any(|group| group.is_restored);
@@ -167,8 +171,7 @@ async fn read_store(
     patience: Duration,
     ahead: Option<&mut Restore<'_>>,
 ) -> Result<Option<Source>, Failure> {
-    let is_absent = from.from.strip_prefix("file://").is_some_and(|folder| !Path::new(folder).exists());
-    if !is_absent {
+    if !is_absent(from) {
         let store = open(&from.location(), patience).await?;
         match owner_of(&*store).await.map_err(about(&from.from))? {
             None => {}
