@@ -122,6 +122,9 @@ impl<'a> Restore<'a> {
             None => {
                 let mut copier = self.begin_copy(plan, begun, now, rewind).await?;
                 copier.copy(&self.source.store, |line| self.target.guide.progress(line)).await?;
+                if !self.source.damaged.is_empty() {
+                    copier.suspect_unrestored().map_err(BackupError::from)?;
+                }
                 copier
             }
         };
@@ -131,7 +134,7 @@ impl<'a> Restore<'a> {
             Some((count, first)) => Err(RestoreError::Refused(format!(
                 "the store is damaged: bytes of {count} streams are missing, such as of {}. The new cluster serves nothing \
                  until it is restored: list the damage with `ursula backup verify`, and restore the other streams with \
-                 --without-damaged",
+                 --without-damaged, which continues this copy",
                 first.label()
             ))),
         }

@@ -12,6 +12,7 @@ use ursula_common::verb::ImportRun;
 use ursula_common::{ClusterId, Millis};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::error::RestoreError;
 use crate::source::Source;
 
 const STATE_BITS: u32 = 32;
@@ -57,12 +58,16 @@ impl Origin {
         Origin { import, stop: backup.is_stopped().then_some(stop) }
     }
 
-    /// Whether a finished restore has all that this one would give.
-    pub fn is_covered_by(self, earlier: ImportRun) -> bool {
+    /// Checks that a finished restore has all that this one would give.
+    ///
+    /// # Errors
+    /// [`RestoreError::OtherState`] if not.
+    pub fn check_covered_by(self, earlier: ImportRun) -> Result<(), RestoreError> {
         let stopped_at = Millis(earlier.attempt >> RANDOM_BITS);
         let has_only_shrunk = self.stop.is_some_and(|stop| stopped_at.0 > 0 && stop.last_commit <= stopped_at);
 
-        self.is_same(earlier) || (self.has_source_of(earlier) && has_only_shrunk)
+        let is_covered = self.is_same(earlier) || (self.has_source_of(earlier) && has_only_shrunk);
+        is_covered.ok_or(RestoreError::OtherState)
     }
 
     /// Whether another restore was of the same cluster, and has done the same with offsets.

@@ -59,6 +59,9 @@ pub struct Plan {
     pub(crate) buckets: BTreeSet<BucketName>,
     backup: Backup,
     damaged: BTreeSet<StreamAddress>,
+    /// The plan that includes the damaged streams. The others keep the ids that it gives them, so that the copy which has found
+    /// the damage continues.
+    whole: Option<Arc<Plan>>,
     scratch: Arc<Scratch>,
     /// For the old address of each restored stream: its new group, its new id, and 1 if it is an upload.
     new_addresses: Arc<StreamMap<3>>,
@@ -114,8 +117,15 @@ impl Plan {
         target: &Cluster,
         ids: Ids,
     ) -> Result<Plan, BackupError> {
-        let mut plan =
-            Plan { damaged: damaged.clone(), is_provisional: false, ..Plan::provisional(backup, target, ids) };
+        let needs_whole = !damaged.is_empty() && matches!(ids, Ids::Consecutive);
+        let whole = needs_whole.then(|| Plan::new(backup, &BTreeSet::new(), target, Ids::Consecutive)).transpose()?;
+
+        let mut plan = Plan {
+            damaged: damaged.clone(),
+            whole: whole.map(Arc::new),
+            is_provisional: false,
+            ..Plan::provisional(backup, target, ids)
+        };
         plan.choose()?;
         plan.give_places()?;
         Ok(plan)
@@ -134,6 +144,7 @@ impl Plan {
             buckets: BTreeSet::new(),
             backup: backup.clone(),
             damaged: BTreeSet::new(),
+            whole: None,
             scratch: Arc::default(),
             new_addresses: Arc::default(),
             old_addresses: Arc::default(),
@@ -173,8 +184,12 @@ impl Plan {
             Ok(format!(" {old:?} {new:?} {:?} {:?}", image.start()..image.tail(), image.appended()))
         };
 
-        let streams = self.new_addresses.scan(None).map(|entry| entry.and_then(describe));
+        let streams = self.whole().new_addresses.scan(None).map(|entry| entry.and_then(describe));
         hash_pieces([Ok(options)].into_iter().chain(streams)).map(short)
+    }
+
+    fn whole(&self) -> &Plan {
+        self.whole.as_deref().unwrap_or(self)
     }
 
     /// The number of restored streams, including deleted ones with forks.
@@ -218,9 +233,14 @@ impl Plan {
 
     /// The address that a stream of the new cluster has in the old one.
     pub(crate) fn old_address(&self, new: StreamAddress) -> io::Result<Option<StreamAddress>> {
-        match self.ids.old_address(new.1) {
-            Some(old) => Ok(Some(old)),
-            None => Ok(self.old_addresses.get(new)?.map(|[group, id]| to_address(group, id))),
+        if let Some(old) = self.ids.old_address(new.1) {
+            return Ok(Some(old));
+        }
+
+        match (self.old_addresses.get(new)?, &self.whole) {
+            (Some([group, id]), _) => Ok(Some(to_address(group, id))),
+            (None, Some(whole)) => whole.old_address(new),
+            (None, None) => Ok(None),
         }
     }
 
@@ -271,7 +291,9 @@ impl Plan {
     fn give_places(&mut self) -> io::Result<()> {
         let first = self.next_stream.0;
         let after_groups = (GroupId(self.backup.data_groups() + 1), StreamId(0));
-        let mut next = self.ids.of(after_groups).map_or(first, |id| id.0);
+        let mut taken = self.whole().groups.clone();
+        let most_taken = taken.values().max().map_or(0, |most| *most as u64);
+        let mut next = self.ids.of(after_groups).map_or(first + most_taken, |id| id.0);
 
         for stream in self.backup.summaries() {
             let (old @ (old_group, old_id), summary) = stream?;
@@ -280,9 +302,15 @@ impl Plan {
             }
             let key = self.backup.key(&summary)?;
             let group = self.slots.group_of(&key);
-            let count = self.groups.entry(group).or_default();
-            let id = self.ids.of(old).unwrap_or(StreamId(first + *count as u64));
-            *count += 1;
+            *self.groups.entry(group).or_default() += 1;
+
+            let known = self.whole.as_ref().map(|whole| whole.address(old)).transpose()?.flatten();
+            let id = self.ids.of(old).or(known.map(|(_, id)| id)).unwrap_or_else(|| {
+                let taken = taken.entry(group).or_default();
+                *taken += 1;
+                StreamId(first + *taken as u64 - 1)
+            });
+
             next = next.max(id.0 + 1);
             self.new_addresses.put(old, [group.0.into(), id.0, key.name.is_companion().into()])?;
             self.old_addresses.put((group, id), [old_group.0.into(), old_id.0])?;

@@ -9,6 +9,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Instant, sleep, timeout};
 use ursula_cold::store::Store;
 use ursula_common::cluster::Cluster;
+use ursula_common::error::Retry;
 use ursula_common::verb::{BucketSettings, ConfigureBucket, GarbageStep, Import, ImportRun, ImportStatus, Op, Reply};
 use ursula_common::{BucketName, Error, GroupId, Millis, NodeId};
 use ursula_proto::AdminClient;
@@ -120,8 +121,8 @@ impl Target<'_> {
         if copier.needs_scrub() {
             self.step(GroupId::META, Op::RequestPurge).await?;
             self.guide.warning(
-                "the new store still has streams that were deleted or erased during the copy: the new cluster erases them, \
-                 and `ursula cluster status` shows that erasure until it is done",
+                "the new store still has streams that were left out, deleted or erased during the copy: the new cluster \
+                 erases them, and `ursula cluster status` shows that erasure until it is done",
             );
         }
         Ok(())
@@ -175,17 +176,10 @@ impl Target<'_> {
         loop {
             match ursula_proto::import(&mut self.node.clone(), group, &op).await {
                 Ok(reply) => return Ok(reply),
-                Err(
-                    error @ (Error::NotLeader { .. }
-                    | Error::Unavailable
-                    | Error::OutcomeUnknown
-                    | Error::Overloaded
-                    | Error::BucketBusy
-                    | Error::UpgradePending
-                    | Error::StoreUnavailable
-                    | Error::MemoryFull
-                    | Error::DiskFull),
-                ) => {
+                // Every step is idempotent. A group that has stopped its writes or imports for another run stays so.
+                Err(error)
+                    if error.retry() != Retry::Never && !matches!(error, Error::WritesStopped | Error::Restoring) =>
+                {
                     self.guide.progress(&format!("group {group}: {error}"));
                     self.pause(&format!("group {group} does not answer"), since).await?;
                 }

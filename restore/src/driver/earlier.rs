@@ -52,9 +52,7 @@ impl Restore<'_> {
             self.end_all(ends).await?;
         }
 
-        if !origin.is_covered_by(first.run) {
-            return Err(RestoreError::OtherState);
-        }
+        origin.check_covered_by(first.run)?;
         if !origin.is_same(first.run) {
             debug!(situation = "restores_repeated_after_expiry", "a finished restore has more than its source");
         }

@@ -273,3 +273,22 @@ async fn merge_all_but_the_newest(old: &Old, group: GroupId, objects: &[ursula_c
     let metadata = ursula_stream_core::merge_metadata(metadata, |_| true, |_| false).expect("merged");
     store.put(&id.name(), builder.finish(&metadata).body).await.expect("stored");
 }
+
+#[tokio::test]
+async fn a_copy_without_damaged_streams_keeps_the_packs_of_the_copy_that_has_found_them() {
+    let old = history().await;
+    let (backup, plan) = plan_of(&old, None).await;
+    let to: Arc<dyn Store> = Arc::new(MemoryStore::default());
+    copy(&old.store, failing_after(&to, 9, Fault::Refused), &plan).await.expect_err("interrupted");
+    let first = listed(&to).await;
+
+    let damaged = plan.old_addresses().next().expect("a stream").expect("read");
+    let without = Plan::new(&backup, &[damaged].into(), &two_groups(), Ids::Consecutive).expect("a plan");
+    let packs = copy(&old.store, to.clone(), &without).await.expect("copied");
+    assert!(first.iter().all(|id| packs.contains(id)), "{first:?} {packs:?}");
+
+    let mut expected = contents(&old.store, &backup).await;
+    expected.pop_first();
+    let copy = Backup::read(&to, NEW, None).await.expect("it is read");
+    assert_eq!(contents(&to, &copy).await, expected);
+}

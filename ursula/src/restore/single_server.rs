@@ -94,9 +94,7 @@ impl Command<'_> {
         if !origin.has_source_of(earlier) {
             return Err(not_empty);
         }
-        if !origin.is_covered_by(earlier) {
-            return Err(failure(RestoreError::OtherState));
-        }
+        origin.check_covered_by(earlier).map_err(failure)?;
 
         let value =
             json!({ "from": source.backup.cluster.to_string(), "data_until": source.backup.made().map(text_of) });
