@@ -42,7 +42,7 @@ pub(crate) fn is_allowed_during_import(op: &Op) -> bool {
 
 impl State {
     /// Whether an import is running, so that the group serves no clients.
-    pub(crate) fn is_importing(&self) -> bool {
+    pub fn is_importing(&self) -> bool {
         self.import.as_ref().is_some_and(|import| !import.ended)
     }
 

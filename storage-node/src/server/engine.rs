@@ -213,7 +213,7 @@ impl Hosting for Engine {
             let writes_stopped = group.state.borrow().streams().are_writes_stopped();
             let had_own_streams = group.state.borrow().streams().had_own_streams();
             let is_restored = group.state.borrow().streams().is_restored();
-            let is_restoring = group.state.borrow().streams().check_open().is_err();
+            let is_restoring = group.state.borrow().streams().is_importing();
             let has_unpacked_settings = group.state.borrow().streams().buckets_offload_target().is_some();
             let damaged_objects = group.leader().map(|leader| leader.pack_health.report()).unwrap_or_default();
             let ahead = group.ahead();

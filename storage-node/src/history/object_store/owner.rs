@@ -28,19 +28,21 @@ impl Claim {
     /// Makes the cluster the owner of an unused store, and refuses the store of another one.
     pub(super) async fn make(self, store: &dyn Store) -> Result<(), StoreError> {
         let (name, cluster) = (Name::owner(), self.cluster);
-        match read_owner(store, &name).await {
+        let found = match read_owner(store, &name).await {
             Err(StoreError::NotFound(_)) if self.has_packs => {
                 return Err(StoreError::Foreign(format!(
                     "the store has no object {name}, so the packs that cluster {cluster} has already are elsewhere: give the \
                      setting `store` the value that it had, or copy everything that is there"
                 )));
             }
-            Err(StoreError::NotFound(_)) => self.take(store).await?,
-            found => drop(found?),
-        }
+            Err(StoreError::NotFound(_)) => {
+                self.take(store).await?;
+                // Of two clusters that write at the same time, one finds the name of the other when it reads.
+                read_owner(store, &name).await?
+            }
+            found => found?,
+        };
 
-        // Of two clusters that write at the same time, one finds the name of the other when it reads.
-        let found = read_owner(store, &name).await?;
         if found == self.content() {
             return Ok(());
         }

@@ -68,7 +68,8 @@ impl StateMachine for GroupState {
         streams.into_iter().for_each(|streams| self.replace_streams(streams));
         let (mut effects, mut ended) = (Vec::new(), Ended::new());
         let mut answers = Vec::with_capacity(commands.len());
-        let ends_import = commands.iter().any(|command| matches!(command.op, Op::EndImport(_)));
+        let ends_import =
+            self.changes.is_some() && commands.iter().any(|command| matches!(command.op, Op::EndImport(_)));
         for command in commands {
             let appended_to = match &command.op {
                 Op::Append(append) if self.changes.is_some() => Some(append.key.clone()),
