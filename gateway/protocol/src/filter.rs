@@ -17,7 +17,7 @@ use crate::ProtocolError;
 use crate::content::DataKind;
 use crate::query::{self, invalid};
 use join::Join;
-use texts::{PIECE_BYTES, Pieces, lower_case};
+use texts::{PIECE_BYTES, Pieces, lower_case, values};
 
 /// The work to take a message or record from its page, apart from its bytes.
 const ITEM_WORK: usize = 32;
@@ -125,15 +125,12 @@ impl Filter {
                 return false;
             }
         }
-        let mut missing = Missing::new(terms);
-        missing.bits &= !found;
-        for depth in 1..=1 + NESTED_ESCAPES.len() {
-            if missing.is_empty() || (depth > 1 && !terms.may_nest(kind, stored, depth, &missing, meter).await) {
-                break;
-            }
-            terms.find_texts(Pieces::new(kind, stored, depth, terms.ignores_case), &mut missing, meter).await;
+        // Most messages lack a text altogether, and need no copy of their values.
+        if !terms.has_texts(kind, stored, found, meter).await {
+            return false;
         }
-        missing.is_empty()
+        let needs_values = kind == DataKind::Json && Missing::new(terms).bits & !found != 0;
+        !needs_values || terms.has_texts(kind, &values(stored, meter).await, found, meter).await
     }
 
     /// `false` if none of these stored messages or records can match. Much faster than a look at each of them.
@@ -196,6 +193,20 @@ fn search_work(text: &[u8]) -> usize {
 }
 
 impl Terms {
+    /// Whether stored bytes have all texts but those with these bits.
+    async fn has_texts(&self, kind: DataKind, stored: &[u8], found: u32, meter: &mut Meter) -> bool {
+        let mut missing = Missing::new(self);
+        missing.bits &= !found;
+
+        for depth in 1..=1 + NESTED_ESCAPES.len() {
+            if missing.is_empty() || (depth > 1 && !self.may_nest(kind, stored, depth, &missing, meter).await) {
+                break;
+            }
+            self.find_texts(Pieces::new(kind, stored, depth, self.ignores_case), &mut missing, meter).await;
+        }
+        missing.is_empty()
+    }
+
     /// Whether stored bytes may have a text in another spelling than its own, apart from the case of ASCII letters.
     fn may_hide(&self, kind: DataKind, stored: &[u8], text: &[u8]) -> bool {
         let has = |part: &&str| memmem::find(stored, part.as_bytes()).is_some();

@@ -5,7 +5,7 @@ use ursula_common::work::Meter;
 use ursula_common::{Offset, json};
 
 use super::join::DELTA_BYTES_MAX;
-use super::texts::lower_case;
+use super::texts::{GAP, lower_case};
 use super::{Filter, ITEM_WORK, Missing, Terms, search_work};
 use crate::content::DataKind;
 use crate::records::{Item, Items};
@@ -14,8 +14,6 @@ use crate::records::{Item, Items};
 pub const JOINED_BYTES_MAX: u64 = 256 << 10;
 /// The text on each side of a match in its excerpt.
 const CONTEXT_BYTES: usize = 120;
-/// Divides the texts that are not joined. It is no UTF-8, so no match contains it.
-const GAP: u8 = 0xff;
 
 /// The joined strings of messages that follow each other.
 #[derive(Debug)]

@@ -44,6 +44,15 @@ fn finds_text_however_it_is_stored() {
 }
 
 #[test]
+fn finds_values_and_not_keys() {
+    let stored = br#"{"type":"a:b","list":[{"key":-1.5},true],"":"say \"type\""}"#;
+    let finds = |text| matches(&filter(&format!("contains={}", encoded(text))), DataKind::Json, stored);
+
+    assert_eq!(["a:b", "-1.5", "true", "\"type\""].map(finds), [true; 4]);
+    assert_eq!(["list", "key", "type\":", "b\",", "5},t", "{", "b-1"].map(finds), [false; 7]);
+}
+
+#[test]
 fn finds_text_in_json_within_a_string() {
     let ascii = |json: String| json.replace('ö', r"\u00f6").replace('😀', r"\ud83d\ude00");
     for padding in 0..13 {

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use encoding_rs::Decoder;
 use ursula_common::json;
+use ursula_common::work::Meter;
 
 use crate::content::DataKind;
 
@@ -13,6 +14,29 @@ pub(super) const PIECE_BYTES: usize = if cfg!(test) { 5 } else { 8 << 10 };
 const CONVERSION_WORK: usize = 8;
 /// The longest escape: a surrogate pair.
 const ESCAPE_BYTES_MAX: usize = 12;
+
+/// Divides texts that no match may span. It is not UTF-8, so no filter has it.
+pub(super) const GAP: u8 = 0xff;
+
+/// The values of a stored message with gaps between them. Strings keep their escapes, and keys are left out.
+pub(super) async fn values(message: &[u8], meter: &mut Meter) -> Vec<u8> {
+    let mut values = Vec::with_capacity(message.len());
+    let mut start = 0;
+
+    for (at, byte) in json::outside_strings(message, 0).chain([(message.len(), b',')]) {
+        if !b",:[]{}".contains(&byte) {
+            continue;
+        }
+
+        let token = &message[std::mem::replace(&mut start, at + 1)..at];
+        if byte != b':' && !token.is_empty() {
+            values.extend_from_slice(if token[0] == b'"' { json::inside(token, b'"') } else { token });
+            values.push(GAP);
+        }
+        meter.spend(token.len() + 1).await;
+    }
+    values
+}
 
 /// The pieces of a text, each with the work that it took. Joined, they are the text that the whole would give.
 pub(super) struct Pieces<'a> {

@@ -164,7 +164,8 @@ fn grep_searches_a_prefix_or_a_stream() {
     for (flags, expected) in [
         (&["timeout", "-i", "--prefix", "run/"][..], "run/old/c\nrun/b\n"),
         (&["Timeout"], "run/b\n"),
-        (&["type", "--stream", "run/b"], "run/b\n"),
+        (&["call", "--stream", "run/b"], "run/b\n"),
+        (&["type", "--stream", "run/b"], ""),
         (&["--where", "/type=call", "--at", "10m"], "run/a\nrun/b\n"),
         (&["--where", "/type=call", "-n", "1"], "run/a\n"),
         (&["call", "--until", "10m"], ""),
