@@ -16,6 +16,7 @@ mod openapi;
 mod otlp;
 mod programs;
 mod quotas;
+mod ranges;
 mod records;
 mod retention;
 mod retention_changes;

@@ -31,13 +31,14 @@ names! {
         ACCESS_CONTROL_REQUEST_PRIVATE_NETWORK = "access-control-request-private-network";
         AUTHORIZATION = "authorization";
         CONTENT_DIGEST = "content-digest";
-        CONTENT_RANGE = "content-range";
         HOST = "host";
         IF_MATCH = "if-match";
         IF_NONE_MATCH = "if-none-match";
+        IF_RANGE = "if-range";
         LAST_EVENT_ID = "last-event-id";
         ORIGIN = "origin";
         PRODUCER_ID = "producer-id";
+        RANGE = "range";
         REFERER = "referer";
         SEC_FETCH_SITE = "sec-fetch-site";
         STREAM_EXPECTED_OFFSET = "stream-expected-offset";
@@ -54,6 +55,7 @@ names! {
         X_FORWARDED_PROTO = "x-forwarded-proto";
     }
     response {
+        ACCEPT_RANGES = "accept-ranges";
         ACCESS_CONTROL_ALLOW_CREDENTIALS = "access-control-allow-credentials";
         ACCESS_CONTROL_ALLOW_HEADERS = "access-control-allow-headers";
         ACCESS_CONTROL_ALLOW_METHODS = "access-control-allow-methods";
@@ -117,6 +119,7 @@ names! {
         BUCKET_PUBLIC = "bucket-public";
         CONTENT_ENCODING = "content-encoding";
         CONTENT_LENGTH = "content-length";
+        CONTENT_RANGE = "content-range";
         CONTENT_TYPE = "content-type";
         PRODUCER_EPOCH = "producer-epoch";
         PRODUCER_SEQ = "producer-seq";

@@ -1,6 +1,7 @@
 //! GET: read a stream, once or live.
 
 pub(crate) mod page;
+pub(crate) mod range;
 pub(crate) mod scan;
 pub(crate) mod whole;
 

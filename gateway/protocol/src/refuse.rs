@@ -299,6 +299,7 @@ fn add_rejection_headers(rejection: &ProtocolError, headers: &mut HeaderMap) {
             headers.insert(ACCEPT_ENCODING, HeaderValue::from_static(CODINGS));
             response::expose(headers, ACCEPT_ENCODING.as_str());
         }
+        ProtocolError::RangeNotSatisfiable { bytes } => response::add_content_range(headers, "*", *bytes),
         _ => {}
     }
     if let Some(challenge) = challenge(rejection) {

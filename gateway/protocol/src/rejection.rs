@@ -250,6 +250,12 @@ pub enum ProtocolError {
     /// The request line and the headers exceed what the HTTP library reads.
     #[error("the URL and the headers exceed 64 KiB or 100 headers: shorten them, and follow many streams by a prefix")]
     HeadTooLarge,
+    /// A `Range` begins after the end of a closed stream.
+    #[error("the range lies beyond the {bytes} bytes of the stream")]
+    RangeNotSatisfiable {
+        /// The size of the stream.
+        bytes: u64,
+    },
     /// The body is larger than [`APPEND_BYTES_MAX`].
     #[error("the body is larger than {APPEND_BYTES_MAX} bytes: split it into several appends")]
     BodyTooLarge,
@@ -339,6 +345,7 @@ impl ProtocolError {
             ProtocolError::MissingContentType => "missing_content_type",
             ProtocolError::InvalidJson(_) => "invalid_json",
             ProtocolError::EmptyArray => "empty_array",
+            ProtocolError::RangeNotSatisfiable { .. } => "range_not_satisfiable",
             ProtocolError::HeadTooLarge => "head_too_large",
             ProtocolError::BodyTooLarge | ProtocolError::SnapshotTooLarge { .. } => "body_too_large",
             ProtocolError::DigestMismatch(_) => "digest_mismatch",

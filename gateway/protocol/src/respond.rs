@@ -10,6 +10,7 @@ pub use crate::describe::{add_history, head};
 pub use crate::fold::response::{StateHead, fold, folds, state};
 pub use crate::health::{Readiness, health, ready};
 pub use crate::read::page::{PageHead, no_new_data, page, page_head};
+pub use crate::read::range::WantedRange;
 pub use crate::read::scan::{Coverage, confirm_choice, has_more, scanned, scanned_body};
 pub use crate::read::whole::{Part, part, response_bytes};
 pub use crate::response::{add_timing, applied, deleted, keep_private, location, sandbox};

@@ -9,9 +9,9 @@ use ursula_common::{ClientOffset, ContentType};
 
 use crate::fold_name::plain_type;
 use crate::headers::{
-    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE,
-    CROSS_ORIGIN_RESOURCE_POLICY, HOST, SERVER_TIMING, SETTINGS_APPLIED, STREAM_CLOSED, STREAM_EARLIEST_OFFSET,
-    STREAM_NEXT_OFFSET, VARY, X_CONTENT_TYPE_OPTIONS,
+    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, CONTENT_RANGE, CONTENT_SECURITY_POLICY,
+    CONTENT_TYPE, CROSS_ORIGIN_RESOURCE_POLICY, HOST, SERVER_TIMING, SETTINGS_APPLIED, STREAM_CLOSED,
+    STREAM_EARLIEST_OFFSET, STREAM_NEXT_OFFSET, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use crate::status;
 
@@ -81,6 +81,14 @@ pub fn add_timing(headers: &mut HeaderMap, phases: impl Iterator<Item = (&'stati
 
     headers.insert(SERVER_TIMING, HeaderValue::try_from(text).expect("words and numbers are valid in a header"));
     expose(headers, SERVER_TIMING.as_str());
+}
+
+/// `part` is the first and the last byte, or `*` if the range lies beyond the end.
+pub(crate) fn add_content_range(headers: &mut HeaderMap, part: &str, bytes: u64) {
+    let value = HeaderValue::try_from(format!("bytes {part}/{bytes}"));
+
+    headers.insert(CONTENT_RANGE, value.expect("digits are valid in a header"));
+    expose(headers, CONTENT_RANGE.as_str());
 }
 
 /// Lets web pages read further headers. Responses without these should not become longer.

@@ -10,6 +10,7 @@ use crate::ProtocolError;
 pub(crate) const OK: StatusCode = StatusCode::OK;
 pub(crate) const ACCEPTED: StatusCode = StatusCode::ACCEPTED;
 pub(crate) const NO_CONTENT: StatusCode = StatusCode::NO_CONTENT;
+pub(crate) const PARTIAL_CONTENT: StatusCode = StatusCode::PARTIAL_CONTENT;
 pub(crate) const FOUND: StatusCode = StatusCode::FOUND;
 pub(crate) const NOT_MODIFIED: StatusCode = StatusCode::NOT_MODIFIED;
 
@@ -170,6 +171,7 @@ pub(crate) fn rejection(rejection: &ProtocolError) -> StatusCode {
         ProtocolError::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
         ProtocolError::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
         ProtocolError::QuotaExceeded(_) => StatusCode::TOO_MANY_REQUESTS,
+        ProtocolError::RangeNotSatisfiable { .. } => StatusCode::RANGE_NOT_SATISFIABLE,
         ProtocolError::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
         ProtocolError::BodyTooLarge
         | ProtocolError::SnapshotTooLarge { .. }

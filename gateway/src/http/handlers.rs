@@ -5,6 +5,7 @@ mod answer;
 mod appender;
 mod attributes;
 mod buckets;
+mod compression;
 pub(crate) mod console;
 mod deletions;
 mod dispatch;

@@ -378,3 +378,22 @@ fn a_restore_needs_only_the_snapshot() {
     let tail = rest.header("stream-next-offset");
     assert_eq!((&*parts[1].body, parts[1].header("stream-next-offset")), (&b"[3]"[..], tail));
 }
+
+#[test]
+fn a_compressed_snapshot_keeps_the_tag_that_deletes_it() {
+    let server = Server::dev();
+    let mut http = server.connect();
+    let (state, accept) = (format!("\"{}\"", "state ".repeat(1000)), [("Accept-Encoding", "zstd")]);
+    let offset = next(&http.request("PUT", STREAM, &[JSON], "1")).to_owned();
+    publish(&mut http, &offset, None, &state);
+
+    let [snapshot, bootstrap] =
+        ["snapshot", "bootstrap"].map(|rest| http.request("GET", &format!("{STREAM}/{rest}"), &accept, ""));
+    for response in [&snapshot, &bootstrap] {
+        let decoded = zstd::decode_all(&*response.body).expect("it is compressed");
+        assert!(String::from_utf8_lossy(&decoded).contains(&state));
+        assert_eq!(response.header("repr-digest"), None);
+    }
+
+    assert_eq!(http.request("DELETE", &at(&offset), &[("If-Match", &tag(&snapshot))], "").status, 204);
+}

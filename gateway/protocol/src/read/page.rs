@@ -5,7 +5,9 @@ use http::{HeaderMap, HeaderValue, Response};
 use ursula_common::verb::{Lifetime, ReadFrom, Retention};
 use ursula_common::{ClientOffset, ContentType, GroupId, Lineage, Millis, Offset, StreamId};
 
-use crate::headers::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_TYPE, ETAG, STREAM_CURSOR, STREAM_UP_TO_DATE, VARY};
+use crate::headers::{
+    ACCEPT_ENCODING, ACCEPT_RANGES, CACHE_CONTROL, CONTENT_TYPE, ETAG, STREAM_CURSOR, STREAM_UP_TO_DATE, VARY,
+};
 use crate::response::{self, NDJSON, NO_CACHE, NO_STORE, RAW_RECORDS, TRUE, beginning, content_type, position};
 use crate::{Format, IfNoneMatch, body, etag, status};
 
@@ -66,6 +68,9 @@ pub fn page_head(head: &PageHead, if_none_match: &IfNoneMatch, now: Millis) -> R
     place(headers, head);
     headers.insert(CACHE_CONTROL, cache_control(head, now));
     headers.insert(VARY, HeaderValue::from_name(ACCEPT_ENCODING));
+    if is_whole_file(head) {
+        headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+    }
     if let Some(cursor) = head.cursor {
         headers.insert(STREAM_CURSOR, cursor.into());
     }
@@ -73,6 +78,12 @@ pub fn page_head(head: &PageHead, if_none_match: &IfNoneMatch, now: Millis) -> R
         headers.insert(ETAG, tag);
     }
     response
+}
+
+/// Whether a response has all of a stream that takes a `Range`.
+fn is_whole_file(head: &PageHead) -> bool {
+    let is_plain = head.from == ReadFrom::Start && head.format == Format::Content && head.cursor.is_none();
+    head.closed && is_plain && !head.content_type.is_json()
 }
 
 /// A long poll without data: its time is over, or the stream was closed.

@@ -105,7 +105,7 @@ async fn handle_any(
         Ok(Request::HeadSnapshot(parts)) => respond_with(snapshots::head(gateway, &parts, &head).await),
         Ok(Request::ListSnapshots(key)) => respond_with(snapshots::list(gateway, &key).await),
         Ok(Request::RemoveSnapshot(remove, check)) => respond_with(snapshots::remove(gateway, remove, check).await),
-        Ok(Request::Bootstrap(key, form)) => respond_with(snapshots::bootstrap(gateway, key, form).await),
+        Ok(Request::Bootstrap(key, form)) => respond_with(snapshots::bootstrap(gateway, key, form, &head).await),
         Ok(Request::PushFold(parts)) => respond_with(folds::push(gateway, parts, &head, body).await),
         Ok(Request::ListFolds(bucket)) => respond_with(folds::list(gateway, &bucket, caller).await),
         Ok(Request::DescribeFold(bucket, fold)) => respond_with(folds::describe(gateway, &bucket, &fold, caller).await),

@@ -2,38 +2,26 @@
 
 mod events;
 mod missing;
+mod range;
 mod session;
 mod single;
 pub(super) mod whole;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::body::Body;
-use futures_util::future;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, ETAG};
-use http::{HeaderValue, Request, Response};
-use tower::{ServiceExt, service_fn};
-use tower_http::compression::predicate::{NotForContentType, Predicate, SizeAbove};
-use tower_http::compression::{Compression, CompressionLevel};
-use ursula_common::budget::Budget;
+use http::{HeaderValue, Response};
+use ursula_protocol::respond::WantedRange;
 use ursula_protocol::{Live, ReadParts};
 
 use super::answer::{Answer, HandlerError, respond_with};
+use super::compression::compress;
 use crate::app::App;
 use crate::http::access::Caller;
 use crate::http::quotas::RequestQuotas;
-use crate::http::server::response_body::hold_until_sent;
 use session::ReadSession;
 use single::Incompressible;
-
-/// Smaller bodies are sent uncompressed.
-const COMPRESSED_BYTES_MIN: u64 = 1024;
-/// The memory of a compressor with its window, until its client has received the whole body.
-const ZSTD_BYTES: usize = 4 << 20;
-const GZIP_BYTES: usize = 512 << 10;
-/// For gzip and zstd. Higher levels take several times as long, and gain little on events.
-const LEVEL: CompressionLevel = CompressionLevel::Precise(2);
 
 /// Serves every kind of read.
 pub(super) async fn serve(
@@ -61,36 +49,20 @@ async fn read(gateway: &Arc<App>, parts: ReadParts, caller: &Caller, head: http:
         return respond_with(events::serve(session, admission, head.extensions.get().cloned(), caller).await);
     }
 
+    if let Some(wanted) = WantedRange::of(&parts, &head.headers)
+        && let Some(response) = Box::pin(range::serve(gateway, &parts, wanted)).await?
+    {
+        return Ok(response);
+    }
+
     let share = head.headers.contains_key(ACCEPT_ENCODING).then(|| gateway.compressors.share(&parts.key.bucket));
     let response = single::serve(ReadSession::new(gateway, parts, quotas), caller, share.is_some()).await;
     let response = respond_with(response)?;
 
     match share.filter(|_| response.extensions().get::<Incompressible>().is_none()) {
-        Some(share) => Ok(compress(response, Request::from_parts(head, ()), share).await),
+        Some(share) => Ok(weak_if_encoded(compress(response, head, share).await)),
         None => Ok(response),
     }
-}
-
-/// Compresses a body as the request accepts it, if the bucket has memory for a compressor. Every client also takes a
-/// plain body, so no read waits for that memory.
-async fn compress(response: Response<Body>, request: Request<()>, share: Budget) -> Response<Body> {
-    let worth_it = SizeAbove::new(COMPRESSED_BYTES_MIN).and(NotForContentType::IMAGES);
-    let mut reserved = share.open();
-    let has_zstd = !worth_it.should_compress(&response) || reserved.grow(ZSTD_BYTES);
-    let has_gzip = has_zstd || reserved.grow(GZIP_BYTES);
-
-    let mut response = Some(response);
-    let plain = service_fn(|_| future::ok::<_, Infallible>(response.take().expect("invariant: one request")));
-    let compressing = Compression::new(plain).zstd(has_zstd).gzip(has_gzip).quality(LEVEL).compress_when(worth_it);
-    let Ok(mut response) = compressing.oneshot(request).await;
-
-    match response.headers().get(CONTENT_ENCODING) {
-        None => reserved.shrink_to(0),
-        Some(encoding) if encoding == "gzip" => reserved.shrink_to(GZIP_BYTES),
-        Some(_) => {}
-    }
-    hold_until_sent(&mut response, reserved);
-    weak_if_encoded(response.map(Body::new))
 }
 
 /// Makes the entity tag of a compressed body weak, since a strong tag names the exact bytes.

@@ -19,6 +19,7 @@ use ursula_protocol::headers::renews_ttl;
 use ursula_protocol::{ProtocolError, PublishParts, SnapshotParts, WantedSnapshot, respond};
 
 use super::answer::{Answer, HandlerError, location};
+use super::compression::compress_snapshot;
 use super::encoding::{self, SentDigest};
 use super::upload::{self, BodyReader, Upload};
 use crate::app::App;
@@ -151,8 +152,10 @@ pub(super) async fn read(gateway: &Arc<App>, parts: &SnapshotParts, head: &Parts
     let (info, content) = opened.ok_or(Error::SnapshotNotFound)?;
     let response =
         respond::snapshot(&info, &stream.lineage, &parts.if_none_match, chosen_location(gateway, parts, head).as_ref());
-    let is_wanted = !parts.if_none_match.has_snapshot(&info);
-    Ok(response.map(|()| if is_wanted { content.into_body() } else { Body::empty() }))
+    if parts.if_none_match.has_snapshot(&info) {
+        return Ok(response.map(|()| Body::empty()));
+    }
+    Ok(compress_snapshot(gateway, &parts.key, response.map(|()| content.into_body()), head).await)
 }
 
 /// The URL of the snapshots, if the server chose one of them.

@@ -19,6 +19,7 @@ pub(crate) fn rows() -> Vec<Row> {
     rows.extend(NOT_THERE.map(|(what, method, path, status, code)| row(what, ask(method, path), status, code)));
     rows.extend([
         row("Last-Event-ID twice", events().with("Last-Event-ID: 0").with("Last-Event-ID: 0"), 400, "repeated_header"),
+        row("a range beyond the end", ask("GET", CLOSED).with("Range: bytes=999-"), 416, "range_not_satisfiable"),
         row("Last-Event-ID in Latin-1", events().with(b"Last-Event-ID: \xe9"), 400, "invalid_header"),
         row(
             "an offset beyond the tail is read as the tail",

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::HeaderMap;
+use http::{HeaderMap, Request};
 use http_body_util::BodyExt;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};

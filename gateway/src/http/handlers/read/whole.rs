@@ -2,6 +2,7 @@
 //! memory. If a later page cannot be read, the response breaks off, so that no client takes a part for the whole.
 
 use std::iter;
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -10,7 +11,7 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::task::yield_now;
 use tracing::debug;
@@ -60,6 +61,23 @@ pub(super) fn body_until(gateway: Arc<App>, key: StreamKey, page: Page, end: Off
     let mut rest = RemainingPages::new(gateway, key, &page, end, touch);
     rest.take(page, true);
     Body::new(SizedBody { pieces: rest.pieces(), left })
+}
+
+/// A body with some bytes of a stream that is not JSON. `page` begins at or before them, and both ends can be within records.
+pub(super) fn part(gateway: Arc<App>, key: StreamKey, page: Page, part: Range<Offset>, tail: Offset) -> Body {
+    let mut at = page.start.0;
+    let mut rest = RemainingPages::new(gateway, key, &page, tail, false);
+    rest.take(page, true);
+
+    let left = part.end.0 - part.start.0;
+    let cut = move |piece: Bytes| {
+        let within = |offset: Offset| offset.0.saturating_sub(at).min(piece.len() as u64) as usize;
+        let wanted = within(part.start)..within(part.end);
+
+        at += piece.len() as u64;
+        piece.slice(wanted)
+    };
+    Body::new(SizedBody { pieces: rest.pieces().map_ok(cut).boxed(), left })
 }
 
 /// A body with one line for each message or record from the start of `page` to `end`.

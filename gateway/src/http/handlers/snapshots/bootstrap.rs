@@ -7,6 +7,7 @@ use axum::BoxError;
 use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream;
+use http::request::Parts;
 use http_body_util::BodyExt;
 use ursula_common::verb::ReadFrom;
 use ursula_common::{Error, StreamId, StreamKey};
@@ -15,15 +16,19 @@ use ursula_protocol::{Bootstrap as Writer, BootstrapForm, WantedSnapshot};
 use super::content::{self, Content};
 use crate::app::App;
 use crate::http::handlers::answer::Answer;
+use crate::http::handlers::compression::compress_snapshot;
 use crate::http::handlers::read::whole;
 
 pub(in crate::http::handlers) async fn bootstrap(
     gateway: &Arc<App>,
     key: StreamKey,
     form: BootstrapForm,
+    head: &Parts,
 ) -> Answer<Body> {
-    let bootstrap = Bootstrap::begin(gateway.clone(), key, form).await?;
-    Ok(bootstrap.writer.response().map(|()| bootstrap.into_body()))
+    let bootstrap = Bootstrap::begin(gateway.clone(), key.clone(), form).await?;
+    let response = bootstrap.writer.response().map(|()| bootstrap.into_body());
+
+    Ok(compress_snapshot(gateway, &key, response, head).await)
 }
 
 /// The response body. Holds one page, of the snapshot or of the stream.
