@@ -244,10 +244,39 @@ paths:
           schema: { type: string }
         - $ref: "#/components/parameters/If-None-Match"
         - $ref: "#/components/parameters/Accept-Encoding"
+        - name: Range
+          in: header
+          description: One range of bytes of a closed stream that is not JSON.
+          schema: { type: string }
+        - name: If-Range
+          in: header
+          description: Ignores `Range` unless the stream has this `ETag`.
+          schema: { type: string }
       responses:
+        "206":
+          description: The bytes of a `Range`.
+          headers:
+            Accept-Ranges: { schema: { type: string, enum: [bytes] } }
+            Content-Range: { schema: { type: string } }
+            Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
+            Stream-Up-To-Date: { $ref: "#/components/headers/Stream-Up-To-Date" }
+            Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
+            Stream-Earliest-Offset: { $ref: "#/components/headers/Stream-Earliest-Offset" }
+            ETag: { $ref: "#/components/headers/ETag" }
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+            Vary: { $ref: "#/components/headers/Vary" }
+          content:
+            "*/*": { schema: { type: string, format: binary } }
+        "416":
+          description: The `Range` lies beyond the end.
+          headers:
+            Content-Range: { schema: { type: string } }
+            Cache-Control: { $ref: "#/components/headers/Cache-Control" }
+          content: { application/json: { schema: { $ref: "#/components/schemas/Error" } } }
         "200":
           description: The content. `Stream-Next-Offset` is where to continue.
           headers:
+            Accept-Ranges: { schema: { type: string, enum: [bytes] } }
             Stream-Next-Offset: { $ref: "#/components/headers/Stream-Next-Offset" }
             Stream-Up-To-Date: { $ref: "#/components/headers/Stream-Up-To-Date" }
             Stream-Closed: { $ref: "#/components/headers/Stream-Closed" }
@@ -1314,6 +1343,10 @@ paths:
           in: query
           description: With `live`, adds `attributes` events.
           schema: { type: boolean }
+        - name: data
+          in: query
+          description: With `live`, `false` leaves out the `data` events.
+          schema: { type: boolean }
         - $ref: "#/components/parameters/heartbeat"
         - name: live
           in: query
@@ -2028,7 +2061,7 @@ components:
     contains:
       name: contains
       in: query
-      description: Texts that messages or records must contain, or in a list the name or the attributes.
+      description: Texts that records or the values of messages must contain, or in a list the name or the values of the attributes.
       schema: { type: array, maxItems: 16, items: { type: string, minLength: 1, maxLength: 1024 } }
     ignore-case:
       name: ignore-case
@@ -2441,6 +2474,7 @@ components:
               timers: { type: integer, minimum: 1, description: "The number of pending timers, if there are any." }
               maybe_repeated: { type: boolean, description: "The stream has had an append since the list began, and an earlier page may have it." }
         folders: { type: array, items: { type: string }, description: With `delimiter`. }
+        position: { type: string, description: "On the first page of a list with details: the `after` from which a reader of many streams continues it." }
         next: { type: string, description: "The list is not complete: send this as `after`." }
     Attributes: { type: object, additionalProperties: true, description: "Up to 4,096 bytes, nested at most 16 deep." }
     NewTimer:

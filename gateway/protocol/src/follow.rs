@@ -120,7 +120,9 @@ impl FollowParts {
             }
         }
 
-        let choice = EventChoice { filter: Filter::parse(text)?, has_attributes: query::flag(text, "attributes")? };
+        let (filter, has_attributes) = (Filter::parse(text)?, query::flag(text, "attributes")?);
+        let omits_data = query::has(text, "data") && !query::flag(text, "data")?;
+        let choice = EventChoice { filter, has_attributes, omits_data };
         let heartbeat = sse::Heartbeat::parse(text)?;
         Ok(FollowParts { selection, takes_body, choice, from: from.unwrap_or(FollowFrom::Now), reconnect, heartbeat })
     }

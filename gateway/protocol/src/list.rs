@@ -71,8 +71,8 @@ impl DetailsParts {
         if self.at.is_some_and(|at| time < at) || self.until.is_some_and(|until| time >= until) {
             return false;
         }
-        let attributes = info.attributes.as_ref().map_or("", Attributes::as_str);
-        let searched = format!("{}\0{attributes}", position.name.replace('\\', r"\\"));
+        let attributes = info.attributes.as_ref().map_or(Attributes::NONE, Attributes::as_str);
+        let searched = format!("[{},{attributes}]", serde_json::Value::from(position.name.as_str()));
         self.texts.matches(DataKind::Json, searched.as_bytes(), meter).await
     }
 
@@ -96,6 +96,8 @@ pub struct Listed {
 #[derive(Serialize)]
 struct Page<'a> {
     bucket: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    position: Option<&'a str>,
     streams: Vec<Details<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     folders: Option<Vec<&'a str>>,
@@ -127,19 +129,20 @@ struct Details<'a> {
     maybe_repeated: bool,
 }
 
-/// A page of a list. `may_name` says whether the client may learn the name of the source of a fork.
+/// A page of a list. `position` is where a reader of many streams continues it. `may_name` says whether the client may learn the name of the source of a fork.
 pub fn page(
     bucket: &BucketName,
     order: ListOrder,
     listed: &[Listed],
     next: Option<&str>,
+    position: Option<&str>,
     may_name: impl Fn(&StreamKey) -> bool,
 ) -> Response<Bytes> {
     let streams = listed.iter().filter_map(|listed| Some(details(listed, listed.entry.info.as_ref()?, &may_name)));
     let folders = listed.iter().filter(|listed| listed.entry.info.is_none());
     let folders = folders.map(|listed| listed.entry.position.name.as_str());
     let folders = matches!(order, ListOrder::Folders(_)).then(|| folders.collect());
-    response::json(status::OK, &Page { bucket: bucket.as_str(), streams: streams.collect(), folders, next })
+    response::json(status::OK, &Page { bucket: bucket.as_str(), position, streams: streams.collect(), folders, next })
 }
 
 fn details<'a>(listed: &'a Listed, info: &'a StreamInfo, may_name: impl Fn(&StreamKey) -> bool) -> Details<'a> {

@@ -148,6 +148,7 @@ impl Request {
                 "contains",
                 "ignore-case",
                 "attributes",
+                "data",
                 "format",
                 "cursor",
                 "lastEventId"

@@ -8,7 +8,7 @@ use ursula_common::limits::LIST_ITEMS_MAX;
 use crate::{ProtocolError, headers, query};
 
 /// The query parameters that the server reads. It ignores all others, except in a request that removes data.
-pub const PARAMETERS: [&str; 49] = [
+pub const PARAMETERS: [&str; 50] = [
     ACCESS_TOKEN,
     "after",
     "all",
@@ -21,6 +21,7 @@ pub const PARAMETERS: [&str; 49] = [
     "confirm",
     "contains",
     "cursor",
+    "data",
     "delimiter",
     "expires-at",
     "fold",

@@ -35,7 +35,7 @@ use crate::cluster::pages::PageReader;
 use crate::metrics::Metrics;
 use crate::platform::FilterScheduler;
 use read_index::ReadIndexes;
-pub(crate) use reader::{Reader, Start};
+pub(crate) use reader::{CLOCKS_DIFFER, Reader, Start};
 use table::SelectionTable;
 
 /// Interval in which storage nodes are asked to remember changes, and unused selections are removed.

@@ -32,6 +32,8 @@ export interface FindReadOptions extends FindFollowOptions, Omit<ReadOptions, "t
 export interface FindFollowManyOptions extends FollowManyOptions, Filter {
   /** Also returns the attributes of a stream that was created with some, and after each change of them. */
   attributes?: boolean
+  /** `false` leaves out all messages. */
+  data?: boolean
 }
 
 /** The attributes that one of many streams has now. Changes can be joined or repeated. */
@@ -105,9 +107,9 @@ async function* followMatches(source: Source, options: FindFollowOptions): Async
 }
 
 async function* followBucket(http: Requests, options: FindFollowManyOptions): AsyncGenerator<unknown, void> {
-  const { changes, attributes } = options
+  const { changes, attributes, data = true } = options
   const filter = filterQuery(options)
-  const requests = adding(http, filter + (attributes ? "&attributes=true" : ""))
+  const requests = adding(http, filter + (attributes ? "&attributes=true" : "") + (data ? "" : "&data=false"))
   for await (const event of followMany(requests, { ...options, changes: changes || attributes }, filter !== "")) {
     if (changes || ["data", "attributes"].includes(event.kind)) yield event
   }

@@ -27,6 +27,8 @@ export interface StreamsOptions extends RequestOptions {
   until?: string | Date
   /** The most streams to return. */
   limit?: number
+  /** Gets the `from` at which a reader of many streams continues this list without a gap. */
+  onPosition?: (position: string) => void
 }
 
 /** A stream in a list. `A` is the type of its attributes. */
@@ -92,6 +94,8 @@ async function* list<A>(http: Requests, options: StreamsOptions): AsyncGenerator
   const returned = new Set<string>()
   let left = limit
   for await (const page of pages(http, path, prefix, signal)) {
+    if (page.position !== undefined) options.onPosition?.(page.position)
+
     for (const entry of page.streams) {
       if (entry.maybe_repeated && returned.has(entry.name)) continue
       if (order === "recent") returned.add(entry.name)

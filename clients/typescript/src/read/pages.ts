@@ -9,6 +9,7 @@ import { query } from "../transport/sources.js"
 export interface Page {
   streams: any[]
   folders?: string[]
+  position?: string
   next?: string
 }
 

@@ -30,6 +30,8 @@ pub struct EventChoice {
     pub filter: Filter,
     /// Whether there are `attributes` events.
     pub has_attributes: bool,
+    /// Whether there are no `data` events.
+    pub omits_data: bool,
 }
 
 /// What happened to one stream, in the order of the fields.
@@ -124,7 +126,7 @@ impl Events {
                 self.open_change(change, choice, &mut meter).await;
             }
 
-            if let Some((kind, items)) = &mut change.records {
+            if let Some((kind, items)) = change.records.as_mut().filter(|_| !choice.omits_data) {
                 while let Some(item) = items.next() {
                     if choice.filter.matches(*kind, &item.data, &mut meter).await {
                         meter.spend(records::EVENT_WORK + item.data.len()).await;

@@ -40,6 +40,7 @@ fn values(name: &str) -> &'static [&'static str] {
         "max-age" | "max-bytes" | "ttl" => &["7"],
         "expires-at" => &["2030-01-31T12:00:00Z"],
         "offset" => &[OFFSET],
+        "data" => &["false"],
         "delimiter" => &["/"],
         "fold" => &["count"],
         "format" => &["json", "records"],

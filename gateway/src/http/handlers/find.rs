@@ -1,12 +1,17 @@
 //! Handlers that find something among many streams: lists with details, and searches.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::future::join_all;
 use http::request::Parts;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use ursula_common::limits::LIST_ITEMS_MAX;
 use ursula_common::verb::{ListOrder, ListPosition};
 use ursula_common::work::Meter;
+use ursula_common::{BucketName, CommitPosition, Error, Millis};
+use ursula_protocol::follow::{FollowPosition, Origin};
 use ursula_protocol::list::{self, Cursor, DetailsParts, Listed, QueryId};
 use ursula_protocol::search::{self, SearchParts};
 
@@ -16,16 +21,24 @@ use crate::cluster::listing::{Batch, Listing};
 use crate::cluster::pages;
 use crate::http::access::Caller;
 use crate::http::quotas;
+use crate::live::changes::CLOCKS_DIFFER;
 use crate::services::search::Search;
 
 /// How often one request for a list asks each group at most.
 const ROUNDS_MAX: usize = 64;
+/// How long a list waits for the position of a group, before it takes a time instead.
+const INDEX_WAIT: Duration = Duration::from_secs(1);
 
 /// Lists the streams that the caller can read.
 pub(super) async fn list(gateway: &App, parts: DetailsParts, caller: &Caller) -> Answer {
     let DetailsParts { list, order, conditions, texts, at, until } = &parts;
     let (deadline, limit) = (Instant::now() + gateway.config.scan_timeout(), list.limit as usize);
     gateway.cluster.describe_bucket(&list.bucket).await?;
+    let position = match list.after {
+        None => Some(position_now(gateway, &list.bucket).await?),
+        Some(_) => None,
+    };
+
     let id = parts.id(gateway.cluster.id());
     let cursor = match order {
         ListOrder::Recent => cursor(gateway, list.after.as_deref(), id).await?,
@@ -57,7 +70,22 @@ pub(super) async fn list(gateway: &App, parts: DetailsParts, caller: &Caller) ->
         ListOrder::Recent => Some(cursor.text(id)),
         _ => cursor.after.as_ref().map(|after| after.name.clone()),
     });
-    Ok(list::page(&list.bucket, *order, &listed, next.as_deref(), |source| caller.may_name(source)))
+    Ok(list::page(&list.bucket, *order, &listed, next.as_deref(), position.as_deref(), |source| {
+        caller.may_name(source)
+    }))
+}
+
+/// A position before every change that a list lacks, if that list begins afterwards.
+async fn position_now(gateway: &App, bucket: &BucketName) -> Result<String, Error> {
+    // A group that cannot append may not know its index, and can still be listed.
+    let earlier = CommitPosition::at(Millis(gateway.clock.now().0.saturating_sub(CLOCKS_DIFFER.as_millis() as u64)));
+    let index = |group| async move {
+        let index = timeout(INDEX_WAIT, gateway.cluster.read_index(group)).await;
+        index.ok().and_then(Result::ok).unwrap_or(earlier)
+    };
+
+    let groups = join_all(gateway.cluster.data_group_ids().await?.into_iter().map(index)).await;
+    Ok(FollowPosition { groups, search: None }.text(&Origin { cluster: gateway.cluster.id(), bucket }))
 }
 
 /// Searches the streams that the caller can read.

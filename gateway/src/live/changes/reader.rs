@@ -24,7 +24,7 @@ use super::selected::{Dropped, Entry, Frame, Positions, SelectedChanges};
 use super::table::Joined;
 
 /// The clocks of gateways and storage nodes may differ by this much.
-const CLOCKS_DIFFER: Duration = Duration::from_secs(5);
+pub(crate) const CLOCKS_DIFFER: Duration = Duration::from_secs(5);
 
 /// Where a reader begins.
 #[derive(Debug, Clone)]
@@ -211,7 +211,7 @@ impl Reader {
     /// What replaces a heartbeat: [`Reader::up_to_date`], or while a filter passes over changes, only the position.
     pub(crate) fn progress(&mut self) -> Option<Bytes> {
         self.up_to_date().or_else(|| {
-            let has_filter = !self.changes.choice.filter.is_empty();
+            let has_filter = !self.changes.choice.filter.is_empty() || self.changes.choice.omits_data;
             self.token().filter(|_| has_filter).map(|token| Events::default().finish(Some(&token)))
         })
     }

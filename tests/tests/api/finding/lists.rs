@@ -92,3 +92,28 @@ fn the_source_of_a_fork_is_named_only_to_a_client_that_may_read_it() {
     assert_eq!(values(&must(&mut http, "GET", "/shop?list&delimiter=/", &[some], ""))[0]["folders"], json!(["open/"]));
     assert_eq!(http.request("GET", "/shop?contains=a", &[], "").status, 401);
 }
+
+#[test]
+fn the_position_of_a_list_leads_to_all_later_changes_without_their_data() {
+    let server = Server::dev();
+    let mut http = server.connect();
+    for name in ["kept", "removed"] {
+        must(&mut http, "PUT", &format!("/default/chats/{name}"), &[JSON], "1");
+    }
+    let list = values(&get(&mut http, "/default?list&order=recent&prefix=chats/")).remove(0);
+
+    must(&mut http, "PUT", "/default/chats/new", &[JSON], "1");
+    must(&mut http, "POST", "/default/chats/kept", &[JSON], "2");
+    must(&mut http, "PATCH", "/default/__ds/attributes/chats/kept", &[], r#"{"title":"a"}"#);
+    must(&mut http, "DELETE", "/default/chats/removed", &[], "");
+
+    let after = list["position"].as_str().expect("a position");
+    let url = format!("/default?live=sse&prefix=chats/&attributes=true&data=false&after={after}");
+    let mut events = Events::open_url(&server, &url);
+    let changes = std::iter::from_fn(|| events.next_event()).take_while(|event| event.kind != "control");
+
+    let name = |data: &str| serde_json::from_str::<Value>(data).expect("JSON")["stream"].to_string();
+    let mut changes = Vec::from_iter(changes.map(|event| format!("{} {}", event.kind, name(&event.data))));
+    changes.sort();
+    assert_eq!(changes, [r#"attributes "chats/kept""#, r#"created "chats/new""#, r#"deleted "chats/removed""#]);
+}

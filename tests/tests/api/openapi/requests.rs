@@ -245,6 +245,9 @@ fn reads() -> Vec<Request> {
         read("closed?offset=-1&live=sse&lastEventId=<2>", 200),
         read("closed?offset=-1&live=sse", 204).with("Last-Event-ID: end"),
         read("binary?offset=-1&live=sse", 200),
+        read("closed", 206).with("Range: bytes=1-2"),
+        read("closed", 200).with("Range: bytes=1-2").with("If-Range: \"other\""),
+        read("closed", 416).with("Range: bytes=9-"),
         request("describeStream", "/shop/kept", 200),
         request("describeStream", "/shop/old", 200),
         request("describeStream", "/shop/old", 304).with("If-None-Match: *"),
@@ -370,7 +373,8 @@ fn finds() -> Vec<Request> {
         in_bucket("list&order=recent&where=/a&limit=1"),
         in_bucket("list&delimiter=/"),
         in_bucket("contains=L&ignore-case=true&join=none&having=!/b&last=1&until=2100-01-31T12:00:00Z&limit=1"),
-        request("describeBucket", "/shop?live=sse&attributes=true&heartbeat=idle", 204).with("Last-Event-ID: end"),
+        request("describeBucket", "/shop?live=sse&attributes=true&data=false&heartbeat=idle", 204)
+            .with("Last-Event-ID: end"),
         request("followStreams", "/shop?live=sse", 204).with("Last-Event-ID: end").body("stream=old"),
         request("followStreams", "/missing?live=sse", 404).body("stream=old"),
     ];

@@ -85,7 +85,7 @@ fn a_part_ends_within_a_record() {
 #[test]
 fn a_part_without_matches_ends_after_some_work() {
     let filter = Filter::parse(Some("contains=2")).expect("a filter");
-    let parts = parts_of_a_record(300_000, &EventChoice { filter, has_attributes: false });
+    let parts = parts_of_a_record(300_000, &EventChoice { filter, ..EventChoice::default() });
 
     assert!(parts.iter().any(Events::is_empty));
     assert_eq!(types(&parts), ["created", "data", "closed", "created"]);

@@ -8,7 +8,7 @@ use super::*;
 impl World {
     async fn follow_matches(&self, start: Start) -> Client {
         let filter = Filter::parse(Some("contains=needle")).expect("a filter");
-        let choice = EventChoice { filter, has_attributes: false };
+        let choice = EventChoice { filter, ..EventChoice::default() };
         let mut reader =
             within(self.hub.follow(selection(&[Part::prefix("a")]), choice, start)).await.expect("a cluster");
         within(reader.wait_for_groups()).await.expect("feeds");

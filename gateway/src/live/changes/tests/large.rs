@@ -78,7 +78,7 @@ async fn a_piece_gets_its_id_although_its_last_parts_have_no_match() {
     let world = World::new();
     world.append_json("2,".to_owned() + &stored(400_000));
 
-    let choice = EventChoice { filter: Filter::parse(Some("contains=2")).expect("a filter"), has_attributes: false };
+    let choice = EventChoice { filter: Filter::parse(Some("contains=2")).expect("a filter"), ..EventChoice::default() };
     let mut reader = within(world.hub.follow(selection(&all()), choice, from_start())).await.expect("a cluster");
     within(reader.wait_for_groups()).await.expect("feeds");
 
