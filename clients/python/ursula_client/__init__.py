@@ -4,6 +4,7 @@
 """
 
 from .admin.buckets import BucketOptions, BucketSettings, BucketUsage
+from .admin.claims import Claims, Grant, TokenLimits
 from .admin.deletion import DeletedStream, Erasure, SelectedStream
 from .admin.retention import ChangedStream, RetentionChange
 from .admin.subscriptions import Backlog, DeadLetters, LinkedStream, SubscriptionInfo, SubscriptionOptions
@@ -48,6 +49,7 @@ __all__ = [
     "BucketUsage",
     "Change",
     "ChangedStream",
+    "Claims",
     "ClosedError",
     "ConflictError",
     "DeadLetters",
@@ -58,6 +60,7 @@ __all__ = [
     "Filter",
     "Folded",
     "Folder",
+    "Grant",
     "HasForksError",
     "LinkedStream",
     "NotFoundError",
@@ -77,6 +80,7 @@ __all__ = [
     "Timer",
     "TimerOptions",
     "Timers",
+    "TokenLimits",
     "TooLargeError",
     "TrimmedError",
     "UnavailableError",

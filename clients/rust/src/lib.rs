@@ -27,6 +27,7 @@ mod work;
 mod write;
 
 pub use admin::bucket::{Ack, BucketOptions, BucketSettings, BucketUsage};
+pub use admin::claims::{Claims, Grant, Permission, Scope, TokenLimits};
 pub use admin::deleted::{DeletedPage, DeletedStream, UndeleteOptions};
 pub use admin::erasure::{Erase, Erasure, SelectedStream};
 pub use admin::removal::TrimOptions;

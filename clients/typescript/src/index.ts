@@ -1,6 +1,7 @@
 // What programs import from `ursula-client`.
 
 export type { BucketOptions, BucketSettings, BucketUsage } from "./admin/buckets.js"
+export type { Claims, Grant, Permission } from "./admin/claims.js"
 export type { DeletedStream, EraseOptions, Erasure, SelectedStream, UndeleteOptions } from "./admin/deletion.js"
 export type { ChangedStream, RetentionChange } from "./admin/retention.js"
 export type {

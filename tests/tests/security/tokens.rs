@@ -84,17 +84,31 @@ fn tokens_of_other_libraries_are_accepted() {
 
 #[test]
 #[ignore = "needs Python"]
-fn the_token_of_the_guide_permits_only_the_streams_of_its_user() {
+fn the_tokens_of_the_guide_permit_only_the_streams_of_their_user() {
+    const GUIDE: &str = "docs/operate/security.md";
     let folder = TempDir::new().expect("a folder");
-    let keys = format!("{}.json", key(folder.path(), "backend").display());
-    let script = format!("{}print(token_for('ada'), end='')", blocks("docs/operate/security.md", "python")[0]);
-    let output = Command::new(python().join("bin/python3")).args(["-c", &script]).current_dir(&folder).output();
-    let output = output.expect("python");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let (server, token) = (Server::dev_with(&["--token-keys", &keys]), String::from_utf8_lossy(&output.stdout));
-    assert_eq!(status(&server, "PUT", "/v1/stream/user/ada/chat", &token), 201);
-    assert_eq!(status(&server, "GET", "/v1/stream/user/ada/chat", &token), 200);
-    assert_eq!(status(&server, "PUT", "/v1/stream/user/adam/chat", &token), 403);
+    let key = key(folder.path(), "backend");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+
+    // The environment has PyJWT, but not aiohttp, so the types come without the rest of their package.
+    let types = root.join("clients/python/ursula_client/admin");
+    let script = blocks(GUIDE, "python")[0].replace("ursula_client", "claims") + "print(token_for('ada'), end='')";
+    let mut python = Command::new(python().join("bin/python3"));
+    let of_python = python.args(["-B", "-c", &script]).env("PYTHONPATH", types).current_dir(&folder).output();
+
+    let example = std::fs::read_to_string(root.join("clients/rust/examples/access_token.rs")).expect("a file");
+    assert!(example.contains(&blocks(GUIDE, "rust")[0]));
+    let of_rust = run("examples/access_token", &[key.with_extension("pem")], &[]);
+
+    for output in [of_python.expect("python"), of_rust] {
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let server = Server::dev_with(&["--token-keys", &format!("{}.json", key.display())]);
+        let token = String::from_utf8_lossy(&output.stdout);
+
+        assert_eq!(status(&server, "PUT", "/v1/stream/user/ada/chat", &token), 201);
+        assert_eq!(status(&server, "GET", "/v1/stream/user/ada/chat", &token), 200);
+        assert_eq!(status(&server, "PUT", "/v1/stream/user/adam/chat", &token), 403);
+    }
 }
 
 /// An identity provider: serves the key set that is set, or nothing.
