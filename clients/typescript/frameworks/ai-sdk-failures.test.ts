@@ -134,7 +134,7 @@ suite("ai-sdk: failures", () => {
     await stream.create({ maxSnapshots: 5 })
     await backend.chats.respond(question(id, "secret"), () => words(2000))
     await backend.chats.flush()
-    assert.equal((await stream.snapshots()).length, 1)
+    await stream.publish((await stream.info()).next, { messages: await backend.chats.messages(id) })
 
     const tab = open()
     await backend.chats.respond(question(id, "hold"), backend.generate)
@@ -143,7 +143,7 @@ suite("ai-sdk: failures", () => {
     await backend.chats.flush()
 
     assert.deepEqual((await stream.read()).map(({ data }) => data), [{ type: "chat-clear" }])
-    assert.deepEqual([(await stream.snapshots()).length, (await stream.snapshot())?.data], [1, { messages: [] }])
+    assert.deepEqual(await stream.snapshots(), [])
     await shows([tab, open()], [])
     assert.deepEqual([backend.errors, tab.errors], [[], []])
   })
@@ -209,20 +209,23 @@ suite("ai-sdk: failures", () => {
     await status("stopped")
   })
 
-  test("a snapshot replaces the chunks of earlier answers, also after a trim", async (t) => {
+  test("a trim removes the oldest messages, also from the cache of a backend", async (t) => {
     const { id, backend, stream, open } = await world(t, server)
-    await backend.chats.respond(question(id, "long"), () => words(2000))
-    await backend.chats.flush()
-    const { next } = await stream.info()
-    assert.equal((await stream.snapshot())?.next, next)
-    await stream.trim(next)
-    await open().sendMessage({ text: "two" })
-    await shows([open()], ["long", "x".repeat(2000), "two", "re: two (3)"])
-    await backend.chats.flush()
-    assert.equal((await stream.snapshot())?.next, next)
+    const ask = async (text: string) => {
+      await open().sendMessage({ text })
+      await backend.chats.flush()
+      return (await stream.info()).next
+    }
+
+    const first = await ask("one")
+    await ask("two")
+    await stream.trim(first)
+    await ask("three")
+    await shows([open()], ["two", "re: two (3)", "three", "re: three (3)"])
+
     await stream.trim("now")
-    await open().sendMessage({ text: "three" })
-    await shows([open()], ["three", "re: three (1)"])
+    await ask("four")
+    assert.deepEqual(lines(await backend.chats.messages(id)), ["four", "re: four (1)"])
   })
 
   test("any id is a chat of its own, and a bad request is refused", async (t) => {
@@ -258,7 +261,7 @@ suite("ai-sdk: failures", () => {
     await tab.ursula.clear("mine")
     await shows([tab], [])
     const stranger = new Tab(t, url, { api: backend.api }, { id: "mine" })
-    await eventually(() => stranger.errors.length > 0)
+    await eventually(() => stranger.error !== undefined)
     await stranger.sendMessage({ text: "two" })
     assert.deepEqual([stranger.status, stranger.errors.length, tab.errors, backend.calls.length], ["error", 1, [], 1])
   })
@@ -286,7 +289,7 @@ suite("ai-sdk: failures", () => {
     const chunks = [{ type: "text-start", id: "0" }, delta("a"), { ...delta("b"), id: "unknown" }, delta("c")]
     await backend.chats.respond(question(id, "one"), () => (ReadableStream as any).from(chunks))
     await backend.chats.flush()
-    assert.equal(((await stream.read()).at(-1)!.data as any).status, "failed")
+    assert.equal(((await stream.read()).findLast(({ data }: any) => data.type === "chat-end")!.data as any).status, "failed")
     assert.match(String(backend.errors), /text-delta.*unknown/)
     await shows([open()], ["one", "a"])
   })
@@ -328,7 +331,7 @@ suite("ai-sdk: failures", () => {
     await backend.chats.flush()
     await stream.trim("now")
     const slow: typeof fetch = async (url, init) => {
-      if (String(url).endsWith("/snapshot")) await backend.chats.flush()
+      if (String(url).includes("chat-checkpoint")) await backend.chats.flush()
       return fetch(url, init)
     }
     const tab = new Tab(t, ursula(server.url, { fetch: slow }), { api: backend.api }, { id })

@@ -1,14 +1,15 @@
-// Forks of chats whose beginning was trimmed, so that only a snapshot of the source has their history.
+// Chats that 0.5.0 has stored and trimmed, so that only a snapshot has their history, and the forks of those.
 import assert from "node:assert/strict"
 import { before, suite, test } from "node:test"
 
+import { NO_RELEASE, chatsOfRelease } from "./ai-sdk-release.js"
 import { lines, question, shows, words, world } from "./ai-sdk-world.js"
 import { Server, eventually, suiteOwner } from "./harness.js"
 import type { Owner } from "./harness.js"
 
 const HISTORY = ["long", "x".repeat(2000)]
 
-suite("ai-sdk: forks of trimmed chats", () => {
+suite("ai-sdk: trimmed chats of 0.5.0", { skip: NO_RELEASE }, () => {
   const owner = suiteOwner()
   let server: Server
   before(async () => void (server = await Server.start(owner)))
@@ -16,14 +17,28 @@ suite("ai-sdk: forks of trimmed chats", () => {
   /** A chat that is trimmed up to the snapshot after its first turn. */
   async function trimmed(t: Owner) {
     const chat = await world(t, server)
+    const old = await chatsOfRelease(server.url)
     const ask = async (text: string, length: number) => {
-      await chat.backend.chats.respond(question(chat.id, text), () => words(length))
-      await chat.backend.chats.flush()
+      await old.respond(question(chat.id, text), () => words(length))
+      await old.flush()
     }
     await ask("long", 2000)
     await chat.stream.trim("now")
     return { ...chat, ask, forkId: `${chat.id}-fork` }
   }
+
+  test("a chat opens, and has records for all its messages once it is saved", async (t) => {
+    const { id, backend, stream, open, ask } = await trimmed(t)
+    await ask("needle", 1)
+    const found = async () => (await backend.chats.search("needle")).filter(({ chat }) => chat === id).length
+    await shows([open()], [...HISTORY, "needle", "x"])
+    assert.equal(await found(), 0)
+
+    await backend.chats.save(id)
+    await stream.deleteSnapshot((await stream.info()).snapshot!)
+    await shows([open()], [...HISTORY, "needle", "x"])
+    assert.equal(await found(), 1)
+  })
 
   for (const later of [[], ["two", "x"]]) {
     test(`a fork ${later.length} messages after the snapshot has the history, and keeps it without its source`, async (t) => {

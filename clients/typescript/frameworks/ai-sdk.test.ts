@@ -32,7 +32,12 @@ suite("ai-sdk", () => {
     await shows([a, b, reloaded, open()], ["one", "re: one (1)", "hold", "re: hold (3)"])
     await backend.chats.flush()
     const { run, ...others } = (await attributes(stream)).attributes
-    assert.deepEqual((await stream.read()).at(-1)?.data, { type: "chat-end", turn: run, status: "done" })
+    assert.deepEqual((await stream.read()).slice(-4).map(({ data }) => data), [
+      { type: "chat-end", turn: run, status: "done" },
+      ...JSON.parse(JSON.stringify(a.messages)).slice(2).map((message: UIMessage, n: number) => ({ type: "chat-message", index: 2 + n, message })),
+      { type: "chat-checkpoint", count: 4, turn: run, status: "done" },
+    ])
+    assert.deepEqual((await conversation(stream.url)).map(({ text }) => text), lines(a.messages))
     assert.deepEqual(others, { title: "one", status: "done", framework: "ai-sdk", user: "ann" })
     assert.equal(JSON.stringify(a.messages), JSON.stringify(await backend.chats.messages(a.id)))
   })
@@ -307,14 +312,14 @@ suite("ai-sdk", () => {
     await shows([tab], ["one", "re: one (1)", "two", "re: two (3)"])
   })
 
-  test("the promise for waitUntil ends when the answer, its status and its snapshot are stored", async (t) => {
+  test("the promise for waitUntil ends when the answer, its status and its records are stored", async (t) => {
     const answers: Promise<void>[] = []
     const { id, backend, stream } = await world(t, server, { waitUntil: (answer) => answers.push(answer) })
     await backend.chats.respond(question(id, "long"), () => words(2000))
     assert.equal(answers.length, 1)
     await answers[0]
-    const [info, labels] = await Promise.all([stream.info(), attributes(stream)])
-    assert.deepEqual([info.snapshot, labels.attributes["status"]], [info.next, "done"])
+    const [records, labels] = await Promise.all([stream.read(), attributes(stream)])
+    assert.deepEqual([(records.at(-1)!.data as any).type, labels.attributes["status"]], ["chat-checkpoint", "done"])
     await backend.chats.respond(question(id, "hold"), backend.generate)
     await eventually(() => backend.held === 1)
     await stream.delete()

@@ -6,7 +6,7 @@ import { test } from "node:test"
 import { fileURLToPath } from "node:url"
 
 const HANDLES = ["client.ts", "stream.ts", "subscription.ts"]
-const ENTRIES = ["index.ts", "find.ts", "yjs.ts", "ag-ui.ts", "ai-sdk.ts", "claude.ts"]
+const ENTRIES = ["index.ts", "find.ts", "yjs.ts", "ag-ui.ts", "ai-sdk.ts", "claude.ts", "react.ts"]
 /** The names at the top of the source. Each row uses only itself and the rows before it. */
 const LAYERS = [
   ["transport"],

@@ -40,7 +40,7 @@ suite("package", () => {
   })
 
   test("the reference of each module for a framework has all its names, and no other entry imports a framework", () => {
-    for (const [entry, guide] of [["ag-ui", "ag-ui"], ["ai-sdk", "ai-sdk"], ["claude", "claude-agent-sdk"]]) {
+    for (const [entry, guide] of [["ag-ui", "ag-ui"], ["ai-sdk", "ai-sdk"], ["claude", "claude-agent-sdk"], ["react", "react"]]) {
       const source = readFileSync(join(folder, `src/${entry}.ts`), "utf8")
       const exports = source.matchAll(/^export (?:(?:type )?\{([^}]*)\}|(?:async )?\w+ (\w+))/gm)
       const names = Array.from(exports, ([, list, name]) => (list ?? name)?.match(/\w+/g) ?? []).flat()
@@ -50,7 +50,7 @@ suite("package", () => {
       assert.deepEqual(names.filter((name) => !documented.has(name)), [], `names that ${guide}.md lacks`)
     }
     const frameworks = ["ai", "rxjs", "@ag-ui/client", "@anthropic-ai/claude-agent-sdk"]
-    for (const entry of ["ursula-client", "ursula-client/find", "ursula-client/yjs"]) {
+    for (const entry of ["ursula-client", "ursula-client/find", "ursula-client/yjs", "ursula-client/react"]) {
       const code = bundle(entry, ...frameworks.map((name) => `--external:${name}`))
       assert.deepEqual(frameworks.filter((name) => code.includes(`"${name}"`)), [], entry)
     }

@@ -34,8 +34,6 @@ export abstract class ConditionalLog<R, S, A> {
   /** The offset after the last record of the copy. */
   next = "start"
   readonly joiner = new Joiner()
-  /** Whether `take` accepts a snapshot in place of trimmed records. */
-  protected readonly takesSnapshots: boolean = false
 
   constructor(readonly stream: Stream<R, S>) {}
 
@@ -50,7 +48,7 @@ export abstract class ConditionalLog<R, S, A> {
 
   /** Reads the records after `next`. */
   async readOn(signal?: AbortSignal, onEvent?: (event: Event<R, S>, added: A) => void): Promise<void> {
-    for await (const event of this.stream.read({ from: this.next, snapshots: this.takesSnapshots, signal })) {
+    for await (const event of this.stream.read({ from: this.next, signal })) {
       const added = await this.take(event)
       onEvent?.(event, added)
     }

@@ -26,6 +26,10 @@ export function tooLarge(what: string, length: number): UrsulaError {
 export function split(what: string, value: unknown): Part[] {
   const json = toJson(value, false)
   if (json.length > VALUE_LENGTH_MAX) throw tooLarge(what, json.length)
+  return splitJson(json)
+}
+
+export function splitJson(json: string): Part[] {
   const texts: string[] = []
   for (let start = 0, end: number; start < json.length; start = end) {
     end = start + PART_LENGTH

@@ -49,7 +49,8 @@ export function search<T = unknown>(client: Ursula, options: SearchOptions): Con
   return new Content(options.signal, (signal) => matches<T>(http, { ...options, signal }))
 }
 
-async function* matches<T>(http: Requests, options: SearchOptions): AsyncGenerator<Match<T>, void> {
+/** @param pageMax the most matches of one response */
+export async function* matches<T>(http: Requests, options: SearchOptions, pageMax = COUNT_MAX): AsyncGenerator<Match<T>, void> {
   const { prefix, join, last, limit = Infinity, signal } = options
   const filter = filterQuery(options)
   if (!filter) throw new TypeError("a search needs `where` or `contains`")
@@ -61,7 +62,7 @@ async function* matches<T>(http: Requests, options: SearchOptions): AsyncGenerat
   let after: string | undefined
   let damage: UrsulaError | undefined
   for (let left = limit; left > 0; ) {
-    const path = `?${query({ ...question, limit: Math.min(left, COUNT_MAX), after })}${filter}${havingQuery(options.having)}`
+    const path = `?${query({ ...question, limit: Math.min(left, pageMax, COUNT_MAX), after })}${filter}${havingQuery(options.having)}`
     const answer = await http.send(path, { signal, isBucket: true, isHedged: false })
     const isLast = !hasMore(answer)
     for (const json of linesOf(answer.body)) {

@@ -11,7 +11,7 @@ export { CHROMIUM } from "../../../testing/node/kit.mts"
 
 /** One profile, whose pages share their storage and their connections. */
 export class Browser {
-  private constructor(private readonly context: any) {}
+  private constructor(readonly context: any) {}
 
   static async start(t: Owner): Promise<Browser> {
     // It is installed with the packages of the guides, so that an install of the library from Git does not download it.
@@ -31,7 +31,8 @@ export class Browser {
 export class Page {
   #session: Promise<any> | undefined
 
-  constructor(private readonly page: any) {}
+  /** `page` is that of Playwright. */
+  constructor(readonly page: any) {}
 
   /** Sends a command of the DevTools protocol. */
   async command(name: string, parameters: object = {}): Promise<void> {

@@ -140,10 +140,17 @@ export function aiSdk(run, event) {
     if (replaced >= 0) run.remove(replaced, "the question was replaced")
     addMessage(run, event.message, ["message"])
     Object.assign(run.items[replaced < 0 ? count : count + 1] ?? {}, { id: event.message?.id })
+    run.ids.add(event.message?.id)
+  } else if (type === "chat-message" && !run.ids.has(event.message?.id)) {
+    // The turn of an imported message was never stored.
+    const count = run.items.length
+    addMessage(run, event.message)
+    Object.assign(run.items[count] ?? {}, { id: event.message?.id })
+    run.ids.add(event.message?.id)
   } else if (type === "chat-clear") run.remove(0, "cleared")
   else if (type === "chat-end" || (run.format === "ai-sdk" && /^(finish|abort)$/.test(type))) run.endAll()
   else if (type === "file" && event.url) addMessage(run, { role: "assistant", parts: [event] })
-  else if (!/^(start-step|finish-step|message-metadata|chat-heartbeat)$/.test(type)) return false
+  else if (!/^(start-step|finish-step|message-metadata|chat-(heartbeat|message|file|checkpoint))$/.test(type)) return false
   const metadata = event.messageMetadata
   if (metadata) run.use(state.turn || undefined, metadata.totalUsage ?? metadata.usage, metadata.model)
   if (type === "chat-end") run.closing = undefined

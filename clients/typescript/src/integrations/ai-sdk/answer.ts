@@ -8,10 +8,11 @@ import { toJson } from "../../transport/json.js"
 import { Encoder } from "../../write/encode.js"
 import { Recorder } from "../recorder.js"
 import { messagesOf } from "./assemble.js"
-import type { ChatRecord, Log, Turn } from "./log.js"
+import type { Log, Turn } from "./log.js"
+import type { ChatRecord } from "./records.js"
 
 export interface GenerateOptions<M extends UIMessage = UIMessage> {
-  /** The stored messages of the chat. The last one is the question, or the answer that continues. */
+  /** The stored messages of the chat, or the `last` of them. The last one is the question, or the answer that continues. */
   messages: M[]
   /** Pass it to the model. It aborts when the answer is stopped, or cannot be stored. */
   abortSignal: AbortSignal
@@ -40,6 +41,8 @@ export class Answer {
     private readonly log: Log,
     private readonly turn: Turn,
     private readonly messageId: string,
+    /** The most messages that the model gets. */
+    private readonly last: number,
     private readonly report: (error: unknown) => void,
   ) {
     this.#recorder = new Recorder({ store: (records) => this.#store(records), heartbeat: HEARTBEAT, timeoutMs: turn.timeoutMs })
@@ -70,7 +73,7 @@ export class Answer {
 
   /** Aborts a silent model at once when any process ends the turn. */
   async #watch(signal: AbortSignal): Promise<void> {
-    const where = ["/type>=chat-", "/type<chat.", "/type!=chat-heartbeat"]
+    const where = "/type==[chat-end,chat-clear]"
     for await (const { data } of follow(this.log.stream, { from: this.log.next, where, signal })) {
       if (data.type === "chat-clear" || (data.type === "chat-end" && data.turn === this.turn.id)) {
         // The heartbeat conflicts, so the writer reads the end.
@@ -86,7 +89,7 @@ export class Answer {
     const chunks = [...this.turn.chunks]
     try {
       const messages = this.turn.before.at(-1)?.role === "assistant" ? await messagesOf(this.turn) : this.turn.before
-      const reader = (await generate({ messages: structuredClone(messages), abortSignal: signal })).getReader()
+      const reader = (await generate({ messages: structuredClone(this.#newest(messages)), abortSignal: signal })).getReader()
       const cancel = () => void reader.cancel(signal.reason).catch(() => {})
       if (signal.aborted) cancel()
       signal.addEventListener("abort", cancel)
@@ -111,6 +114,14 @@ export class Answer {
       if (!this.#refused) this.report(error)
       this.#recorder.push(FAILURE, this.#end("failed"))
     }
+  }
+
+  /** Models refuse a conversation that begins with an answer, so a part of one begins with a question. */
+  #newest(messages: UIMessage[]): UIMessage[] {
+    const newest = messages.slice(-this.last)
+    if (newest.length === messages.length && !this.log.hasEarlier) return messages
+
+    return newest.slice(Math.max(0, newest.findIndex(({ role }) => role === "user")))
   }
 
   /** A chunk that no append can hold must not take the others of its batch with it. */

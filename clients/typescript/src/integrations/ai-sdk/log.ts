@@ -1,76 +1,51 @@
-// The records of a chat's stream, and the messages that they add up to. Pages and backends read them with this one fold.
-//
-// A turn is a `chat-turn`, the chunks of its answer, and a `chat-end`. Chunks do not name their turn: all that begins or
-// extends a turn is a conditional append, so a backend whose turn has ended cannot add to the next one.
+// The messages that the records of a chat add up to. Pages and backends read them with this one fold.
 
 import type { UIMessage, UIMessageChunk } from "ai"
 
-import type { Ursula } from "../../client.js"
-import type { Event, Snapshot } from "../../read/events.js"
-import type { Stream } from "../../stream.js"
-import { ConflictError, UrsulaError, isOneOf } from "../../transport/errors.js"
-import { START } from "../../transport/position.js"
+import type { Event, Message } from "../../read/events.js"
+import { ConflictError, isOneOf } from "../../transport/errors.js"
 import { ConditionalLog } from "../log.js"
 import { split } from "../parts.js"
-import type { Part } from "../parts.js"
-import { segment, streamOf, textOf } from "../runs.js"
-import type { Id, Status } from "../runs.js"
+import { textOf } from "../runs.js"
+import type { Status } from "../runs.js"
 import { messagesOf } from "./assemble.js"
-import { inherited } from "./forks.js"
-import { isOfFold } from "./snapshots.js"
-import type { Saved } from "./snapshots.js"
+import { NO_EARLIER, hasAny, readEarlier, savingAppends } from "./history.js"
+import type { Window } from "./history.js"
+import { MISSING, lengthOf } from "./records.js"
+import type { ChatRecord, ChatStream, Checkpoint, TurnRecord } from "./records.js"
 
-/** A message in the stream of a chat. */
-export type ChatRecord =
-  /**
-   * `message` is a question, which replaces one with its id and all that follows. Without it, the last answer continues.
-   * The chunks directly before this record are results of tools for earlier answers, if `results` has the id of the answer of each.
-   */
-  | { type: "chat-turn"; turn: string; timeoutMs: number; message?: UIMessage; results?: string[] }
-  | { type: "chat-heartbeat" }
-  /** Ends this turn, and is ignored if the turn has ended before. */
-  | { type: "chat-end"; turn: string; status: Exclude<Status, "running"> }
-  | { type: "chat-clear" }
-  /** A part of a list of records that exceeds an append. They all count at the last part. */
-  | ({ type: "ursula-part" } & Part)
-  | UIMessageChunk
-
-export type ChatStream = Stream<ChatRecord, Saved>
-
-export type OnEvent = (event: Event<ChatRecord, Saved>, log: Log) => void
+export type OnEvent = (event: Event<ChatRecord, unknown>, log: Log) => void
 
 export interface Turn {
   readonly id: string
   /** How long a silence means that the backend has died. */
   readonly timeoutMs: number
   /** The messages before the first chunk. If the last one is an answer, the chunks continue it. */
-  readonly before: UIMessage[]
+  before: UIMessage[]
   readonly chunks: UIMessageChunk[]
   status: Status
   /** The messages after the turn, once it has ended. */
   after?: UIMessage[]
 }
 
+/** A chat between two turns. */
+export interface Resting extends Window {
+  turn: string | undefined
+  status: Status | undefined
+  next: string
+}
+
 export const NO_RESULT = "The answer was interrupted before this call had a result. The tool may have run."
-const LOST = "they were trimmed, and the snapshot of its source cannot be read. Clear the chat to use it."
-export const MISSING = ["stream_not_found", "bucket_not_found"]
-/** A shorter log is read as fast as a snapshot. */
-const SNAPSHOT_AFTER_CHARS = 16 << 10
-/** The server refuses a larger snapshot by default. */
-const SNAPSHOT_CHARS_MAX = 64 << 20
+/** The least number of messages that a search for an earlier one loads at a time. */
+const REACH_MIN = 20
+/** The states of a tool call after which a page continues its answer. */
+const WAITING = ["input-available", "approval-requested"]
 
-export function chatStream(client: Ursula, id: Id, prefix = "chats/"): ChatStream {
-  return streamOf(client, prefix + segment(id))
-}
-
-export function firstQuestion(messages: UIMessage[]): string {
-  return textOf(messages.find(({ role }) => role === "user")?.parts)
-}
-
-/** The conditional log of one chat. */
-export class Log extends ConditionalLog<ChatRecord, Saved, void> {
-  /** The messages without the running answer. A change replaces the array. */
+/** The conditional log of one chat, with at least its `last` messages. */
+export class Log extends ConditionalLog<ChatRecord, unknown, void> {
+  /** The messages without the running answer. A change replaces the array, and each changed message. */
   messages: UIMessage[] = []
+  earlier = NO_EARLIER
   running: Turn | undefined
   /** The id and the status of the latest turn. */
   turn: string | undefined
@@ -79,59 +54,69 @@ export class Log extends ConditionalLog<ChatRecord, Saved, void> {
   error: string | undefined
   /** The first question before the latest clear. A late patch can have made it the title again. */
   clearedQuestion = ""
+  /** Where the stream began when it was loaded, if it was trimmed. */
+  earliest: string | undefined
+  /** Whether a checkpoint or a clear follows the latest turn. */
+  isSaved = true
+  /** The messages that have a record. */
+  readonly #recorded = new WeakSet<UIMessage>()
   /** The chunks since the last turn has ended. */
   #between: UIMessageChunk[] = []
-  #charsSinceSnapshot = 0
-  /** Whether trimmed records come before the messages, and neither a snapshot nor a clear stands for them. */
-  #isCut = false
-  /** The snapshot that a fork has taken from its source, until it is published in the fork. */
-  #inherited: Snapshot<Saved> | undefined
-  protected override readonly takesSnapshots = true
+  #charsSinceCheckpoint = 0
 
-  /**
-   * Reads the newest snapshot, and what follows it. A missing stream is an empty chat.
-   * @throws if the chat is a fork that has lost its history
-   */
-  static async load(client: Ursula, stream: ChatStream, signal?: AbortSignal, onEvent?: OnEvent): Promise<Log> {
-    const log = await Log.#read(client, stream, signal, onEvent)
-    await log.stopOrphan(signal)
-    return log
+  constructor(
+    stream: ChatStream,
+    private readonly last: number,
+    private readonly signal?: AbortSignal,
+  ) {
+    super(stream)
   }
 
-  static async #read(client: Ursula, stream: ChatStream, signal?: AbortSignal, onEvent?: OnEvent): Promise<Log> {
-    let log = new Log(stream)
-    try {
-      const snapshot = await stream.snapshot(undefined, { signal })
-      if (snapshot) await (isOfFold(snapshot) ? log.#skipTrimmed(signal) : log.take(snapshot))
-      await log.catchUp(signal, onEvent)
-      if (log.#isCut || log.next === "start") {
-        const start = await inherited(client, stream, log.messages[0]?.id, signal)
-        if (start === "lost") throw new Error(`The fork ${stream.name} lacks its earlier messages: ${LOST}`)
-        if (!start) {
-          // Otherwise a page would load again at the next record, and could miss a short turn.
-          if (log.next === "start") await log.#skipTrimmed(signal)
-          return log
-        }
-        log = new Log(stream)
-        await log.take((log.#inherited = start))
-        await log.catchUp(signal, onEvent)
-      }
-    } catch (error) {
-      if (isOneOf(error, MISSING)) return new Log(stream)
-      if (!isOneOf(error, ["offset_gone"])) throw error
-      // A trim has passed the snapshot, so the chat consists of the turns that remain.
-      log = new Log(stream)
-      await log.#skipTrimmed(signal)
-      await log.catchUp(signal, onEvent)
-    }
-    return log
+  get hasEarlier(): boolean {
+    return hasAny(this.earlier)
+  }
+
+  /** The text of the first question, if it is loaded. */
+  get firstQuestion(): string {
+    return this.hasEarlier ? "" : textOf(this.messages.find(({ role }) => role === "user")?.parts)
+  }
+
+  /** Continues from a state whose messages have no records. */
+  restore({ messages, earlier, turn, status, next }: Resting): void {
+    Object.assign(this, { messages, earlier, turn, status, next, running: undefined, isSaved: messages.length === 0 })
+  }
+
+  /** Continues from a checkpoint. `known` are its newest messages, and `tokens` those of the answers before them. */
+  async open({ data, offset, next }: Message<Checkpoint>, known: UIMessage[] = [], tokens = 0): Promise<void> {
+    const earlier = { count: data.count - known.length, tokens, before: offset }
+
+    this.restore({ messages: known, earlier, turn: data.turn, status: data.status, next })
+    this.#noteCheckpoint()
+    await this.#fill()
+  }
+
+  /** Adds up to `count` earlier messages, and returns them. */
+  async loadEarlier(count: number): Promise<UIMessage[]> {
+    const { messages, earlier } = await readEarlier(this.stream, this.earlier, count, this.signal)
+    for (const message of messages) this.#recorded.add(message)
+
+    this.earlier = earlier
+    this.messages = [...messages, ...this.messages]
+    if (this.running) this.running.before = [...messages, ...this.running.before]
+    return messages
+  }
+
+  /** Loads earlier messages until it has those with these ids, and `margin` others before them. */
+  async reach(ids: string[], margin = 0): Promise<void> {
+    const lacks = (id: string) => this.messages.findIndex((message) => message.id === id) < margin
+    while (this.hasEarlier && ids.some(lacks)) await this.loadEarlier(Math.max(this.messages.length, REACH_MIN))
   }
 
   /** Stops a turn that no backend can continue, because the stream is closed, or is a fork from within that turn. */
-  async stopOrphan(signal?: AbortSignal): Promise<void> {
+  async stopOrphan(): Promise<void> {
     if (!this.running) return
     try {
-      const { next, isClosed, forkOffset } = await this.stream.info({ signal })
+      const { next, isClosed, forkOffset } = await this.stream.info({ signal: this.signal })
       if (next === this.next && (isClosed || next === forkOffset)) await this.#end("stopped")
     } catch (error) {
       // The next read or append meets a deletion, too.
@@ -139,15 +124,38 @@ export class Log extends ConditionalLog<ChatRecord, Saved, void> {
     }
   }
 
-  /** Begins at the earliest record. A read from the start would leave out those before the snapshot of a fold. */
-  async #skipTrimmed(signal?: AbortSignal): Promise<void> {
-    const { earliest = START } = await this.stream.info({ signal })
-    this.#isCut = earliest !== START
-    if (this.#isCut) this.next = earliest
+  override async catchUp(signal = this.signal, onEvent?: OnEvent): Promise<void> {
+    try {
+      await this.readOn(signal, (event) => onEvent?.(event, this))
+    } catch (error) {
+      if (!isOneOf(error, ["offset_gone"])) throw error
+
+      // A clear trims all that lies before it.
+      const [first] = await this.stream.read({ limit: 1, signal })
+      if (first?.data?.type !== "chat-clear") throw error
+
+      await this.take(first)
+      await this.catchUp(signal, onEvent)
+    }
   }
 
-  override catchUp(signal?: AbortSignal, onEvent?: OnEvent): Promise<void> {
-    return this.readOn(signal, (event) => onEvent?.(event, this))
+  /** Gives each changed message a record, unless a turn runs. After a conflict, the other writer does that. */
+  async save(): Promise<void> {
+    if (this.isSaved || this.running || this.joiner.isPending) return
+
+    try {
+      await this.appendInOrder(savingAppends(this, (message) => this.#recorded.has(message), this))
+    } catch (error) {
+      if (!isOneOf(error, ["offset_mismatch", "stream_closed"])) throw error
+    }
+  }
+
+  /** Whether the last answer will continue, and has grown by little. A record at each of its steps would take quadratic space. */
+  get savesLater(): boolean {
+    const answer = this.messages.at(-1)
+    const waits = answer?.parts.some((part) => "toolCallId" in part && WAITING.includes(part.state))
+
+    return waits === true && this.#charsSinceCheckpoint < lengthOf(answer!) / 2
   }
 
   /** A deletion is an error, because it ends the answer. */
@@ -170,43 +178,14 @@ export class Log extends ConditionalLog<ChatRecord, Saved, void> {
     return []
   }
 
-  /** Publishes a snapshot once the records after the last one are as large, so that all snapshots cost no more than the log. */
-  async save(): Promise<void> {
-    if (this.running || this.joiner.isPending || this.next === "start" || this.#charsSinceSnapshot < SNAPSHOT_AFTER_CHARS) return
-    const saved = { messages: this.messages, turn: this.turn, status: this.status }
-    if (JSON.stringify(saved).length > Math.min(this.#charsSinceSnapshot, SNAPSHOT_CHARS_MAX)) return
-    await this.#publish(this.next, saved)
-    this.#charsSinceSnapshot = 0
-  }
+  override async take(event: Event<ChatRecord, unknown>): Promise<void> {
+    const record = event.data as ChatRecord
+    if (record?.type !== "chat-checkpoint") return super.take(event)
 
-  /** Makes a fork independent of the snapshot of its source. */
-  async keepInherited(): Promise<void> {
-    if (this.#inherited) await this.#publish(this.#inherited.next, this.#inherited.data)
-    this.#inherited = undefined
-  }
-
-  async #publish(next: string, saved: Saved): Promise<void> {
-    await this.stream.publish(next, saved).catch((error) => {
-      if (!isOneOf(error, ["snapshot_stale", "snapshot_differs", "state_not_saved", "body_too_large"])) throw error
-    })
-  }
-
-  override async take(event: Event<ChatRecord, Saved>): Promise<void> {
-    if (event.kind === "data") {
-      if (event.afterTrim) this.#isCut = true
-      await this.apply(event.data)
-    } else {
-      if (isOfFold(event)) throw new UrsulaError("offset_gone", `${this.stream.name} was trimmed while it was read`)
-      if (!Array.isArray(event.data?.messages)) throw new TypeError(`the snapshot of ${this.stream.name} is not that of a chat`)
-      await this.#end("stopped")
-      // The snapshot can stand for a clear.
-      if (this.messages[0]?.id !== event.data.messages[0]?.id) this.clearedQuestion = firstQuestion(this.messages) || this.clearedQuestion
-      ;({ messages: this.messages, turn: this.turn, status: this.status } = event.data)
-      this.joiner.drop()
-      this.#isCut = false
-      this.#charsSinceSnapshot = 0
-    }
-    this.next = event.next
+    await this.#end(record.status ?? "stopped")
+    // An import has no turns, and a trim takes some away.
+    const isKnown = record.turn === this.turn && record.count === this.earlier.count + this.messages.length
+    return isKnown ? super.take(event) : this.open(event as Message<Checkpoint>)
   }
 
   protected override async apply(record: ChatRecord): Promise<void> {
@@ -214,36 +193,68 @@ export class Log extends ConditionalLog<ChatRecord, Saved, void> {
       for (const joined of (this.joiner.add(record)?.value as ChatRecord[] | undefined) ?? []) await this.apply(joined)
       return
     }
+
     this.joiner.drop()
-    this.#charsSinceSnapshot += JSON.stringify(record).length
-    if (typeof record?.type !== "string" || record.type === "chat-heartbeat") return
-    if (record.type === "chat-turn") {
-      await this.#end("stopped")
-      const { turn: id, timeoutMs, message, results = [] } = record
-      await this.#addResults(results)
-      if (message) {
-        const index = this.messages.findIndex(({ id }) => id === message.id)
-        this.messages = [...(index < 0 ? this.messages : this.messages.slice(0, index)), message]
-      }
-      this.running = { id, timeoutMs, before: this.messages, chunks: [], status: "running" }
-      this.turn = id
-      this.status = "running"
-    } else if (record.type === "chat-end") {
-      if (record.turn === this.running?.id) await this.#end(record.status)
-    } else if (record.type === "chat-clear") {
-      await this.#end("stopped")
-      this.clearedQuestion = firstQuestion(this.messages) || this.clearedQuestion
-      this.messages = []
-      this.#isCut = false
-      this.turn = this.status = undefined
-    } else {
-      if (record.type === "error") this.error = String(record.errorText)
-      ;(this.running?.chunks ?? this.#between).push(record)
+    if (typeof record?.type !== "string") return
+
+    switch (record.type) {
+      case "chat-heartbeat":
+      case "chat-message":
+      case "chat-file":
+        return
+      case "chat-checkpoint":
+        return this.#noteCheckpoint()
+      case "chat-turn":
+        return this.#begin(record)
+      case "chat-end":
+        return record.turn === this.running?.id ? this.#end(record.status) : undefined
+      case "chat-clear":
+        return this.#clear()
+      default:
+        if (record.type === "error") this.error = String(record.errorText)
+        this.#charsSinceCheckpoint += JSON.stringify(record).length
+        ;(this.running?.chunks ?? this.#between).push(record)
     }
+  }
+
+  #noteCheckpoint(): void {
+    for (const message of this.messages) this.#recorded.add(message)
+    this.isSaved = true
+    this.#charsSinceCheckpoint = 0
+  }
+
+  async #fill(): Promise<void> {
+    if (this.hasEarlier && this.messages.length < this.last) await this.loadEarlier(this.last - this.messages.length)
+  }
+
+  async #begin({ turn: id, timeoutMs, message, replaces, results = [] }: TurnRecord): Promise<void> {
+    await this.#end("stopped")
+    await this.#addResults(results)
+    if (message) await this.#ask(message, replaces)
+
+    this.running = { id, timeoutMs, before: this.messages, chunks: [], status: "running" }
+    this.turn = id
+    this.status = "running"
+    this.isSaved = false
+  }
+
+  async #ask(question: UIMessage, replaces: number | undefined): Promise<void> {
+    let kept = this.messages.findIndex(({ id }) => id === question.id)
+
+    if (kept < 0 && replaces !== undefined) {
+      const revisions = new Map([...(this.earlier.revisions ?? [])].filter(([index]) => index < replaces))
+      this.earlier = replaces < this.earlier.count ? { ...this.earlier, count: replaces, revisions } : { count: replaces, tokens: 0 }
+      kept = 0
+    }
+
+    this.messages = [...(kept < 0 ? this.messages : this.messages.slice(0, kept)), question]
+    await this.#fill()
   }
 
   async #addResults(ids: string[]): Promise<void> {
     const between = this.#between.splice(0).slice(-ids.length)
+    await this.reach(ids)
+
     for (const id of new Set(ids)) {
       const index = this.messages.findIndex((message) => message.id === id)
       if (index < 0) continue
@@ -259,6 +270,12 @@ export class Log extends ConditionalLog<ChatRecord, Saved, void> {
     this.messages = turn.after = status === "done" ? messages : cutOff(messages)
     this.status = turn.status = status
     this.running = undefined
+  }
+
+  async #clear(): Promise<void> {
+    await this.#end("stopped")
+    this.clearedQuestion = this.firstQuestion || this.clearedQuestion
+    this.restore({ messages: [], earlier: NO_EARLIER, turn: undefined, status: undefined, next: this.next })
   }
 }
 

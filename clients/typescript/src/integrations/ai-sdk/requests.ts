@@ -24,6 +24,8 @@ export type ChatRequest =
   | { id: string; trigger: "stop"; turn?: string }
   | { id: string; trigger: "clear" }
 
+export type MessageRequest = Extract<ChatRequest, { message: UIMessage }>
+
 export type Results = Pick<UIMessage, "id" | "parts">
 
 /** The fields of a part that this module reads, if the part is a tool call. */
@@ -49,7 +51,7 @@ export function parseRequest(body: any): ChatRequest | string {
   return message.role === "user" || message.role === "assistant" ? { ...body, id } : "the role of the message is not `user` or `assistant`"
 }
 
-function hasParts(message: any): boolean {
+export function hasParts(message: any): boolean {
   return typeof message?.id === "string" && Array.isArray(message.parts) && message.parts.every((part: any) => typeof part?.type === "string")
 }
 

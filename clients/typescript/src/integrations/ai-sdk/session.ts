@@ -5,15 +5,16 @@
 
 import type { UIMessage, UIMessageChunk } from "ai"
 
-import type { Ursula } from "../../client.js"
 import { Feed } from "./feed.js"
-import type { ChatStream, Log, Turn } from "./log.js"
+import type { Shown } from "./feed.js"
+import type { Log, Turn } from "./log.js"
 
 /** A `Chat`, or what `useChat` returns. */
 export interface FollowedChat<M extends UIMessage = UIMessage> {
   readonly id: string
   messages: M[]
-  setMessages?(messages: M[]): void
+  setMessages?(messages: M[] | ((messages: M[]) => M[])): void
+  clearError?(): void
   resumeStream(): Promise<void>
   sendMessage(message: undefined, options: { metadata: unknown }): Promise<void>
 }
@@ -31,6 +32,11 @@ export interface Backend {
   stop(turn: string): Promise<unknown>
 }
 
+/** As the `metadata` of a request of the `Chat`, it learns whether the backend has stored that request. */
+export class Receipt {
+  readonly isStored = Promise.withResolvers<boolean>()
+}
+
 /** How long a stored question may take to appear in the stream. */
 const QUESTION_TIMEOUT_MS = 30_000
 const OUTDATED = "The chat has changed in another page. Load it again."
@@ -44,7 +50,9 @@ interface Request {
 }
 
 export class Session {
-  readonly #feed: Feed
+  readonly feed: Feed
+  /** Called after each change of the feed. */
+  onChange: (() => void) | undefined
   #chat: FollowedChat | undefined
   #request: Request | undefined
   /** Requests that the `Chat` may still be working on. */
@@ -60,20 +68,22 @@ export class Session {
   #departures = 0
   /** Requests that wait for the chat to load. They keep the session open. */
   #unsent = 0
+  /** Whether the `Chat` has the failure of the feed as its error. */
+  #showsFailure = false
 
   constructor(
-    client: Ursula,
-    stream: ChatStream,
+    shown: Shown,
     private readonly onError: (error: unknown) => void,
     private readonly onClose: (seen: string | undefined) => void,
   ) {
-    this.#feed = new Feed(client, stream, () => this.#show(), onError)
+    this.feed = new Feed(shown, () => this.#changed(), onError)
   }
 
   follow(chat: FollowedChat): () => void {
     if (this.#chat) throw new TypeError(`this transport follows the chat ${chat.id} already: give each Chat its own transport`)
     this.#chat = chat
     this.#shown = this.#left = undefined
+    this.#showsFailure = false
     this.#show()
     let isFollowing = true
     return () => {
@@ -90,6 +100,14 @@ export class Session {
     this.#show()
   }
 
+  /** Puts earlier messages before those of the `Chat`. That is safe during a request, which finds its answer by its id. */
+  loadEarlier(): Promise<void> {
+    return this.feed.loadEarlier((earlier, before) => {
+      if (this.#shown === before) this.#shown = this.feed.log!.messages
+      this.#changeMessages((messages) => [...earlier, ...messages])
+    })
+  }
+
   send(backend: Backend, metadata: unknown, signal: AbortSignal | undefined): Promise<ReadableStream<UIMessageChunk>> {
     const joined = metadata === this.#joining ? this.#joining?.turn : undefined
     this.#joining = undefined
@@ -100,7 +118,9 @@ export class Session {
       }
       const { abort } = request
       const begun = (request.turn = this.#begin(backend))
-      const id = await Promise.race([begun, this.#feed.until(() => false, abort.signal)]).catch((error) => {
+      if (metadata instanceof Receipt) metadata.isStored.resolve(this.#confirm(begun, backend))
+
+      const id = await Promise.race([begun, this.feed.until(() => false, abort.signal)]).catch((error) => {
         if (abort.signal.aborted) this.#reportLoss(begun, backend)
         throw error
       })
@@ -121,7 +141,7 @@ export class Session {
 
   /** Sends a request, also if the page leaves meanwhile. Only a change of stored messages waits for the chat to load. */
   async #begin(backend: Backend): Promise<string | undefined> {
-    const feed = this.#feed
+    const feed = this.feed
     if (feed.failure !== undefined) throw feed.failure
     if (!feed.log && backend.isQuestion) return backend.begin(backend.seenBefore, undefined)
 
@@ -134,14 +154,28 @@ export class Session {
     }
   }
 
+  /** Whether a request was stored. If not, the `Chat` loses its question, which the page still has in its box. */
+  async #confirm(begun: Promise<string | undefined>, { message, isQuestion }: Backend): Promise<boolean> {
+    const turn = await begun.catch(() => undefined)
+    const isThis = ({ id }: UIMessage) => id === message.id
+    // Only the response may have been lost.
+    if (turn !== undefined || (isQuestion && this.feed.log?.messages.some(isThis))) return true
+
+    if (isQuestion) this.#changeMessages((messages) => messages.filter((other) => !isThis(other)))
+    else this.#shown = undefined
+
+    this.#show()
+    return false
+  }
+
   /** Reports a request that is refused after the `Chat` has stopped waiting for it. */
   #reportLoss(begun: Promise<string | undefined>, { message }: Backend): void {
     begun.then((id) => id === undefined && message.role === "user" && this.onError(new Error(OUTDATED)), this.onError)
   }
 
-  /** Nothing if the turn has ended before the chat was loaded, and a snapshot has replaced its chunks. */
+  /** Nothing if the turn has ended before the chat was loaded, so that the page has read no chunk of it. */
   async #awaitTurn(id: string, { message, isQuestion }: Backend, abort: AbortController): Promise<Turn | undefined> {
-    const feed = this.#feed
+    const feed = this.feed
     await feed.until(() => feed.log, abort.signal)
 
     const find = () => feed.recent.findLast((turn) => turn.id === id)
@@ -154,8 +188,8 @@ export class Session {
 
   resume(backend: Pick<Backend, "stop">, signal: AbortSignal | undefined): Promise<ReadableStream<UIMessageChunk> | null> {
     return this.#serve(backend, signal, async ({ abort }) => {
-      await this.#feed.until(() => this.#feed.log, abort.signal)
-      const turn = this.#feed.log?.running
+      await this.feed.until(() => this.feed.log, abort.signal)
+      const turn = this.feed.log?.running
       // A resumed answer begins empty, so `#show` joins one that continues.
       if (turn?.before.at(-1)?.role === "assistant") return (this.#left = undefined)
       if (turn) this.#setMessages(turn.before)
@@ -215,7 +249,7 @@ export class Session {
 
   /** Gives out a chunk only when the `Chat` has handled the one before, so that it has nothing left to do after `settle`. */
   #chunks(turn: Turn, signal: AbortSignal, settle: () => void): ReadableStream<UIMessageChunk> {
-    const feed = this.#feed
+    const feed = this.feed
     this.#shown = this.#left = undefined
     this.#seen = turn.id
     let read = 0
@@ -258,17 +292,25 @@ export class Session {
     })
   }
 
+  #changed(): void {
+    this.#show()
+    this.onChange?.()
+  }
+
   /** Brings the `Chat` up to date, if it has no request. Closes the session if it has no use any more. */
   #show(): void {
     if (this.#unsettled > 0) return
     const chat = this.#chat
-    const { log, isSilent, failure } = this.#feed
+    const { log, isSilent, failure } = this.feed
     if (!chat) {
       if (this.#unsent > 0) return
-      this.#feed.close()
+      this.feed.close()
       return this.onClose(this.#seen)
     }
+
+    this.#showFailure(chat, failure !== undefined)
     if (!log || failure !== undefined) return
+
     const turn = log.running
     if (!turn) {
       if (this.#shown === log.messages) return
@@ -284,9 +326,24 @@ export class Session {
     chat.sendMessage(undefined, { metadata: this.#joining }).catch(this.onError)
   }
 
+  /** Only a request can give the `Chat` an error, so this one fails with that of the feed. */
+  #showFailure(chat: FollowedChat, hasFailed: boolean): void {
+    if (hasFailed === this.#showsFailure) return
+    this.#showsFailure = hasFailed
+
+    if (hasFailed) chat.resumeStream().catch(this.onError)
+    else chat.clearError?.()
+  }
+
   #setMessages(messages: UIMessage[]): void {
     if (this.#chat?.setMessages) this.#chat.setMessages(messages)
     else if (this.#chat) this.#chat.messages = messages
+  }
+
+  /** What `useChat` returns has only the messages of one render. */
+  #changeMessages(change: (messages: UIMessage[]) => UIMessage[]): void {
+    if (this.#chat?.setMessages) this.#chat.setMessages(change)
+    else if (this.#chat) this.#chat.messages = change(this.#chat.messages)
   }
 }
 

@@ -3,15 +3,18 @@
 import type { ChatRequestOptions, ChatTransport, UIMessage, UIMessageChunk } from "ai"
 
 import type { Ursula } from "../../client.js"
+import { checkCount } from "../../read/requests.js"
 import { toJson } from "../../transport/json.js"
 import { clientOf, idText } from "../runs.js"
 import type { Client, Id } from "../runs.js"
-import { chatStream } from "./log.js"
 import type { Log } from "./log.js"
+import { chatStream } from "./records.js"
 import { unsent } from "./requests.js"
 import type { ChatRequest } from "./requests.js"
 import { Session } from "./session.js"
 import type { Backend, FollowedChat } from "./session.js"
+import { ChatStore } from "./store.js"
+import type { ChatViewOptions } from "./store.js"
 
 type Resolvable<T> = T | (() => T | PromiseLike<T>)
 
@@ -20,6 +23,8 @@ export interface TransportOptions {
   api?: string
   /** The folder of the streams, as in the backend: `chats/` by default. */
   prefix?: string
+  /** How many messages a chat loads at first, and with each `loadEarlier`: all by default. */
+  last?: number
   /** Headers of each request to the backend. */
   headers?: Resolvable<Record<string, string> | Headers>
   /** More fields in the body of each request to the backend. */
@@ -46,11 +51,27 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
     private readonly options: TransportOptions = {},
   ) {
     this.#client = clientOf(client)
+    checkCount("last", options.last ?? Infinity, 1)
   }
 
   /** Shows the stored messages in a chat, and all that other pages add. Returns a function that ends this, but not the answer. */
   follow(chat: FollowedChat<M>): () => void {
-    return this.#session(idText(chat.id)).follow(chat)
+    return this.#session(idText(chat.id)).follow(chat as unknown as FollowedChat)
+  }
+
+  /** Adds earlier messages to a followed chat. Returns whether there are more. */
+  async loadEarlier(id: Id): Promise<boolean> {
+    const session = this.#sessions.get(idText(id))
+    if (!session) throw new TypeError(`this transport does not follow the chat ${idText(id)}`)
+
+    await session.loadEarlier()
+    return session.feed.log?.hasEarlier ?? true
+  }
+
+  /** What `useUrsulaChat` shows. It is here so that `ursula-client/react` needs no AI SDK. */
+  store({ id, last = this.options.last, ...init }: ChatViewOptions<M>): ChatStore<M> {
+    const own = new UrsulaChatTransport<M>(this.#client, { ...this.options, last })
+    return new ChatStore({ ...init, id: idText(id), transport: own }, () => own.#session(idText(id)), () => own.clear(id))
   }
 
   /** Stops the answer of a chat, and empties the chat in all pages. */
@@ -88,9 +109,9 @@ export class UrsulaChatTransport<M extends UIMessage = UIMessage> implements Cha
   }
 
   #session(id: string): Session {
-    const { prefix, onError = console.error } = this.options
-    const stream = chatStream(this.#client, id, prefix)
-    const session = this.#sessions.get(id) ?? new Session(this.#client, stream, onError, (seen) => this.#closed(id, seen))
+    const { prefix, last = Infinity, onError = console.error } = this.options
+    const shown = { client: this.#client, name: chatStream(this.#client, id, prefix).name, last }
+    const session = this.#sessions.get(id) ?? new Session(shown, onError, (seen) => this.#closed(id, seen))
     this.#sessions.set(id, session)
     return session
   }
