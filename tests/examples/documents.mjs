@@ -12,6 +12,7 @@ export const GUIDES = {
   chat: "docs/guides/chat.md",
   "durable-run": "docs/guides/durable-runs.md",
   editor: "docs/guides/editor.md",
+  "react-chat": "docs/guides/react-chat.md",
   replay: "docs/guides/replay.md",
 }
 

@@ -262,3 +262,23 @@ async function changeHash(page, name) {
     setTimeout(() => location.assign(`#${hash}`))
   }, name)
 }
+
+// The tests of the frameworks have all that this example does.
+for (const source of /** @type {const} */ (["packages", "checkout"])) {
+  test(`react-chat: a new user gets an answer, with the client from ${source}`, async (t) => {
+    const { url } = await Server.start(t)
+    const open = await startBrowser(t)
+    const example = startExample(t, "react-chat", source, { URSULA_URL: url, WORD_MS: "0" })
+
+    const page = await open(await example.link("Page"))
+    await page.getByLabel("Name").fill("ann")
+    await page.getByLabel("Password").fill("password")
+    await page.getByRole("button", { name: "Continue" }).click()
+
+    await page.getByLabel("Question").fill("Why?")
+    await page.getByRole("button", { name: "Send" }).click()
+    await page.getByText("leaves this chat as it is.").waitFor()
+
+    await example.interrupt()
+  })
+}

@@ -81,6 +81,15 @@ export class Server {
     return this
   }
 
+  /** The gateways of a cluster, in their order. */
+  async gateways(): Promise<{ url: string; pid: number }[]> {
+    await this.#process!.reached("Kill any process")
+    const { stdout } = this.#process!
+
+    const urls = /serves streams on (.*)/.exec(stdout)![1]!.split(" and ")
+    return Array.from(stdout.matchAll(/gateway\S* .*process (\d+)/g), ([, pid], index) => ({ url: urls[index]!, pid: Number(pid) }))
+  }
+
   /** Ends the server at once, as a crash does. */
   async stop(): Promise<void> {
     this.isReady = false
