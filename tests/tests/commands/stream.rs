@@ -2,6 +2,7 @@
 //! codes are those of docs/reference/cli.md.
 
 mod changing;
+mod comparing;
 mod context;
 mod copies;
 mod defaults;

@@ -35,6 +35,15 @@ impl Advice {
         self.flags.push(shell_flag(flag, value));
         self
     }
+
+    /// Adds a flag that takes two values, if there are two.
+    pub fn pair(mut self, flag: &str, values: &[String]) -> Advice {
+        if let [first, second] = values {
+            self.flags.push(format!("{flag} {} {}", shell_word(first), shell_word(second)));
+        }
+
+        self
+    }
 }
 
 impl Display for Advice {

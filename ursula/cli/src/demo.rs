@@ -1,5 +1,5 @@
-//! `ursula demo`: writes sample streams, by the same rules as the console (`gateway/console/src/api/demo.js`). It
-//! changes no stream and no fold that exists.
+//! `ursula demo`: writes the sample streams of the console (`gateway/console/src/demo.json`).
+//! It changes no stream and no fold that exists.
 
 mod samples;
 

@@ -1,6 +1,7 @@
 //! Failures of commands, and their exit codes.
 
 use ursula_common::Error;
+use ursula_folds::FoldError;
 
 /// Why a command did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +25,10 @@ pub enum End {
     Late,
     /// The outcome is unknown.
     Unknown,
+    /// Two streams differ, which the result has shown.
+    Different,
+    /// Two streams could not be compared.
+    NotCompared,
     /// Stopped by a signal.
     Interrupted,
     /// The reader closed the pipe, which counts as success.
@@ -50,7 +55,8 @@ impl Failure {
     pub fn exit_code(&self) -> u8 {
         match self.end {
             End::Unread => 0,
-            End::Refused => 1,
+            End::Refused | End::Different => 1,
+            End::NotCompared => 2,
             End::Late => 3,
             End::Unknown => 4,
             // The code that shells use for a program stopped by Ctrl-C.
@@ -61,6 +67,12 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
+        Failure::refused(error.to_string())
+    }
+}
+
+impl From<FoldError> for Failure {
+    fn from(error: FoldError) -> Failure {
         Failure::refused(error.to_string())
     }
 }

@@ -21,7 +21,7 @@ use ursula_common::units::{self, UnitError};
 use ursula_folds::javascript::{is_current, pack};
 use ursula_folds::{Checked, Fold, FoldError, Input, Instance, Limits, check, log};
 
-use self::engine::EngineFlags;
+pub(crate) use self::engine::EngineFlags;
 use crate::failure::Failure;
 use crate::format::Format;
 use crate::output::Output;
@@ -109,8 +109,7 @@ fn test(flags: &TestFlags) -> Result<(String, Value), Failure> {
         }
         Ok(instance)
     };
-    let failed = |error: FoldError| Failure::refused(error.to_string());
-    if is_script(Path::new(&flags.fold)) && state == "null" && stays_null(start().map_err(failed)?, &events) {
+    if is_script(Path::new(&flags.fold)) && state == "null" && stays_null(start()?, &events) {
         return Err(Failure::refused(
             "the state is null after every event: reduce must return the next state".to_owned(),
         ));
@@ -119,7 +118,7 @@ fn test(flags: &TestFlags) -> Result<(String, Value), Failure> {
         fs::write(path, &state)
             .map_err(|error| Failure::refused(format!("cannot write {}: {error}", path.display())))?;
     }
-    let speed = speed(start, &events).map_err(failed)?;
+    let speed = speed(start, &events)?;
     let shown = match str::from_utf8(&state) {
         Ok(text) => text.to_owned(),
         Err(_) => format!("{} bytes of {}: use --write", state.len(), fold.content_type()),
@@ -153,7 +152,7 @@ fn is_script(path: &Path) -> bool {
 }
 
 /// A module in a file, or a built-in fold.
-fn find(text: &str, engine: &EngineFlags, limits: &Limits) -> Result<Fold, Failure> {
+pub(crate) fn find(text: &str, engine: &EngineFlags, limits: &Limits) -> Result<Fold, Failure> {
     let path = Path::new(text);
     if !path.is_file() {
         return Fold::parse(text).map_err(|error| {

@@ -75,15 +75,17 @@ impl Output {
 
     /// Prints why the command failed, and returns its exit code.
     pub fn failed(&self, failure: &Failure) -> ExitCode {
-        if self.json {
+        if self.json && failure.end != End::Different {
             let late = failure.end == End::Late;
             let error = json!({ "error": { "message": failure.text, "code": failure.code, "in_progress": late } });
             let _ = writeln!(std::io::stdout(), "{error}");
         }
         match failure.end {
-            End::Unread => {}
+            End::Unread | End::Different => {}
             End::Interrupted => drop(writeln!(std::io::stderr(), "{}", failure.text)),
-            End::Refused | End::Late | End::Unknown => drop(writeln!(std::io::stderr(), "error: {}", failure.text)),
+            End::Refused | End::Late | End::Unknown | End::NotCompared => {
+                drop(writeln!(std::io::stderr(), "error: {}", failure.text));
+            }
         }
         ExitCode::from(failure.exit_code())
     }

@@ -7,11 +7,13 @@ mod attributes;
 mod command;
 pub mod copy;
 mod deleted;
+mod diff;
 mod erase;
 mod events;
 mod excerpt;
 mod export;
 mod filter;
+mod first;
 mod grep;
 pub(crate) mod hints;
 mod http;
@@ -100,6 +102,12 @@ async fn dispatch(
         }
         StreamCommand::Grep { flags, report } => {
             return grep::grep(client, flags, report.output).await;
+        }
+        StreamCommand::Diff { flags, report } => return diff::diff(client, server, flags, report.output).await,
+        StreamCommand::First { name, flags, report } => {
+            let stream = client.without_renewal().stream(name);
+            let search = Box::pin(first::first(&stream, flags, report.output));
+            return until_stopped(search, async || "interrupted".to_owned()).await;
         }
         StreamCommand::Export { flags } => {
             let stopped = async || format!("interrupted: {}", flags.incomplete());

@@ -22,6 +22,9 @@ ursula stream ls
 ursula stream ls run/ --recent --long --where /status=failed
 ursula stream ls --bucket shop --json
 ursula stream grep -i timeout --prefix run/ --at 1h
+ursula stream diff run/1 run/2
+ursula stream diff run/1 run/2 --ignore /id --ignore '/items/*/time' --json
+ursula stream first orders --fold 'sum /total by /user' --where '/ada>100'
 ursula stream attributes run/1
 ursula stream attributes run/1 '{"status":"failed"}'
 ursula stream set-timer run/1 approval --after 1d --data '{"type":"timeout"}' --close

@@ -7,7 +7,10 @@ use serde_json::value::RawValue;
 use ursula_client::{CreateOptions, Error, Offset};
 use ursula_common::units::{self, UnitError};
 
-use super::{append, attributes, deleted, erase, export, grep, import, list, read, retention, snapshot, state, timers};
+use super::{
+    append, attributes, deleted, diff, erase, export, first, grep, import, list, read, retention, snapshot, state,
+    timers,
+};
 use crate::format::Format;
 use crate::time_flag;
 
@@ -70,6 +73,22 @@ pub enum StreamCommand {
     Grep {
         #[command(flatten)]
         flags: grep::GrepFlags,
+        #[command(flatten)]
+        report: Report,
+    },
+    /// Show where two streams differ. Exits with 0 if they are equal, with 1 if they differ, and with 2 after a failure.
+    Diff {
+        #[command(flatten)]
+        flags: diff::DiffFlags,
+        #[command(flatten)]
+        report: Report,
+    },
+    /// Print the first event after which the state of a stream meets conditions.
+    First {
+        /// The name of the stream.
+        name: String,
+        #[command(flatten)]
+        flags: first::FirstFlags,
         #[command(flatten)]
         report: Report,
     },
@@ -303,6 +322,7 @@ impl StreamCommand {
             | StreamCommand::CancelTimer { name, .. }
             | StreamCommand::Snapshot { name, .. }
             | StreamCommand::State { name, .. }
+            | StreamCommand::First { name, .. }
             | StreamCommand::Snapshots { name, .. }
             | StreamCommand::Publish { name, .. }
             | StreamCommand::Head { name, .. }
@@ -313,6 +333,7 @@ impl StreamCommand {
             StreamCommand::Retention { flags, .. } => flags.name.as_deref(),
             StreamCommand::Grep { flags, .. } => flags.stream.as_deref(),
             StreamCommand::Ls { .. }
+            | StreamCommand::Diff { .. }
             | StreamCommand::Export { .. }
             | StreamCommand::Import { .. }
             | StreamCommand::Undelete { .. }
@@ -344,6 +365,8 @@ impl StreamCommand {
             | StreamCommand::State { .. } => None,
             StreamCommand::Ls { report, .. }
             | StreamCommand::Grep { report, .. }
+            | StreamCommand::Diff { report, .. }
+            | StreamCommand::First { report, .. }
             | StreamCommand::Attributes { report, .. }
             | StreamCommand::SetTimer { report, .. }
             | StreamCommand::Timers { report, .. }

@@ -42,6 +42,9 @@ pub(super) async fn for_stream_command(failure: Failure, server: &ServerFlags, c
         ("state_not_found", StreamCommand::State { .. }) => {
             Some(format!("`{}` previews a built-in fold", advised("stream state").flag("--fold", "count")))
         }
+        ("state_not_found", StreamCommand::First { .. }) => {
+            Some("name a fold with --fold, such as 'sum /cents'".to_owned())
+        }
         ("invalid_query", _) if command.times().into_iter().any(is_unknown_position) => {
             Some("flags also take 14:32Z and 10m (ago)".to_owned())
         }

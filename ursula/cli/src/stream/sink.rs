@@ -60,3 +60,11 @@ pub(super) fn lines_of(array: &[u8]) -> Result<Vec<u8>, Failure> {
     }
     Ok(lines)
 }
+
+/// Writes a text that is JSON as it is, so that numbers keep all their digits.
+#[expect(clippy::ref_option, reason = "serde passes the field")]
+pub(super) fn as_json<S: serde::Serializer>(text: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
+    let value = text.as_deref().map(serde_json::from_str::<&RawValue>).transpose();
+
+    value.map_err(serde::ser::Error::custom)?.serialize(serializer)
+}

@@ -1,0 +1,108 @@
+//! Finds the fields that differ between any two runs, such as ids, times and counters. Pure.
+
+use std::collections::{BTreeMap, HashSet};
+
+use super::fields::{self, Ignored};
+
+/// The most values of a side that are looked at, and the most fields.
+const VALUES_MAX: usize = 100_000;
+const FIELDS_MAX: usize = 1000;
+/// A field that occurs less often is proposed only for its name.
+const OCCURRENCES_MIN: usize = 3;
+/// The last words of the names of ids and times.
+const TELLING_WORDS: [&str; 7] = ["id", "uuid", "ts", "time", "timestamp", "at", "date"];
+
+/// The values of each field, on the left and on the right.
+pub(super) struct Sample(BTreeMap<String, [Values; 2]>);
+
+#[derive(Default)]
+struct Values {
+    hashes: HashSet<u128>,
+    occurrences: usize,
+    last_number: Option<i64>,
+    /// How often the value was one more than the last.
+    increments: usize,
+}
+
+impl Sample {
+    pub(super) fn of<'a>(
+        left: impl Iterator<Item = &'a str>,
+        right: impl Iterator<Item = &'a str>,
+        ignored: &Ignored,
+    ) -> Sample {
+        let mut sample = Sample(BTreeMap::new());
+        sample.add(0, left, ignored);
+        sample.add(1, right, ignored);
+
+        sample
+    }
+
+    fn add<'a>(&mut self, side: usize, messages: impl Iterator<Item = &'a str>, ignored: &Ignored) {
+        let mut values = 0;
+
+        for message in messages {
+            fields::walk(message, ignored, &mut |pointer, value| {
+                values += 1;
+                if values > VALUES_MAX || pointer.is_empty() {
+                    return;
+                }
+
+                let pattern = pattern_of(pointer);
+                if self.0.len() < FIELDS_MAX || self.0.contains_key(&pattern) {
+                    self.0.entry(pattern).or_default()[side].add(value);
+                }
+            });
+        }
+    }
+
+    /// The pointers of the fields to ignore. A counter matters only if it causes many differences, after an inserted event.
+    pub(super) fn proposals(self, has_many_differences: bool) -> Vec<String> {
+        let is_volatile = |(pattern, [left, right]): &(String, [Values; 2])| {
+            let is_frequent = left.occurrences.min(right.occurrences) >= OCCURRENCES_MIN;
+            let is_own = left.is_unlike(right) && (is_frequent || has_telling_name(pattern));
+
+            is_own || (has_many_differences && left.is_counter() && right.is_counter())
+        };
+
+        self.0.into_iter().filter(is_volatile).map(|(pattern, _)| pattern).collect()
+    }
+}
+
+impl Values {
+    fn add(&mut self, value: &str) {
+        let number = value.parse::<i64>().ok();
+        let follows = number.is_some() && self.last_number.and_then(|last| last.checked_add(1)) == number;
+
+        self.hashes.insert(fields::hash("", value));
+        self.occurrences += 1;
+        self.increments += usize::from(follows);
+        self.last_number = number;
+    }
+
+    /// Whether both sides have values, and share at most a tenth of them.
+    fn is_unlike(&self, other: &Values) -> bool {
+        let fewer = self.hashes.len().min(other.hashes.len());
+        let shared = self.hashes.intersection(&other.hashes).count();
+
+        fewer > 0 && shared * 10 <= fewer
+    }
+
+    fn is_counter(&self) -> bool {
+        self.occurrences >= OCCURRENCES_MIN && self.increments + 1 == self.occurrences
+    }
+}
+
+/// The pointer with `*` for each index.
+fn pattern_of(pointer: &str) -> String {
+    let is_index = |step: &str| !step.is_empty() && step.bytes().all(|byte| byte.is_ascii_digit());
+
+    pointer.split('/').map(|step| if is_index(step) { "*" } else { step }).collect::<Vec<_>>().join("/")
+}
+
+/// Whether the last word of a pointer, as in `/run_id` or `/createdAt`, is that of an id or a time.
+fn has_telling_name(pointer: &str) -> bool {
+    let last_word = pointer.rfind(|letter: char| !letter.is_ascii_lowercase()).map_or(pointer, |at| &pointer[at..]);
+    let last_word = last_word.trim_start_matches(['/', '_', '-']).to_ascii_lowercase();
+
+    TELLING_WORDS.contains(&last_word.as_str()) || pointer.ends_with("ID")
+}

@@ -1,0 +1,173 @@
+//! `ursula stream first`: finds the first event after which the state of a stream meets conditions.
+//!
+//! The fold runs here. A server could only be asked for some of the states, which misses a condition that holds for a while.
+
+use std::slice;
+
+use clap::Args;
+use futures_util::StreamExt as _;
+use ursula_client::{Event, EventData, Position, Stream};
+use ursula_common::condition::Condition;
+use ursula_common::{json, work};
+use ursula_folds::{Fold, Input, Instance, Limits};
+
+use super::terminal::{Meter, counted};
+use super::{events, say};
+use crate::failure::Failure;
+use crate::fold::{self, EngineFlags};
+use crate::format::Format;
+use crate::output::print;
+
+/// With `--stays`, the state is tested once for so many events.
+const STRIDE: usize = 1000;
+
+/// Flags of `ursula stream first`.
+#[derive(Debug, Args)]
+pub(super) struct FirstFlags {
+    /// A condition on the state, such as '/balance<0'. Repeatable.
+    #[arg(long = "where", value_name = "CONDITION", value_parser = Condition::parse)]
+    #[arg(required_unless_present = "contains")]
+    conditions: Vec<Condition>,
+    /// A text that the state has. Repeatable.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    contains: Vec<String>,
+    /// A built-in fold such as "sum /cents", a WASM module or a script. The default is the built-in fold of the stream.
+    #[arg(long, value_name = "FOLD")]
+    fold: Option<String>,
+    /// Skip the events that the fold refuses, instead of stopping at the first one.
+    #[arg(long, requires = "fold")]
+    skip_refused: bool,
+    /// The conditions stay true once they are met. Only some states are tested then, which is much faster for a large state.
+    #[arg(long)]
+    stays: bool,
+    #[command(flatten)]
+    engine: EngineFlags,
+}
+
+/// A state on its way through the stream.
+struct Search<'a> {
+    flags: &'a FirstFlags,
+    instance: Instance,
+    input: Input,
+    is_json: bool,
+}
+
+/// Prints the event, and the offset of the state after it.
+pub(super) async fn first(stream: &Stream, flags: &FirstFlags, format: Format) -> Result<(), Failure> {
+    let properties = stream.properties().await?;
+    if let Some(earliest) = properties.earliest_offset() {
+        return Err(Failure::refused(format!(
+            "the stream was trimmed before {earliest}, so its first states cannot be computed"
+        )));
+    }
+
+    let input = Input::of(properties.content_type());
+    let mut search = Search::start(stream, input, flags).await?;
+
+    // In other streams an event can cross records, and a saved state lacks its first part.
+    let stride = if flags.stays && input == Input::Json { STRIDE } else { 1 };
+    let mut batches = stream.read(Position::Start).ready_chunks(stride);
+    let mut meter = Meter::new(true);
+    let mut tested = 0;
+
+    while let Some(batch) = batches.next().await {
+        let batch = batch.into_iter().collect::<Result<Vec<_>, _>>()?;
+
+        if let Some(index) = search.first_of(&batch)? {
+            drop(meter);
+            let event = &batch[index];
+            print(events::line(event, format)?.as_bytes());
+            say(&format!("the state meets the conditions after event {}, at {}", tested + index + 1, event.next));
+            return Ok(());
+        }
+
+        tested += batch.len();
+        meter.show(|| format!("{tested} events so far"));
+    }
+
+    Err(Failure::refused(format!("no state meets the conditions, in {}", counted(tested as u64, "event"))))
+}
+
+impl<'a> Search<'a> {
+    async fn start(stream: &Stream, input: Input, flags: &'a FirstFlags) -> Result<Search<'a>, Failure> {
+        let limits = Limits::default();
+        let (fold, skips_refused) = match &flags.fold {
+            Some(text) => (fold::find(text, &flags.engine, &limits)?, flags.skip_refused),
+            None => own_fold(stream).await?,
+        };
+
+        let is_json = Input::of(fold.content_type()) == Input::Json;
+        let is_text = fold.content_type().starts_with("text/");
+        if !is_json && (!is_text || !flags.conditions.is_empty()) {
+            return Err(Failure::refused(format!(
+                "the state has the type {}: --where needs JSON, and --contains JSON or text",
+                fold.content_type()
+            )));
+        }
+
+        let mut instance = fold.start(input, &limits)?;
+        if skips_refused {
+            instance.skip_refused();
+        }
+        Ok(Search { flags, instance, input, is_json })
+    }
+
+    /// The index of the first event that makes the conditions true, if they are true after the last one.
+    fn first_of(&mut self, batch: &[Event]) -> Result<Option<usize>, Failure> {
+        if batch.len() > 1 {
+            let before = self.instance.save()?;
+            // A fold that stops within the batch may have met the conditions before that.
+            if matches!(self.is_met_after(batch), Ok(false)) {
+                return Ok(None);
+            }
+            self.instance.load(&before)?;
+        }
+
+        for (index, event) in batch.iter().enumerate() {
+            if self.is_met_after(slice::from_ref(event))? {
+                return Ok(Some(index));
+            }
+        }
+        Ok(None)
+    }
+
+    fn is_met_after(&mut self, events: &[Event]) -> Result<bool, Failure> {
+        for event in events {
+            let stopped = |error| Failure::refused(format!("the fold stopped at {}: {error}", event.offset));
+            self.instance.fold(&page_of(event, self.input)?).map_err(stopped)?;
+        }
+
+        let state = self.instance.save()?;
+        let holds = |condition: &Condition| work::finish(condition.matches(&state, &mut work::Meter::default()));
+
+        Ok(self.flags.conditions.iter().all(holds) && self.has_texts(&state))
+    }
+
+    fn has_texts(&self, state: &[u8]) -> bool {
+        self.flags.contains.iter().all(|wanted| {
+            let text = if self.is_json { json::unescaped_until(state, state.len()).0 } else { state.into() };
+
+            String::from_utf8_lossy(&text).contains(wanted)
+        })
+    }
+}
+
+/// The fold of the bucket for this stream, and whether it skips events.
+async fn own_fold(stream: &Stream) -> Result<(Fold, bool), Failure> {
+    let folded = stream.folded_partial(Position::Now).await?;
+    let Some(fold) = folded.version.and_then(|version| Fold::parse(&version).ok()) else {
+        return Err(Failure::refused(format!("the fold {} is a program: name its file with --fold", folded.fold)));
+    };
+
+    Ok((fold, folded.skipped > 0))
+}
+
+/// An event as a read of only that event would return it.
+fn page_of(event: &Event, input: Input) -> Result<Vec<u8>, Failure> {
+    match &event.data {
+        EventData::Json(message) if input == Input::Json => Ok([b"[", &message[..], b"]"].concat()),
+        EventData::Json(text) => Ok(json::wtf8(&String::from_utf8_lossy(text)).unwrap_or_default().into_owned()),
+        EventData::Binary(bytes) => Ok(bytes.to_vec()),
+        _ => Err(Failure::refused("the stream was trimmed while it was read")),
+    }
+}
