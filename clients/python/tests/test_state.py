@@ -92,6 +92,22 @@ class States(ServerTest):
         backwards = stream.state(put, EMPTY).diff(events[3], events[1])
         self.assertEqual([(change.before, change.after) for change in backwards], [(2, MISSING), (3, MISSING)])
 
+    def test_looks_around_a_found_event_do_not_begin_at_the_start(self) -> None:
+        stream = self.stream()
+        stream.append_many({"add": 1} for _ in range(5000))
+        fold = mock.Mock(wraps=FOLDS["sum"])
+        state = stream.state(fold, 0)
+
+        found = state.first(lambda total: total == 4000)
+        assert found is not None
+        fold.reset_mock()
+        self.assertEqual((state.at(found.offset), state.at(found), len(state.diff(found.offset, found))), (3999, 4000, 1))
+        self.assertLess(fold.call_count, 1000)
+
+        stream.delete()
+        stream.append_many({"add": 2} for _ in range(5000))
+        self.assertEqual(state.now(), 10_000)
+
     def test_messages_that_arrive_together_are_parsed_together(self) -> None:
         stream = self.stream()
         stream.append_many({"add": 1} for _ in range(1000))

@@ -5,7 +5,7 @@ never in the event loop of the client for threads.
 from __future__ import annotations
 
 import copy
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from datetime import datetime
 from typing import Any, Generic, Protocol, TypeVar
@@ -18,9 +18,15 @@ from .events import Event, Position
 from .state import Change, compare
 
 S = TypeVar("S")
+T = TypeVar("T")
 
 # Events between two checkpoints.
 CHECKPOINT_EVENTS = 10_000
+# The most states that are kept for later questions about the past.
+MARKS_MAX = 32
+# A fold keeps its first state after so many events, and the next ones at growing distances. So copies cost little beside it.
+MARK_EVENTS_MIN = 1000
+MARK_GROWTH = 1.25
 
 
 class Source(Protocol):
@@ -33,6 +39,35 @@ class Source(Protocol):
     async def checkpoint(self, content_type: str, before: str | None) -> Event | None: ...
 
     async def publish(self, offset: str, content_type: str, body: bytes) -> None: ...
+
+
+class Marks(Generic[S]):
+    """Copies of states that were computed, by the offset after their last event. The one that was used longest ago goes first."""
+
+    def __init__(self) -> None:
+        self._states: dict[str, S] = {}
+
+    def add(self, offset: str, state: S) -> None:
+        self._states.pop(offset, None)
+        self._states[offset] = copy.deepcopy(state)
+
+        if len(self._states) > MARKS_MAX:
+            del self._states[next(iter(self._states))]
+
+    def nearest(self, end: str | None) -> str | None:
+        """The last offset with a state, up to `end`."""
+        return max((offset for offset in self._states if end is None or is_within(offset, end)), default=None)
+
+    def take(self, offset: str) -> S:
+        self._states[offset] = self._states.pop(offset)
+        return copy.deepcopy(self._states[offset])
+
+    def clear(self) -> None:
+        self._states.clear()
+
+
+def is_within(offset: str, end: str) -> bool:
+    return are_comparable(offset, end) and offset <= end
 
 
 class Folding(Generic[S]):
@@ -48,14 +83,22 @@ class Folding(Generic[S]):
         self._offset: str | None = None
         """Where the next event begins that is not in the state. None if there is no state yet."""
         self._since_checkpoint = 0
+        self._marks: Marks[S] = Marks()
 
     async def now(self) -> S:
-        if self._offset is not None:
+        return await self._from_memory(self._now)
+
+    async def _from_memory(self, compute: Callable[[], Awaitable[T]]) -> T:
+        """Computes something from the states in memory, or else without them."""
+        if self._offset is not None or self._marks.nearest(None) is not None:
             # The stream may be another one by now, or a checkpoint may contain what was trimmed since the last call.
             with suppress(TrimmedError):
-                return await self._now()
+                return await compute()
+
             self._offset = None
-        return await self._now()
+            self._marks.clear()
+
+        return await compute()
 
     async def _now(self) -> S:
         if self._offset is None:
@@ -75,56 +118,34 @@ class Folding(Generic[S]):
         return copy.deepcopy(state)
 
     async def at(self, position: Position) -> S:
-        state, _ = await self._at(await self._end(position))
-        return state
-
-    async def _at(self, end: str | None) -> tuple[S, str]:
-        """The state at an offset or the tail, and the offset after its last event."""
+        end = await self._end(position)
         if end is None:
-            state = await self.now()
-            return state, self._offset or ZERO
+            return await self.now()
 
-        if self._offset is not None and self._offset <= end:
-            with suppress(TrimmedError):
-                return await self._continue(*await self._base(end), end)
-            self._offset = None
-        return await self._continue(*await self._base(end), end)
+        return await self._from_memory(lambda: self._at(end))
 
-    async def _continue(self, state: S, offset: str, end: str | None) -> tuple[S, str]:
-        """Folds the events from an offset on into a state, which may change in place."""
+    async def _at(self, end: str) -> S:
+        state, offset = await self._base(end)
+
         async for batch in self._batches(offset, end):
             for event in batch:
                 state = self._fold(state, event.data)
             offset = batch[-1].next
-        return state, offset
+
+        if offset != ZERO:
+            self._marks.add(offset, state)
+        return state
 
     async def diff(self, before: Position, after: Position) -> list[Change]:
-        earlier, offset = await self._at(await self._end(before))
-        end = await self._end(after)
-
-        if self._is_nearest_base(offset, end):
-            with suppress(TrimmedError):
-                later, _ = await self._continue(copy.deepcopy(earlier), offset, end)
-                return compare(earlier, later)
-
-        later, _ = await self._at(end)
-        return compare(earlier, later)
-
-    def _is_nearest_base(self, offset: str, end: str | None) -> bool:
-        """Whether the state at `offset` saves work on the way to `end`. Checkpoints and the last state of `now` may save more."""
-        if self._type:
-            return False
-        if end is None:
-            return self._offset is None
-        if self._offset is not None and offset <= self._offset <= end:
-            return False
-        return are_comparable(offset, end) and offset <= end
+        return compare(await self.at(before), await self.at(after))
 
     async def first(self, predicate: Callable[[S], bool]) -> Event | None:
         state, start = copy.deepcopy(self._initial), ZERO
         try:
             return await self._first(predicate, state, start)
         except TrimmedError:
+            # The search must begin as early as it can.
+            self._marks.clear()
             state, start = await self._base(None)
             if start == ZERO or predicate(state):
                 # It became true before what is left of the stream.
@@ -132,9 +153,16 @@ class Folding(Generic[S]):
         return await self._first(predicate, state, start)
 
     async def _first(self, predicate: Callable[[S], bool], state: S, start: str) -> Event | None:
+        folded, next_mark = 0, MARK_EVENTS_MIN
+
         async for batch in self._batches(start, None):
             for event in batch:
                 state = self._fold(state, event.data)
+                folded += 1
+
+                if folded == next_mark:
+                    self._marks.add(event.next, state)
+                    next_mark = int(folded * MARK_GROWTH)
                 if predicate(state):
                     return event
         return None
@@ -154,11 +182,15 @@ class Folding(Generic[S]):
 
     async def _base(self, end: str | None) -> tuple[S, str]:
         """A state to begin with, up to the offset `end`, and the offset after it."""
-        if self._offset is not None and end is not None and self._offset <= end:
+        mark = self._marks.nearest(end)
+        if self._offset is not None and end is not None and (mark or ZERO) <= self._offset <= end:
             return copy.deepcopy(self._state), self._offset
+
         found = await self._source.checkpoint(self._type, end) if self._type else None
-        if found:
+        if found and (mark is None or not is_within(found.next, mark)):
             return found.data, found.next
+        if mark is not None:
+            return self._marks.take(mark), mark
         return copy.deepcopy(self._initial), ZERO
 
     async def _end(self, position: Position) -> str | None:
