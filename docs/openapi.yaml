@@ -2401,6 +2401,7 @@ components:
             properties:
               message: { type: string }
               runbook: { type: string, description: The anchor of a heading in `docs/runbook.md`. }
+        erasures: { type: string, description: 'A sentence about pending erasures, if there are any that are not overdue.' }
         nodes:
           type: array
           items:

@@ -16,6 +16,9 @@ pub struct ClusterHealth {
     pub summary: String,
     /// Everything that is wrong.
     pub problems: Vec<HealthProblem>,
+    /// A sentence about the erasures that are not done, unless they are overdue and so among the problems.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub erasures: Option<String>,
     /// The storage nodes, by id.
     pub nodes: Vec<NodeHealth>,
     /// The groups, by id.

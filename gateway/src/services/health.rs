@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use ursula_common::{Error, GroupId, NodeId};
 use ursula_proto::admin::v1::NodeStatus;
 use ursula_proto::explain;
-use ursula_proto::survey::{Problem, Runbook, Survey, voters, zones};
+use ursula_proto::survey::{Problem, Runbook, Survey, erasures, voters, zones};
 use ursula_protocol::health::{
     ClusterHealth, DiskHealth, GroupHealth, HealthProblem, NodeHealth, ReplicaHealth, ReplicaRole, Traffic, Verdict,
 };
@@ -133,7 +133,10 @@ fn describe(view: &View, survey: &Survey, traffic: Traffic) -> ClusterHealth {
             (Verdict::Unavailable, summary)
         }
     };
-    ClusterHealth { status, summary, problems: problems.into_iter().map(problem).collect(), nodes, groups, traffic }
+
+    let problems = problems.into_iter().map(problem).collect();
+    let erasures = erasures::pending(survey).filter(|pending| !erasures::is_overdue(pending)).map(erasures::sentence);
+    ClusterHealth { status, summary, problems, erasures, nodes, groups, traffic }
 }
 
 fn disk(status: &NodeStatus) -> Option<DiskHealth> {
@@ -187,6 +190,7 @@ fn unreachable(view: &View, answers: &Answers, traffic: Traffic) -> ClusterHealt
         status: Verdict::Unavailable,
         summary: "This gateway reaches no node that knows the cluster.".to_owned(),
         problems: down.chain([lost]).map(problem).collect(),
+        erasures: None,
         nodes: view.links().map(node).collect(),
         groups: view.groups().map(group).collect(),
         traffic,
