@@ -90,6 +90,13 @@ export class Server {
     return Array.from(stdout.matchAll(/gateway\S* .*process (\d+)/g), ([, pid], index) => ({ url: urls[index]!, pid: Number(pid) }))
   }
 
+  /** The processes of the storage nodes of a cluster, in their order. */
+  async nodes(): Promise<number[]> {
+    await this.#process!.reached("Kill any process")
+
+    return Array.from(this.#process!.stdout.matchAll(/node\S* .*process (\d+)/g), ([, pid]) => Number(pid))
+  }
+
   /** Ends the server at once, as a crash does. */
   async stop(): Promise<void> {
     this.isReady = false

@@ -3,8 +3,8 @@
 import { listBuckets, permits } from "./api/bucket.js"
 import { writeDemo } from "./api/demo.js"
 import { Server, hasStatus } from "./api/server.js"
-import { shellWord } from "./lib/format.js"
-import { Latest, detach, isAbort, sleep } from "./lib/tasks.js"
+import { clock, shellWord } from "./lib/format.js"
+import { Latest, detach, isAbort, overdue, poll, sleep } from "./lib/tasks.js"
 import { clusterScreen } from "./screens/cluster.js"
 import { compareScreen } from "./screens/compare.js"
 import { conversationScreen } from "./screens/conversation.js"
@@ -62,6 +62,8 @@ const KEYS = [
   ["/", "Search or filter"],
   ["?", "Show these keys"],
 ]
+/** This request also notices a lost server on the screens that send no other. */
+const BUCKETS_EVERY_MS = 5000
 const THEME_KEY = "ursula-console-theme"
 
 const server = new Server(new URL("../", import.meta.url))
@@ -131,6 +133,16 @@ async function visit() {
   }
 }
 
+async function refreshBuckets() {
+  const { tokenChanges } = server
+  const listed = await listBuckets(server, forever)
+  if (server.tokenChanges !== tokenChanges || JSON.stringify(listed) === JSON.stringify(buckets)) return
+
+  buckets = listed
+  drawShell()
+  screen?.draw?.()
+}
+
 /** @param {string} title @param {string} text */
 const page = (title, text) => div("page", emptyState(title, note(text)))
 
@@ -169,7 +181,7 @@ function drawShell() {
   render(
     header,
     h("a", { class: "brand", href: link(bucket) }, "Ursula"),
-    h("select", { "aria-label": "Bucket", onchange }, options),
+    h("select", { "aria-label": "Bucket", onchange, onkeydown: openOnArrow }, options),
     h("nav", { "aria-label": "Screens" }, tabs),
     button([icon("terminal"), "Copy as curl"], showCurl, { class: "button quiet", disabled: !screen }),
     iconButton("key", server.hasToken ? "Change the token" : "Use a token", enterToken),
@@ -178,18 +190,39 @@ function drawShell() {
   )
   const select = header.querySelector("select")
   if (select) select.value = bucket
-  const trouble = server.trouble && div("callout warn", span("spinner"), `${messageOf(server.trouble)} Reconnecting…`)
+
+  const isOld = server.trouble !== undefined || server.tokenProblem !== undefined || overdue.figures.size > 0
+  main.classList.toggle("old", isOld)
   main.classList.toggle("waits", server.tokenProblem !== undefined)
   render(
     banners,
     div("", (isEnteringToken || server.tokenProblem !== undefined) && tokenForm(bucket)),
-    h("div", { role: "status" }, trouble),
+    h("div", { role: "status" }, isOld && oldDataNotice()),
     problem !== undefined &&
       failure(
         problem,
         iconButton("close", "Dismiss", () => report(undefined)),
       ),
   )
+}
+
+/** In a closed menu, an arrow key would choose the next bucket, and leave the screen. @param {KeyboardEvent} event */
+function openOnArrow(event) {
+  const menu = event.currentTarget
+  if (!event.key.startsWith("Arrow") || !(menu instanceof HTMLSelectElement) || !menu.showPicker) return
+
+  event.preventDefault()
+  menu.showPicker()
+}
+
+/** Why the screen is grey. The form for a token says so by itself. */
+function oldDataNotice() {
+  if (server.trouble === undefined && server.tokenProblem !== undefined) return undefined
+
+  const text = server.trouble
+    ? `${messageOf(server.trouble)} Reconnecting… This screen is as of ${clock(server.currentAt).slice(0, 8)}.`
+    : "Waiting for the server… The figures on this screen are old."
+  return div("callout warn", span("spinner"), text)
 }
 
 /** @param {string} bucket */
@@ -276,7 +309,10 @@ server.addEventListener("status", () => {
   if (server.tokenProblem) document.querySelector("dialog")?.close()
   drawShell()
 })
+overdue.addEventListener("change", drawShell)
 addEventListener("hashchange", visit)
 applyTheme()
 document.body.append(header, banners, main)
 void visit()
+// Each screen reports its own refusals.
+setTimeout(() => poll(BUCKETS_EVERY_MS, forever, refreshBuckets, () => undefined), BUCKETS_EVERY_MS)

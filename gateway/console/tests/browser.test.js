@@ -6,8 +6,10 @@ import { accessTests } from "./browser/access.js"
 import { appearanceTests } from "./browser/appearance.js"
 import { compareTests } from "./browser/compare.js"
 import { contentTests } from "./browser/content.js"
+import { erasureTests } from "./browser/erasures.js"
 import { liveTests } from "./browser/live.js"
 import { orientationTests } from "./browser/orientation.js"
+import { outageTests } from "./browser/outages.js"
 import { outcomeTests } from "./browser/outcomes.js"
 import { runTests } from "./browser/runs.js"
 import { stepTests } from "./browser/steps.js"
@@ -46,6 +48,8 @@ describe("in Chromium", { concurrency: 2, skip: !CHROMIUM && "there is no Chromi
     outcomeTests,
     transcriptTests,
     liveTests,
+    outageTests,
+    erasureTests,
     workerTests,
     usageTests,
     topTests,

@@ -5,6 +5,7 @@ import { test } from "node:test"
 
 import { addEvents, runOf } from "../src/run/formats.js"
 import { textOf } from "../src/run/model.js"
+import { treeOf } from "../src/run/tree.js"
 import { observe } from "../src/run/workflow/outlook.js"
 
 const EPOCH = Date.UTC(2030, 0, 1)
@@ -122,4 +123,41 @@ test("a recorded error stays with its step, whatever the subscription reports la
   observe(run, "failures", { retries: [], letters: [{ subscription: { id: "runs" }, letter }] })
   assert.deepEqual(linesOf(run).slice(1), ["send 1 failed no\nconnection", "dead letter before the step"])
   assert.equal(run.items[1].endedAt - run.items[1].startedAt, 10)
+})
+
+test("a report of a crash does not change the attempt that was stopped after it", () => {
+  const run = runOf(entriesOf([PLACED, [10, started("answer")], [20, started("answer")], [30, finished("answer", { interrupted: true })]]))
+
+  observe(run, "failures", retryOf({ reason: "the lease has expired" }))
+  assert.deepEqual(linesOf(run), ["placed", "answer 1 failed the lease has expired", "answer 2 cancelled"])
+})
+
+test("a second attempt stands under its question, although another question came before it", () => {
+  const [first, second] = ["One", "Two"].map((content) => ({ role: "user", content }))
+  const end = { type: "RUN_FINISHED", status: "done" }
+  const events = [first, started("answer"), second, started("answer"), finished("answer"), end, started("answer", { event: "runs@2" })]
+  const run = runOf(entriesOf(events.map((event) => [0, event])))
+
+  assert.deepEqual(linesOf({ items: treeOf(run).roots.map(({ item }) => item), outlook: [] }), [
+    "user One",
+    "answer 1 failed",
+    "answer 2 done",
+    "finished status: done",
+    "user Two",
+    "answer 1",
+  ])
+})
+
+test("the wait for an approval begins with its draft, also if another turn came between", () => {
+  const events = [
+    [0, started("answer")],
+    [100, finished("answer")],
+    [100, { type: "RUN_FINISHED", turn: "a", status: "waiting" }],
+    [10_000, { role: "user", turn: "b", content: "Who is she?" }],
+    [10_400, { type: "RUN_FINISHED", turn: "b", status: "done" }],
+    [12_100, { type: "approved", turn: "c", draft: "a" }],
+  ]
+  const waits = runOf(entriesOf(events)).items.filter(({ role }) => role === "wait")
+
+  assert.deepEqual(waits.map((wait) => [textOf(wait), wait.endedAt - wait.startedAt]), [["until approved", 12_000]])
 })

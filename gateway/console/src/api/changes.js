@@ -9,6 +9,7 @@ export const isChange = ({ method = "GET" }) => method !== "GET" && method !== "
 /** Whether a successful response is that of this change. @param {Request} request @param {Response} response */
 export function answers({ method, path }, { status, headers }) {
   if (method === "DELETE" || method === "PATCH") return status === 204
+  if (/^[^/]+\/__ds\/erasures$/.test(path)) return status === 202
   // The console pushes only folds that are missing, which a GET would not find.
   if (/^[^/]+\/__ds\/(folds|otlp)\//.test(path)) return headers.get("content-type") === "application/json"
 

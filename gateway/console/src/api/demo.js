@@ -1,8 +1,8 @@
-// Writes the sample streams of `demo.json`, by the same rules as `ursula demo`. It changes nothing that exists.
+// Writes the sample streams of `demo.json` that are missing, and a new copy of the live one. It changes nothing that exists.
 
 import { sleep } from "../lib/tasks.js"
 import { hasStatus } from "./server.js"
-import { createFree, producerOf } from "./stream.js"
+import { Stream, createFree, inHeader, producerOf } from "./stream.js"
 
 /**
  * @typedef {import("./server.js").Server} Server
@@ -32,15 +32,39 @@ export async function writeDemo(server, bucket, signal, onLive) {
       if (!hasStatus(error, 403)) throw error
     })
   }
-  for (const sample of streams.toSorted((a, b) => Number(a.live) - Number(b.live))) {
+
+  for (const sample of streams.filter(({ live }) => !live)) await createWhole(new Stream(server, bucket, sample.name), sample, signal)
+
+  for (const sample of streams.filter(({ live }) => live)) {
     const stream = await createFree(server, bucket, sample.name, JSON.stringify(sample.attributes), signal)
-    if (sample.live) onLive(stream.name)
+    onLive(stream.name)
     await play(stream, sample, signal)
   }
 }
 
-/** @param {import("./stream.js").Stream} stream @param {Sample} sample @param {AbortSignal} signal */
-async function play(stream, { live, steps }, signal) {
+/** The event of a step, or a copy of it for each word. @param {Step} step */
+function eventsOf({ event, split }) {
+  if (!event || !split) return event ? [event] : []
+
+  return (String(event[split]).match(/\S+\s*/g) ?? []).map((word) => ({ ...event, [split]: word }))
+}
+
+/** One request, so that a reload leaves no part of a stream. @param {Stream} stream @param {Sample} sample @param {AbortSignal} signal */
+async function createWhole({ server, path }, { attributes, steps }, signal) {
+  const headers = {
+    "Content-Type": "application/json",
+    "Stream-Attributes": inHeader(JSON.stringify(attributes)),
+    ...(steps.some(({ close }) => close) && { "Stream-Closed": "true" }),
+  }
+  const body = JSON.stringify(steps.flatMap(eventsOf))
+
+  await server.send({ path, method: "PUT", headers, body, isRepeatable: true }, signal).catch((error) => {
+    if (!hasStatus(error, 409)) throw error
+  })
+}
+
+/** @param {Stream} stream @param {Sample} sample @param {AbortSignal} signal */
+async function play(stream, { steps }, signal) {
   const [{ server, path, bucket, name }, produce] = [stream, producerOf(stream, signal)]
   const append = (/** @type {unknown[]} */ events) => produce(JSON.stringify(events))
   const patch = (/** @type {object} */ attributes) => {
@@ -48,15 +72,14 @@ async function play(stream, { live, steps }, signal) {
     return server.send({ ...request, isRepeatable: true, outlivesPage: true }, signal)
   }
   const stop = () => patch({ status: "stopped" })
-  if (live) addEventListener("pagehide", stop)
-  for (const { event, split, pause_ms: pauseMs, attributes, close } of steps) {
-    if (event && split) {
-      for (const word of String(event[split]).match(/\S+\s*/g) ?? []) {
-        await append([{ ...event, [split]: word }])
-        if (live) await sleep(WORD_PAUSE_MS, signal)
-      }
-    } else if (event) await append([event])
-    if (pauseMs && live) await sleep(pauseMs, signal)
+  addEventListener("pagehide", stop)
+  for (const step of steps) {
+    const { split, pause_ms: pauseMs, attributes, close } = step
+    for (const event of eventsOf(step)) {
+      await append([event])
+      if (split) await sleep(WORD_PAUSE_MS, signal)
+    }
+    if (pauseMs) await sleep(pauseMs, signal)
     if (attributes) await patch(attributes)
     if (close) await server.send({ path, method: "POST", headers: { "Stream-Closed": "true" }, isRepeatable: true }, signal)
   }

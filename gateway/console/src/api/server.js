@@ -102,11 +102,15 @@ export class Server extends EventTarget {
   trouble
   /** Why requests wait for a token. @type {string | undefined} */
   tokenProblem
+  /** When the server last answered while no request was being repeated. */
+  currentAt = Date.now()
   /** Tells what was read with an earlier token. */
   tokenChanges = 0
   /** Only in memory: a stream of type `text/html` may share the origin, and could read any storage. */
   #token = ""
   #connections = 0
+  /** The requests that are being repeated. The trouble lasts until each has its answer. @type {Set<Request>} */
+  #repeated = new Set()
   #clockAheadMs = 0
   #silence = new Silence()
   #timedOutAt = -Infinity
@@ -169,6 +173,15 @@ export class Server extends EventTarget {
    * @returns {Promise<Reply>}
    */
   async send(request, signal) {
+    try {
+      return await this.#sendUntilAnswered(request, signal)
+    } finally {
+      this.#repeated.delete(request)
+    }
+  }
+
+  /** @param {Request} request @param {AbortSignal} signal @returns {Promise<Reply>} */
+  async #sendUntilAnswered(request, signal) {
     const isRepeatable = request.isRepeatable ?? (request.method === undefined || request.method === "HEAD")
     for (let attempt = 0; ; attempt++) {
       const token = this.#token
@@ -181,7 +194,7 @@ export class Server extends EventTarget {
       } catch (error) {
         if (!(error instanceof ApiError)) throw error
         if (error.status === 401 && !request.isOptional) await this.#waitForToken(token, error, signal)
-        else if (isRepeatable && (error.status === 0 || TEMPORARY.has(error.status))) await this.#backOff(error, attempt, signal)
+        else if (isRepeatable && (error.status === 0 || TEMPORARY.has(error.status))) await this.#backOff(request, error, attempt, signal)
         else throw error
       }
     }
@@ -258,7 +271,7 @@ export class Server extends EventTarget {
       const response = await this.#open(request, headers, exchange.signal, onRepeat).catch(fail)
       const aheadMs = Date.parse(response.headers.get("date") ?? "") - Date.now()
       this.#clockAheadMs = Math.abs(aheadMs) > 3000 ? aheadMs : 0
-      if (!TEMPORARY.has(response.status)) this.#report("trouble", undefined)
+      if (!TEMPORARY.has(response.status)) this.#noteAnswer(request)
       if (!response.ok) throw ApiError.of(response.status, await response.text().catch(fail), response.headers)
       const reader = response.body?.getReader()
       for (;;) {
@@ -299,9 +312,22 @@ export class Server extends EventTarget {
     await nextEvent(this, "token", signal)
   }
 
-  /** @param {ApiError} error @param {number} attempt @param {AbortSignal} signal */
-  async #backOff(error, attempt, signal) {
-    if (error.code !== "state_pending") this.#report("trouble", error.message)
+  /** @param {Request} request */
+  #noteAnswer(request) {
+    this.#repeated.delete(request)
+    if (this.#repeated.size > 0) return
+
+    if (this.tokenProblem === undefined) this.currentAt = this.now()
+    this.#report("trouble", undefined)
+  }
+
+  /** @param {Request} request @param {ApiError} error @param {number} attempt @param {AbortSignal} signal */
+  async #backOff(request, error, attempt, signal) {
+    if (error.code !== "state_pending") {
+      this.#repeated.add(request)
+      this.#report("trouble", error.message)
+    }
+
     await sleep(Math.max(error.retryAfterMs, Math.min(BACKOFF_MS.max, BACKOFF_MS.first * 2 ** attempt)), signal)
   }
 

@@ -10,6 +10,12 @@ const PROBE = { events: 100, times: 50 }
 /** The condition that hides the cursors of editors. */
 const WITHOUT_PRESENCE = "!/presence"
 
+/** @param {import("../api/stream.js").Entry} entry */
+export const isCandidate = ({ kind, text }) => kind === "json" && CANDIDATE.test(text)
+
+/** Whether a trim has left no event. @param {import("../api/stream.js").Info} info */
+export const hasOnlySnapshot = ({ start, tail, snapshotOffset }) => start === tail && bytesAt(start) > 0 && snapshotOffset !== undefined
+
 export class DocumentLoader {
   /** Whether the first events are being looked at. The screen waits, so that it does not begin with another view. */
   isDeciding = false
@@ -62,9 +68,8 @@ export class DocumentLoader {
 
     const isFirst = this.#probes.count === 0
     this.#probes = { count: this.#probes.count + 1, end: window.end }
-    const candidates = window.entries.slice(-PROBE.events).filter(({ kind, text }) => kind === "json" && CANDIDATE.test(text))
-    const hasOnlySnapshot = stream.isJson && info.start === info.tail && bytesAt(info.start) > 0 && info.snapshotOffset !== undefined
-    if (candidates.length === 0 && !hasOnlySnapshot) return
+    const candidates = window.entries.slice(-PROBE.events).filter(isCandidate)
+    if (candidates.length === 0 && !(stream.isJson && hasOnlySnapshot(info))) return
 
     this.#isProbing = true
     this.isDeciding = isFirst

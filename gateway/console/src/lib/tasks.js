@@ -1,7 +1,7 @@
 // Waiting and repeating, until a signal ends it.
 
 /** For so long after a refresh is due, its last result counts as current. */
-const EXPIRY_GRACE_MS = 3000
+const OVERDUE_AFTER_MS = 5000
 
 /**
  * Resolves after a time, and rejects when the signal is aborted.
@@ -86,19 +86,34 @@ export function poll(pauseMs, signal, work, report) {
   detach(repeat(), report)
 }
 
+/** The figures on the screen whose next refresh is overdue. It emits `change`. */
+export const overdue = Object.assign(new EventTarget(), { figures: new Set() })
+
 /**
- * Polls for figures that must not outlive their time. Calls `expire` when the next result is overdue: the server is silent or
- * away, the token has expired, or the tab is in the background.
+ * Polls for figures that must not outlive their time. They are `overdue` while the server is slow, or the tab is in the background.
  * @param {number} pauseMs
  * @param {AbortSignal} signal
  * @param {() => Promise<void>} work
  * @param {(error: unknown) => void} report
- * @param {() => void} expire
  */
-export function pollWithExpiry(pauseMs, signal, work, report, expire) {
+export function pollFigures(pauseMs, signal, work, report) {
   const deadlines = new Latest(signal)
-  const renew = () => detach(sleep(pauseMs + EXPIRY_GRACE_MS, deadlines.begin()).then(expire), report)
 
+  /** @param {boolean} isOverdue */
+  const mark = (isOverdue) => {
+    if (overdue.figures.has(work) === isOverdue) return
+
+    overdue.figures[isOverdue ? "add" : "delete"](work)
+    overdue.dispatchEvent(new Event("change"))
+  }
+
+  const renew = () => {
+    mark(false)
+    const deadline = sleep(pauseMs + OVERDUE_AFTER_MS, deadlines.begin())
+    detach(deadline.then(() => mark(true)), report)
+  }
+
+  signal.addEventListener("abort", () => mark(false))
   poll(pauseMs, signal, () => work().finally(renew), report)
 }
 

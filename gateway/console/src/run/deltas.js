@@ -18,6 +18,8 @@ const memory = () => ({
   steps: /** @type {Item[]} */ ([]),
   chunked: /** @type {Item[]} */ ([]),
   turn: "",
+  /** The index of the first item of the AI SDK's present step. */
+  step: 0,
 })
 
 /**
@@ -134,7 +136,11 @@ export function aiSdk(run, event) {
     else addResult(run, callId, content, type.endsWith("error"))
   } else if (type === "error" && "errorText" in event) run.add("error", "error", text(event.errorText))
   else if (type === "start" && "messageId" in event) run.ids.add((state.turn = event.messageId))
-  else if (type === "chat-turn") {
+  else if (type === "reset-step") run.remove(state.step, "the step was taken back")
+  else if (type === "steering-message") {
+    addMessage(run, { role: "user", parts: event.parts })
+    run.ids.add(event.id)
+  } else if (type === "chat-turn") {
     run.closing = { type: "chat-end", turn: event.turn, status: "stopped" }
     const [count, replaced] = [run.items.length, run.items.findIndex((item) => item.id === event.message?.id && item.id && !item.removedAt)]
     if (replaced >= 0) run.remove(replaced, "the question was replaced")
@@ -153,6 +159,7 @@ export function aiSdk(run, event) {
   else if (!/^(start-step|finish-step|message-metadata|chat-(heartbeat|message|file|checkpoint))$/.test(type)) return false
   const metadata = event.messageMetadata
   if (metadata) run.use(state.turn || undefined, metadata.totalUsage ?? metadata.usage, metadata.model)
+  if (/^(start|start-step|steering-message|chat-turn)$/.test(type)) state.step = run.items.length
   if (type === "chat-end") run.closing = undefined
   if (type !== "error") run.format ||= "ai-sdk"
   return true

@@ -42,6 +42,7 @@
  * @property {"agent" | "subagent" | "model" | "retriever" | "step" | "wait" | "tool" | "other"} [role] Of a span. A "tool" shows a call
  *   that has no item of its own.
  * @property {number} [attempt] Of a workflow's step: which attempt it is, from 1.
+ * @property {number | undefined} [cause] In a workflow: the bytes before the event that its handler works on.
  * @property {"done" | "failed" | "cancelled"} [outcome] Of an attempt, once that is known.
  * @property {string} [gist] Its content on one line, where its beginning would say less.
  * @property {Json} [details] Of a span.
@@ -220,7 +221,14 @@ export class Run {
 
   /** Takes the items from an index on out of the conversation. They stay visible. @param {number} index @param {string} why */
   remove(index, why) {
-    for (const item of this.items.slice(index)) item.removedAt ??= this.place.next
+    for (const item of this.items.slice(index)) {
+      item.removedAt ??= this.place.next
+      item.isOpen = false
+      this.#open.delete(item)
+      // Another call can have its id.
+      if (item.kind === "tool") this.#calls.delete(item.id ?? "")
+    }
+
     this.add("note", why).removedAt = this.place.next
   }
 }

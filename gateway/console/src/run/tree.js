@@ -1,5 +1,7 @@
 // The items of a run as trees, without cycles, and a time axis without the idle time between them. Pure.
 
+import { byQuestion } from "./workflow/steps.js"
+
 /**
  * @typedef {import("./model.js").Item} Item
  * @typedef {object} Node
@@ -28,7 +30,7 @@ export function treeOf(run) {
 function build({ items, outlook, format, isWorkflow }) {
   /** @type {Map<Item, Node>} */
   const nodes = new Map()
-  for (const item of [...items, ...outlook].filter(({ same }) => !same)) {
+  for (const item of [...(isWorkflow ? byQuestion(items) : items), ...outlook].filter(({ same }) => !same)) {
     const [start = Infinity, end = -Infinity] = [item.startedAt, item.endedAt]
     nodes.set(item, { item, parent: undefined, children: [], owner: undefined, owned: [], start, end, failures: 0 })
   }

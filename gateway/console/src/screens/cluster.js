@@ -3,7 +3,7 @@
 import { hasStatus } from "../api/server.js"
 import { prose } from "../conversation/content.js"
 import { count, number, size } from "../lib/format.js"
-import { detach, poll } from "../lib/tasks.js"
+import { detach, pollFigures } from "../lib/tasks.js"
 import { TrafficMeter } from "../lib/traffic.js"
 import { div, h, render, span } from "../ui/dom.js"
 import { badge, button, emptyState, failure, icon, largeFigure, loading, messageOf, note, openDialog, table, userText } from "../ui/parts.js"
@@ -15,6 +15,7 @@ import { badge, button, emptyState, failure, icon, largeFigure, loading, message
  * @property {"healthy" | "degraded" | "unavailable"} status
  * @property {string} summary
  * @property {{ message: string, runbook: string }[]} problems
+ * @property {string} [erasures]
  * @property {{ id: number, address: string, zone?: string, up: boolean, state: string, version?: string, disk?: Disk }[]} nodes
  * @property {import("../lib/traffic.js").Counters} traffic
  * @property {{ id: number, leader: number | null, replicas: Replica[] }[]} groups
@@ -48,12 +49,12 @@ export function clusterScreen({ server, signal }) {
     const traffic = trafficFigures(meter.add(health.traffic, performance.now()))
     render(content, view(health, traffic, showRunbook))
   }
-  poll(REFRESH_MS, signal, refresh, (error) => render(content, hasStatus(error, 403, 404) ? forbidden() : failure(error)))
+  pollFigures(REFRESH_MS, signal, refresh, (error) => render(content, hasStatus(error, 403, 404) ? forbidden() : failure(error)))
   return { element: div("page", h("h1", {}, "Cluster"), content), title: "Cluster", requests: () => [request] }
 }
 
 /** @param {Health} health @param {HTMLElement} traffic @param {(entry: string) => void} showRunbook */
-function view({ status, summary, problems, nodes, groups }, traffic, showRunbook) {
+function view({ status, summary, problems, erasures, nodes, groups }, traffic, showRunbook) {
   const causes = problems.map(({ message, runbook }) => {
     const entry = button("What to do", () => showRunbook(runbook), { class: "button small" })
     return h("li", {}, !summary.includes(message) && `${messageOf(message)} `, entry)
@@ -81,9 +82,11 @@ function view({ status, summary, problems, nodes, groups }, traffic, showRunbook
     h(
       "div",
       { class: `callout large ${TONES[status]}`, role: "status" },
-      icon(status === "healthy" ? "check" : "alert"),
-      div("grow", h("strong", {}, summary), causes.length > 0 && h("ul", {}, causes)),
+      span("if-current", icon(status === "healthy" ? "check" : "alert")),
+      div("grow if-current", h("strong", {}, summary), causes.length > 0 && h("ul", {}, causes)),
+      h("strong", { class: "if-old" }, "The health is unknown. The tables show the last report."),
     ),
+    erasures && div("callout", icon("clock"), messageOf(erasures)),
     traffic,
     table("Nodes", ["Node", "State", "Address", "Zone", "Version", "Leads", ...diskColumns], nodeRows),
     table("Groups by nodes", ["Group", ...nodes.map(({ id, zone }) => `Node ${id}${zone ? ` · ${zone}` : ""}`)], groupRows),

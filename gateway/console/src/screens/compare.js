@@ -3,14 +3,16 @@
 import { listRequest, listStreams } from "../api/bucket.js"
 import { ApiError, hasStatus } from "../api/server.js"
 import { Stream, streamAt } from "../api/stream.js"
+import { hasOnlySnapshot, isCandidate } from "../document/loader.js"
 import { align } from "../lib/diff.js"
 import { count, fromBase64, hexDump, oneLine, parseTime, size } from "../lib/format.js"
 import { pick, stringOf } from "../lib/json.js"
-import { bytesAt, isOffset } from "../lib/offsets.js"
+import { areRelated, bytesAt, isOffset, later } from "../lib/offsets.js"
 import { Latest, detach } from "../lib/tasks.js"
 import { Run } from "../run/model.js"
 import { RUN_BYTES_MAX, readRun } from "../run/reader.js"
 import { eventsOf, firstDifference } from "../stream/divergence.js"
+import { keyOf, normalForm, patternsOf, proposeIgnored } from "../stream/fields.js"
 import { comparable } from "../stream/inspector.js"
 import { ownState } from "../stream/player.js"
 import { changeList } from "../ui/changes.js"
@@ -30,6 +32,10 @@ const EVENTS_MAX = 300
 const DETAILED_MAX = 20
 const BINARY_BYTES_MAX = 256 << 10
 const OFFERED_MAX = 30
+/** A stream is a document if one of so many events at its end is an edit or a cursor. */
+const PROBED_EVENTS = 100
+/** So many differences can come from a counter that one inserted event has shifted. */
+const MANY_DIFFERENCES = 10
 
 /** @param {import("../ui/links.js").Context} context @returns {import("../ui/links.js").Screen} */
 export function compareScreen({ server, route: { bucket, query }, signal }) {
@@ -50,6 +56,7 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
           right: paths[1],
           rightAt: value("rightAt").trim(),
           fold: value("fold").trim(),
+          ignore: value("ignore").trim().split(/,?\s+(?=\/)/).filter(Boolean),
         }),
       )
     } catch (error) {
@@ -74,17 +81,24 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
     detach(offering, () => offer([]))
   }
   suggest({})
-  const fields = SIDES.flatMap((side, index) => [
-    field(
-      index === 0 ? "Left stream" : "Right stream",
-      input({ name: side, value: streams[index]?.name, required: true, list: "names", oninput: suggest }),
-    ),
-    field("Up to", input({ name: `${side}At`, value: query.get(`${side}At`) ?? "", placeholder: "the end", title: "An offset or a time" })),
-  ])
+  const fields = SIDES.flatMap((side, index) => {
+    const end = input({ name: `${side}At`, value: query.get(`${side}At`) ?? "", placeholder: "the end", title: "An offset or a time" })
+
+    /** @param {{ currentTarget: HTMLInputElement }} event */
+    const oninput = (event) => {
+      // An offset belongs to one stream.
+      if (isOffset(end.value)) end.value = ""
+      suggest(event)
+    }
+
+    const name = input({ name: side, value: streams[index]?.name, required: true, list: "names", oninput })
+    return [field(index === 0 ? "Left stream" : "Right stream", name), field("Up to", end)]
+  })
   const form = h(
     "form",
     { class: "card form", onsubmit },
     fields,
+    field("Ignore fields", input({ name: "ignore", value: query.getAll("ignore").join(" "), placeholder: "/id /items/*/time" })),
     field("Preview a fold", input({ name: "fold", value: fold, placeholder: "their own" })),
     submitButton("Compare"),
   )
@@ -93,14 +107,36 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
 
   const compare = async () => {
     render(events, loading())
-    for (const [index, stream] of streams.entries()) if (stream) sides.push(await sideOf(stream, query.get(`${SIDES[index]}At`), signal))
+    const ignored = patternsOf(query.getAll("ignore"))
+    for (const [index, stream] of streams.entries()) {
+      if (stream) sides.push(await sideOf(stream, query.get(`${SIDES[index]}From`), query.get(`${SIDES[index]}At`), signal))
+    }
     const [a, b] = sides
     if (!a || !b) return
+    checkTypes(a, b)
+
+    const texts = fold ? undefined : await textsOfDocuments(a, b, signal)
+    if (texts) {
+      const changes = changeList(JSON.stringify(texts[0]), JSON.stringify(texts[1]), "The documents have the same text.")
+      return render(events, div("card", div("card-head", h("h2", {}, "Difference of the texts")), div("card-body", changes)))
+    }
+
     detach(showStates(a, b, fold, states, signal), (error) => render(states, failure(error)))
-    const from = await firstDifference(a, b, signal, (compared) => render(events, loading(`${count(compared, "event")} are equal so far…`)))
+    const progress = (/** @type {number} */ equal) => render(events, loading(`${count(equal, "event")} are equal so far…`))
+    const from = await firstDifference(a, b, ignored, signal, progress)
     const [left, right] = [await eventsOf(a, from[0], EVENTS_MAX, signal), await eventsOf(b, from[1], EVENTS_MAX, signal)]
     const hasMore = (left.at(-1)?.next ?? a.end) < a.end || (right.at(-1)?.next ?? b.end) < b.end
-    const rest = hasMore && note("More events follow. Open one of these to go on in its stream.")
+    const pairs = pairsOf(left, right, ignored, hasMore)
+
+    /** @param {import("../api/server.js").Query} changes */
+    const linkWith = (changes) => link(bucket, "compare", { ...Object.fromEntries(query), ignore: query.getAll("ignore"), ...changes })
+    const leftFrom = pairs.findLast(({ one }) => one)?.one?.next ?? from[0]
+    const rightFrom = pairs.findLast(({ other }) => other)?.other?.next ?? from[1]
+    const rest = hasMore && div("line", h("a", { class: "button", href: linkWith({ leftFrom, rightFrom }) }, "Find the next difference"))
+
+    const proposed = proposeIgnored(left, right, ignored, pairs.filter(({ isSame }) => !isSame).length > MANY_DIFFERENCES)
+    const withoutThem = linkWith({ ignore: [...query.getAll("ignore"), ...proposed] })
+    const sameness = query.has("leftFrom") ? "The later events are the same" : "The events are the same"
     const trimmed = new Set(sides.filter(({ info }) => bytesAt(info.start) > 0).map(({ stream }) => stream.name))
     const warnings = [...trimmed].map((name) =>
       div("callout warn", span("", userText(name), " was trimmed. The events that it has lost are not shown.")),
@@ -108,7 +144,8 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
     render(
       events,
       warnings,
-      left.length + right.length === 0 ? div("card", emptyState("The events are the same")) : sideBySide(a, b, left, right),
+      proposed.length > 0 && proposal(proposed, withoutThem),
+      pairs.length === 0 ? div("card", emptyState(sameness)) : sideBySide(a, b, pairs, ignored),
       rest,
     )
   }
@@ -142,18 +179,69 @@ function choices(server, bucket, query, listed) {
 
 /**
  * @param {Stream} stream
+ * @param {string | null} from An offset.
  * @param {string | null} at An offset or a time.
  * @param {AbortSignal} signal
  * @returns {Promise<Side>}
  */
-async function sideOf(stream, at, signal) {
+async function sideOf(stream, from, at, signal) {
   const info = await stream.describe(signal).catch((error) => {
     throw hasStatus(error, 404, 410) ? new Error(`There is no stream ${stream.name}`) : error
   })
-  if (!at) return { stream, info, end: info.tail }
+  const start = from && isOffset(from) && areRelated(from, info.tail) ? later(from, info.start) : info.start
+  if (!at) return { stream, info, start, end: info.tail }
+
   const until = isOffset(at) ? at : parseTime(at, stream.server.now(), info.appendedAt ?? stream.server.now())
   if (until === undefined) throw new Error("A position is an offset, or a time such as 14:32 or 10m")
-  return { stream, info, end: (await stream.read({ last: 1, until }, signal)).end }
+  return { stream, info, start, end: (await stream.read({ last: 1, until }, signal)).end }
+}
+
+/** @param {Side} a @param {Side} b */
+function checkTypes(a, b) {
+  const [left, right] = [a, b].map(({ info }) => info.type.split(";")[0]?.trim().toLowerCase())
+  if (left === right) return
+
+  throw new Error(`Only streams of one type can be compared: ${a.stream.name} has ${left}, and ${b.stream.name} has ${right}`)
+}
+
+/** Nothing unless both streams are documents. @param {Side} a @param {Side} b @param {AbortSignal} signal */
+async function textsOfDocuments(a, b, signal) {
+  const texts = []
+
+  for (const side of [a, b]) {
+    if (!side.stream.isJson) return undefined
+
+    const { entries } = await side.stream.backwards(side.info.tail, PROBED_EVENTS, signal)
+    const candidates = entries.filter(isCandidate)
+    if (candidates.length === 0 && !hasOnlySnapshot(side.info)) return undefined
+
+    const { textOfSide } = await import("../document/compare.js")
+    texts.push(await textOfSide(side, candidates, signal))
+  }
+
+  return texts.includes(undefined) ? undefined : texts
+}
+
+/**
+ * The events that stand side by side.
+ * @param {Entry[]} left @param {Entry[]} right @param {string[][]} ignored @param {boolean} hasMore
+ */
+function pairsOf(left, right, ignored, hasMore) {
+  const keysOf = (/** @type {Entry[]} */ entries) => entries.map((entry) => keyOf(entry, ignored))
+  const [leftKeys, rightKeys] = [keysOf(left), keysOf(right)]
+  const pairs = align(leftKeys, rightKeys).map(([i = -1, j = -1]) => ({ one: left[i], other: right[j], isSame: leftKeys[i] === rightKeys[j] }))
+
+  // The partners of the last events may not have been read.
+  const lastSame = pairs.findLastIndex(({ isSame }) => isSame)
+  return hasMore && lastSame >= 0 ? pairs.slice(0, lastSame + 1) : pairs
+}
+
+/** @param {string[]} pointers @param {string} href */
+function proposal(pointers, href) {
+  const fields = pointers.map((pointer) => h("code", {}, userText(oneLine(pointer, 80))))
+  const text = span("", "These fields look like ids, times or counters of each run:")
+
+  return div("callout line", text, fields, h("a", { class: "button small", href }, "Ignore them"))
 }
 
 /**
@@ -198,19 +286,14 @@ async function stateOf({ stream, info, end }, fold, signal) {
   }
 }
 
-/** @param {Side} a @param {Side} b @param {Entry[]} left @param {Entry[]} right */
-function sideBySide(a, b, left, right) {
+/** @param {Side} a @param {Side} b @param {ReturnType<typeof pairsOf>} pairs @param {string[][]} ignored */
+function sideBySide(a, b, pairs, ignored) {
   /** @param {Side} side @param {Entry | undefined} entry @param {string} tone */
   const cell = ({ stream }, entry, tone) =>
     entry ? h("a", { class: `row ${tone}`, href: streamLink(stream, { at: entry.next }) }, entrySummary(entry)) : span("row")
   let detailed = 0
-  const rows = align(
-    left.map(({ text }) => text),
-    right.map(({ text }) => text),
-  ).flatMap(([i, j]) => {
-    const [one, other] = [left[i ?? -1], right[j ?? -1]]
-    const isSame = one?.text === other?.text
-    const details = one && other && !isSame && eventChanges(one, other, detailed++ < DETAILED_MAX)
+  const rows = pairs.flatMap(({ one, other, isSame }) => {
+    const details = one && other && !isSame && eventChanges(one, other, ignored, detailed++ < DETAILED_MAX)
     return [
       cell(a, one, isSame ? "" : "removed"),
       cell(b, other, isSame ? "" : "added"),
@@ -223,10 +306,13 @@ function sideBySide(a, b, left, right) {
   return div("card", div("card-head", h("h2", {}, "Events from the first difference")), div("sides", names, rows))
 }
 
-/** A row shows only the beginning of an event. @param {Entry} one @param {Entry} other @param {boolean} isShown */
-function eventChanges(one, other, isShown) {
-  const whenEqual = one.kind === "binary" ? `The first ${size(BINARY_BYTES_MAX)} are equal.` : "They differ only in their notation."
-  const changes = () => changeList(comparableEvent(one), comparableEvent(other), whenEqual)
+/**
+ * A row shows only the beginning of an event.
+ * @param {Entry} one @param {Entry} other @param {string[][]} ignored @param {boolean} isShown
+ */
+function eventChanges(one, other, ignored, isShown) {
+  const whenEqual = one.kind === "binary" ? `The first ${size(BINARY_BYTES_MAX)} are equal.` : "They differ only in repeated names."
+  const changes = () => changeList(comparableEvent(one, ignored), comparableEvent(other, ignored), whenEqual)
   if (isShown) return div("across", changes())
 
   /** @param {{ currentTarget: HTMLElement }} event */
@@ -234,8 +320,8 @@ function eventChanges(one, other, isShown) {
   return div("across", h("button", { type: "button", class: "button small", onclick }, "Show the difference"))
 }
 
-/** An event as JSON. @param {Entry} entry */
-function comparableEvent({ kind, text }) {
-  if (kind === "json") return text
+/** An event as JSON. @param {Entry} entry @param {string[][]} ignored */
+function comparableEvent({ kind, text }, ignored) {
+  if (kind === "json") return normalForm(text, ignored)
   return JSON.stringify(kind === "text" ? text : hexDump(fromBase64(text, BINARY_BYTES_MAX)))
 }

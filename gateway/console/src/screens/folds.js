@@ -127,7 +127,7 @@ function previewCard({ server, route, signal }) {
       ", each with an optional value and ",
       h("code", {}, "by /key"),
       "; also ",
-      h("code", {}, "json-patch, ag-ui, state"),
+      h("code", {}, "json-patch, ag-ui, state, yjs"),
       ".",
     ),
   )

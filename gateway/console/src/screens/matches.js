@@ -12,6 +12,7 @@ import { badge, emptyState, note, statusBadge, userText } from "../ui/parts.js"
 import { entrySummary } from "../ui/values.js"
 
 const MATCHES_MIN = 50
+const OF_DOCUMENTS = "The events of a Yjs document do not have its words as text. Open the document to search it and its history."
 
 /**
  * The text of a message is better than the JSON around it.
@@ -84,7 +85,7 @@ export async function showMatches({ server, route: { bucket, query }, signal }, 
     ;[found, next] = [found + page.matches.length, page.next]
   } while (next && found < MATCHES_MIN)
   const summary = `The last matches of ${count(streams.size, "stream")}, newest first.${progress.extent}`
-  render(progress.element, found === 0 ? emptyState("No event matches") : note(summary))
+  render(progress.element, found === 0 ? emptyState("No event matches", filter.contains.length > 0 && note(OF_DOCUMENTS)) : note(summary))
   const addTitles = async () => {
     for (const [name, { title }] of streams) {
       const attributes = await new Stream(server, bucket, name).attributes(signal)

@@ -58,6 +58,7 @@ export function streamScreen(context) {
   const details = { attributes: "{}", snapshots: [], isSourceGone: false, relatives: [] }
   let [lastStatus, relativesAt] = [log.status, ""]
   const forking = new Latest(signal)
+  const offers = new Latest(signal)
   let shownLink = location.hash
 
   /** @param {Filter} wanted */
@@ -109,9 +110,12 @@ export function streamScreen(context) {
   const canFork = () => log.status === "ready" && may("create")
   const fork = () => {
     if (!canFork()) return
-    player.pause()
     const signal = forking.begin()
-    const ask = async () => askToFork(player, await stream.attributes(signal), inspector.query.fold, signal)
+    const ask = async () => {
+      await player.findEntry(signal)
+      player.pause()
+      await askToFork(player, await stream.attributes(signal), inspector.query.fold, signal)
+    }
     detach(ask(), (error) => player.tell(error))
   }
   const reveal = () => [events, run, player.document].forEach((one) => one?.reveal())
@@ -204,12 +208,17 @@ export function streamScreen(context) {
     render(notices, notice, !!error && failure(error), !!error && status !== "ready" && div("chips", filterChips(filter, linkWith)))
     body.hidden = status !== "ready" || documents.isDeciding
     absent.hidden = !body.hidden
-    if (status !== lastStatus && (status === "deleted" || status === "missing")) offerUndo(context, name, undo)
+    if (status !== lastStatus) offers.cancel()
+    if (status !== lastStatus && (status === "deleted" || status === "missing")) offerUndo(context, name, undo, offers.begin())
     if (status !== lastStatus && status === "missing") namesake.replaceChildren(elsewhere(context, stream))
     namesake.hidden = status !== "missing"
     ;[lastStatus, undo.hidden] = [status, !body.hidden]
-    const waiting = note("This page shows it as soon as a stream of this name exists.")
-    if (status === "deleted") render(absent, emptyState("This stream was deleted", waiting))
+    const waiting = note(
+      log.isKeptByForks
+        ? "Its forks keep the events that they share with it. The name stays taken until the last of them is deleted."
+        : "This page shows it as soon as a stream of this name exists.",
+    )
+    if (status === "deleted" || (status === "missing" && log.isKeptByForks)) render(absent, emptyState("This stream was deleted", waiting))
     else if (status === "missing")
       render(absent, emptyState("There is no such stream", server.hasToken && note("Or the token does not permit it."), waiting))
     else render(absent, !error && loading())

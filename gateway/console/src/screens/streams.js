@@ -7,6 +7,7 @@ import { oneLine } from "../lib/format.js"
 import { fields, isContainer, plain } from "../lib/json.js"
 import { detach, poll, sleep } from "../lib/tasks.js"
 import { deletedTable, offerUndo } from "../stream/delete.js"
+import { askToErase, erasureNotice, targetOfTable } from "../stream/erase.js"
 import { PAGE, StreamList, pager } from "../table/list.js"
 import { chooseMeaning, linkToMeaning, otherMeanings } from "../table/search.js"
 import { selectionOf } from "../table/selection.js"
@@ -51,6 +52,7 @@ export function streamsScreen(context) {
   const content = div("stack", isList && loading())
   const matches = div("stack")
   const further = div("")
+  const samples = div("")
   const list = new StreamList(context, selection, content, () => !isSearch && noStreams(context))
   const report = (/** @type {HTMLElement} */ target) => (/** @type {unknown} */ error) => render(target, failure(error))
   const { form, suggest } = searchForm(context, selection, report(content))
@@ -62,6 +64,7 @@ export function streamsScreen(context) {
     const began = performance.now()
     const streams = await list.refresh()
     suggest(streams)
+    render(samples, isUnfiltered && !prefix && offerSamples(context, streams))
     render(otherBuckets, streams.length === 0 && isUnfiltered && (await pointToBuckets(context)))
     await sleep(Math.min(EXTRA_PAUSE.msMax, EXTRA_PAUSE.factor * (performance.now() - began)), signal)
   }
@@ -75,11 +78,12 @@ export function streamsScreen(context) {
   if (!isSearch) poll(LIST_EVERY_MS, signal, refresh, report(content))
   if (isSearch && isList) detach(refresh(), report(content))
   if (isSearch && !isNamed) detach(searchEvents(), report(matches))
-  if (query.has("deleted")) offerUndo(context, query.get("deleted") ?? "", undo)
+  if (query.has("deleted")) offerUndo(context, query.get("deleted") ?? "", undo, signal)
   const head = div("page-head", h("h1", {}, h("a", { href: link(bucket) }, "Streams"), crumbs(selection)), form)
   const instead = alternatives(selection, query.get("typed"))
   const usage = usageLine(context)
-  const element = div("page listing", head, usage.element, tabs, instead, undo, otherBuckets, content, matches, further)
+  const erasure = query.has("erasure") && erasureNotice(context, query.get("erasure") ?? "")
+  const element = div("page listing", head, usage.element, tabs, instead, undo, erasure, otherBuckets, content, matches, further, samples)
   const requests = () => [...(isList ? [list.request] : []), ...(isSearch ? [search] : []), usage.request]
   return { element, title: "Streams", requests, draw }
 }
@@ -140,7 +144,10 @@ function alternatives(selection, typed) {
 }
 
 /** @param {Context} context @param {Selection} selection */
-function controls({ keepsDeleted, may, chooseFiles }, { status, hours, attribute, filter, linkWith }) {
+function controls(context, selection) {
+  const { keepsDeleted, may, chooseFiles } = context
+  const { prefix, status, hours, attribute, filter, linkWith } = selection
+  const erasable = may("erase", prefix) && targetOfTable(selection)
   const statuses = Object.entries({ ...STATUSES, ...(keepsDeleted() && { deleted: "Deleted" }) })
   const links = statuses.map(([name, label]) =>
     h("a", { href: linkWith({ status: name }), "aria-current": name === status }, label),
@@ -156,6 +163,7 @@ function controls({ keepsDeleted, may, chooseFiles }, { status, hours, attribute
     ...filterChips({ where: attribute, contains: [] }, ({ where }) => linkWith({ attribute: where }), "attribute"),
     ...filterChips(filter, linkWith),
     span("grow"),
+    erasable && button([icon("trash"), "Erase these…"], () => askToErase(context, erasable)),
     may("create", "imports/") &&
       button([icon("upload"), "Open a transcript"], chooseFiles, { title: "Or drop a file on the page" }),
   ]
@@ -163,10 +171,30 @@ function controls({ keepsDeleted, may, chooseFiles }, { status, hours, attribute
 
 /** @param {Context} context @param {Selection} selection */
 async function deletedStreams(context, selection) {
-  const { prefix, after } = selection
-  const { streams, next } = await listDeleted(context.server, context.route.bucket, { prefix, after }, context.signal)
-  const table = streams.length > 0 ? deletedTable(context, streams) : emptyState("No deleted streams are kept")
-  return [table, pager(selection, next)]
+  const { prefix, after, hours, attribute, filter } = selection
+  if (hours || attribute.length + filter.where.length > 0) return emptyState("Deleted streams can be searched only by their names")
+
+  const words = filter.contains.map((text) => text.toLowerCase())
+  const matches = (/** @type {{ name: string }} */ { name }) => words.every((word) => name.toLowerCase().includes(word))
+  const streams = []
+  let next = after
+
+  // The server cannot search this list.
+  do {
+    const page = await listDeleted(context.server, context.route.bucket, { prefix, after: next }, context.signal)
+    streams.push(...page.streams.filter(matches))
+    next = page.next
+  } while (next && streams.length === 0)
+
+  const nothing = words.length > 0 ? "No deleted stream has such a name" : "No deleted streams are kept"
+  return [streams.length > 0 ? deletedTable(context, streams) : emptyState(nothing), pager(selection, next)]
+}
+
+/** A reload can have interrupted the samples. @param {Context} context @param {import("../api/bucket.js").Listed[]} streams */
+function offerSamples({ may, startDemo }, streams) {
+  const hasOnlySamples = streams.length > 0 && streams.every(({ name }) => name.startsWith("demo/"))
+
+  return hasOnlySamples && may("create", "demo/") && button([icon("play"), "Add missing samples, and play the live one"], startDemo)
 }
 
 /**
@@ -186,7 +214,7 @@ async function pointToBuckets({ server, route, signal }) {
 /** @param {Context} context */
 function noStreams(context) {
   const { bucket, query } = context.route
-  if ([...query.keys()].every((name) => name === "deleted")) return welcome(context)
+  if ([...query.keys()].every((name) => name === "deleted" || name === "erasure")) return welcome(context)
   return emptyState("No stream matches", h("a", { href: link(bucket) }, "Show all streams"))
 }
 
@@ -208,7 +236,7 @@ function welcome({ server, route, may, startDemo }) {
       note("Every stream appears here as it is written. Step through its events, see the state after each, and fork at any of them."),
       canWrite && button([icon("play"), "Write sample streams"], startDemo, { class: "button primary large", onclick }),
       canWrite &&
-        note("Generated data: agent runs, and an order with a bug to find. Or drop a transcript on this page, or write a stream:"),
+        note("Generated data: the chats of two users, agent runs, a document, a workflow, and an order with a bug to find. Or drop a transcript on this page, or write a stream:"),
       may("create", "hello") && codeBlock(command),
     ),
   )

@@ -2,7 +2,7 @@
 
 import { hasStatus } from "../api/server.js"
 import { lasted, number, oneLine, size, toSecond } from "../lib/format.js"
-import { pollWithExpiry } from "../lib/tasks.js"
+import { pollFigures } from "../lib/tasks.js"
 import { div, h, render, span } from "../ui/dom.js"
 import { link, streamLink } from "../ui/links.js"
 import { badge, emptyState, failure, largeFigure, loading, note, table, userText } from "../ui/parts.js"
@@ -49,8 +49,7 @@ export function topScreen({ server, route, signal }) {
 
   const refresh = async () => render(content, view(await server.json(request, signal)))
   const report = (/** @type {unknown} */ error) => render(content, hasStatus(error, 403) ? forbidden() : failure(error))
-  const expire = () => render(content, loading("Waiting for the server…"))
-  pollWithExpiry(REFRESH_MS, signal, refresh, report, expire)
+  pollFigures(REFRESH_MS, signal, refresh, report)
 
   const scopes = h(
     "nav",

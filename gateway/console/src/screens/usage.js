@@ -2,7 +2,7 @@
 
 import { hasStatus, ignoreRefusal } from "../api/server.js"
 import { count, number, size, toSecond } from "../lib/format.js"
-import { pollWithExpiry } from "../lib/tasks.js"
+import { pollFigures } from "../lib/tasks.js"
 import { h, render, span } from "../ui/dom.js"
 import { badge, messageOf } from "../ui/parts.js"
 
@@ -39,8 +39,7 @@ export function usageLine({ server, route, signal }) {
   }
 
   const report = (/** @type {unknown} */ error) => render(element, `The usage is unknown. ${messageOf(error)}`)
-  const expire = () => render(element, "Usage: …")
-  pollWithExpiry(REFRESH_MS, AbortSignal.any([signal, forbidden.signal]), refresh, report, expire)
+  pollFigures(REFRESH_MS, AbortSignal.any([signal, forbidden.signal]), refresh, report)
   return { element, request }
 }
 

@@ -4,30 +4,54 @@ import { listDeleted } from "../api/bucket.js"
 import { hasStatus } from "../api/server.js"
 import { Stream } from "../api/stream.js"
 import { dateTime, duration, size } from "../lib/format.js"
-import { detach } from "../lib/tasks.js"
+import { detach, poll } from "../lib/tasks.js"
 import { div, h, onSubmit, render, span } from "../ui/dom.js"
 import { go, link, streamLink } from "../ui/links.js"
-import { button, codeBlock, failure, field, input, note, openDialog, submitButton, table, userText } from "../ui/parts.js"
+import { button, codeBlock, failure, field, input, loading, note, openDialog, submitButton, table, userText } from "../ui/parts.js"
+import { askToErase, targetOfStream } from "./erase.js"
 
 /** @typedef {import("../ui/links.js").Context} Context */
 
+const OFFER_EVERY_MS = 3000
+
 /** @param {Context} context @param {Stream} stream @param {number | undefined} createdAt Of the stream that the user sees. */
-export function askToDelete({ signal: screen, keepsDeleted }, stream, createdAt) {
+export function askToDelete(context, stream, createdAt) {
   const { server, bucket, name, path } = stream
-  const { show, signal } = openDialog("Delete the stream", screen)
-  const [status, submit, seconds] = [div(""), submitButton("Delete", { class: "button danger", disabled: true }), keepsDeleted()]
+  const { show, close, signal } = openDialog("Delete the stream", context.signal)
+  const [status, submit, seconds] = [div(""), submitButton("Delete", { class: "button danger", disabled: true }), context.keepsDeleted()]
   const typed = input({ oninput: () => (submit.disabled = typed.value !== name) })
+
   const remove = async () => {
     if ((await stream.describe(signal)).createdAt !== createdAt) throw new Error("Another stream has this name now. Nothing was deleted")
+
+    render(status, loading("Deleting…"))
     await server.send({ path, method: "DELETE" }, signal)
     go(link(bucket, "", { deleted: seconds && name }))
   }
-  const onsubmit = onSubmit(() => detach(remove(), (error) => render(status, failure(error))))
+  const onsubmit = onSubmit(() => {
+    submit.disabled = true
+    render(status, loading("Waiting for the server. Close this dialog to keep the stream."))
+    detach(remove(), (error) => {
+      submit.disabled = false
+      render(status, failure(error))
+    })
+  })
+
+  const eraseInstead = () => {
+    close()
+    askToErase(context, targetOfStream(name))
+  }
+  const actions = div("line end", context.may("erase", name) && button("Erase instead…", eraseInstead), submit)
+
   const after = seconds
     ? `This bucket keeps it for ${duration(seconds * 1000)}, so you can undo that.`
     : "This bucket keeps no deleted streams, so that cannot be undone."
-  const warning = note("This deletes ", h("strong", {}, userText(name)), ` with its snapshots. ${after}`)
-  show(h("form", { class: "stack", onsubmit }, warning, field("Type the name to confirm", typed), status, div("line end", submit)))
+  const warnings = [
+    note("This deletes ", h("strong", {}, userText(name)), ` with its snapshots. ${after}`),
+    note("A fork keeps the events that it shares with this stream, and the name stays taken until the last fork is deleted."),
+    note("Deleted data can stay on disks and in the object store, by default for up to 30 days. An erasure removes it there, too."),
+  ]
+  show(h("form", { class: "stack", onsubmit }, warnings, field("Type the name to confirm", typed), status, actions))
 }
 
 /** @param {Context} context @param {{ name: string, id: string }} deleted @param {string} label */
@@ -45,12 +69,12 @@ function undeleteButton({ server, route: { bucket }, signal }, { name, id }, lab
 }
 
 /**
- * Fills an element if the bucket keeps a deleted stream of this name.
- * @param {Context} context @param {string} name @param {Element} target
+ * Fills an element while the bucket keeps a deleted stream of this name.
+ * @param {Context} context @param {string} name @param {Element} target @param {AbortSignal} signal
  */
-export function offerUndo(context, name, target) {
+export function offerUndo(context, name, target, signal) {
   const ask = async () => {
-    const { streams } = await listDeleted(context.server, context.route.bucket, { prefix: name, limit: 100 }, context.signal)
+    const { streams } = await listDeleted(context.server, context.route.bucket, { prefix: name, limit: 100 }, signal)
     const latest = streams
       .filter((stream) => stream.name === name)
       .toSorted((a, b) => a.deleted_at.localeCompare(b.deleted_at))
@@ -60,7 +84,7 @@ export function offerUndo(context, name, target) {
     render(target, latest && div("callout", text, undeleteButton(context, latest, "Undo")))
   }
   // Without the permission to list, there is no offer.
-  detach(ask(), () => undefined)
+  poll(OFFER_EVERY_MS, signal, ask, () => render(target))
 }
 
 /** @param {Context} context @param {Awaited<ReturnType<typeof listDeleted>>["streams"]} streams */
@@ -71,7 +95,11 @@ export function deletedTable(context, streams) {
     size(one.bytes),
     time(one.deleted_at),
     time(one.kept_until),
-    undeleteButton(context, one, "Undelete"),
+    span(
+      "line",
+      undeleteButton(context, one, "Undelete"),
+      context.may("erase", one.name) && button("Erase…", () => askToErase(context, targetOfStream(one.name)), { class: "button small" }),
+    ),
   ])
   return table("Deleted streams", ["Stream", "Size", "Deleted", "Kept until", "Action"], rows)
 }

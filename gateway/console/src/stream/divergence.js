@@ -3,14 +3,15 @@
 import { hasStatus } from "../api/server.js"
 import { streamAt } from "../api/stream.js"
 import { areRelated, earlier, later } from "../lib/offsets.js"
+import { keyOf } from "./fields.js"
 
 /**
  * @typedef {import("../api/stream.js").Entry} Entry
  * @typedef {import("../api/stream.js").Info} Info
- * @typedef {{ stream: import("../api/stream.js").Stream, info: Info, end: string }} Side
+ * @typedef {{ stream: import("../api/stream.js").Stream, info: Info, start: string, end: string }} Side
  */
 
-const PAGE = 1000
+const PAGE = 5000
 
 /**
  * A stream that is younger than a fork only has the name of its source.
@@ -56,21 +57,23 @@ function sharedUntil(a, b) {
  * The offsets of the first difference on both sides. Events count as equal by their content, whatever their times.
  * @param {Side} a
  * @param {Side} b
+ * @param {string[][]} ignored
  * @param {AbortSignal} signal
  * @param {(compared: number) => void} progress
  * @returns {Promise<[string, string]>}
  */
-export async function firstDifference(a, b, signal, progress) {
+export async function firstDifference(a, b, ignored, signal, progress) {
   const shared = sharedUntil(a, b)
   /** @param {Side} side */
-  const startOf = ({ info }) => later(shared ?? "", info.start)
+  const startOf = ({ start }) => later(shared ?? "", start)
   let [left, right, compared] = [earlier(startOf(a), a.end), earlier(startOf(b), b.end), 0]
   while (left < a.end && right < b.end) {
-    const [these, those] = [await eventsOf(a, left, PAGE, signal), await eventsOf(b, right, PAGE, signal)]
+    const [these, those] = await Promise.all([eventsOf(a, left, PAGE, signal), eventsOf(b, right, PAGE, signal)])
     if (these.length === 0 || those.length === 0) break
     for (const [index, entry] of these.slice(0, those.length).entries()) {
       const other = those[index]
-      if (entry.text !== other?.text || entry.kind !== other.kind) return [left, right]
+      const isIdentical = entry.text === other?.text && entry.kind === other.kind
+      if (!other || (!isIdentical && keyOf(entry, ignored) !== keyOf(other, ignored))) return [left, right]
       ;[left, right] = [entry.next, other.next]
       compared += 1
     }

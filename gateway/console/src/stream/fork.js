@@ -1,6 +1,6 @@
 // The dialog "Fork here": a fork at the playhead, optionally with another message or event in place of the current one.
 
-import { ApiError } from "../api/server.js"
+import { ApiError, hasStatus, ignoreRefusal } from "../api/server.js"
 import { Stream, inHeader, producerOf } from "../api/stream.js"
 import { clock, count, size } from "../lib/format.js"
 import { fields, indent, objectOf, stringOf, stringify } from "../lib/json.js"
@@ -87,6 +87,7 @@ export async function askToFork(player, attributes, fold, screen) {
   const use = frameworkOf(reader.agent, stream.name, stringOf(all.get("framework")))
   const { framework } = use
   const edit = await editOf(player, info.type, use, screen)
+  const name = await freeName(stream, proposedName(framework, stream.name), screen)
   const { show, signal } = openDialog("Fork here", screen)
   const [{ agent }, start] = [reader, edit?.offset ?? entry?.offset]
   const before = start && agent?.format === "langgraph" ? checkpointBefore(agent, start) : start
@@ -117,7 +118,7 @@ export async function askToFork(player, attributes, fold, screen) {
       const copy = value("copy") ? { from: place === "after" ? position : (edit?.end ?? position), until: info.tail } : undefined
       const inherited = [...all].filter(([key]) => !isInternal(key) && !OF_THE_RUN.test(key))
       const tail = await createFork(stream, fork, info.type, { offset, body, copy, attributes: objectOf(inherited) }, signal)
-      show(created(stream, fork, tail, fold, framework))
+      show(await warningOfFold(stream, fork, signal), created(stream, fork, tail, fold, framework))
     }
     submit.disabled = true
     render(status, loading("Creating the fork…"))
@@ -136,7 +137,7 @@ export async function askToFork(player, attributes, fold, screen) {
       "form",
       { class: "stack", onsubmit },
       note("The fork shares the earlier events and continues on its own. This stream does not change.", hint),
-      field("Name", input({ name: "name", value: proposedName(framework, stream.name), required: true })),
+      field("Name", input({ name: "name", value: name, required: true })),
       entry && h("div", { class: "line", role: "radiogroup", "aria-label": `The ${noun} at the playhead` }, places),
       others > 0 && note(`Its event also has ${count(others, "other message")}. An event is kept or left out as a whole.`),
       editing,
@@ -151,6 +152,36 @@ export async function askToFork(player, attributes, fold, screen) {
       div("line end", submit),
     ),
   )
+}
+
+/** The proposed name, or that name with the first number that no stream has. @param {Stream} source @param {string} proposed @param {AbortSignal} signal */
+async function freeName({ server, bucket }, proposed, signal) {
+  for (let copy = 1; ; copy++) {
+    const name = copy === 1 ? proposed : `${proposed}-${copy}`
+
+    try {
+      await server.send({ path: new Stream(server, bucket, name).path, method: "HEAD" }, signal)
+    } catch (error) {
+      // Forks keep the name of a deleted stream. After another refusal, the creation names the cause.
+      if (!hasStatus(error, 410)) return ignoreRefusal(error) ?? name
+    }
+  }
+}
+
+/** A fold applies by the prefix of a name. @param {Stream} source @param {Stream} fork @param {AbortSignal} signal */
+async function warningOfFold(source, fork, signal) {
+  /** Undefined if the server cannot tell yet. @param {Stream} stream */
+  const foldOf = (stream) =>
+    stream.foldProgress(signal).then(
+      ({ fold }) => fold,
+      (error) => (hasStatus(error, 404) ? "" : undefined),
+    )
+
+  const [before, after] = [await foldOf(source), await foldOf(fork)]
+  if (!before || after === undefined || after === before) return undefined
+
+  const result = after ? `the fold ${after} computes its state` : "it has no state"
+  return div("callout warn", `The name of the fork is outside the prefix of the fold ${before}, so ${result}.`)
 }
 
 /** A batch of one message, so that an array stays one message. @param {string} text */

@@ -20,6 +20,8 @@ const CATCH_UP_BYTES_MAX = 8 << 20
 
 /** Emits `change`; `replaced` when the name belongs to another stream now; and `trimmed`. */
 export class Log extends EventTarget {
+  /** Whether the stream is absent, but its name is not free. */
+  isKeptByForks = false
   /** @type {"loading" | "ready" | "missing" | "deleted"} */
   status = "loading"
   /** @type {Info | undefined} */
@@ -210,6 +212,7 @@ export class Log extends EventTarget {
     const asked = this.info
     const info = await this.#stream.describe(signal).catch((error) => {
       if (!hasStatus(error, 404, 410)) throw error
+      this.isKeptByForks = hasStatus(error, 410)
     })
     const known = this.info
     if (!info) {

@@ -208,6 +208,18 @@ export class Player extends EventTarget {
     this.follow()
   }
 
+  /** Waits while a filter still looks for its last match. Until then, the position is only the start. @param {AbortSignal} signal */
+  async findEntry(signal) {
+    const { log } = this
+
+    while (this.at === undefined && !this.entry && isFiltering(this.filter)) {
+      if (log.error || (log.window && !log.hasEarlier)) throw new Error("No event matches the filter, so there is no place for a fork")
+
+      await log.earlier()
+      await sleep(20, signal)
+    }
+  }
+
   /** Stops following and playing at the current event. */
   pause() {
     const { position, entry } = this

@@ -8,6 +8,8 @@ import { filterOf, link } from "../ui/links.js"
  * @typedef {(changes: import("../api/server.js").Query) => string} LinkWith
  */
 
+const HAS_FAILED = "/status==[failed,error]"
+
 /** @param {import("../ui/links.js").Context} context */
 export function selectionOf({ server, route: { bucket, query } }) {
   const prefix = query.get("prefix") ?? ""
@@ -24,7 +26,7 @@ export function selectionOf({ server, route: { bucket, query } }) {
   const since = query.get("at") ?? Math.max(0, Math.round(server.now() - Number(hours) * 3_600_000))
   const at = Number(hours) > 0 ? since : undefined
   /** All conditions on attributes. */
-  const having = status ? [...attribute, condition(["status"], status)] : attribute
+  const having = status ? [...attribute, status === "failed" ? HAS_FAILED : condition(["status"], status)] : attribute
   /** @type {LinkWith} */
   const linkWith = (changes) =>
     link(bucket, "", { prefix, status, hours, attribute, ...filter, sort, plain, ...changes })

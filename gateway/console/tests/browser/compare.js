@@ -4,6 +4,7 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 
 import { overflow, violations } from "../lib/browser.js"
+import { writeSamples } from "../lib/samples.js"
 import { eventually } from "../lib/server.js"
 
 const BOTH = "/compare?left=default/a&right=default/b"
@@ -19,6 +20,47 @@ function rules(count, separator, day, limit) {
 const hasMarks = (within, expected) => eventually(async () => assert.deepEqual(await within.locator("mark").allInnerTexts(), expected))
 
 export function compareTests(stage) {
+  test("compare: one click ignores ids and times, and each real difference is found after an inserted event", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    const runOf = (name) => Array.from({ length: 12_000 }, (_, n) => ({ type: "credit", id: `${name}${n}`, at: { ms: `${n}${name}` }, cents: n % 97 }))
+    const right = runOf("b")
+    right[11_000].cents = "nothing"
+    right.splice(7000, 0, { type: "retry" })
+    await dev.create("a", runOf("a"))
+    await dev.create("b", right)
+
+    await tab.go(BOTH)
+    await tab.sees(/counters of each run:\s+\/at\/ms\s+\/id\s/)
+    await tab.link("Ignore them").click()
+    await tab.sees("retry", page.locator(".row.added"))
+    assert.equal(await page.locator("a:is(.added, .removed)").count(), 1)
+
+    await tab.link("Find the next difference").click()
+    await tab.sees(/^\/cents\s+39\s+"nothing"$/, page.locator(".across"))
+    await tab.link("Find the next difference").click()
+    await tab.sees("The later events are the same")
+  })
+
+  test("compare: documents are texts, another name drops the offset, and bad input is named", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    await writeSamples(dev)
+    await dev.send("PUT", "log", "text", { "Content-Type": "text/plain" })
+    const document = "default/demo/documents/returns"
+    const fourth = (await dev.records("demo/documents/returns"))[3]
+
+    await tab.go(`/compare?left=${document}&leftAt=${fourth.next}&right=${document}`)
+    await tab.sees(/Difference of the texts[^]*within 30 days[^]*within 14 days/)
+
+    await page.getByLabel("Left stream").fill("log")
+    assert.equal(await page.getByLabel("Up to").first().inputValue(), "")
+    await tab.button("Compare").click()
+    await tab.sees("log has text/plain, and demo/documents/returns has application/json")
+
+    await page.getByLabel("Ignore fields").fill("id")
+    await tab.button("Compare").click()
+    await tab.sees("“id” is not a JSON pointer")
+  })
+
   test("compare: two clicks choose the streams, and both changed lines of a prompt appear", async (t) => {
     const { dev, tab, page } = await stage(t).start({}, { viewport: { width: 390, height: 800 } })
     await dev.create("a", [{ role: "system", content: rules(60, "\n", "Monday", "thirty") }])

@@ -95,7 +95,7 @@ export function topTests(stage) {
     await page.waitForURL(/#\/shop$/)
   })
 
-  test("top: the figures go while the server is silent or the tab is in the background, and return", async (t) => {
+  test("top: the figures are marked as old while the server is silent or the tab is in the background", async (t) => {
     const { tab, page } = await stage(t).start()
     const setHidden = (value) => {
       Object.defineProperty(document, "hidden", { value, configurable: true })
@@ -104,7 +104,7 @@ export function topTests(stage) {
     const expires = () =>
       eventually(async () => {
         await page.clock.fastForward(5000)
-        assert.match(await page.locator("main").innerText(), /This bucket\s+Waiting for the server…$/)
+        assert.equal(await page.locator("main.old").count(), 1)
       })
 
     await page.clock.install()
@@ -115,12 +115,12 @@ export function topTests(stage) {
     await page.route(/v1\/top/, (route) => silence.promise.then(() => route.fallback()))
     await expires()
     silence.resolve()
-    await region(page, "Total").waitFor()
+    await page.locator("main:not(.old)").waitFor()
 
     await page.evaluate(setHidden, true)
     await expires()
     await page.evaluate(setHidden, false)
-    await region(page, "Total").waitFor()
+    await page.locator("main:not(.old)").waitFor()
   })
 
   test("top: a slow request names its long phases, the longest first, also without a stream or a status", async (t) => {

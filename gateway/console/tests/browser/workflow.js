@@ -7,6 +7,49 @@ import { ORDER, RUN, eventsOf, writeSamples } from "../lib/samples.js"
 import { eventually, numbered } from "../lib/server.js"
 
 export function workflowTests(stage) {
+  test("a second fork gets a free name, and a fork outside the prefix of its fold says so", async (t) => {
+    const { dev, tab } = await stage(t).start()
+    await writeSamples(dev)
+    await dev.create(`${ORDER}-fork`)
+
+    await tab.open(ORDER)
+    await tab.button("Fork here").click()
+    assert.equal(await tab.dialog.getByLabel("Name").inputValue(), `${ORDER}-fork-2`)
+
+    await tab.dialog.getByLabel("Name").fill("mine")
+    await tab.button("Create fork").click()
+    await tab.sees("outside the prefix of the fold demo-orders, so it has no state", tab.dialog)
+  })
+
+  test("a fork during a search waits for the match", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    await dev.create("long", numbered(0, 100))
+    const searched = Promise.withResolvers()
+    await page.route(/where=/, (route) => searched.promise.then(() => route.fallback()))
+
+    await tab.open("long", { where: "/n=7" })
+    await tab.button("Fork here").click()
+    searched.resolve()
+    await tab.button("Create fork").click()
+
+    await tab.sees("Created", tab.dialog)
+    assert.equal((await dev.records("long-fork")).length, 8)
+  })
+
+  test("a new bucket appears by itself, an arrow key does not choose it, and Failed has the status error", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    for (const status of ["error", "done"]) await dev.create(`run-${status}`, [], { "Stream-Attributes": JSON.stringify({ status }) })
+
+    await tab.go("?status=failed")
+    await tab.link("run-error").waitFor()
+    assert.equal(await tab.link("run-done").count(), 0)
+
+    await dev.send("PUT", "../shop")
+    await page.getByRole("option", { name: "shop" }).waitFor({ state: "attached" })
+    await page.getByLabel("Bucket", { exact: true }).press("ArrowDown")
+    assert.match(page.url(), /#\/default/)
+  })
+
   test("a user finds the event that broke the demo order, forks with a correction, and compares", async (t) => {
     const { dev, tab, page } = await stage(t).start()
     await tab.enter()

@@ -61,10 +61,10 @@ function addRetry(run, { subscription, link }, now) {
   const { attempts: failedCount = 0, retry_at: retryAt, reason, holder } = link
   const attempts = attemptsOn(run, subscription.id, link.acked_offset)
 
-  // An attempt that holds the lease, or began after the pause or after the report, is not the one that has failed.
+  // An attempt that holds the lease, has a higher number, or began after the pause or the report, is not the one that has failed.
   const { reportedAt } = run.memory(latestReports)
-  const reported = attempts.filter(({ first, isOpen, startedAt = 0 }) => {
-    if (holder && isOpen) return false
+  const reported = attempts.filter(({ first, isOpen, attempt = 0, startedAt = 0 }) => {
+    if ((holder && isOpen) || attempt > failedCount) return false
     return first <= reportedAt && startedAt <= (retryAt || Infinity)
   })
 
@@ -99,7 +99,7 @@ function addLetter(run, { subscription, letter }) {
 }
 
 /** @param {Item} attempt */
-const lacksEnd = (attempt) => attempt.outcome !== "done" && !attempt.hasRecordedFailure
+const lacksEnd = (attempt) => attempt.outcome !== "done" && attempt.outcome !== "cancelled" && !attempt.hasRecordedFailure
 
 /** Whether an attempt shows this reason already. The server keeps only its beginning. @param {Item} [attempt] @param {string} [reason] */
 function hasError(attempt, reason = "") {

@@ -10,6 +10,7 @@
 
 import { hasRandomId } from "../../lib/format.js"
 import { firstMembers, isJson, parse, plain, stringify } from "../../lib/json.js"
+import { bytesAt } from "../../lib/offsets.js"
 import { endChunks } from "../deltas.js"
 
 /**
@@ -32,6 +33,10 @@ export const workflowMemory = () => ({
   unfinished: new Map(),
   /** The time of the last event. @type {number | undefined} */
   lastEventAt: undefined,
+  /** Since when each turn of a chat waits, by its id. @type {Map<unknown, number>} */
+  waitingTurns: new Map(),
+  /** The cause of the latest attempt, which the end of a turn belongs to. @type {number | undefined} */
+  cause: undefined,
 })
 
 /** @param {Json} event */
@@ -62,18 +67,24 @@ export function workflow(run, event) {
 /** Adds the wait that an event ends, before the event itself is added. @param {Run} run @param {Json} event @param {string} type */
 export function addWait(run, event, type) {
   const state = run.memory(workflowMemory)
-  const since = state.lastEventAt
   const now = run.place.time
+  // Other turns can come between a draft and the approval that names it.
+  const awaited = Object.values(event ?? {}).find((value) => state.waitingTurns.has(value))
+  const since = state.waitingTurns.get(awaited) ?? state.lastEventAt
+
   state.lastEventAt = now
+  state.waitingTurns.delete(awaited)
+  if (event?.status === "waiting" && event.turn && now !== undefined) state.waitingTurns.set(event.turn, now)
 
   if (since === undefined || now === undefined || now - since < WAIT_MS_MIN) return
   // An attempt has a bar of its own, and a chat does not wait for its next question.
-  if (state.unfinished.size > 0 || event?.role === "user") return
+  if (awaited === undefined && (state.unfinished.size > 0 || event?.role === "user")) return
 
   run.parent = undefined
   const wait = run.add("span", "wait", `until ${isRecord(event) ? event.stepName : type || "the next event"}`)
   wait.role = "wait"
   wait.startedAt = since
+  if (isRecord(event)) wait.cause = causeOf(event.event)
 }
 
 /** An event of the application, such as an approval or the end of a sleep. @param {Run} run @param {string} type @param {string} json */
@@ -119,6 +130,8 @@ function startAttempt(run, { stepName, event: key }) {
   attempt.role = "step"
   attempt.attempt = ofStep.length + 1
   attempt.isOpen = true
+  attempt.cause = causeOf(key)
+  run.memory(workflowMemory).cause = attempt.cause
 
   attempts.set(key, ofEvent)
   ofEvent.push(attempt)
@@ -169,7 +182,7 @@ function finishAttempt(run, record) {
 
 /** The end of a run, or of one turn of a chat. @param {Run} run @param {string} status */
 function addEnd(run, status) {
-  const { unfinished } = run.memory(workflowMemory)
+  const { unfinished, cause } = run.memory(workflowMemory)
 
   for (const attempt of unfinished.values()) {
     if (status === "stopped" && !attempt.isFailed) Object.assign(attempt, { outcome: "cancelled", isCancelled: true, isOpen: false })
@@ -179,7 +192,9 @@ function addEnd(run, status) {
   unfinished.clear()
   run.attempt = undefined
 
-  run.add(status === "failed" ? "error" : "note", "finished", `status: ${status}`)
+  run.add(status === "failed" ? "error" : "note", "finished", `status: ${status}`).cause = cause
+  // A turn that was stopped in the queue ends without an attempt.
+  run.memory(workflowMemory).cause = undefined
 }
 
 /** Keeps an error that is known already, unless there is a newer one. @param {Item} attempt @param {string} [error] */
@@ -190,3 +205,26 @@ export function fail(attempt, error) {
 
 /** @param {string} key Of an event, such as `runs@467`. */
 const subscriptionOf = (key) => key.slice(0, key.lastIndexOf("@"))
+
+/** @param {string} key Of an event. */
+const causeOf = (key) => Number(key.slice(key.lastIndexOf("@") + 1))
+
+/**
+ * The items with each attempt under its own question. A stream has it after all questions that came before it began.
+ * @param {Item[]} items
+ */
+export function byQuestion(items) {
+  /** The bytes before each question. @type {number[]} */
+  const questions = []
+  /** @type {Map<Item | undefined, number>} */
+  const turns = new Map()
+
+  for (const item of items) {
+    if (item.kind === "message" && item.title === "user") questions.push(bytesAt(item.offset))
+
+    const { parent, cause = Infinity } = item
+    turns.set(item, turns.get(parent) ?? questions.findLastIndex((at) => at <= cause))
+  }
+
+  return items.toSorted((a, b) => (turns.get(a) ?? 0) - (turns.get(b) ?? 0))
+}
