@@ -2,6 +2,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 
+import { convertToModelMessages } from "ai"
 import type { UIMessage } from "ai"
 import { ursula } from "ursula-client"
 import { UrsulaChats } from "ursula-client/ai-sdk"
@@ -189,4 +190,35 @@ test("ai-sdk: a deleted chat that has a fork leaves open pages, and refuses ques
   await tab.sendMessage({ text: "next" })
   assert.match(String(tab.error), /was deleted/)
   await shows([open({ id: `${id}-fork` })], lines(history(2)))
+})
+
+test("ai-sdk: an approval that goes with a question ends its call, so that models accept the chat", async () => {
+  const [chats, id] = [new UrsulaChats(ursula(server.url)), freshName()]
+  const call = { type: "tool-pay", toolCallId: "c", input: {}, state: "approval-requested", approval: { id: "p" } } as const
+  await chats.import(id, [...history(1), { id: "a", role: "assistant", parts: [call] }])
+
+  const approved = { ...call, state: "approval-responded", approval: { id: "p", approved: true } }
+  const message = { id: "q", role: "user", parts: [{ type: "text", text: "Never mind" }] }
+  await ask(chats, { id, trigger: "submit-message", message, results: [{ id: "a", parts: [approved] }] })
+
+  const roles = (await convertToModelMessages(await chats.messages(id))).map(({ role }) => role)
+  assert.deepEqual(roles, ["user", "assistant", "tool", "user", "assistant"])
+  assert.partialDeepStrictEqual((await chats.messages(id))[1]?.parts, [{ state: "output-error" }])
+})
+
+test("ai-sdk: the title follows an edit of the first question, and odd calls are answered", async () => {
+  const [client, id] = [ursula(server.url), freshName()]
+  const chats = new UrsulaChats(client)
+  const send = (text: string, more = {}) =>
+    ask(chats, { id, trigger: "submit-message", message: { id: "q", role: "user", parts: [{ type: "text", text }] }, ...more })
+  const labels = async () => (await attributes(client.stream(`chats/${id}`))).attributes
+
+  await send("A secret")
+  const long = "harmless ".repeat(200)
+  await send(long, { messageId: "q", seen: (await labels())["run"] })
+  assert.match(String((await labels())["title"]), /^harmless/)
+
+  assert.deepEqual((await chats.search(long)).map(({ chat }) => chat), [id])
+  assert.deepEqual(await chats.search("\ud83d"), [])
+  await assert.rejects(chats.fork(freshName()), { code: "stream_not_found" })
 })

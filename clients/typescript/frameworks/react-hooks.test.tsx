@@ -125,6 +125,36 @@ suite("react: hooks", { skip: CHROMIUM ? false : "there is no Chromium on PATH" 
     await has("results.map((one) => [one.error, (one.events ?? one.streams ?? one.messages).length])", [[undefined, 2], [undefined, 1], [undefined, 1]])
   })
 
+  test("a chat shows its stored messages and the error after a refused regeneration", async () => {
+    const roles = ["user", "assistant", "user", "assistant"] as const
+    await new UrsulaChats(client).import("refused", roles.map((role, n) => ({ id: `m${n}`, role, parts: [] })))
+    await page.evaluate(`window.transport = new UrsulaChatTransport(client, { fetch: async () => new Response("Away", { status: 500 }) })`)
+    await show(`useUrsulaChat({ id: "refused", transport })`)
+    await has("results[0].messages.length", 4)
+
+    await page.evaluate(`results[0].regenerate({ messageId: "m1" })`)
+    await has("[results[0].messages.length, results[0].error?.message]", [4, "Away"])
+
+    await page.evaluate("results[0].clearError()")
+    await has("results[0].error", undefined)
+  })
+
+  test("a chat that is opened passes on the call that waits, and sends quick questions one after the other", async () => {
+    const call = { type: "tool-where", toolCallId: "c", input: {}, state: "input-available" } as const
+    await new UrsulaChats(client).import("waiting", [{ id: "q", role: "user", parts: [] }, { id: "a", role: "assistant", parts: [call] }])
+    await page.evaluate(`window.calls = []
+      window.posts = []
+      window.transport = new UrsulaChatTransport(client, { fetch: () => new Promise((respond) => posts.push(respond)), onError() {} })`)
+
+    await show(`useUrsulaChat({ id: "waiting", transport, onToolCall: ({ toolCall }) => void calls.push(toolCall.toolName) })`)
+    await has("calls", ["where"])
+
+    await page.evaluate(`["one", "two"].forEach((text) => results[0].sendMessage({ text }))`)
+    await has("[results[0].messages.length, posts.length]", [4, 1])
+    await page.evaluate(`posts[0](new Response("Away", { status: 500 }))`)
+    await has("posts.length", 2)
+  })
+
   test("a client that is created in each render is refused", async () => {
     await show(`useStreams(ursula("${server.url}"))`)
     await page.until(`document.body.innerText.includes("outside of the component")`)

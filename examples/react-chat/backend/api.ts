@@ -3,6 +3,7 @@ import { Hono } from "hono"
 import { bodyLimit } from "hono/body-limit"
 import { deleteCookie, getSignedCookie, setSignedCookie } from "hono/cookie"
 import { csrf } from "hono/csrf"
+import { HTTPException } from "hono/http-exception"
 import { UrsulaChats } from "ursula-client/ai-sdk"
 
 import { client, prefixOf, secret, tokenFor } from "./access.ts"
@@ -19,6 +20,13 @@ export const chats = new UrsulaChats(client, { last: 20 })
 export const api = new Hono<{ Variables: { user: string; prefix: string } }>()
 
 api.use(csrf(), bodyLimit({ maxSize: BODY_BYTES_MAX, onError: (c) => c.text("This is too large. Send at most 10 MB.", 413) }))
+
+api.onError((error, c) => {
+  if (error instanceof HTTPException) return error.getResponse()
+
+  console.error(error.message)
+  return c.text("This has not worked, because the chats cannot be reached. Try it again.", 503)
+})
 
 api.post("/session", async (c) => {
   const { name, password } = await c.req.json<Record<string, unknown>>()

@@ -1,5 +1,5 @@
 import type { UIMessage } from "ai"
-import { memo, useCallback, useEffect, useState } from "react"
+import { memo, useCallback, useEffect, useRef, useState } from "react"
 import type { ChatView } from "ursula-client/ai-sdk"
 import { useUrsulaChat } from "ursula-client/react"
 
@@ -25,6 +25,12 @@ export function Conversation({ session: { transport }, id, target, onMenu }: Pro
     if (lacksTarget) void chat.loadEarlier()
   }, [lacksTarget, chat.messages.length, chat.loadEarlier])
 
+  // The column is reversed, so its top is the newest message.
+  const scroller = useRef<HTMLDivElement>(null)
+  useEffect(() => {
+    if (chat.status === "submitted") scroller.current?.scrollTo({ top: 0 })
+  }, [chat.status])
+
   const branch = useCallback(
     async (question: UIMessage) => {
       try {
@@ -43,19 +49,23 @@ export function Conversation({ session: { transport }, id, target, onMenu }: Pro
   }
 
   const problem = chat.connection === "offline" && !chat.error ? "Offline. Reconnecting…" : (chat.error ?? failure)?.message
+  const isAnswering = chat.status === "submitted" || chat.status === "streaming"
+  const isUnfinished = !isAnswering && chat.messages.length > 0 && (chat.status === "error" || chat.messages.at(-1)?.role === "user")
+
   return (
     <main>
       <header>
         <button className="menu" onClick={onMenu}>Chats</button>
         {chat.messages.length > 0 && <button onClick={remove}>Delete</button>}
       </header>
-      <div className="scroller">
+      <div className="scroller" ref={scroller}>
         <div className="messages" role="log">
           {chat.hasEarlier && <Earlier key={chat.messages[0]?.id} load={chat.loadEarlier} />}
           {chat.messages.length === 0 && !problem && <Empty chat={chat} />}
           {chat.messages.map((message) => (
             <Message key={message.id} message={message} isTarget={message.id === target} onBranch={branch} />
           ))}
+          {isUnfinished && <button onClick={() => chat.regenerate()}>Answer again</button>}
         </div>
       </div>
       {problem && <p role="alert">{problem}</p>}

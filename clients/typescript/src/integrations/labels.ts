@@ -15,7 +15,7 @@ export interface Labels {
   maintained: Record<string, string | number | null>
   /** Written only where the stream lacks the key. */
   defaults: Attributes
-  /** A title that counts as missing, because its message was cleared. */
+  /** A title that counts as missing, because its message was cleared or edited. */
   staleTitle?: string
 }
 

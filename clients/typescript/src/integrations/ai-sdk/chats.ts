@@ -142,6 +142,7 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
    */
   async fork(id: Id, options: ChatOptions & { before?: string; id?: Id } = {}): Promise<string> {
     const source = this.#chat(id, { ...options, last: Infinity })
+    const { title: shared } = (await attributes(source.stream)).attributes
     const { messages } = await this.#load(source)
 
     const end = options.before === undefined ? messages.length : messages.findIndex((message) => message.id === options.before)
@@ -150,7 +151,6 @@ export class UrsulaChats<M extends UIMessage = UIMessage> {
     const branch = this.#chat(options.id ?? randomName(), options)
     if (end === 0) return branch.id
 
-    const { title: shared } = (await attributes(source.stream)).attributes
     await this.import(branch.id, messages.slice(0, end) as M[], { ...options, attributes: { title: shared, ...ownAttributes(branch) } })
     return branch.id
   }

@@ -7,8 +7,10 @@ import { isOneOf } from "../../transport/errors.js"
 import type { Http } from "../../transport/http.js"
 import { sourceFor } from "../../transport/sources.js"
 import { pause } from "../../transport/waking.js"
+import { attributes } from "../../write/attributes.js"
 import { RUN_PATIENCE_MS } from "../../write/keepalive.js"
 import { ConnectionWatch } from "../connection.js"
+import { isAbandoned } from "../labels.js"
 import { streamOf } from "../runs.js"
 import { SilenceWatch, loadPatiently } from "../silence.js"
 import { load } from "./load.js"
@@ -132,14 +134,24 @@ export class Feed {
     }
 
     const log = await loadPatiently(this.#stream, signal, () => load(this.#client, this.#stream, { last: this.#last, signal, onEvent }))
+    const silenceMs = Date.now() - storedAt
+    const isGivenUp = log.running && silenceMs > log.running.timeoutMs && (await this.#isMarkedDead(log.running, signal))
+
     this.log = log
     this.failure = undefined
     this.isDeleted &&= log.next === "start"
     this.connection.set("live")
 
     // A new page cannot know of an earlier outage, which the backend may have waited out.
-    this.#changed(log, Date.now() - storedAt - CLOCK_SKEW_MS - RUN_PATIENCE_MS)
+    this.#changed(log, isGivenUp ? Infinity : silenceMs - CLOCK_SKEW_MS - RUN_PATIENCE_MS)
     return log
+  }
+
+  /** Whether the timer of the server has marked a turn as failed. */
+  async #isMarkedDead({ id }: Turn, signal: AbortSignal): Promise<boolean> {
+    const stored = await attributes(this.#stream, { signal }).catch(() => undefined)
+
+    return stored !== undefined && isAbandoned(stored.attributes, id)
   }
 
   /** Returns true at the end of a closed stream, and false if the chat must be loaded again. */

@@ -52,7 +52,7 @@ export class Log extends ConditionalLog<ChatRecord, unknown, void> {
   status: Status | undefined
   /** The text of the last error in the chunks that were read. */
   error: string | undefined
-  /** The first question before the latest clear. A late patch can have made it the title again. */
+  /** The first question before the latest clear or edit of it. It may still be the title. */
   clearedQuestion = ""
   /** Where the stream began when it was loaded, if it was trimmed. */
   earliest: string | undefined
@@ -240,6 +240,7 @@ export class Log extends ConditionalLog<ChatRecord, unknown, void> {
 
   async #ask(question: UIMessage, replaces: number | undefined): Promise<void> {
     let kept = this.messages.findIndex(({ id }) => id === question.id)
+    if (kept >= 0 && kept === this.messages.findIndex(({ role }) => role === "user")) this.clearedQuestion = this.firstQuestion
 
     if (kept < 0 && replaces !== undefined) {
       const revisions = new Map([...(this.earlier.revisions ?? [])].filter(([index]) => index < replaces))

@@ -66,12 +66,28 @@ export function unsent(shown: UIMessage[], stored: UIMessage[] | undefined, runn
   })
 }
 
-/** The chunks that add results to the stored answers, and the id of the answer of each. */
+/** The chunks that add results to the stored answers that do not continue, and the id of the answer of each. */
 export function earlierResults(stored: UIMessage[], results: Results[] = []): { chunks: UIMessageChunk[]; ids: string[] } {
   const sent = new Map(results.map((answer) => [answer.id, answer]))
-  const answers = stored.filter(({ id, role }) => role === "assistant" && sent.has(id))
-  const found = answers.flatMap((answer) => toolResults(answer, sent.get(answer.id)!).map((chunk) => ({ chunk, id: answer.id })))
+
+  const found = stored.flatMap((answer) => {
+    const own = answer.role === "assistant" && sent.has(answer.id) ? toolResults(answer, sent.get(answer.id)!) : []
+    return [...own, ...endApproved(answer, own)].map((chunk) => ({ chunk, id: answer.id }))
+  })
   return { chunks: found.map(({ chunk }) => chunk), ids: found.map(({ id }) => id) }
+}
+
+/** Only the last answer runs its approved calls, and models refuse a conversation with an approved call that has no result. */
+function endApproved(answer: UIMessage, added: UIMessageChunk[]): UIMessageChunk[] {
+  const approvals = added.flatMap((chunk) => (chunk.type === "tool-approval-response" && chunk.approved ? [chunk.approvalId] : []))
+  const answered = added.flatMap((chunk) => ("toolCallId" in chunk ? [chunk.toolCallId] : []))
+
+  return (answer.parts as ToolPart[]).flatMap(({ toolCallId, state, approval }): UIMessageChunk[] => {
+    if (toolCallId === undefined || !approval || answered.includes(toolCallId)) return []
+
+    const isApproved = approvals.includes(approval.id) || (state === "approval-responded" && approval.approved === true)
+    return isApproved ? [{ type: "tool-output-error", toolCallId, errorText: NO_RESULT }] : []
+  })
 }
 
 /** The approvals and outputs that a page has added to the waiting tool calls of a stored answer. Other changes are ignored. */

@@ -40,7 +40,11 @@ interface Searched {
 
 export async function search(client: Ursula, text: string, prefix: string, limit: number, signal?: AbortSignal): Promise<ChatMatch[]> {
   const pattern = new RegExp(RegExp.escape(text), "iu")
-  const question = { prefix, where: IS_MESSAGE, contains: text, ignoreCase: true, join: "none", last: OF_CHAT_MAX, signal }
+  const contains = /[^\p{Cs}]{1,200}/u.exec(text)?.[0]
+  if (contains === undefined) return []
+
+  // The server takes no long text, and no half of a letter. The pattern decides.
+  const question = { prefix, where: IS_MESSAGE, contains, ignoreCase: true, join: "none", last: OF_CHAT_MAX, signal }
   const found: ChatMatch[] = []
   let chat: Searched | undefined
 

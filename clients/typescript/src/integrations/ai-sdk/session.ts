@@ -53,6 +53,8 @@ export class Session {
   readonly feed: Feed
   /** Called after each change of the feed. */
   onChange: (() => void) | undefined
+  /** Why the last request with a receipt, or the last stop, has failed. The `Chat` forgets that when it resumes an answer. */
+  refusal: unknown
   #chat: FollowedChat | undefined
   #request: Request | undefined
   /** Requests that the `Chat` may still be working on. */
@@ -66,6 +68,8 @@ export class Session {
   #joining: { turn: Turn } | undefined
   /** Counts the ends of following. */
   #departures = 0
+  /** The latest question. The next one waits for its response, so that they are stored in their order. */
+  #asking: Promise<unknown> | undefined
   /** Requests that wait for the chat to load. They keep the session open. */
   #unsent = 0
   /** Whether the `Chat` has the failure of the feed as its error. */
@@ -117,7 +121,8 @@ export class Session {
         return joined
       }
       const { abort } = request
-      const begun = (request.turn = this.#begin(backend))
+      const begun = (request.turn = backend.isQuestion ? this.#ask(backend) : this.#begin(backend))
+      this.refusal = undefined
       if (metadata instanceof Receipt) metadata.isStored.resolve(this.#confirm(begun, backend))
 
       const id = await Promise.race([begun, this.feed.until(() => false, abort.signal)]).catch((error) => {
@@ -139,11 +144,24 @@ export class Session {
     }) as Promise<ReadableStream<UIMessageChunk>>
   }
 
+  #ask(backend: Backend): Promise<string | undefined> {
+    const begun = this.#asking ? this.#asking.then(() => this.#begin(backend)) : this.#begin(backend)
+
+    const end = () => {
+      if (this.#asking === asking) this.#asking = undefined
+    }
+    const asking: Promise<void> = begun.then(end, end)
+    this.#asking = asking
+    return begun
+  }
+
   /** Sends a request, also if the page leaves meanwhile. Only a change of stored messages waits for the chat to load. */
   async #begin(backend: Backend): Promise<string | undefined> {
     const feed = this.feed
     if (feed.failure !== undefined) throw feed.failure
     if (!feed.log && backend.isQuestion) return backend.begin(backend.seenBefore, undefined)
+    // The session may have ended while the question waited for the one before.
+    if (backend.isQuestion) return backend.begin(this.#seen ?? assumeSeen(backend, feed.log!), feed.log)
 
     this.#unsent += 1
     try {
@@ -156,7 +174,8 @@ export class Session {
 
   /** Whether a request was stored. If not, the `Chat` loses its question, which the page still has in its box. */
   async #confirm(begun: Promise<string | undefined>, { message, isQuestion }: Backend): Promise<boolean> {
-    const turn = await begun.catch(() => undefined)
+    let refusal: unknown
+    const turn = await begun.catch((error) => void (refusal = error))
     const isThis = ({ id }: UIMessage) => id === message.id
     // Only the response may have been lost.
     if (turn !== undefined || (isQuestion && this.feed.log?.messages.some(isThis))) return true
@@ -164,7 +183,8 @@ export class Session {
     if (isQuestion) this.#changeMessages((messages) => messages.filter((other) => !isThis(other)))
     else this.#shown = undefined
 
-    this.#show()
+    this.refusal = refusal
+    this.#changed()
     return false
   }
 
@@ -216,7 +236,8 @@ export class Session {
         this.#left = { id, wasSilent: false }
         backend.stop(id).catch((error) => {
           this.#left = undefined
-          this.#show()
+          this.refusal = error
+          this.#changed()
           this.onError(error)
         })
       })

@@ -1,6 +1,6 @@
 // One chat as a page shows it: a chat of the SDK that follows its stream, with what that class cannot say.
 
-import { AbstractChat } from "ai"
+import { AbstractChat, getToolName, isToolUIPart } from "ai"
 import type { ChatInit, ChatState, ChatStatus, UIMessage } from "ai"
 
 import type { Id } from "../runs.js"
@@ -64,24 +64,53 @@ export class ChatStore<M extends UIMessage> extends Store<Content<M>> {
 
   protected override async run(signal: AbortSignal): Promise<void> {
     const session = (this.#session = this.openSession())
-    session.onChange = () => this.changed()
+    let isLoaded = false
+
+    session.onChange = () => {
+      const { log } = session.feed
+      if (log && !isLoaded && !log.running) this.#callWaitingTools(log.messages.at(-1))
+
+      isLoaded ||= log !== undefined
+      this.changed()
+    }
 
     signal.addEventListener("abort", session.follow(this.#chat))
   }
 
   protected override progress(): Progress {
     const feed = this.#session?.feed
-    const error = (feed?.failure ?? this.#earlierError ?? this.#chat.error) as Error | undefined
+    const error = (feed?.failure ?? this.#earlierError ?? this.#chat.error ?? this.#session?.refusal) as Error | undefined
 
     return { loading: !feed?.log && feed?.failure === undefined, error, connection: feed?.connection.state ?? "connecting" }
   }
 
   protected override content(): Content<M> {
-    const { id, messages, status, regenerate, stop, clearError, addToolOutput, addToolApprovalResponse } = this.#chat
+    const { id, messages, status, stop, addToolOutput, addToolApprovalResponse } = this.#chat
     const { log, isDeleted = false } = this.#session?.feed ?? {}
-    const own = { sendMessage: this.#sendMessage, loadEarlier: this.#loadEarlier, clear: this.clear }
+    const own = { sendMessage: this.#sendMessage, regenerate: this.#regenerate, clearError: this.#clearError, loadEarlier: this.#loadEarlier }
 
-    return { id, messages, status, hasEarlier: log?.hasEarlier ?? false, isDeleted, regenerate, stop, clearError, addToolOutput, addToolApprovalResponse, ...own }
+    return { id, messages, status, hasEarlier: log?.hasEarlier ?? false, isDeleted, stop, addToolOutput, addToolApprovalResponse, clear: this.clear, ...own }
+  }
+
+  /** An answer can end with a call of a tool of the page while no page is open. */
+  #callWaitingTools(answer: UIMessage | undefined): void {
+    for (const part of answer?.parts.filter(isToolUIPart) ?? []) {
+      if (part.state !== "input-available" || part.providerExecuted) continue
+
+      const toolCall = { toolCallId: part.toolCallId, toolName: getToolName(part), input: part.input, dynamic: part.type === "dynamic-tool" }
+      const call = async () => this.#callback("onToolCall")?.({ toolCall } as never)
+      call().catch((error) => this.#callback("onError")?.(error))
+    }
+  }
+
+  /** With a receipt, the stored messages return if the request fails. */
+  readonly #regenerate: Content<M>["regenerate"] = (options) => this.#chat.regenerate({ ...options, metadata: new Receipt() })
+
+  readonly #clearError = (): void => {
+    if (this.#session) this.#session.refusal = undefined
+
+    this.#chat.clearError()
+    this.changed()
   }
 
   readonly #sendMessage: Content<M>["sendMessage"] = (message, options) => {
