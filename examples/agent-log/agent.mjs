@@ -10,29 +10,46 @@ const log = run.writer("agent")
 
 const stop = new AbortController()
 process.on("SIGINT", () => stop.abort())
-listen(await log.append({ text: "I begin" }))
+const begin = await log.append({ text: "I begin" })
+
+const listening = listen(begin)
+const end = await work()
+stop.abort()
 
 try {
-  for (let step = 1; step <= 100; step++) {
-    await sleep(500, undefined, { signal: stop.signal }) // the work of the agent
-    log.append({ text: `step ${step} is done` })
-  }
-  log.append({ end: "done" })
+  const lost = await listening
+  if (lost) throw lost
+  await log.append({ end })
 } catch (error) {
-  log.append({ end: stop.signal.aborted ? "stopped" : `failed: ${error}` })
-  if (!stop.signal.aborted) throw error
-} finally {
-  stop.abort()
-  await log.flush()
+  console.error(`The log has no end, because it was deleted or is out of reach: ${error}`)
 }
 
-/** @param {string} from */
+/** @returns {Promise<string>} how it has ended */
+async function work() {
+  try {
+    for (let step = 1; step <= 100; step++) {
+      await sleep(500, undefined, { signal: stop.signal }) // the work of the agent
+      await log.append({ text: `step ${step} is done` })
+    }
+    return "done"
+  } catch (error) {
+    return stop.signal.aborted ? "stopped" : `failed: ${error}`
+  }
+}
+
+/**
+ * Stops the agent at the button, and when its log is gone.
+ * @param {string} from
+ * @returns {Promise<unknown>} the error, if there was one
+ */
 async function listen(from) {
   try {
     for await (const { data } of run.follow({ from, signal: stop.signal })) {
-      if (data.stop) stop.abort()
+      if (data.stop) break
     }
   } catch (error) {
-    if (!stop.signal.aborted) throw error
+    if (!stop.signal.aborted) return error
+  } finally {
+    stop.abort()
   }
 }

@@ -6,7 +6,7 @@ const FLUSH_MS_MAX = 5000
 
 const url = process.env.URSULA_URL || "http://127.0.0.1:4437"
 const port = Number(process.env.PORT || 8001)
-const name = process.argv[2] ?? "run-1"
+const name = (process.argv[2] ?? "run-1").split("/").map(encodeURIComponent).join("/")
 
 // After Ctrl-C the agent stores its last events, unless the server is away.
 const interrupted = once(process, "SIGINT")

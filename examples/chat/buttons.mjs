@@ -21,3 +21,12 @@ export function approve(chat, draft) {
   const data = { type: "approved", turn: crypto.randomUUID(), draft }
   return chat.setTimer("approval", { afterMs: 0, data, attributes: { waiting: null }, while: { waiting: draft } })
 }
+
+/**
+ * @param {Stream} chat
+ * @param {string} draft
+ */
+export function deny(chat, draft) {
+  const data = { type: "denied", draft }
+  return chat.setTimer("approval", { afterMs: 0, data, attributes: { waiting: null }, while: { waiting: draft } })
+}

@@ -14,3 +14,8 @@ def stop(chat: Stream) -> None:
 def approve(chat: Stream, draft: str) -> None:
     approved = {"type": "approved", "turn": str(uuid4()), "draft": draft}
     chat.set_timer("approval", after=0, data=approved, attributes={"waiting": None}, while_={"waiting": draft})
+
+
+def deny(chat: Stream, draft: str) -> None:
+    denied = {"type": "denied", "draft": draft}
+    chat.set_timer("approval", after=0, data=denied, attributes={"waiting": None}, while_={"waiting": draft})

@@ -4,16 +4,20 @@
  * @typedef {object} Turn
  * @property {Element} answer
  * @property {Element} status
- * @property {HTMLButtonElement} approve
+ * @property {HTMLFieldSetElement} decision the buttons to approve and to deny
  * @property {string} [messageId] the attempt whose tokens `answer` has
  * @property {boolean} [hasEnded]
  */
 
 const RECONNECT_MS = 1000
 
-const chat = location.hash.slice(1) || "first"
+/** The address has the name with escapes, such as %20 for a space. */
+const chosen = location.hash.slice(1).replace(/(%[\da-f]{2})+/gi, decodeURIComponent)
+const chat = chosen || "first"
 const stopButton = document.querySelector("#stop")
-const output = document.querySelector("output")
+const list = document.querySelector("ol")
+const outage = document.querySelector("#outage")
+const refusal = document.querySelector("#refusal")
 /** @type {Map<string, Turn>} */
 const turns = new Map()
 
@@ -22,27 +26,50 @@ document.querySelector("h1").textContent = `chats/${chat}`
 // A browser does not load the page again if only the part after # changes.
 addEventListener("hashchange", () => location.reload())
 
-document.querySelector("form").addEventListener("submit", (event) => {
+document.querySelector("form").addEventListener("submit", async (event) => {
   event.preventDefault()
   const input = document.querySelector("input")
-  press({ button: "ask", text: input.value })
-  input.value = ""
+  if (input.readOnly) return
+
+  // The question stays in its box until it is stored.
+  input.readOnly = true
+  if (await press({ button: "ask", text: input.value })) input.value = ""
+  input.readOnly = false
 })
 for (const suggestion of document.querySelectorAll("nav button")) {
   suggestion.addEventListener("click", () => press({ button: "ask", text: suggestion.textContent }))
 }
 stopButton.addEventListener("click", () => press({ button: "stop" }))
 
-const ursulaUrl = await fetch("/ursula-url").then((response) => response.text())
+const ursulaUrl = await askService()
 follow()
 
-/** @param {Record<string, string>} request */
+/**
+ * @param {Record<string, string>} request
+ * @returns {Promise<boolean>} whether it has worked
+ */
 async function press(request) {
   try {
     const response = await fetch("/", { method: "POST", body: JSON.stringify({ chat, ...request }) })
-    output.value = await response.text()
+    refusal.textContent = await response.text()
+    return response.ok
   } catch {
-    output.value = "The web service does not answer."
+    askService()
+    return false
+  }
+}
+
+/** Asks the web service for the address of Ursula, and says so while it does not answer. */
+async function askService() {
+  for (;;) {
+    try {
+      const response = await fetch("/ursula-url")
+      refusal.textContent = ""
+      return await response.text()
+    } catch {
+      refusal.textContent = "The web service does not answer."
+      await new Promise((resolve) => setTimeout(resolve, RECONNECT_MS))
+    }
   }
 }
 
@@ -50,6 +77,11 @@ async function press(request) {
 function follow(position = "") {
   const stream = `chats/${encodeURIComponent(chat)}`
   const source = new EventSource(`${ursulaUrl}/v1/stream/${stream}?offset=-1&live=sse&missing=wait${position}`)
+
+  source.addEventListener("open", () => {
+    outage.textContent = ""
+    list.hidden = false
+  })
 
   source.addEventListener("data", (message) => {
     position = `&lastEventId=${message.lastEventId}`
@@ -60,13 +92,24 @@ function follow(position = "") {
   })
 
   source.addEventListener("error", (event) => {
+    // Only an error that the server sends has data. It ends this reading, as when the chat is deleted.
     if (event instanceof MessageEvent) {
       source.close()
-      output.value = JSON.parse(event.data).error.message
-    } else if (source.readyState === EventSource.CLOSED) {
-      setTimeout(follow, RECONNECT_MS, position)
+      outage.textContent = JSON.parse(event.data).error.message
+      setTimeout(restart, RECONNECT_MS)
+      return
     }
+
+    outage.textContent = `Ursula does not answer at ${ursulaUrl}. Reconnecting…`
+    if (source.readyState === EventSource.CLOSED) setTimeout(follow, RECONNECT_MS, position)
   })
+}
+
+function restart() {
+  turns.clear()
+  list.replaceChildren()
+  stopButton.toggleAttribute("disabled", true)
+  follow()
 }
 
 /** @param {Record<string, string>} event */
@@ -77,8 +120,9 @@ function show(event) {
     case "approved":
       endApproval("approved")
       return addTurn(event.turn, "Send the mail")
+    case "denied":
     case "expired":
-      return endApproval("expired")
+      return endApproval(event.type)
     case "TEXT_MESSAGE_CHUNK":
       return addToken(turns.get(event.turn), event)
     case "RUN_FINISHED":
@@ -94,11 +138,16 @@ function addTurn(id, question) {
   const item = document.importNode(document.querySelector("template").content, true)
   item.querySelector(".question").textContent = question
 
-  const approve = item.querySelector("button")
-  approve.addEventListener("click", () => press({ button: "approve", draft: id }))
+  const decision = item.querySelector("fieldset")
+  for (const button of decision.querySelectorAll("button")) {
+    button.addEventListener("click", async () => {
+      decision.disabled = true
+      decision.disabled = await press({ button: button.value, draft: id })
+    })
+  }
 
-  turns.set(id, { answer: item.querySelector(".answer"), status: item.querySelector(".status"), approve })
-  document.querySelector("ol").append(item)
+  turns.set(id, { answer: item.querySelector(".answer"), status: item.querySelector(".status"), decision })
+  list.append(item)
 }
 
 /**
@@ -123,7 +172,7 @@ function addToken(turn, chunk) {
 function endTurn(turn, status) {
   if (status === "waiting") {
     endApproval("replaced by a newer draft")
-    turn.approve.hidden = false
+    turn.decision.hidden = false
   }
 
   turn.status.textContent = status
@@ -135,9 +184,9 @@ function endTurn(turn, status) {
  * @param {string} status
  */
 function endApproval(status) {
-  const draft = [...turns.values()].find((turn) => !turn.approve.hidden)
+  const draft = [...turns.values()].find((turn) => !turn.decision.hidden)
   if (!draft) return
 
-  draft.approve.hidden = true
+  draft.decision.hidden = true
   draft.status.textContent = status
 }

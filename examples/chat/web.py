@@ -33,7 +33,8 @@ class Handler(BaseHTTPRequestHandler):
         except ValueError as error:
             self.respond(HTTPStatus.BAD_REQUEST, str(error))
         except UrsulaError as error:
-            self.respond(HTTPStatus.CONFLICT, str(error))
+            is_decided = error.code == "timer_condition_unmet"
+            self.respond(HTTPStatus.CONFLICT, "This draft does not wait any more." if is_decided else str(error))
         else:
             self.respond(HTTPStatus.OK, "")
 
@@ -53,6 +54,8 @@ def press(request: object) -> None:
             buttons.ask(client.stream(f"chats/{name}"), text)
         case {"button": "approve", "chat": str(name), "draft": str(draft)}:
             buttons.approve(client.stream(f"chats/{name}"), draft)
+        case {"button": "deny", "chat": str(name), "draft": str(draft)}:
+            buttons.deny(client.stream(f"chats/{name}"), draft)
         case {"button": "stop", "chat": str(name)}:
             buttons.stop(client.stream(f"chats/{name}"))
         case _:

@@ -2,7 +2,7 @@ import sys
 from uuid import uuid4
 
 from app import client
-from buttons import approve, start
+from buttons import approve, start, stop
 
 name = sys.argv[1] if len(sys.argv) > 1 else f"runs/{uuid4()}"
 run = client.stream(name)
@@ -10,4 +10,6 @@ start(run, "Write to Ada")
 for event in run.follow():
     print(*(value for key, value in event.data.items() if key not in ("messageId", "event")))
     if event.data.get("type") == "asked":
-        approve(run)
+        answer = input("Press Enter to approve the mail, or type no.\n")
+        button = stop if answer.strip().lower() in ("n", "no") else approve
+        button(run)

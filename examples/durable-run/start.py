@@ -22,5 +22,5 @@ def main() -> None:
         runpy.run_path(str(preflight.FOLDER / "demo.py"))
 
 
-with suppress(KeyboardInterrupt):
+with suppress(KeyboardInterrupt, EOFError):
     main()

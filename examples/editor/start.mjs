@@ -8,7 +8,7 @@ process.on("SIGINT", () => process.exit(0))
 
 const pageUrl = await servePage()
 const consoleUrl = new URL("/console/#/default/stream/notes/todo", url)
-console.log(`Page:    ${pageUrl}/editor.html#todo`)
+console.log(`Page:    ${pageUrl}/#todo`)
 console.log(`Console: ${consoleUrl}`)
 console.log("Open the page in two windows, and type. Ctrl-C ends the example.")
 

@@ -1,21 +1,14 @@
 import os
-from contextlib import suppress
+from uuid import uuid4
 
-from ursula_client import NotFoundError, Ursula
+from ursula_client import Ursula
 from workflow import faulty_total, fixed_total, history_of, run
 
 client = Ursula(os.environ.get("URSULA_URL") or "http://127.0.0.1:4437")
 
-# Delete the streams of an earlier run, forks first.
-for name in ("attempts/42", "attempts/check", "orders/42", "orders/43"):
-    with suppress(NotFoundError):
-        client.stream(f"replay/{name}").delete()
-
 # An order goes wrong.
 order = client.stream("replay/orders/42")
-order.append({"price": 40})
-order.append({"coupon": 50})
-order.append({"coupon": 80})
+order.create(messages=[{"price": 40}, {"coupon": 50}, {"coupon": 80}])
 run(order, faulty_total)
 print("the order:", history_of(order).now())
 
@@ -29,13 +22,13 @@ for change in history.diff(wrong.offset, "now"):
     print("changed since:", change.path, change.after)
 
 # Test the fix in a fork.
-attempt = order.fork("replay/attempts/42", before=wrong)
+attempt = order.fork(f"replay/attempts/{uuid4()}", before=wrong)
 run(attempt, fixed_total)
 print("with the fix:", history_of(attempt).now())
 
 # Test it with every order.
 other_order = client.stream("replay/orders/43")
-other_order.append({"price": 10})
+other_order.create(messages=[{"price": 10}])
 run(other_order, faulty_total)
 
 for name in client.list("replay/orders/"):
@@ -44,8 +37,8 @@ for name in client.list("replay/orders/"):
     if charge is None:
         continue
 
-    attempt = order.fork("replay/attempts/check", before=charge)
-    run(attempt, fixed_total)
-    difference = history_of(attempt).now()["charged"] - charge.data["charged"]
+    check = order.fork(f"replay/checks/{uuid4()}", before=charge)
+    run(check, fixed_total)
+    difference = history_of(check).now()["charged"] - charge.data["charged"]
     print(name, "changes by", difference)
-    attempt.delete()
+    check.delete()

@@ -21,7 +21,8 @@ def run(stream: Stream, total: Total) -> None:
     order = history_of(stream).now()
     if "charged" not in order:
         stream.append({"charged": total(order["price"], order["coupons"])})
-    stream.append({"sent": True})
+    if "sent" not in order:
+        stream.append({"sent": True})
 
 
 def faulty_total(price: int, coupons: list[int]) -> int:

@@ -7,9 +7,7 @@ import { suite, test } from "node:test"
 import { eventually } from "../../clients/testing/node/processes.mts"
 import { Server, program } from "../../clients/testing/node/servers.mts"
 import { GUIDES, blocks, commandInFolder, shownOutput } from "./documents.mjs"
-import { INSTALLED, SOURCES, Terminal, messages, pathWithPython, startBrowser, startExample } from "./world.mjs"
-
-/** @typedef {import("playwright-core").Page} Page */
+import { INSTALLED, SOURCES, Terminal, changeHash, messages, pathWithPython, shows, startBrowser, startExample } from "./world.mjs"
 
 for (const source of SOURCES) {
   suite(`with the client from ${source}`, () => {
@@ -49,6 +47,9 @@ for (const source of SOURCES) {
       await reader.locator("pre", { hasText: "milk" }).waitFor()
       await reader.getByRole("slider").press("ArrowLeft")
       assert.equal(await reader.locator("pre").textContent(), "mil")
+      await reader.getByRole("slider").press("End")
+      await author.getByRole("textbox").pressSequentially(", tea")
+      await reader.locator("pre", { hasText: "milk, tea" }).waitFor()
 
       const consolePage = await open(await example.link("Console"))
       await consolePage.getByRole("heading", { name: "todo" }).waitFor()
@@ -62,16 +63,21 @@ for (const source of SOURCES) {
       await example.interrupt()
     })
 
-    test("replay: each start prints what the guide shows", async (t) => {
+    test("replay: each start prints what the guide shows, also after a fork of the order", async (t) => {
       const { url } = await Server.start(t)
-      const streams = `${url}/console/#/default/stream/replay`
+      const streams = `${url}/console/#/default/stream/`
 
       for (let count = 0; count < 2; count++) {
         const example = startExample(t, "replay", source, { URSULA_URL: url })
         await example.endsWith(0)
-        assert.equal(example.stdout, `${shownOutput("replay")}\nConsole: ${streams}/orders/42\nThe fix: ${streams}/attempts/42\n`)
+
+        const fix = await example.link("The fix")
+        assert.equal(example.stdout, `${shownOutput("replay")}\nConsole: ${streams}replay/orders/42\nThe fix: ${fix}\n`)
+        assert.deepEqual((await messages(url, fix.slice(streams.length))).slice(3), [{ charged: 4 }, { sent: true }])
+
+        const headers = { "Stream-Forked-From": "/v1/stream/replay/orders/42" }
+        assert.ok((await fetch(`${url}/v1/stream/my-fork`, { method: "PUT", headers })).ok)
       }
-      assert.deepEqual((await messages(url, "replay/attempts/42")).slice(3), [{ charged: 4 }, { sent: true }])
     })
 
     test("chat: the page asks, approves and stops, and shows the same after a reload", async (t) => {
@@ -111,7 +117,7 @@ for (const source of SOURCES) {
 
     test("durable-run: it prints what the guide shows, and names its run", async (t) => {
       const { url } = await Server.start(t)
-      const example = startExample(t, "durable-run", source, { URSULA_URL: url })
+      const example = startExample(t, "durable-run", source, { URSULA_URL: url }, "\n")
 
       await example.endsWith(0)
       assert.equal(example.stdout.split("\n\n")[1].trim(), shownOutput("durable-run").trim())
@@ -178,7 +184,7 @@ suite("the start and the end", () => {
     appendFileSync(join(copy, "app.py"), "SLEEP_SECONDS = 86_400\n")
 
     const variables = { URSULA_URL: url, PATH: pathWithPython("packages"), PYTHONUNBUFFERED: "1" }
-    const example = new Terminal(t, commandInFolder("durable-run"), copy, variables)
+    const example = new Terminal(t, commandInFolder("durable-run"), copy, variables, "\n")
     await example.reached("approved running")
 
     await example.interrupt()
@@ -192,6 +198,9 @@ suite("the start and the end", () => {
     await shows(page, "chats/first")
     await page.getByRole("button", { name: "Sing" }).click()
     await page.getByText("la la").waitFor()
+    const consolePage = await open(await first.link("Console"))
+    const totals = consolePage.locator(".totals")
+    await totals.waitFor()
 
     await first.interrupt()
     await page.getByRole("button", { name: "Stop" }).click()
@@ -203,6 +212,16 @@ suite("the start and the end", () => {
     await newPage.getByRole("button", { name: "Stop" }).click()
     await shows(page, "stopped")
     assert.equal(await page.locator(".answer").textContent(), (await answers(url)).at(-1))
+
+    // The console that was open through all this shows what a new one shows.
+    const outcomes = async () => {
+      await consolePage.getByText("status: stopped").waitFor()
+      return [await totals.innerText(), await consolePage.locator(".lane .badge").allInnerTexts()].flat().join(" ")
+    }
+    const whileOpen = await outcomes()
+    assert.match(whileOpen, /\b1 failed attempt[^]*cancelled/)
+    await consolePage.reload()
+    assert.equal((await outcomes()).replace(/[\d.]+ m?s/g, ""), whileOpen.replace(/[\d.]+ m?s/g, ""))
 
     await second.interrupt()
   })
@@ -242,25 +261,6 @@ async function answers(url) {
     if (delta) texts.set(messageId, (texts.get(messageId) ?? "") + delta)
   }
   return [...texts.values()]
-}
-
-/**
- * @param {Page} page
- * @param {string} text the whole text of an element
- */
-async function shows(page, text) {
-  await page.getByText(text, { exact: true }).waitFor()
-}
-
-/**
- * Edits the address as a user does, which does not load the page again.
- * @param {Page} page
- * @param {string} name
- */
-async function changeHash(page, name) {
-  await page.evaluate((hash) => {
-    setTimeout(() => location.assign(`#${hash}`))
-  }, name)
 }
 
 // The tests of the frameworks have all that this example does.

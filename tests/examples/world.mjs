@@ -21,15 +21,16 @@ export const SOURCES = ["packages", "git", "checkout"]
  * @param {string} example
  * @param {Source} source
  * @param {Record<string, string>} variables
+ * @param {string} [typed] what the user types into the terminal
  */
-export function startExample(t, example, source, variables) {
+export function startExample(t, example, source, variables, typed) {
   if (source === "checkout") {
     const pip = { PATH: pathWithPython("bare"), PIP_NO_INDEX: "1", PIP_FIND_LINKS: join(INSTALLED, "packages-python") }
-    return new Terminal(t, commandInRoot(example), join(INSTALLED, "checkout"), { ...pip, ...variables })
+    return new Terminal(t, commandInRoot(example), join(INSTALLED, "checkout"), { ...pip, ...variables }, typed)
   }
 
   const folder = join(INSTALLED, `${source}-${example}`)
-  return new Terminal(t, commandInFolder(example), folder, { PATH: pathWithPython(source), ...variables })
+  return new Terminal(t, commandInFolder(example), folder, { PATH: pathWithPython(source), ...variables }, typed)
 }
 
 /**
@@ -47,10 +48,11 @@ export class Terminal extends Process {
    * @param {string} command
    * @param {string} folder
    * @param {Record<string, string>} variables
+   * @param {string} [typed]
    */
-  constructor(t, command, folder, variables) {
-    const env = { PYTHONPATH: "", PORT: "0", npm_config_offline: "true", ...variables }
-    super(t, "bash", ["-c", command], { cwd: folder, env, detached: true, stdio: ["ignore", "pipe", "pipe"] })
+  constructor(t, command, folder, variables, typed = "") {
+    const env = { PYTHONPATH: "", PORT: "0", npm_config_offline: "true", TYPED: typed, ...variables }
+    super(t, "bash", ["-c", typed ? `exec ${command} < <(printf %s "$TYPED")` : command], { cwd: folder, env, detached: true, stdio: ["ignore", "pipe", "pipe"] })
   }
 
   /**
@@ -108,4 +110,23 @@ export async function messages(url, stream) {
   const response = await fetch(`${url}/v1/stream/${stream}?offset=-1`)
   assert.equal(response.status, 200)
   return response.json()
+}
+
+/**
+ * @param {import("playwright-core").Page} page
+ * @param {string} text the whole text of an element
+ */
+export async function shows(page, text) {
+  await page.getByText(text, { exact: true }).waitFor()
+}
+
+/**
+ * Edits the address as a user does, which does not load the page again.
+ * @param {import("playwright-core").Page} page
+ * @param {string} name
+ */
+export async function changeHash(page, name) {
+  await page.evaluate((hash) => {
+    setTimeout(() => location.assign(`#${hash}`))
+  }, name)
 }

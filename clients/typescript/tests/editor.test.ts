@@ -51,7 +51,7 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
 
   test("two pages edit the same text, also after a restart of the server", async (t) => {
     const { browser, pages } = await start(t)
-    const url = `${pages}/editor.html#${freshName()}`
+    const url = `${pages}/index.html#${freshName()}`
     const [a, b] = [await browser.open(url), await browser.open(url)]
     for (const page of [a, b]) await shows(page, "saved")
     await write(a, "hello")
@@ -123,7 +123,7 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
   test("the last edits of a page that is closed without a question are sent", async (t) => {
     const { browser, pages } = await start(t, { '"beforeunload"': '"never"' })
     const name = freshName()
-    const page = await browser.open(`${pages}/editor.html#${name}`)
+    const page = await browser.open(`${pages}/index.html#${name}`)
     await shows(page, "saved")
     // The first edit creates the stream. That takes several requests, and a page that closes can send only one.
     await write(page, "l")
@@ -136,7 +136,7 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
 
   test("shows edits as unsaved while the server is away, and each keystroke on the slider", async (t) => {
     const { browser, pages } = await start(t)
-    const page = await browser.open(`${pages}/editor.html#${freshName()}`)
+    const page = await browser.open(`${pages}/index.html#${freshName()}`)
     await shows(page, "saved")
     await write(page, "ab")
     await shows(page, "saved")
@@ -161,7 +161,7 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
     const tabs: [string, Page][] = []
     for (let n = 0; n < 7; n += 1) {
       const name = freshName()
-      const page = await browser.open(`${pages}/editor.html#${name}`)
+      const page = await browser.open(`${pages}/index.html#${name}`)
       await shows(page, "saved")
       tabs.push([name, page])
     }

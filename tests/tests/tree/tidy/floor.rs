@@ -60,7 +60,8 @@ fn fallbacks_name_a_release_that_is_not_below_the_floor() {
 #[test]
 fn only_migrations_and_the_handshake_mention_earlier_releases() {
     let is_exempt = |file: &PathBuf| {
-        let is_migration = file.iter().any(|part| ["migrate", "migrate.rs", "migrate.ts"].iter().any(|name| part == *name));
+        let is_migration =
+            file.iter().any(|part| ["migrate", "migrate.rs", "migrate.ts"].iter().any(|name| part == *name));
         is_migration || HANDSHAKE.iter().any(|exempt| file == Path::new(exempt))
     };
 
