@@ -32,6 +32,17 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: cargo test --workspace --locked
 
+  # The same on ARM, for which releases are built, too.
+  cargo-test-arm:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo test --workspace --locked
+
   # The first command of the README on Apple silicon. The other tests need Linux.
   macos:
     runs-on: macos-15
