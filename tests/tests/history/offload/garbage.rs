@@ -371,6 +371,7 @@ fn exports_searches_followers_and_folds_get_past_an_accepted_loss() {
 
     let (code, matches, errors) = command(&["grep", "word"]);
     assert!(code == Some(1) && matches.contains("last word") && errors.contains("chat cannot be searched"), "{errors}");
+    assert_eq!(command(&["grep", "word", "-c"]).1.lines().count(), command(&["grep", "word", "-l"]).1.lines().count());
 
     let (code, export, errors) = command(&["export", "--prefix=chat"]);
     assert!(code == Some(0) && errors.contains("chat has lost its records"), "{errors}");

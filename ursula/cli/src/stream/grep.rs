@@ -149,7 +149,18 @@ async fn print_matches(
     };
 
     let mut matches = matches.peekable();
-    while let Some(first) = printer.lines.next_of(&mut matches, || progress(found)).await? {
+    loop {
+        let first = match printer.lines.next_of(&mut matches, || progress(found)).await {
+            Ok(Some(first)) => first,
+            Ok(None) => break,
+            Err(failure) => {
+                // A search that has met a gap fails after all its matches.
+                printer.count_before(None);
+                printer.lines.flush().await?;
+                return Err(failure);
+            }
+        };
+
         let mut batch = vec![first];
         while batch.len() < BATCH_MATCHES
             && let Some(Some(Ok(event))) = Pin::new(&mut matches).next_if(Result::is_ok).now_or_never()

@@ -139,7 +139,7 @@ impl Reader<'_> {
                 let text = format!("{}; everything before {next} is printed{advice}", failure.text);
                 Failure { text, ..failure }
             }
-            End::Refused | End::Late | End::Unknown | End::Interrupted | End::Unread => failure,
+            _ => failure,
         }
     }
 
