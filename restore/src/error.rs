@@ -15,8 +15,9 @@ pub enum BackupError {
     Temporary(#[from] io::Error),
     /// The source of a copy that is made ahead is damaged.
     #[error(
-        "the old store is damaged: {0}. Run the same command again when `ursula cluster status` shows no damage in the old \
-         cluster; the copy continues then"
+        "the old store is damaged: {0}. The old cluster repairs that when it has noticed it: restart its nodes one by one with \
+         scrub_interval_ms = 60000, so that they check all objects now. Run the same command again when `ursula backup verify` \
+         finds no damage; the copy continues then"
     )]
     SourceDamaged(String),
 }

@@ -4,7 +4,7 @@
 //! | number | high bits | low bits |
 //! |---|---|---|
 //! | `import` | 32: the old cluster, and whether offsets stay | 32: the state of that cluster |
-//! | `attempt` | 42: the time of its newest pack if its writes were stopped, otherwise 0 | 22: random |
+//! | `attempt` | 42: the time of its newest pack if its writes were stopped and it has no damage, otherwise 0 | 22: random |
 //!
 //! The state of a stopped cluster still changes, because streams expire. But it gets no later commit.
 
@@ -55,7 +55,10 @@ impl Origin {
 
         let last_commit = backup.last_commit;
         let stop = Stop { last_commit, newest_pack: backup.made().unwrap_or_default().max(last_commit) };
-        Origin { import, stop: backup.is_stopped().then_some(stop) }
+
+        // A restore that leaves streams out has less than its source had at the stop.
+        let is_whole = damaged.is_empty() && backup.damages.is_empty();
+        Origin { import, stop: (backup.is_stopped() && is_whole).then_some(stop) }
     }
 
     /// Checks that a finished restore has all that this one would give.

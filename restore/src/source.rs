@@ -290,6 +290,14 @@ impl Backup {
         self.groups.values().all(|cut| cut.writes_stopped)
     }
 
+    /// The groups without any pack. Such a group has never had a stream, or its objects are missing.
+    pub fn absent_groups(&self) -> Vec<GroupId> {
+        let highest_present = self.groups.keys().next_back().map_or(0, |group| group.0);
+        let highest = self.layout.as_ref().map_or(highest_present, |layout| layout.data_groups());
+
+        (0..=highest).map(GroupId).filter(|group| !self.groups.contains_key(group)).collect()
+    }
+
     /// The stored size of all objects.
     pub fn bytes(&self) -> u64 {
         self.groups.values().flat_map(|group| &group.history.objects).map(|object| object.bytes).sum()

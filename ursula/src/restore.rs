@@ -64,7 +64,7 @@ pub(crate) struct RestoreFlags {
     address: String,
     #[command(flatten)]
     tls: NodesTls,
-    /// Check everything and report what would be restored, without restoring it.
+    /// Report what would be restored, without restoring it. Only `ursula backup verify` checks the bytes of streams.
     #[arg(long)]
     dry_run: bool,
     /// If something is damaged, restore the streams that are not affected.

@@ -43,7 +43,8 @@ pub(super) async fn run(flags: &AcceptLossFlags, output: &Output) -> Result<Exit
     for object in &flags.objects {
         if !object.is_damaged(&*store).await.map_err(failed)? {
             return Err(Failure::refused(format!(
-                "no leader has found {object} damaged in {}, and nothing was changed",
+                "no leader has found {object} damaged in {}, and nothing was changed. If `ursula backup verify` names it, restart the \
+                 nodes with scrub_interval_ms = 60000, so that they check all objects and repair what they can",
                 flags.store
             )));
         }

@@ -8,8 +8,8 @@ use clap::Args;
 use tokio::time::timeout;
 use ursula_cli::failure::Failure;
 use ursula_cli::output::Output;
-use ursula_common::{ClusterId, Millis};
-use ursula_restore::{Backup, Location, ReadCounts, Source, owner_of};
+use ursula_common::{ClusterId, GroupId, Millis};
+use ursula_restore::{Backup, Damage, Location, ReadCounts, Source, owner_of};
 
 use super::histories::History;
 use super::store::{Store, StoreFlags, about, open, store_url};
@@ -63,7 +63,9 @@ impl SourceFlags {
     pub(crate) async fn open(&self, patience: Duration) -> Result<(Store, ClusterId), Failure> {
         let store = open(&self.location(), patience).await?;
         let owner = owner_of(&*store).await.map_err(about(&self.from))?;
-        Ok((store, owner.ok_or_else(|| Failure::refused(self.no_data()))?))
+        let no_owner = || Failure::refused(format!("{}: the object `cluster` is missing", self.no_data()));
+
+        Ok((store, owner.ok_or_else(no_owner)?))
     }
 
     /// The store with what was read of it.
@@ -75,13 +77,26 @@ impl SourceFlags {
         format!("{} has no data of a cluster", self.from)
     }
 
+    /// A stop of the writes gives every group a pack. Before that, a group without streams has none.
+    fn note_absent_groups(&self, backup: &mut Backup, output: &Output) {
+        let is_damage = backup.is_stopped() && self.at.is_none();
+
+        for group in backup.absent_groups() {
+            if is_damage {
+                backup.damages.push(Damage { group, packs: (1, 1), what: "all its objects are missing".to_owned() });
+            } else if group != GroupId::META {
+                output.progress(&format!("group {group}: no packs; it has had no stream, or its objects are missing"));
+            }
+        }
+    }
+
     /// Reads everything except the bytes of streams.
     pub(crate) async fn read(&self, output: &Output, patience: Duration) -> Result<Source, Failure> {
         let (store, cluster) = self.open(patience).await?;
         output.progress(&format!("reading the packs of cluster {cluster} in {}", self.from));
         let counts = ReadCounts::default();
         let mut reading = pin!(Backup::read_counting(&store, cluster, self.at, &counts));
-        let backup = loop {
+        let mut backup = loop {
             match timeout(PROGRESS_INTERVAL, &mut reading).await {
                 Ok(backup) => break backup.map_err(failed)?,
                 Err(_) => output.progress(&counts.line()),
@@ -103,6 +118,7 @@ impl SourceFlags {
             )));
         }
         if !backup.groups.is_empty() {
+            self.note_absent_groups(&mut backup, output);
             return Ok(self.source(store.clone(), backup));
         }
         let Some(at) = self.at else { return Err(Failure::refused(self.no_data())) };

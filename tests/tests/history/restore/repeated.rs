@@ -67,3 +67,35 @@ fn the_id_of_a_deleted_stream_works_after_a_move() {
     assert_eq!([undelete("other"), undelete("letter"), undelete("letter")], [404, 201, 200]);
     assert_eq!(read(&mut http, "/drafts/letter"), "first");
 }
+
+#[test]
+#[ignore = "slow"]
+#[cfg_attr(not(feature = "s3"), ignore = "needs programs with the feature s3")]
+fn a_missing_group_is_damage_and_its_return_is_another_state() {
+    let s3 = S3::start();
+    let old = start_with_interval(&s3, OLD, 1, "2", "100");
+    let new = start(&s3, NEW, 2, "2");
+    let mut http = connect(&old, 0);
+    eventually("a feature level", || old.command(&["stop-writes", "--dry-run"], 1).ok());
+
+    for number in 0..20 {
+        assert_eq!(http.request("PUT", &busy(number), &[TEXT], "text").status, 201);
+    }
+    old.command(&["stop-writes"], 1).expect("writes stop");
+    drop(old);
+
+    let (group, aside) =
+        (s3.folder(OLD).join("packs/00000002"), tempfile::tempdir_in(s3.folder("")).expect("a folder"));
+    fs::rename(&group, aside.path().join("group")).expect("it moves");
+    let (is_whole, found) = command(&s3, &["backup", "verify"], &[]);
+    assert!(!is_whole && found["damages"][0]["group"] == 2, "{found}");
+
+    let restore = |flags: &[&str]| command(&s3, &["restore", "--keep-offsets"], &target(&s3, &new, flags));
+    assert!(!restore(&[]).0);
+    let (is_restored, report) = restore(&["--without-damaged"]);
+    assert!(is_restored && report["streams"].as_u64() < Some(20), "{report}");
+
+    fs::rename(aside.path().join("group"), &group).expect("it moves");
+    let (is_restored, report) = restore(&[]);
+    assert!(!is_restored && report.to_string().contains("now give another state"), "{report}");
+}

@@ -88,7 +88,9 @@ impl S3Store {
             (code, _) if KEY_ERRORS.contains(&code) => StoreError::Denied(text),
             // The SDK reports an unsupported profile with different texts at first and later.
             _ if text.contains("cargo feature") || text.contains("initialization error already taken") => {
-                StoreError::Denied(format!("the AWS profile is of a kind that is not supported; {PROFILES}"))
+                StoreError::Denied(format!(
+                    "the AWS profile does not exist, or is of a kind that is not supported; {PROFILES}"
+                ))
             }
             _ => StoreError::Unavailable(text),
         })
