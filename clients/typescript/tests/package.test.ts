@@ -43,7 +43,7 @@ suite("package", () => {
     for (const [entry, guide] of [["ag-ui", "ag-ui"], ["ai-sdk", "ai-sdk"], ["claude", "claude-agent-sdk"], ["react", "react"]]) {
       const source = readFileSync(join(folder, `src/${entry}.ts`), "utf8")
       const exports = source.matchAll(/^export (?:(?:type )?\{([^}]*)\}|(?:async )?\w+ (\w+))/gm)
-      const names = Array.from(exports, ([, list, name]) => (list ?? name)?.match(/\w+/g) ?? []).flat()
+      const names = Array.from(exports, ([, list, name]) => (list ?? name)?.replace(/\w+ as /g, "").match(/\w+/g) ?? []).flat()
       assert.ok(names.length > 0, `${entry} exports something`)
       const text = readFileSync(join(folder, `../../docs/reference/${guide}.md`), "utf8")
       const documented = new Set(text.match(/`[^`\n]+`/g)?.flatMap((code) => code.split(/\W+/)))
