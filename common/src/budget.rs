@@ -3,6 +3,9 @@
 //!
 //! A budget counts units, such as bytes. A [`Reservation`] holds some of them until it is dropped. A caller that cannot
 //! wait is refused. Of the callers that wait, the bucket that would then hold the least is next.
+//!
+//! A share is a multiple of what stays free, as in the buffers of network switches. Fixed shares would waste most memory with one
+//! tenant, and a few tenants could still take all.
 
 mod ledger;
 

@@ -1,4 +1,7 @@
 //! One number that says which ops and formats every node of a cluster supports.
+//!
+//! A new behaviour is a new op, or a field that only such an op sets, so a command means the same whenever it is applied. The
+//! level does not rise at the first use of a feature, because a client would then decide when a rollback becomes impossible.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
 //! Fingerprints stand for names that must not be stored, such as those of erased streams. They can only tell that two names or
-//! prefixes have nothing in common. See `docs/adr/0080-an-index-of-garbage.md`.
+//! prefixes have nothing in common.
 //!
 //! Persisted: the hash function and its inputs never change.
 

@@ -1,4 +1,7 @@
 //! Limits that several crates must agree on. Sizes are in bytes.
+//!
+//! The sizes of appends and pages are no settings, because a stream that was written under one value must be readable under every
+//! other.
 
 use std::time::Duration;
 

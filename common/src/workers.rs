@@ -1,4 +1,7 @@
 //! The threads of a gateway: those that serve connections, and those for long computations.
+//!
+//! A connection never moves to another thread. With a pool, an append would change threads at least four times, and wait for the
+//! scheduler each time.
 
 mod background;
 

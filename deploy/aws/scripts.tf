@@ -8,7 +8,7 @@ locals {
     for position, id in var.nodes : tostring(id) => {
       place   = position % 3
       address = local.node_addresses[position]
-      # Nodes 1 to 3 form the cluster from a list of peers (docs/adr/0051). A second cluster would need empty disks at all three
+      # Nodes 1 to 3 form the cluster from a list of peers. A second cluster would need empty disks at all three
       # addresses, and a store that no cluster has used. Peers take their ids from their positions, so any other node gets no
       # list: it keeps its id, and waits for a command.
       has_peers = position < 3 && id == position + 1

@@ -1,5 +1,6 @@
-//! What the data directory of a stopped `ursula dev` has, compared with its object store. Changes neither. See
-//! `docs/adr/0052-single-servers-move-by-restore.md`.
+//! What the data directory of a stopped `ursula dev` has, compared with its object store. Changes neither.
+//!
+//! The log says whether the store is behind, because a marker of a clean stop can be missing or outdated.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,6 @@
 // The client for one bucket of a server.
+//
+// Operations are methods, although a bundler cannot leave them out. Functions would not have the names that the libraries share.
 
 import { bucketSettings, bucketUsage, configureBucket } from "./admin/buckets.js"
 import type { BucketOptions, BucketSettings, BucketUsage } from "./admin/buckets.js"

@@ -1,5 +1,8 @@
 //! Names of soft-deleted streams: streams that were deleted and can be undeleted. A soft-deleted stream is stored as
-//! `\x01<name>\x01<id>`, which frees its name. See `docs/adr/0042-kept-streams-are-renamed.md`.
+//! `\x01<name>\x01<id>`, which frees its name.
+//!
+//! These names sort before all others, so lists skip them with one seek. A name can belong to different streams in consecutive
+//! packs, and merges and restores give it to the stream in the later pack.
 
 use super::{StreamKey, StreamName};
 use crate::StreamId;

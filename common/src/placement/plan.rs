@@ -1,4 +1,6 @@
 //! Plans the replicas of all groups for a set of nodes. Pure and deterministic.
+//!
+//! If the nodes without a zone counted as one zone, the first node that gets a zone would attract every group.
 
 use std::collections::BTreeSet;
 

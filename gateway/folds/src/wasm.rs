@@ -2,6 +2,8 @@
 //!
 //! A module has no imports, so its results depend only on its input. Each call is metered: it gets its fuel in portions, and
 //! pauses before each of them. Only the time between its pauses counts.
+//!
+//! Only fuel, never time, skips an event, so all gateways skip the same events.
 
 mod growth;
 mod metering;

@@ -1,5 +1,8 @@
 //! Filters select messages and records: the parameters `where`, `contains`, `ignore-case` and `join`. They count their work, and can pause
 //! within a message: see [`ursula_common::work`].
+//!
+//! A URL has no types, so a value without quotes matches a text and a number. A streamed text belongs to the message in which it
+//! ends, so an append never changes an earlier match.
 
 mod join;
 pub(crate) mod joined;

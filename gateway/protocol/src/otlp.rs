@@ -1,5 +1,8 @@
 //! OTLP/HTTP, which exporters of OpenTelemetry send to `__ds/otlp`. Each span and log record becomes a message in the stream of its
 //! trace.
+//!
+//! A trace is the unit, because not every span names its conversation. There is no gRPC: every exporter can use HTTP, where
+//! access tokens, quotas and proxies work.
 
 mod abandon;
 mod decode;

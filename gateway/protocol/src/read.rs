@@ -1,4 +1,7 @@
 //! GET: read a stream, once or live.
+//!
+//! A read accepts any offset, and moves it back to the tail or to the start of its message or record. Clients need offsets that
+//! the server never returned: the official Yjs layer continues at the tail plus one.
 
 pub(crate) mod page;
 pub(crate) mod range;

@@ -1,4 +1,6 @@
 //! Whether this gateway reaches its cluster, judged by the answers of nodes. `routes.rs` asks them.
+//!
+//! A gateway that reaches only a minority is not ready, because its zone may be cut off.
 
 use std::time::Duration;
 

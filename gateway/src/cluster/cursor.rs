@@ -1,7 +1,10 @@
-//! Answers which streams of a group have changed since a position. See `docs/adr/0077-one-cursor-of-changes.md`.
+//! Answers which streams of a group have changed since a position.
 //!
 //! The leader remembers its last changes, so the cost of an answer follows the changes and not the streams. For older ones the
 //! caller gets a search through the streams, which cannot find those that were deleted.
+//!
+//! A cursor is a value. A caller stores the next one only after it has handled the changes, so a cancelled caller gets them
+//! again.
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,9 @@
 //!
 //! A read may run on two nodes at once and may accept a replica that lags, so it needs neither the numbered session
 //! nor the leader probes of `lanes/session.rs`, which must apply each op exactly once.
+//!
+//! Stored bytes never change, so any replica may serve a range. Only a leader with a lease makes statements about the tail, which
+//! include 404, 410 and empty pages. A read is hedged only after a delay, so that a slow disk does not double the reads.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,7 +1,10 @@
 //! Lists of streams with details, merged from the parts that all groups return.
 //!
 //! In the order of recent appends, a stream that gets an append moves to the front, and so can pass the place of a client. Such a list
-//! therefore ends with the streams that have moved since it began, by name. See `docs/adr/0047-recent-streams.md`.
+//! therefore ends with the streams that have moved since it began, by name.
+//!
+//! The place of a client has the last stamp of the list's own streams, because that of the group would show when other tenants
+//! append.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;

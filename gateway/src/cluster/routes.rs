@@ -2,6 +2,9 @@
 //!
 //! The answers also tell which node leads what. A gateway with only live readers would otherwise depend on the one node
 //! whose topology it follows, which may be cut off or outdated.
+//!
+//! Shorter timeouts would fail requests on loaded machines, but a second route is harmless after a false alarm. Moving the leader
+//! would not help two gateways that miss different nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,8 @@
 //! The events of a tail, from the call that all tails of a thread share. Opens the tail again when its credit is used up, and reads
 //! pages for what does not belong into that call. Does not choose the node: see `feed.rs`.
+//!
+//! With a gRPC call for each tail, the delivery of a small event would cost more than its append. Opening a tail is the only way
+//! to give credit, so the node has no state for a tail that waits, and no grant can be lost.
 
 mod call;
 mod table;

@@ -1,5 +1,8 @@
 //! Who may do what: compares the token of each request with what the request needs. Without keys everybody may do
 //! everything.
+//!
+//! A request passes the checks of its origin, its credential, its quotas and its body in this order, so a refused one causes
+//! little work. Live reads and leases can outlast tokens and keys, so they end with the access on which they rest.
 
 pub(crate) mod address;
 mod admission;

@@ -1,5 +1,5 @@
 //! Lets another task write chunks of a response to an HTTP/1.1 connection, without waking the task of the connection. Knows
-//! nothing of streams. See `docs/adr/0031-relays-write-to-sockets.md`.
+//! nothing of streams.
 //!
 //! hyper and the [`Outlet`] share the socket. Two rules keep their bytes in order:
 //! - The outlet writes only after hyper has flushed everything that the response body gave it.

@@ -1,4 +1,7 @@
-//! Runs filters in short quanta of time, so that none keeps a thread from other clients. See `docs/adr/0054-filters-take-turns.md`.
+//! Runs filters in short quanta of time, so that none keeps a thread from other clients.
+//!
+//! A client chooses both the filter and the data, so neither a page nor a message limits the work. If costly filters were
+//! refused, one message could make the rest of a stream unreadable with a filter that has worked so far.
 
 use tokio::task::{JoinSet, coop, yield_now};
 use ursula_common::budget::{Budget, Limits};

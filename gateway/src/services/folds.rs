@@ -5,6 +5,9 @@
 //! ```
 //!
 //! Appends never wait for this: programs run on threads of their own, and nothing here runs in a storage node.
+//!
+//! So replication does not depend on the determinism of a program. A published state is an ordinary snapshot, so retention and
+//! restores work with it.
 
 mod activity;
 mod bases;

@@ -1,7 +1,10 @@
 //! Scans a span of a stream for the messages or records that match a filter, forwards or backwards, one page at a time.
 //!
 //! There is no index. A request has a budget, and says how far it came. Storage nodes only return pages. Filters run in turns on
-//! the threads with a low priority. See `docs/adr/0046-filters-are-bounded-scans.md`.
+//! the threads with a low priority.
+//!
+//! An index would cost every append, and would have to follow forks, trims, restores and erasures. A scan on a storage node would
+//! delay the appends of its core.
 
 mod select;
 

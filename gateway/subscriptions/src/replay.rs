@@ -1,4 +1,6 @@
 //! Dead letters that are handled again. The cursor of their stream goes back to each of them, and then returns.
+//!
+//! A second append would show readers the event twice, and is impossible in a closed stream.
 
 use serde::{Deserialize, Serialize};
 

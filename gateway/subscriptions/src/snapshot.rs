@@ -1,5 +1,8 @@
 //! A state that is too large for one record. Its *head* has everything but the cursors and the stalled streams, which
-//! follow in *parts*. See `docs/adr/0082-one-queue-without-cliffs.md`.
+//! follow in *parts*.
+//!
+//! Decisions go on between the parts, or a busy subscription would stop for seconds. A later state ends an unfinished one, so no
+//! part with an erased name can arrive after the erasure.
 
 use std::collections::BTreeMap;
 use std::iter;

@@ -1,4 +1,7 @@
 //! The leases of single streams, indexed so that a decision costs what has changed, however many leases there are.
+//!
+//! With the one lease of the protocol, a slow stream holds up all others. Here each stream has a wake of its own under the usual
+//! rules, so `ack` and `release` work unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,8 +2,10 @@
 //! its name.
 //!
 //! A low watermark can move once each older stream with work has a cursor. With a backlog those would be too many, so
-//! it moves for one window of names after the other. Without a backlog, one window has all names. See
-//! `docs/adr/0063-idle-streams-cost-nothing.md`.
+//! it moves for one window of names after the other. Without a backlog, one window has all names.
+//!
+//! A low watermark is compared with the last record of a stream, because reads and snapshots also count as changes. Windows are
+//! ranges of names, because a list by the last append changes while it is read.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};

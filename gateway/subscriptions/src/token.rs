@@ -1,4 +1,7 @@
 //! Tokens for callbacks and acknowledgements. Each belongs to one generation of one subscription.
+//!
+//! A token has the expiry and the key of the access token behind it, so a lease ends with that access without a record in the
+//! log.
 
 use aws_lc_rs::hmac;
 use base64::Engine;

@@ -1,5 +1,8 @@
 //! A copy that is made while its source serves. Each pass copies what the source has got since the last one, and removes what it
-//! has lost. Must not decide when the source stops. See `docs/adr/0081-a-copy-follows-its-source.md`.
+//! has lost. Must not decide when the source stops.
+//!
+//! One process makes all passes, because a second command would have to read all pack indexes of both stores during the outage.
+//! Packs do not say which removals are erasures, so a pass treats all as such.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! The ids that streams get in a new cluster. All are above those of the old cluster.
+//!
+//! In a copy that is made ahead, the new id follows from the old group and id, so the new packs remain the only record of
+//! progress.
 
 use ursula_common::{GroupId, StreamId};
 

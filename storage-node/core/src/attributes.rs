@@ -1,4 +1,7 @@
 //! Changes the attributes of a stream.
+//!
+//! Patches are merged here, because a read and a conditional write in the gateway would make unconditional patches conflict. The
+//! reply has only a hash of the result, because sessions remember replies after an erasure.
 
 use ursula_common::Error;
 use ursula_common::verb::{PatchAttributes, Reply};

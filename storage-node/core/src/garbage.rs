@@ -1,6 +1,10 @@
 //! The index of garbage: which packs may still have removed streams and trimmed bytes, by the fingerprints of their names.
 //! Erasures and garbage collection read only those packs. Must never lack a pack, and must stay small: when it is full,
-//! streams share the entry of their folder or bucket. See `docs/adr/0080-an-index-of-garbage.md`.
+//! streams share the entry of their folder or bucket.
+//!
+//! Reading the pack indexes of all objects would take hours in a store of terabytes, and a Bloom filter in each object would cost
+//! a request for each. A fingerprint can confirm the guess of a name, so it is in no pack, and leaves the state when its purge
+//! ends.
 
 use std::ops::Bound;
 use std::sync::Arc;

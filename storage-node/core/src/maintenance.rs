@@ -1,6 +1,7 @@
 //! Jobs that concern all streams of a bucket or of the group. Each walks over them by name, a batch for each
-//! [`Op::Maintenance`](ursula_common::verb::Op::Maintenance), while other commands go on. See
-//! `docs/adr/0067-upkeep-comes-in-pieces.md`.
+//! [`Op::Maintenance`](ursula_common::verb::Op::Maintenance), while other commands go on.
+//!
+//! A group applies one entry at a time, so an entry that touched a million streams would stop all its writers.
 
 use std::ops::Bound::{Excluded, Included};
 

@@ -13,6 +13,9 @@
 //! Messages may be late, repeated and reordered. So allotments are absolute amounts with an order, and the meta group
 //! never believes that a group has less than it has. `share.rs` has the part of a group, `pool.rs` that of the meta
 //! group.
+//!
+//! With one counter in the meta group, each append would wait for two groups. With a fixed part for each group, one large stream
+//! could use only a fraction of the quota.
 
 pub(crate) mod pool;
 pub(crate) mod share;

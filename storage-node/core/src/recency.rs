@@ -1,8 +1,10 @@
 //! Finds streams of clients through their [terms](Term): the latest ones of a folder, and those with an attribute. The
-//! results are candidates, whose records the caller checks. See `docs/adr/0047-recent-streams.md`.
+//! results are candidates, whose records the caller checks.
 //!
 //! Several sources have all results among their entries, and it is not known which is the shortest. So they race: all
 //! take a step in turn, and the one that has come furthest counts. No step takes long, so a page can end after any.
+//!
+//! With one order by time, a quiet prefix in a busy bucket would cost a walk over all streams.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -1,5 +1,8 @@
 //! Gives the offsets of a restored stream another incarnation number, so that offsets of lost records address nothing.
 //! Must move every offset that a stream has.
+//!
+//! The number rises, because clients compare offsets. The id of the new cluster chooses it, so that two restores of one backup
+//! usually differ. Former offsets up to the restored tail still work, because nearly all readers have lost nothing.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Records the zone of this node in the cluster, so that it is known while the node is down. Moves no replica.
+//!
+//! Only operators move replicas, so a wrong setting cannot start a copy of all data.
 
 use std::time::Duration;
 

@@ -1,5 +1,7 @@
 //! A core: a thread with a single-threaded runtime that owns some groups. The mailbox is the only way in. Cores share
 //! nothing on the path of an append.
+//!
+//! A core also serves connections, because each change of threads would wait for the scheduler.
 
 mod boundaries;
 mod cut;

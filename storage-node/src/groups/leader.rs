@@ -1,5 +1,5 @@
 //! A leader's term as an object. It is created at an election and ends with the term, so nothing in it asks whether the
-//! replica still leads. See `docs/adr/0076-a-term-is-an-object.md`.
+//! replica still leads.
 //!
 //! For example, a leader uploads a pack and is deposed meanwhile. Its offloader is cancelled, the upload ends by itself
 //! and leaves an orphan, and the replies that waited for the pack get `outcome_unknown`. If the offloader had already

@@ -2,7 +2,7 @@
 //! disk.
 //!
 //! A tail that stays here has been sent its whole stream. If that is not possible, the tail ends, and its gateway continues
-//! at its own speed. See `docs/adr/0078-one-call-for-all-tails.md`.
+//! at its own speed.
 
 mod outbox;
 mod tail;

@@ -2,6 +2,9 @@
 //! their clocks.
 //!
 //! Takes no action: `cluster/reconciler.rs` transfers leadership, `groups/core/disk_hangs.rs` mutes replicas.
+//!
+//! A leader can be alive and useless: heartbeats need no disk, so followers wait for a leader whose disk hangs. A disk counts as
+//! slow only in comparison with other nodes, so a load that slows all disks moves no leader.
 
 mod clocks;
 pub(crate) mod muting;

@@ -2,6 +2,9 @@
 //!
 //! Knows nothing of streams: committed batches of commands go to a [`StateMachine`], and its answers go back to the
 //! proposer.
+//!
+//! openraft is pinned to an exact version, because its interface changes even between patch versions. A node has few groups with
+//! large batches, because openraft commits ten times as many proposals with one group as with 64.
 
 mod answer;
 mod apply_batches;

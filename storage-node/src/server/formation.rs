@@ -1,8 +1,11 @@
 //! A node with a list of peers founds a cluster with them, or joins theirs, and then moves groups to new nodes and away from
-//! replaced ones. See `docs/adr/0051-nodes-form-the-cluster.md`.
+//! replaced ones.
 //!
 //! Each round asks the nodes, takes one step that `found.rs`, `join.rs` or `settle.rs` decides, and keeps nothing. So a node
 //! continues after any crash, and operators can run their commands meanwhile.
+//!
+//! An empty directory joins under an id that was never used, because it has forgotten the votes of its old id. A node that is
+//! missing from a list is never removed, because the lists differ during a rolling restart.
 
 mod found;
 mod join;

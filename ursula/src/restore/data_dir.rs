@@ -1,5 +1,7 @@
-//! Restores from the data directory of a single server, whose log may have more than its object store. See
-//! `docs/adr/0052-single-servers-move-by-restore.md`.
+//! Restores from the data directory of a single server, whose log may have more than its object store.
+//!
+//! That server has no listener for `stop-writes`, so its node runs within the command. The writes stay stopped, because a
+//! supervisor may start the old server again, whose new records would have the offsets of others in the cluster.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,8 @@
 // All items that a document ever had, in the order that Yjs gives them. A deleted item keeps its place and its content.
 //
 // Two items never change their order. So each version is this one order, without the items that it does not have.
+//
+// Yjs itself would need a bundle, and does not record which update deleted what.
 
 import { Item, NEVER } from "./update.js"
 

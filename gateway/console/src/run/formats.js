@@ -1,4 +1,6 @@
 // Turns events into the model of a run. A new format is a function in `FORMATS`. Pure.
+//
+// The browser builds the model, so the server learns no format, and a new format also reads old streams.
 
 import { isJson, parse, stringify } from "../lib/json.js"
 import { agUi, aiSdk, modelChunks } from "./deltas.js"

@@ -2,6 +2,8 @@
 //!
 //! `wasmi` cannot be interrupted while it compiles, and two bytes of a module can become hundreds. So each part is counted before
 //! it is validated, and the first one beyond the limit ends the work.
+//!
+//! The estimates follow the data structures of `wasmi`, and need a check at each of its upgrades.
 
 use wasmparser::{
     BinaryReaderError, BlockType, DataKind, ElementItems, ElementKind, FrameKind, FuncValidator,

@@ -3,6 +3,9 @@
 //!
 //! It has a time that every group has passed, and for as many groups as fit the position in their log. A group without a
 //! position continues at the time, so its newest events may be repeated.
+//!
+//! A position for each stream would not fit into the id of an event, and a time alone would repeat about a second of events at
+//! each reconnect. The time is that of committed entries, because a new leader may have a slower clock.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

@@ -1,5 +1,8 @@
 //! Finds the run among the spans of a trace, and counts its tokens. A span is sent when it ends, so a missing parent
 //! is either still running, or was filtered out and never comes.
+//!
+//! The run is the outermost agent. In a web service the root span is an HTTP request, which has the same name for all runs and
+//! hides caught errors.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,6 @@
 //! Responses that a gateway sends page by page, up to the tail.
+//!
+//! A GET without `limit` returns everything, because `curl`, browsers and the official clients take a 200 for the whole stream.
 
 use std::vec;
 

@@ -1,5 +1,8 @@
 //! Ops that are submitted together: what they share, and the way of their results to the caller. Each op still has its own number,
 //! attempts and result.
+//!
+//! A line of a shared request has a few bytes, so a future, a channel and copies of its names would cost more than the line. With
+//! one result for the whole batch, a late line would hide the results of all others.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

@@ -1,4 +1,7 @@
 //! The handler of OTLP. Each trace of a request has the permissions and the audit of a line in an append to many streams.
+//!
+//! A rate limit never refuses a part of a request, because the exporter would repeat the stored part with each attempt. A request
+//! of which nothing is stored is an error, because exporters hardly report a partial success.
 
 mod body;
 

@@ -2,6 +2,9 @@
 //!
 //! Routes are services instead of `get(handler)`. A method router of axum adds `Content-Length: 0` to each empty
 //! response, which is wrong for a 304, and for the `HEAD` of a stream.
+//!
+//! A `POST` bypasses the router, which would cost an append 10 % more CPU. So a layer around the router does not see appends, and
+//! what every request needs belongs in `http/handlers.rs`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -39,7 +42,7 @@ impl Public {
             return handlers::refuse_connection(rejection);
         }
 
-        // No fixed path takes a `POST`, so appends need not pay for the router (ADR 0061).
+        // No fixed path takes a `POST`, so appends need not pay for the router.
         if request.method() == Method::POST {
             return handlers::serve(&self.gateway, place.map(Arc::as_ref), request).await;
         }

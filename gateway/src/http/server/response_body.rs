@@ -1,4 +1,7 @@
 //! Response bodies on their way to the connection.
+//!
+//! They are sent with ordinary writes. `vmsplice` does not report when the kernel has finished with a page, so a reused page
+//! could show a client another stream. `sendfile` would need the hot buffer in a file, and neither helps with TLS.
 
 use std::collections::VecDeque;
 use std::io::IoSlice;

@@ -1,6 +1,8 @@
 //! Closes connections that send no request, do not finish a request head, or do not read their response. Each
 //! connection has one timer that fires rarely, instead of one that is set and cleared for each request. Requests do not read
 //! the clock: a limit counts from the first check after them.
+//!
+//! Blocked writes are measured below TLS, because TLS buffers bytes that the client has not read.
 
 use std::io;
 use std::pin::Pin;

@@ -1,5 +1,8 @@
 //! Keeps states complete when a client trims or forks a stream, or publishes a snapshot: saves a state before its base is gone, or
 //! refuses the request.
+//!
+//! A state of the remaining events looks plausible, so a reader could not tell that it is wrong. Storage nodes do not delay a
+//! trim until a snapshot covers it, because a stopped fold would then defeat retention.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,8 @@
 //! Idle workers wait in line, and each wake is told to the first of them. So they do not all race for each message.
 //!
 //! Being told reserves nothing, so a worker may leave at any time.
+//!
+//! A claim that waits would save a request, but a worker that leaves during that claim would strand a lease.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

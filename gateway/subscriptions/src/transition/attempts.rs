@@ -1,4 +1,7 @@
 //! Counts the attempts on messages, and chooses the pause before the next one.
+//!
+//! After a crash, last attempts are made one at a time, because the server cannot tell which message was the cause. Earlier
+//! attempts stay parallel, so that a subscription recovers quickly from an outage.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,8 @@
 //! The content of a block: whole records of one stream, and from version 2 on their commit times.
 //!
 //! Persisted: bytes that were ever written keep their meaning.
+//!
+//! Blocks are compressed one by one, so a read still fetches only its range.
 
 use bytes::Bytes;
 use ursula_common::compression::decompress;

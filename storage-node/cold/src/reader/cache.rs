@@ -2,6 +2,9 @@
 //! cause one fetch; a failed fetch leaves no entry.
 //!
 //! Objects never change, so no entry is ever stale; unused entries are evicted.
+//!
+//! It has no tier on disk. The log already keeps recent history there, a second copy would compete with its syncs, and requests
+//! to the store are cheaper than disks.
 
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,6 +3,10 @@
 //!
 //! A replaced object stays listed until the store has confirmed its deletion, so that none is left there for
 //! ever.
+//!
+//! The newest object is never merged, because the next pack names it. Objects are deleted only after a newer pack is committed: a
+//! deposed leader may have stored another one with the newest number, and a restore that chooses that one needs the replaced
+//! objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -4,6 +4,9 @@
 //!
 //! A held reply needs neither a timer nor a task; the offloader releases it. A deposed leader drops held replies.
 //! Gateways retry at the new leader, which again waits for an offload.
+//!
+//! This is a setting of the bucket, because durability is a property of the data and not of a request. It is never weakened:
+//! while the store fails, ops are refused before they change anything.
 
 use tokio::time::Instant;
 use ursula_common::error::Retry;

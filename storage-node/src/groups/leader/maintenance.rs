@@ -1,5 +1,5 @@
 //! Paces the expiry and the jobs of a group on its leader. All appends wait while an entry is applied, so the streams of
-//! such work are loaded before it is proposed. See `docs/adr/0067-upkeep-comes-in-pieces.md`.
+//! such work are loaded before it is proposed.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Finds the first record of a stream at or after a commit time: in the hot buffer, else in the log on disk, else in packs.
+//!
+//! It uses the indexes of the log and of packs. A separate index of times would need memory or requests for each stream, and
+//! could contradict the records.
 
 use tracing::debug;
 use ursula_cold::reader::Wanted;

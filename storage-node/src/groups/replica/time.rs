@@ -1,5 +1,5 @@
 //! The time by which a group stamps entries and judges lifetimes. Never uses a clock that only this node vouches for,
-//! unless the group has no other member: see `docs/adr/0072-leaders-use-the-time-of-most-nodes.md`.
+//! unless the group has no other member.
 //!
 //! After a wrong clock, the time of a group can be ahead of the clocks. It cannot go back, so the leader continues it
 //! with the monotonic clock, and records the skew in the log: see `docs/adr/0073-groups-record-their-skew.md`.

@@ -3,6 +3,8 @@
 //!
 //! Nothing records what a lost object contained. It follows from the state and from the tables of all other objects:
 //! the bytes that no other object has, the metadata that no later one has, and the removals that none records.
+//!
+//! A rebuilt object has the time of the repair. It lacks superseded metadata, so a restore of an earlier time must not use it.
 
 mod assembly;
 

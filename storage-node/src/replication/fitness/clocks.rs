@@ -1,4 +1,6 @@
 //! Finds out whether the clock of this node is wrong, by comparison with others. Pure.
+//!
+//! Nodes report their own clocks, never corrected ones. Otherwise a cluster whose clocks were all wrong could not be set right.
 
 use ursula_common::Millis;
 use ursula_common::limits::CLOCKS_DIFFER_MS_MAX;

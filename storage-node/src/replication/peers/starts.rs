@@ -4,6 +4,9 @@
 //! Other nodes remember the starts of each directory and how many entries of a group each replica had. So a copy is
 //! detected before a replica on it answers a request. The replica gets its vote back when its log is as long as that
 //! of its leader.
+//!
+//! Withholding the vote after every restart would stop a group whose leader fails meanwhile. Refusing the directory would leave
+//! one copy less until an operator acts.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -2,6 +2,8 @@
 //!
 //! The id of the cluster is derived from the data directories of all listed nodes, a directory joins one cluster for good, and
 //! the meta group is created only after all have joined. So a second cluster needs a new directory at every address.
+//!
+//! With only a majority, two emptied nodes of three would found a second cluster beside the survivor.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,8 @@
 //! Writes the copy of a stream, for `import` and `restore`: its trimmed beginning, its records and its snapshots. Each append has the
-//! tail as its condition, so neither a retry nor a second run stores a record twice. See docs/adr/0053-copies-are-trimmed.md.
+//! tail as its condition, so neither a retry nor a second run stores a record twice.
+//!
+//! The copy of a trimmed stream is created trimmed, because clients and folds take a stream that begins at 0 for complete. A
+//! placeholder that is appended and then trimmed would reach live readers as an event.
 
 use std::cell::Cell;
 use std::collections::VecDeque;

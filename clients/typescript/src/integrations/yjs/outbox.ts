@@ -1,4 +1,6 @@
 // Sends the edits and the presence of one editor. An edit leaves the outbox only when the server has stored it.
+//
+// Each edit is a message. Merging edits would save bytes, but lose the history of keystrokes.
 
 import { toBase64 } from "../../transport/content.js"
 import { UrsulaError } from "../../transport/errors.js"

@@ -1,4 +1,7 @@
 //! Appends to the log of a subscription by compare-and-swap. A gateway that is alone saves the read before that.
+//!
+//! A gateway that loses a race must first catch up, and could so lose every race. After repeated losses it appends an empty
+//! record, and the others wait for its next one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -1,4 +1,6 @@
 //! Runs the merges of a replica within the room of its disk. A merge that fails does not hold up those of newer tables.
+//!
+//! Room is reserved beforehand, because only the next checkpoint frees the inputs of a merge.
 
 use std::cell::Cell;
 use std::io;
