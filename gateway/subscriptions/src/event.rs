@@ -1,4 +1,4 @@
-//! The records in the log of a subscription. `docs/formats/subscriptions.md` describes them.
+//! The records in the log of a subscription. These types are their stored format: see `docs/formats/subscriptions.md`.
 
 use std::sync::Arc;
 
