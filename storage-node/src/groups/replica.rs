@@ -2,9 +2,6 @@
 //!
 //! While a proposal is in flight, further ops wait and then form one entry. A busier group has larger batches,
 //! without a timer.
-//!
-//! A process without a data directory applies batches directly. Nothing would read its Raft log, and consensus with itself would
-//! take a third of the instructions of an append.
 
 mod background;
 mod lookups;

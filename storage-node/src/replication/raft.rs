@@ -235,6 +235,7 @@ impl<M: StateMachine> Replica<M> {
     /// [`Error::NotLeader`] if nothing was proposed, [`Error::OutcomeUnknown`] if the replica stopped or was deposed
     /// meanwhile.
     pub(crate) async fn commit(&self, proposed: Proposed) -> Result<Vec<Answer>, Error> {
+        // Nothing would read a log in memory, and consensus with itself would take a third of the instructions of an append.
         if self.disk.is_none() {
             self.confirm_leadership().await?;
             let commands = proposed.into_commands();
