@@ -2,6 +2,9 @@
 //!
 //! Knows nothing of streams: committed batches of commands go to a [`StateMachine`], and its answers go back to the
 //! proposer.
+//!
+//! openraft is pinned to an exact version, because its interface changes even between patch versions. A node has few groups with
+//! large batches, because openraft commits ten times as many proposals with one group as with 64.
 
 mod answer;
 mod apply_batches;
@@ -232,6 +235,7 @@ impl<M: StateMachine> Replica<M> {
     /// [`Error::NotLeader`] if nothing was proposed, [`Error::OutcomeUnknown`] if the replica stopped or was deposed
     /// meanwhile.
     pub(crate) async fn commit(&self, proposed: Proposed) -> Result<Vec<Answer>, Error> {
+        // Nothing would read a log in memory, and consensus with itself would take a third of the instructions of an append.
         if self.disk.is_none() {
             self.confirm_leadership().await?;
             let commands = proposed.into_commands();
