@@ -106,7 +106,7 @@ class Scenarios(FrameworkTest):
             agent = self.agent("new", "say:one", "say:hang")
         session = agent.wait_for("session")
         stream = self.transcript(session)
-        eventually(lambda: list(stream.read(contains='"tool_result"')) and stream.attributes().data["status"] == "running")
+        eventually(lambda: list(stream.read(contains="tool_result")) and stream.attributes().data["status"] == "running")
         eventually(lambda: stream.timers().timers)
         kill(agent)
         eventually(lambda: stream.attributes().data.get("error") == "abandoned")

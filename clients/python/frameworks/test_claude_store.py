@@ -127,7 +127,7 @@ class Store(FrameworkTest):
 
         async def work() -> None:
             append = asyncio.create_task(store.append(KEY, entries(None)))
-            await asyncio.to_thread(lambda: next(self.main.follow(contains='"x"}')))
+            await asyncio.to_thread(lambda: next(self.main.follow(where="!/uuid")))
             append.cancel()
             await store.append(KEY, entries("b"))
 

@@ -68,7 +68,7 @@ class OneStream(ServerTest):
         self.assertEqual([found({"/a": id}), found({"/a": True}), found({"": "whole"})], [[{"a": str(id)}], [{"a": True}], ["whole"]])
         self.assertEqual([len(found({})), found(iter(["/a", "/a!=42", "/a=true"]))], [7, [{"a": True}]])
         self.assertEqual(found({"/a ": 42}), [])
-        self.assertEqual(data_of(stream.read(contains=[ODD.upper(), '{"A":'], ignore_case=True)), [{"a": ODD}])
+        self.assertEqual(data_of(stream.read(contains=[ODD.upper(), ODD], ignore_case=True)), [{"a": ODD}])
 
     def test_invalid_input_names_its_cause(self) -> None:
         stream: Any = self.stream()

@@ -102,7 +102,7 @@ test("is marked as failed after a kill in the middle of a step, and resumes", as
   const agent = project.agent("new", ["say:one", "say:hang"])
   const session = await sessionOf(agent)
   const stream = project.transcript(session)
-  const isInStep = async () => (await read(stream, { contains: '"tool_result"' })).length > 0
+  const isInStep = async () => (await read(stream, { contains: "tool_result" })).length > 0
   await eventually(async () => (await isInStep()) && (await attributes(stream)).attributes.status === "running")
   await eventually(async () => (await stream.timers()).timers.length > 0)
   const children = readFileSync(`/proc/${agent.child.pid}/task/${agent.child.pid}/children`, "utf8").match(/\d+/g) ?? []
@@ -125,7 +125,7 @@ test("the turn of an aborted agent stops when its process has ended", async (t) 
   const project = new Project(t)
   const agent = project.agent("new", ["say:one", "say:hang"])
   const stream = project.transcript(await sessionOf(agent))
-  await eventually(async () => (await read(stream, { contains: '"tool_result"' })).length > 0)
+  await eventually(async () => (await read(stream, { contains: "tool_result" })).length > 0)
   await eventually(async () => (await stream.timers()).timers.length > 0)
   agent.child.kill("SIGUSR2")
   await agent.endsWith(0)

@@ -16,8 +16,9 @@ import { ABANDONED, runOf, typeKeyOf } from "../run/formats.js"
  * @property {string} format
  */
 
-/** Outside of the runs of agents, every error has one of these texts in some case, so the server can search for it. */
+/** Outside of the runs of agents, every error has one of these texts in a value or one of these members, so the server can find it. */
 export const ERROR_WORDS = ["error", ABANDONED]
+export const ERROR_MEMBERS = ["/error", "/is_error", "/isError"]
 const HUES = 6
 const FIELDS_MAX = 64
 /** Longer texts are not parsed as JSON. */

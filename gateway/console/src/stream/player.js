@@ -12,7 +12,7 @@ import { stateAt } from "../run/formats.js"
 import { causesIn } from "../run/model.js"
 import { RunReader } from "../run/reader.js"
 import { Log } from "./log.js"
-import { ERROR_WORDS, meaningOf } from "./meaning.js"
+import { ERROR_MEMBERS, ERROR_WORDS, meaningOf } from "./meaning.js"
 
 /**
  * @typedef {import("../api/stream.js").Entry} Entry
@@ -343,8 +343,11 @@ export class Player extends EventTarget {
   async #firstError(start, until, signal) {
     /** @type {Entry | undefined} */
     let first
-    for (const contains of ERROR_WORDS) {
-      const query = { offset: start, until: first?.next ?? until, limit: 200, contains, "ignore-case": "true" }
+    const byWords = ERROR_WORDS.map((contains) => ({ contains, "ignore-case": "true" }))
+    const byMembers = this.stream.isJson ? ERROR_MEMBERS.map((where) => ({ where })) : []
+
+    for (const filter of [...byWords, ...byMembers]) {
+      const query = { offset: start, until: first?.next ?? until, limit: 200, ...filter }
       for (;;) {
         const page = await this.stream.read(query, signal)
         const found = page.entries.find((entry) => meaningOf(entry).isError)

@@ -40,7 +40,7 @@ export function erasureTests(stage) {
 
   test("erasure: it is pending while one of three nodes is down, and the cluster is degraded", async (t) => {
     const { owner, start, openTab } = stage(t)
-    const { dev, tab } = await start({ kind: "cluster" })
+    const { dev, tab } = await start({ kind: "cluster", env: { URSULA_NODE_GC_GRACE_MS: "1000" } })
     await dev.create("secret", [1])
     const cluster = await openTab(dev.url)
     await cluster.go("/cluster")
@@ -71,7 +71,7 @@ export function erasureTests(stage) {
 
   test("erasure: the offer to undo a deletion ends with it, and Deleted can be searched", async (t) => {
     const { dev, tab, page } = await stage(t).start()
-    await dev.send("PATCH", "../default", JSON.stringify({ keep_deleted: 3600 }), { "Content-Type": "application/json" })
+    await dev.send("PATCH", "../default", undefined, { "Bucket-Keep-Deleted": "3600" })
     for (const name of ["ada/1", "Bob/1"]) {
       await dev.create(name, [1])
       await dev.delete(name)

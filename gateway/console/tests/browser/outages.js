@@ -33,7 +33,7 @@ export function outageTests(stage) {
     return { dev, openTab: () => openTab(relay.url) }
   }
 
-  test("outage: each open screen is marked as old, keeps what was typed, and recovers", async (t) => {
+  test("outage: no screen claims anything or loses typed text, whether it was open before or not, and all recover", async (t) => {
     const { dev, openTab } = await start(t)
     const tabs = []
     for (const [place, shown] of SCREENS) {
@@ -44,7 +44,7 @@ export function outageTests(stage) {
       const box = tab.page.locator("main input[type=text]:visible").first()
       const hasBox = (await box.count()) > 0
       if (hasBox) await box.fill("half a thought")
-      tabs.push({ tab, shown, box: hasBox && box })
+      tabs.push({ tab, place, shown, box: hasBox && box })
     }
 
     await dev.stop()
@@ -59,18 +59,8 @@ export function outageTests(stage) {
       await tab.sees(shown, tab.page.locator("main:not(.old)"))
       if (box) assert.equal(await box.inputValue(), "half a thought")
     }
-  })
 
-  test("outage: a screen that is opened meanwhile claims nothing, and fills itself", async (t) => {
-    const { dev, openTab } = await start(t)
-    const tabs = []
-    for (const [place, shown] of SCREENS) {
-      const tab = await openTab()
-      await tab.go("/nothing")
-      await tab.sees("No such page")
-      tabs.push({ tab, place, shown })
-    }
-
+    for (const { tab } of tabs) await tab.go("/nothing")
     await dev.stop()
     for (const { tab, place } of tabs) {
       await tab.go(place)

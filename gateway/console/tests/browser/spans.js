@@ -84,7 +84,7 @@ export function spanTests(stage) {
     const titles = page.locator(".turn .turn-title")
     for (const [filter, expected] of [
       [{ contains: "SHIPMENTS" }, ["look-up"]],
-      [{ contains: "db.query" }, ["look-up"]],
+      [{ where: "/attributes/db.query.text" }, ["look-up"]],
       [{ contains: "0000000000000003" }, ["handbook"]],
       [{ contains: "execute_tool" }, ["track"]],
       [{ contains: "kettle" }, ["user", "second call"]],

@@ -22,10 +22,12 @@ export function workflowTests(stage) {
   })
 
   test("a fork during a search waits for the match", async (t) => {
-    const { dev, tab, page } = await stage(t).start()
-    await dev.create("long", numbered(0, 100))
+    const { dev, tab, page } = await stage(t).start({ env: { URSULA_GATEWAY_SCAN_BYTES_MAX: "1000" } })
+    await dev.create("long")
+    for (let first = 0; first < 500; first += 50) await dev.append("long", numbered(first, 50))
+
     const searched = Promise.withResolvers()
-    await page.route(/where=/, (route) => searched.promise.then(() => route.fallback()))
+    await page.route(/before=.*where=/, (route) => searched.promise.then(() => route.fallback()))
 
     await tab.open("long", { where: "/n=7" })
     await tab.button("Fork here").click()

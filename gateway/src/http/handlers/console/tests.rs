@@ -14,7 +14,8 @@ fn compressed_bytes(is_counted: impl Fn(&str) -> bool) -> usize {
 
 #[test]
 fn the_files_of_a_first_visit_are_below_195_kb_compressed() {
-    let bytes = compressed_bytes(|path| !is_for_documents(path));
+    // Only the button that writes the samples requests them.
+    let bytes = compressed_bytes(|path| !is_for_documents(path) && path != "demo.json");
     assert!(bytes < 195_000, "{bytes} bytes");
 }
 
