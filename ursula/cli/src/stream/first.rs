@@ -18,7 +18,7 @@ use crate::fold::{self, EngineFlags};
 use crate::format::Format;
 use crate::output::print;
 
-/// With `--stays`, the state is tested once for so many events.
+/// With `--stays`, the number of events between two tests of the state.
 const STRIDE: usize = 1000;
 
 /// Flags of `ursula stream first`.

@@ -9,7 +9,7 @@ use std::hash::Hash;
 /// The most events of one side in which an agreement is looked for.
 pub(super) const WINDOW_MAX: usize = 10_000;
 
-/// So many equal events in a row are an agreement. A single one is often chance, such as the token "the".
+/// The number of equal events in a row that are an agreement. A single one is often chance, such as the token "the".
 const RUN: usize = 3;
 
 /// What an event is compared by.

@@ -15,7 +15,7 @@ use yrs::{
 use super::{Range, named};
 use crate::failure::Failure;
 
-/// A stream is a document if one of so many events at its beginning is an edit.
+/// The number of events at the beginning of a stream among which a document has an edit.
 const SAMPLE_EVENTS: u64 = 100;
 
 pub(super) async fn are_documents(left: &Range, right: &Range) -> Result<bool, Failure> {

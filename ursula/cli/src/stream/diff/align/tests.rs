@@ -1,3 +1,5 @@
+//! The alignment of short sequences.
+
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 

@@ -1,3 +1,5 @@
+//! What counts as a difference of two JSON values.
+
 use super::*;
 
 /// The pointers of the changes, which fingerprints must agree with.
