@@ -20,6 +20,11 @@ try {
   const lost = await listening
   if (lost) throw lost
   await log.append({ end })
+
+  if (end.startsWith("failed")) {
+    console.error(end)
+    process.exitCode = 1
+  }
 } catch (error) {
   console.error(`The log has no end, because it was deleted or is out of reach: ${error}`)
 }

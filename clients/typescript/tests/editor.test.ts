@@ -69,7 +69,9 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
     ["editor", "notes", (doc: Y.Doc) => doc.getText("body").toString()],
     ["tiptap", "articles", (doc: Y.Doc) => doc.getXmlFragment("default").toString().replace(/<.*?>/g, "")],
   ] as const) {
-    test(`undo takes back only the edits of its own page: ${editor}.html`, async (t) => {
+    const file = editor === "editor" ? "index.html" : `${editor}.html`
+
+    test(`undo takes back only the edits of its own page: ${editor}`, async (t) => {
       const { browser, pages } = await start(t)
       const name = freshName()
       const isStored = (wanted: string) =>
@@ -77,12 +79,12 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
           const found = read(await stored(`${folder}/${name}`))
           return found === wanted || new Error(found)
         }, wanted)
-      const author = await browser.open(`${pages}/${editor}.html#${name}`)
+      const author = await browser.open(`${pages}/${file}#${name}`)
       await shows(author, "saved")
       await write(author, "theirs")
       await shows(author, "saved")
 
-      const page = await browser.open(`${pages}/${editor}.html#${name}`)
+      const page = await browser.open(`${pages}/${file}#${name}`)
       await page.until(`document.querySelector("[contenteditable=true]").textContent.includes("theirs")`)
       await write(page, "")
       await page.press("Control+z")
@@ -99,12 +101,12 @@ suite("editor", { skip: CHROMIUM ? false : "there is no Chromium on PATH" }, () 
       await isStored("theirs!")
     })
 
-    test(`another name in the address opens another document: ${editor}.html`, async (t) => {
+    test(`another name in the address opens another document: ${editor}`, async (t) => {
       const { browser, pages } = await start(t)
       const [first, second] = [freshName(), freshName()]
       // The first edit creates the stream, so the first reads can fail.
       const textOf = (name: string) => stored(`${folder}/${name}`).then(read, String)
-      const page = await browser.open(`${pages}/${editor}.html#${first}`)
+      const page = await browser.open(`${pages}/${file}#${first}`)
       await shows(page, "saved")
       await write(page, "old")
       await eventually(async () => (await textOf(first)) === "old", "the first text")
