@@ -207,7 +207,7 @@ test("ai-sdk: an approval that goes with a question ends its call, so that model
 })
 
 test("ai-sdk: the title follows an edit of the first question, and odd calls are answered", async () => {
-  const [client, id] = [ursula(server.url), freshName()]
+  const [client, id] = [ursula(server.url), "edited"]
   const chats = new UrsulaChats(client)
   const send = (text: string, more = {}) =>
     ask(chats, { id, trigger: "submit-message", message: { id: "q", role: "user", parts: [{ type: "text", text }] }, ...more })

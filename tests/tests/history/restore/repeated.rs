@@ -90,8 +90,8 @@ fn a_missing_group_is_damage_and_its_return_is_another_state() {
     let (is_whole, found) = command(&s3, &["backup", "verify"], &[]);
     assert!(!is_whole && found["damages"][0]["group"] == 2, "{found}");
 
-    let restore = |flags: &[&str]| command(&s3, &["restore", "--keep-offsets"], &target(&s3, &new, flags));
-    assert!(!restore(&[]).0);
+    let restore = |flags: &[&str]| command(&s3, &["restore"], &target(&s3, &new, flags));
+    assert!(!restore(&[]).0 && !restore(&["--keep-offsets"]).0);
     let (is_restored, report) = restore(&["--without-damaged"]);
     assert!(is_restored && report["streams"].as_u64() < Some(20), "{report}");
 
