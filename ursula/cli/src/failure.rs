@@ -27,8 +27,8 @@ pub enum End {
     Unknown,
     /// Two streams differ, which the result has shown.
     Different,
-    /// Two streams could not be compared.
-    NotCompared,
+    /// A command whose exit code 1 is an answer has failed.
+    Undecided,
     /// Stopped by a signal.
     Interrupted,
     /// The reader closed the pipe, which counts as success.
@@ -51,12 +51,18 @@ impl Failure {
         Failure { text: text.into(), end, code: None, server_message: None }
     }
 
+    /// The same failure, of a command whose exit code 1 is an answer.
+    #[must_use]
+    pub fn undecided(self) -> Failure {
+        if self.end == End::Interrupted { self } else { Failure { end: End::Undecided, ..self } }
+    }
+
     /// The exit code.
     pub fn exit_code(&self) -> u8 {
         match self.end {
             End::Unread => 0,
             End::Refused | End::Different => 1,
-            End::NotCompared => 2,
+            End::Undecided => 2,
             End::Late => 3,
             End::Unknown => 4,
             // The code that shells use for a program stopped by Ctrl-C.

@@ -83,7 +83,7 @@ impl Output {
         match failure.end {
             End::Unread | End::Different => {}
             End::Interrupted => drop(writeln!(std::io::stderr(), "{}", failure.text)),
-            End::Refused | End::Late | End::Unknown | End::NotCompared => {
+            End::Refused | End::Late | End::Unknown | End::Undecided => {
                 drop(writeln!(std::io::stderr(), "error: {}", failure.text));
             }
         }

@@ -111,7 +111,13 @@ fn diff_compares_documents_by_their_text() {
     assert_eq!(diff(&server, &["edited", "retyped", "--events"]).0, 1);
 
     let (code, out, _) = stream(&server.base_url, &["diff", "edited", "edited", "--until", &versions[0], "now"]);
-    assert_eq!((code, out.as_str()), (1, "1 line only on the left, from line 2\n- \"b\"\n"));
+    assert_eq!((code, out.as_str()), (1, "1 line only on the left, from line 2\n- {\"t\":\"b\"}\n"));
+
+    fill(&server, "mixed", &[JSON], &[TWO_LINES, r#"{"status":"failed"}"#]);
+    assert_eq!(diff(&server, &["retyped", "mixed"]).1["differences"][0]["right"]["data"]["status"], "failed");
+
+    fill(&server, "incomplete", &[JSON], &[DELETION]);
+    fails(&server.base_url, &["diff", "retyped", "incomplete"], 2, &["incomplete", "missing"]);
 }
 
 #[test]
@@ -127,6 +133,10 @@ fn diff_exits_with_2_and_names_what_it_cannot_compare() {
     fails(url, &["diff", "whole", "log"], 2, &["application/json", "text/plain"]);
     fails(url, &["diff", "whole", "trimmed"], 2, &["trimmed was trimmed", &format!("--offsets -1 {}", ends[0])]);
     assert_eq!(diff(&server, &["whole", "trimmed", "--offsets", "-1", &ends[0]]).0, 0);
+
+    let reversed = ["diff", "trimmed", "trimmed", "--offsets", &ends[1], &ends[1], "--until", &ends[0], &ends[0]];
+    fails(url, &reversed, 2, &["after the end"]);
+    fails(url, &["diff", "log", "log", "--ignore", "/id"], 2, &["--ignore needs"]);
 
     let (code, _, err) = stream(url, &["diff", "whole", "whole", "--ignore", "id"]);
     assert!(code == 2 && err.contains("begins with a slash"), "{err}");
@@ -158,13 +168,13 @@ fn first_uses_the_fold_of_the_stream_and_says_what_it_lacks() {
     let server = Server::dev();
     let url = &server.base_url;
     let ends = fill(&server, "answer", &[JSON], &[r#"{"text":"It is lo"}"#, r#"{"text":"st"}"#, r#"{"text":"."}"#]);
-    fails(url, &["first", "answer", "--contains", "lost"], 1, &["--fold"]);
+    fails(url, &["first", "answer", "--contains", "lost"], 2, &["--fold"]);
 
     let pushed = run("ursula", &["fold", "push", "text /text", "--prefix", "answer"], &[("URSULA_URL", url)]);
     assert!(pushed.status.success());
     assert_eq!(json(&done(url, &["first", "answer", "--contains", "lost", "--json"]))["next"], *ends[1]);
-    fails(url, &["first", "answer", "--where", "/text"], 1, &["text/plain", "--where needs JSON"]);
+    fails(url, &["first", "answer", "--where", "/text"], 2, &["text/plain", "--where needs JSON"]);
 
     done(url, &["trim", "answer", "--before", &ends[0]]);
-    fails(url, &["first", "answer", "--contains", "lost"], 1, &["trimmed"]);
+    fails(url, &["first", "answer", "--contains", "lost"], 2, &["trimmed"]);
 }

@@ -38,11 +38,11 @@ pub(super) struct DiffFlags {
     #[arg(long, short = 'n', value_name = "N", default_value_t = 10)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
     limit: u16,
-    /// Begin at these offsets, one for each stream.
+    /// Begin at these offsets, one for each stream. Events are counted from there.
     #[arg(long, num_args = 2, value_names = ["LEFT", "RIGHT"], allow_hyphen_values = true)]
     offsets: Vec<String>,
     /// End at these offsets, one for each stream; now is the tail.
-    #[arg(long, num_args = 2, value_names = ["LEFT", "RIGHT"])]
+    #[arg(long, num_args = 2, value_names = ["LEFT", "RIGHT"], allow_hyphen_values = true)]
     until: Vec<String>,
     /// Compare the events of two Yjs documents, instead of their texts.
     #[arg(long)]
@@ -65,15 +65,11 @@ pub(super) async fn diff(
     format: Format,
 ) -> Result<(), Failure> {
     let work = Box::pin(find_differences(client, server, flags));
-    let report = match until_stopped(work, async || "interrupted".to_owned()).await {
-        Ok(report) => report,
-        Err(failure) if failure.end == End::Interrupted => return Err(failure),
-        Err(failure) => return Err(Failure { end: End::NotCompared, ..failure }),
-    };
+    let report = until_stopped(work, async || "interrupted".to_owned()).await.map_err(Failure::undecided)?;
 
     let proposals = report.proposed.iter();
     let advice = proposals.fold(flags.as_advice(), |advice, pointer| advice.flag("--ignore", pointer));
-    report.print(format, &server.in_bucket(advice).to_string());
+    report.print(format, !flags.ignore.is_empty(), &server.in_bucket(advice).to_string());
 
     if report.differences.is_empty() { Ok(()) } else { Err(Failure::of(End::Different, "")) }
 }
@@ -84,12 +80,13 @@ async fn find_differences(client: &Client, server: &ServerFlags, flags: &DiffFla
     let left = Range::open(client.stream(&flags.left), flags.offsets.first(), flags.until.first()).await?;
     let right = Range::open(client.stream(&flags.right), flags.offsets.last(), flags.until.last()).await?;
     check_types(&left, &right)?;
+    if !flags.ignore.is_empty() && left.media_type() != "application/json" {
+        return Err(Failure::refused(format!("--ignore needs streams of application/json, not {}", left.media_type())));
+    }
 
     let wants_events = flags.events || !flags.offsets.is_empty();
-    if !wants_events && document::are_documents(&left, &right).await? {
-        let left = Side::of_lines(document::lines(&left).await?);
-        let right = Side::of_lines(document::lines(&right).await?);
-        return compare(left, right, flags, Unit::Line).await;
+    if !wants_events && let Some((left, right)) = document::lines_of_both(&left, &right).await? {
+        return compare(Side::of_lines(left), Side::of_lines(right), flags, Unit::Line).await;
     }
 
     check_beginnings(&left, &right, server, flags)?;
@@ -150,6 +147,11 @@ impl Range {
         // The tail of this moment, so that a stream that grows cannot keep the comparison from ending.
         let end = end.filter(|end| *end != "now").map(|end| Offset::from(&**end)).or(properties.next_offset());
         let start = start.map(|start| Offset::from(&**start));
+        if let (Some(start), Some(end)) = (&start, &end)
+            && start.to_string() > end.to_string()
+        {
+            return Err(named(&stream, Failure::refused(format!("the offset {start} is after the end {end}"))));
+        }
 
         Ok(Range { stream, properties, start, end: end.map_or(Position::Now, Position::Offset) })
     }
@@ -193,7 +195,8 @@ fn check_beginnings(left: &Range, right: &Range, server: &ServerFlags, flags: &D
     let advice = server.in_bucket(flags.as_advice().pair("--offsets", &[beginning(left), beginning(right)]));
 
     Err(Failure::refused(format!(
-        "{} was trimmed, so its first events cannot be compared; `{advice}` compares what is left",
+        "{} was trimmed, so its first events cannot be compared; begin both streams at the same event with --offsets. `{advice}` has \
+         the earliest offsets",
         trimmed.stream.name()
     )))
 }

@@ -53,7 +53,7 @@ pub(super) async fn export(client: &Client, server: &ServerFlags, flags: &Export
     let exporter = Exporter { client, read_ahead, printer };
     let exported = LocalSet::new().run_until(Box::pin(exporter.run(flags, source, checkpoint))).await;
     exported.map_err(|failure| match failure.end {
-        End::Unread | End::Different | End::NotCompared => failure,
+        End::Unread | End::Different | End::Undecided => failure,
         End::Refused | End::Late | End::Unknown | End::Interrupted => {
             Failure { text: printable(&format!("{}; {}", failure.text, flags.incomplete())), ..failure }
         }

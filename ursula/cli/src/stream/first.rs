@@ -52,8 +52,16 @@ struct Search<'a> {
     is_json: bool,
 }
 
-/// Prints the event, and the offset of the state after it.
+/// Prints the event, and the offset of the state after it. The exit code is 1 if there is none, and 2 for every failure.
 pub(super) async fn first(stream: &Stream, flags: &FirstFlags, format: Format) -> Result<(), Failure> {
+    let Some(tested) = print_first(stream, flags, format).await.map_err(Failure::undecided)? else { return Ok(()) };
+
+    let states = if flags.stays { "none of the states that --stays has tested" } else { "no state" };
+    Err(Failure::refused(format!("{states} meets the conditions, in {}", counted(tested as u64, "event"))))
+}
+
+/// Returns the number of events if none of them is the wanted one.
+async fn print_first(stream: &Stream, flags: &FirstFlags, format: Format) -> Result<Option<usize>, Failure> {
     let properties = stream.properties().await?;
     if let Some(earliest) = properties.earliest_offset() {
         return Err(Failure::refused(format!(
@@ -78,14 +86,14 @@ pub(super) async fn first(stream: &Stream, flags: &FirstFlags, format: Format) -
             let event = &batch[index];
             print(events::line(event, format)?.as_bytes());
             say(&format!("the state meets the conditions after event {}, at {}", tested + index + 1, event.next));
-            return Ok(());
+            return Ok(None);
         }
 
         tested += batch.len();
         meter.show(|| format!("{tested} events so far"));
     }
 
-    Err(Failure::refused(format!("no state meets the conditions, in {}", counted(tested as u64, "event"))))
+    Ok(Some(tested))
 }
 
 impl<'a> Search<'a> {
@@ -133,7 +141,8 @@ impl<'a> Search<'a> {
 
     fn is_met_after(&mut self, events: &[Event]) -> Result<bool, Failure> {
         for event in events {
-            let stopped = |error| Failure::refused(format!("the fold stopped at {}: {error}", event.offset));
+            let stopped =
+                |error| Failure::refused(format!("the fold stopped at {}: {error}; see --skip-refused", event.offset));
             self.instance.fold(&page_of(event, self.input)?).map_err(stopped)?;
         }
 

@@ -27,6 +27,7 @@ pub(super) async fn for_stream_command(failure: Failure, server: &ServerFlags, c
     let advised = |subcommand| server.in_bucket(Advice::new(subcommand).operand(name));
 
     let hint = match (failure.code.as_deref().unwrap_or_default(), command) {
+        ("stream_not_found", StreamCommand::First { .. }) => other_buckets::find_stream(server, name).await,
         ("stream_not_found", _) => match other_buckets::find_stream(server, name).await {
             Some(elsewhere) => Some(elsewhere),
             None => Some(format!("create it with `{}`", advised("stream create"))),

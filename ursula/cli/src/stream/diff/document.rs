@@ -1,6 +1,6 @@
 //! The lines of a Yjs document. Two documents with the same text have different events, so only their texts can be compared.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use ursula_client::{Event, EventData, Position};
 use ursula_common::json::member;
 use ursula_folds::{Fold, FoldError, Input, Instance, Limits};
@@ -9,7 +9,7 @@ use yrs::types::ToJson as _;
 use yrs::updates::decoder::Decode as _;
 use yrs::{
     Array as _, ArrayRef, Doc, GetString as _, Map as _, MapRef, Out, ReadTxn, TextRef, Transact as _, Update,
-    XmlFragment as _, XmlOut,
+    Xml as _, XmlFragment as _, XmlOut,
 };
 
 use super::{Range, named};
@@ -18,8 +18,13 @@ use crate::failure::Failure;
 /// The number of events at the beginning of a stream among which a document has an edit.
 const SAMPLE_EVENTS: u64 = 100;
 
-pub(super) async fn are_documents(left: &Range, right: &Range) -> Result<bool, Failure> {
-    Ok(is_document(left).await? && is_document(right).await?)
+/// The lines of both streams, if both are documents and have no other events.
+pub(super) async fn lines_of_both(left: &Range, right: &Range) -> Result<Option<(Vec<String>, Vec<String>)>, Failure> {
+    if !is_document(left).await? || !is_document(right).await? {
+        return Ok(None);
+    }
+
+    Ok(lines(left).await?.zip(lines(right).await?))
 }
 
 async fn is_document(range: &Range) -> Result<bool, Failure> {
@@ -46,8 +51,8 @@ async fn has_document_as_snapshot(range: &Range) -> Result<bool, Failure> {
 }
 
 /// The lines of the document at the end of the range, each as JSON.
-pub(super) async fn lines(range: &Range) -> Result<Vec<String>, Failure> {
-    let state = state(range).await.map_err(|failure| named(&range.stream, failure))?;
+async fn lines(range: &Range) -> Result<Option<Vec<String>>, Failure> {
+    let Some(state) = state(range).await.map_err(|failure| named(&range.stream, failure))? else { return Ok(None) };
     let unreadable = |error: &dyn std::fmt::Display| {
         named(&range.stream, Failure::refused(format!("the document cannot be read: {error}; try --events")))
     };
@@ -57,16 +62,24 @@ pub(super) async fn lines(range: &Range) -> Result<Vec<String>, Failure> {
     document.transact_mut().apply_update(update).map_err(|error| unreadable(&error))?;
 
     let transaction = document.transact();
+    if transaction.has_missing_updates() {
+        return Err(unreadable(&"some of its edits build on missing ones"));
+    }
+
     let mut roots: Vec<_> = transaction.root_refs().collect();
     roots.sort_by_key(|(name, _)| *name);
 
-    let branches = roots.iter().filter_map(|(_, root)| root.try_branch());
-    let lines = branches.flat_map(|branch| lines_of_root(BranchPtr::from(branch), &transaction));
-    Ok(lines.map(|line| line.to_string()).collect())
+    let mut lines = Vec::new();
+    for (name, root) in roots {
+        let Some(branch) = root.try_branch() else { continue };
+        let own = lines_of_root(BranchPtr::from(branch), &transaction);
+        lines.extend(own.into_iter().map(|line| json!({ name: line }).to_string()));
+    }
+    Ok(Some(lines))
 }
 
-/// All edits as one update. The fold leaves out those that are invalid, as editors do.
-async fn state(range: &Range) -> Result<bytes::Bytes, Failure> {
+/// All edits as one update. The fold leaves out those that are invalid, as editors do. `None` if the stream has other events.
+async fn state(range: &Range) -> Result<Option<bytes::Bytes>, Failure> {
     let mut fold = empty_document()?;
     fold.skip_refused();
 
@@ -75,6 +88,7 @@ async fn state(range: &Range) -> Result<bytes::Bytes, Failure> {
     while let Some(event) = events.next().await.transpose()? {
         match &event.data {
             EventData::Snapshot(snapshot) => fold.load(&snapshot.data)?,
+            EventData::Json(message) if !is_of_editor(message) => return Ok(None),
             EventData::Json(message) if !event.after_trim => {
                 fold.fold(&[b"[", &message[..], b"]"].concat())?;
             }
@@ -82,7 +96,14 @@ async fn state(range: &Range) -> Result<bytes::Bytes, Failure> {
         }
     }
 
-    Ok(fold.save()?)
+    Ok(Some(fold.save()?))
+}
+
+/// Whether a message has only an edit, or only a cursor.
+fn is_of_editor(message: &[u8]) -> bool {
+    let members: Map<String, Value> = serde_json::from_slice(message).unwrap_or_default();
+
+    members.len() == 1 && (members.contains_key("update") || members.contains_key("presence"))
 }
 
 fn empty_document() -> Result<Instance, FoldError> {
@@ -99,10 +120,10 @@ fn lines_of_root(root: BranchPtr, transaction: &impl ReadTxn) -> Vec<Value> {
     let mut lines = Vec::new();
     for element in ArrayRef::from(root).iter(transaction) {
         match element {
-            Out::YXmlElement(block) => lines.extend(block.successors(transaction).filter_map(|node| match node {
-                XmlOut::Text(text) => Some(Value::from(AsRef::<TextRef>::as_ref(&text).get_string(transaction))),
-                XmlOut::Element(_) | XmlOut::Fragment(_) => None,
-            })),
+            Out::YXmlElement(block) => {
+                let nodes = std::iter::once(XmlOut::Element(block.clone())).chain(block.successors(transaction));
+                lines.extend(nodes.filter_map(|node| line_of_node(&node, transaction)));
+            }
             other => lines.push(json!(other.to_json(transaction))),
         }
     }
@@ -113,4 +134,18 @@ fn lines_of_root(root: BranchPtr, transaction: &impl ReadTxn) -> Vec<Value> {
 
     lines.extend(entries.into_iter().map(|(key, value)| json!({ key: value.to_json(transaction) })));
     lines
+}
+
+/// A text, or an element that has attributes, such as an image or a mention.
+fn line_of_node(node: &XmlOut, transaction: &impl ReadTxn) -> Option<Value> {
+    match node {
+        XmlOut::Text(text) => Some(Value::from(AsRef::<TextRef>::as_ref(text).get_string(transaction))),
+        XmlOut::Element(element) => {
+            let member = |(name, value): (&str, Out)| (name.to_owned(), json!(value.to_json(transaction)));
+            let attributes: Map<String, Value> = element.attributes(transaction).map(member).collect();
+
+            (!attributes.is_empty()).then(|| json!({ element.tag().to_string(): attributes }))
+        }
+        XmlOut::Fragment(_) => None,
+    }
 }

@@ -106,13 +106,16 @@ impl Report {
     }
 
     /// `advice` is the command that ignores the proposed fields.
-    pub(super) fn print(&self, format: Format, advice: &str) {
+    pub(super) fn print(&self, format: Format, ignores_fields: bool, advice: &str) {
         if format == Format::Json {
             print(json_line(self).as_bytes());
             return;
         }
 
         let (noun, equal) = match self.unit {
+            Unit::Event if ignores_fields => {
+                ("event", "apart from the ignored fields, the streams have the same events")
+            }
             Unit::Event => ("event", "the streams have the same events"),
             Unit::Line => ("line", "the documents have the same text"),
         };

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use serde_json::Value;
 use ursula_client::{EventData, Events, Offset, Stream};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -68,7 +69,11 @@ impl Side {
 
             match event.map(|event| (event.data, event.offset)) {
                 Some((EventData::Json(json), offset)) => self.push(json, true, Some(offset)),
-                Some((EventData::Binary(bytes), offset)) => self.push(bytes, false, Some(offset)),
+                Some((EventData::Binary(bytes), offset)) => match str::from_utf8(&bytes) {
+                    // Such as NDJSON, which people can read.
+                    Ok(text) => self.push(Value::from(text).to_string().into(), true, Some(offset)),
+                    Err(_) => self.push(bytes, false, Some(offset)),
+                },
                 Some(_) => return Err(named(stream, Failure::refused("it was trimmed while it was read"))),
                 None => self.source = None,
             }

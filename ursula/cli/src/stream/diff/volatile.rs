@@ -43,7 +43,8 @@ impl Sample {
         for message in messages {
             fields::walk(message, ignored, &mut |pointer, value| {
                 values += 1;
-                if values > VALUES_MAX || pointer.is_empty() {
+                // A pattern cannot name the member `*` alone.
+                if values > VALUES_MAX || pointer.is_empty() || pointer.split('/').any(|step| step == "*") {
                     return;
                 }
 
