@@ -101,12 +101,12 @@ test("a fork and its source differ from the fork point on", async (t) => {
   const sideOf = async (name) => {
     const stream = open(name)
     const info = await stream.describe(signal)
-    return { stream, info, end: info.tail }
+    return { stream, info, start: info.start, end: info.tail }
   }
   const [fork, parent] = [await sideOf("fork"), await sideOf("parent")]
   const forkPoint = records[3].next
 
-  const difference = await firstDifference(fork, parent, signal, () => assert.fail("inherited events were compared"))
+  const difference = await firstDifference(fork, parent, [], signal, () => assert.fail("inherited events were compared"))
 
   assert.deepEqual(difference, [forkPoint, forkPoint])
   assert.equal(await isSourceGone(server, fork.info, signal), false)
