@@ -107,7 +107,7 @@ fn hides_a_killed_leader_from_clients_and_serves_them_within_four_seconds() {
 
 #[test]
 #[ignore = "slow"]
-fn tokens_flow_while_each_single_fault_lasts() {
+fn nightly_tokens_flow_while_each_single_fault_lasts() {
     for fault in names::<LastingFault>() {
         reach(&format!("--accident lasting-fault --case {fault}"), &["lasting_faults"]);
     }

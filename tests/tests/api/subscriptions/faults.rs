@@ -244,7 +244,7 @@ fn report(shared: &Shared) {
 
 #[test]
 #[ignore = "slow"]
-fn workers_share_streams_while_processes_are_killed() {
+fn nightly_workers_share_streams_while_processes_are_killed() {
     run(&Plan { workers: 12, subscriptions: 6, streams: 5, appends: 600, kills: 2 });
 }
 

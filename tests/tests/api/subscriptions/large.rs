@@ -25,7 +25,7 @@ fn tail(server: &Server, name: &str) -> Value {
 
 #[test]
 #[ignore = "slow"]
-fn a_backlog_drains_through_two_gateways_and_an_idle_chat_goes_on_after_its_last_message() {
+fn nightly_a_backlog_drains_through_two_gateways_and_an_idle_chat_goes_on_after_its_last_message() {
     let server = Server::tiers();
     let other = server.another_gateway();
     write_all(&server);

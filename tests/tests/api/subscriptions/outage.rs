@@ -79,7 +79,7 @@ fn settings() -> Value {
 
 #[test]
 #[ignore = "slow"]
-fn chats_with_long_names_keep_their_pauses_through_restarts_and_an_erasure() {
+fn nightly_chats_with_long_names_keep_their_pauses_through_restarts_and_an_erasure() {
     outlast_an_outage(9000, 480);
 }
 
