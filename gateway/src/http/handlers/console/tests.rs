@@ -13,10 +13,10 @@ fn compressed_bytes(is_counted: impl Fn(&str) -> bool) -> usize {
 }
 
 #[test]
-fn the_files_of_a_first_visit_are_below_195_kb_compressed() {
-    // Only the button that writes the samples requests them.
-    let bytes = compressed_bytes(|path| !is_for_documents(path) && path != "demo.json");
-    assert!(bytes < 195_000, "{bytes} bytes");
+fn the_files_of_a_first_visit_are_below_191_kb_compressed() {
+    // Only buttons request the samples and the runbook.
+    let bytes = compressed_bytes(|path| !is_for_documents(path) && !["demo.json", "runbook.md"].contains(&path));
+    assert!(bytes < 191_000, "{bytes} bytes");
 }
 
 #[test]
