@@ -9,6 +9,7 @@ mod volatile;
 
 use clap::Args;
 use ursula_client::{Client, Offset, Position, Properties, Stream};
+use ursula_common::ContentType;
 
 use self::align::{Step, WINDOW_MAX};
 use self::fields::Ignored;
@@ -80,8 +81,11 @@ async fn find_differences(client: &Client, server: &ServerFlags, flags: &DiffFla
     let left = Range::open(client.stream(&flags.left), flags.offsets.first(), flags.until.first()).await?;
     let right = Range::open(client.stream(&flags.right), flags.offsets.last(), flags.until.last()).await?;
     check_types(&left, &right)?;
-    if !flags.ignore.is_empty() && left.media_type() != "application/json" {
-        return Err(Failure::refused(format!("--ignore needs streams of application/json, not {}", left.media_type())));
+
+    let content_type = left.content_type();
+    if !flags.ignore.is_empty() && !content_type.is_json() {
+        let found = content_type.as_str();
+        return Err(Failure::refused(format!("--ignore needs streams of application/json, not {found}")));
     }
 
     let wants_events = flags.events || !flags.offsets.is_empty();
@@ -148,7 +152,7 @@ impl Range {
         let end = end.filter(|end| *end != "now").map(|end| Offset::from(&**end)).or(properties.next_offset());
         let start = start.map(|start| Offset::from(&**start));
         if let (Some(start), Some(end)) = (&start, &end)
-            && start.to_string() > end.to_string()
+            && start > end
         {
             return Err(named(&stream, Failure::refused(format!("the offset {start} is after the end {end}"))));
         }
@@ -156,10 +160,8 @@ impl Range {
         Ok(Range { stream, properties, start, end: end.map_or(Position::Now, Position::Offset) })
     }
 
-    fn media_type(&self) -> String {
-        let without_parameters = self.properties.content_type().split(';').next().unwrap_or_default();
-
-        without_parameters.trim().to_ascii_lowercase()
+    fn content_type(&self) -> ContentType {
+        ContentType::parse(self.properties.content_type())
     }
 
     fn events(&self) -> Side {
@@ -175,11 +177,12 @@ fn named(stream: &Stream, failure: Failure) -> Failure {
 }
 
 fn check_types(left: &Range, right: &Range) -> Result<(), Failure> {
-    let (left_type, right_type) = (left.media_type(), right.media_type());
-    if left_type == right_type {
+    let (left_type, right_type) = (left.content_type(), right.content_type());
+    if left_type.same_media_type(&right_type) {
         return Ok(());
     }
 
+    let (left_type, right_type) = (left_type.as_str(), right_type.as_str());
     let (left, right) = (left.stream.name(), right.stream.name());
     Err(Failure::refused(format!(
         "{left} has the type {left_type} and {right} has {right_type}: only streams of one type can be compared"
