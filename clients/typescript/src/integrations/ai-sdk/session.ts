@@ -159,14 +159,14 @@ export class Session {
   async #begin(backend: Backend): Promise<string | undefined> {
     const feed = this.feed
     if (feed.failure !== undefined) throw feed.failure
-    if (!feed.log && backend.isQuestion) return backend.begin(backend.seenBefore, undefined)
-    // The session may have ended while the question waited for the one before.
-    if (backend.isQuestion) return backend.begin(this.#seen ?? assumeSeen(backend, feed.log!), feed.log)
+
+    const begin = (log: Log | undefined) => backend.begin(log ? (this.#seen ?? assumeSeen(backend, log)) : backend.seenBefore, log)
+    if (backend.isQuestion) return begin(feed.log)
 
     this.#unsent += 1
     try {
       await feed.until(() => feed.log, new AbortController().signal)
-      return backend.begin(this.#seen ?? assumeSeen(backend, feed.log!), feed.log)
+      return begin(feed.log)
     } finally {
       this.#afterTask(() => void (this.#unsent -= 1))
     }
