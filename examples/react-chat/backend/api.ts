@@ -1,4 +1,4 @@
-// The routes of the backend. Each call of `chats` gets the prefix of the user who is signed in.
+// The routes of the backend. Each call of `chats` gets the prefix of the authenticated user.
 import { Hono } from "hono"
 import { bodyLimit } from "hono/body-limit"
 import { deleteCookie, getSignedCookie, setSignedCookie } from "hono/cookie"

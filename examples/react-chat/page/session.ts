@@ -1,4 +1,4 @@
-// The user who is signed in, and the ways to the backend and to Ursula.
+// The authenticated user, and the clients of the backend and of Ursula.
 import { ursula } from "ursula-client"
 import type { Ursula } from "ursula-client"
 import { UrsulaChatTransport } from "ursula-client/ai-sdk"

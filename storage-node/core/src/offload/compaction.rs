@@ -5,8 +5,8 @@
 //! ever.
 //!
 //! The newest object is never merged, because the next pack names it. Objects are deleted only after a newer pack is committed: a
-//! deposed leader may have stored another one with the newest number, and a restore that chooses that one needs the replaced
-//! objects.
+//! deposed leader may have stored a second pack with the newest number, and a restore that chooses the second pack needs the
+//! replaced objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
