@@ -11,8 +11,8 @@ use super::steps::{Dice, Effect, Grant, Need, Scope, Step, Tenant};
 use super::*;
 
 const STEPS: usize = 400;
-/// Members of responses that are random, or depend on when wakes are delivered.
-const VOLATILE: [&str; 19] = [
+/// Members of responses that are random, or depend on the time or on when wakes are delivered.
+const VOLATILE: [&str; 20] = [
     "appended_at",
     "created_at",
     "deadline",
@@ -22,6 +22,7 @@ const VOLATILE: [&str; 19] = [
     "kept_until",
     "next",
     "now",
+    "position",
     "requested_at",
     "failure",
     "generation",
