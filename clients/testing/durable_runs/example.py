@@ -1,5 +1,6 @@
 """The examples work as they are, and print what their guides show."""
 
+from asyncio.subprocess import Process
 from pathlib import Path
 
 from launcher import Launcher
@@ -32,6 +33,7 @@ async def check_runs(folder: Path, url: str) -> None:
     async with Project(folder, url) as project:
         for language in LANGUAGES:
             demo = await project.start("python", "demo")
+            press_enter(demo)
             worker = await project.start(language, "worker")
             same(f"the output with {language}", await project.output(demo), project.shown_output)
             await check_foreign_events(url, f"runs/{language}")
@@ -39,6 +41,11 @@ async def check_runs(folder: Path, url: str) -> None:
             worker.terminate()
             await project.output(worker)
         await project.output(await project.start("python", "script"))
+
+
+def press_enter(process: Process) -> None:
+    assert process.stdin
+    process.stdin.write(b"\n")
 
 
 async def check_foreign_events(url: str, name: str) -> None:
