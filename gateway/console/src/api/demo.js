@@ -43,7 +43,7 @@ export async function writeDemo(server, bucket, signal, onLive) {
 }
 
 /** The event of a step, or a copy of it for each word. @param {Step} step */
-function eventsOf({ event, split }) {
+export function eventsOf({ event, split }) {
   if (!event || !split) return event ? [event] : []
 
   return (String(event[split]).match(/\S+\s*/g) ?? []).map((word) => ({ ...event, [split]: word }))

@@ -8,7 +8,7 @@
  */
 
 /** A preview counts up to so many streams. */
-export const PREVIEW_MAX = 1000
+const PREVIEW_MAX = 1000
 const BATCH_STREAMS = 1000
 
 /** @param {string} bucket */

@@ -375,7 +375,7 @@ function foldHeaders(headers) {
 export async function createFree(server, bucket, name, attributes, signal, body = "") {
   const headers = { "Content-Type": "application/json", "Stream-Attributes": inHeader(attributes) }
   for (let copy = 1; ; copy++) {
-    const stream = new Stream(server, bucket, copy === 1 ? name : `${name}-${copy}`)
+    const stream = new Stream(server, bucket, numbered(name, copy))
     try {
       if ((await server.send({ path: stream.path, method: "PUT", headers, body }, signal)).status === 201) return stream
     } catch (error) {
@@ -383,6 +383,9 @@ export async function createFree(server, bucket, name, attributes, signal, body 
     }
   }
 }
+
+/** @param {string} name @param {number} copy */
+export const numbered = (name, copy) => (copy === 1 ? name : `${name}-${copy}`)
 
 /** JSON in ASCII. @param {string} json */
 export const inHeader = (json) => json.replace(/[^ -~]/g, (letter) => `\\u${letter.charCodeAt(0).toString(16).padStart(4, "0")}`)

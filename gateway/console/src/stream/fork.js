@@ -1,7 +1,7 @@
 // The dialog "Fork here": a fork at the playhead, optionally with another message or event in place of the current one.
 
 import { ApiError, hasStatus, ignoreRefusal } from "../api/server.js"
-import { Stream, inHeader, producerOf } from "../api/stream.js"
+import { Stream, inHeader, numbered, producerOf } from "../api/stream.js"
 import { clock, count, size } from "../lib/format.js"
 import { fields, indent, objectOf, stringOf, stringify } from "../lib/json.js"
 import { bytesAt } from "../lib/offsets.js"
@@ -157,7 +157,7 @@ export async function askToFork(player, attributes, fold, screen) {
 /** The proposed name, or that name with the first number that no stream has. @param {Stream} source @param {string} proposed @param {AbortSignal} signal */
 async function freeName({ server, bucket }, proposed, signal) {
   for (let copy = 1; ; copy++) {
-    const name = copy === 1 ? proposed : `${proposed}-${copy}`
+    const name = numbered(proposed, copy)
 
     try {
       await server.send({ path: new Stream(server, bucket, name).path, method: "HEAD" }, signal)

@@ -1,6 +1,7 @@
 // Writes the streams of the demo at once, for tests that only look at them.
 
 import { readFileSync } from "node:fs"
+import { eventsOf as eventsOfStep } from "../../src/api/demo.js"
 
 const { folds, streams } = JSON.parse(readFileSync(new URL("../../src/demo.json", import.meta.url), "utf8"))
 
@@ -9,11 +10,7 @@ export const RUN = "demo/runs/support"
 
 /** The events that the demo writes to a stream. */
 export function eventsOf(name) {
-  return streams
-    .find((stream) => stream.name === name)
-    .steps.flatMap(({ event, split }) => {
-      return split ? event[split].match(/\S+\s*/g).map((word) => ({ ...event, [split]: word })) : (event ?? [])
-    })
+  return streams.find((stream) => stream.name === name).steps.flatMap(eventsOfStep)
 }
 
 export async function writeSamples(dev) {
