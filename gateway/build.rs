@@ -31,14 +31,23 @@ fn without_comments(script: &str) -> String {
     for line in script.lines().map(str::trim_start) {
         let (is_block, end) = (is_in_block || line.starts_with("/**"), line.split_once("*/"));
         is_in_block = is_block && end.is_none();
-        kept += match end {
+        kept += &without_casts(match end {
             Some((_, code)) if is_block => code,
             _ if is_block || line.starts_with("//") => "",
             _ => line,
-        };
+        });
         kept.push('\n');
     }
     kept
+}
+
+/// Removes the types within a line, which only the type checker reads.
+fn without_casts(line: &str) -> String {
+    let mut parts = line.split("/** @type ");
+    let first = parts.next().into_iter();
+    let after_casts = parts.map(|part| part.split_once("*/ ").expect("a cast ends in its line").1);
+
+    first.chain(after_casts).collect()
 }
 
 /// Adds the paths of all files below a folder, except hidden files and the backups of editors.
