@@ -11,6 +11,8 @@ import { badge, failure, field, icon, input, loading, messageOf, note, openDialo
 /**
  * @typedef {import("../ui/links.js").Context} Context
  * @typedef {{ name: string, selection: import("../api/server.js").Query }} Target The user confirms it by typing its name.
+ * @typedef {import("../api/erasures.js").Selected} Selected
+ * @typedef {{ streams: Selected[], forks: Selected[], hasMore: boolean }} Preview The forks are those outside the selection.
  */
 
 const LISTED_MAX = 12
@@ -38,34 +40,54 @@ export function askToErase({ server, route: { bucket }, signal: screen }, { name
   const { show, signal } = openDialog("Erase for good", screen)
   const previews = new Latest(signal)
   const [listed, status] = [div("stack"), div("")]
-  let isPreviewed = false
+  /** What the user has seen. @type {Preview | undefined} */
+  let shown
 
-  const update = () => (submit.disabled = !isPreviewed || typed.value !== name)
+  const update = () => (submit.disabled = !shown || typed.value !== name)
   const submit = submitButton("Erase", { class: "button danger", disabled: true })
   const typed = input({ oninput: update })
   const forks = h("input", { type: "checkbox", onchange: () => preview() })
-  const query = () => ({ ...selection, forks: forks.checked ? "true" : undefined })
+  const find = () => previewOf(server, bucket, selection, forks.checked, previews.begin())
+
+  /** @param {Preview} found */
+  function present(found) {
+    shown = found
+    render(listed, previewList(found))
+    update()
+  }
 
   function preview() {
-    isPreviewed = false
+    shown = undefined
     update()
+    render(status)
     render(listed, loading("Finding the streams…"))
 
-    const work = previewErasure(server, bucket, query(), previews.begin()).then((found) => {
-      render(listed, previewList(found))
-      isPreviewed = true
-      update()
-    })
-    detach(work, (error) => render(listed, failure(error)))
+    detach(find().then(present), (error) => render(listed, failure(error)))
+  }
+
+  /** @param {Preview} seen */
+  async function eraseUnlessChanged(seen) {
+    const query = { ...selection, forks: forks.checked ? "true" : undefined }
+    const found = await find()
+
+    const known = new Set([...seen.streams, ...seen.forks].map(keyOf))
+    const added = [...found.forks, ...found.streams].find((stream) => !known.has(keyOf(stream)))
+    if (added) {
+      present(found)
+      return render(status, failure(`Nothing was erased, because the selection now also has ${added.name}. Check the list, and erase again.`))
+    }
+
+    const progress = (/** @type {number} */ erased) => render(status, loading(`Erased ${count(erased, "stream")} so far. Keep this dialog open.`))
+    const erasure = await erase(server, bucket, query, signal, progress)
+    go(link(bucket, "", { erasure }))
   }
 
   const onsubmit = onSubmit(() => {
+    if (!shown) return
     submit.disabled = true
     render(status, loading("Erasing…"))
 
-    const progress = (/** @type {number} */ erased) => render(status, loading(`Erased ${count(erased, "stream")} so far. Keep this dialog open.`))
-    const work = erase(server, bucket, query(), signal, progress).then((erasure) => go(link(bucket, "", { erasure })))
-    detach(work, (error) => {
+    detach(eraseUnlessChanged(shown), (error) => {
       update()
       render(status, failure(explain(error)))
     })
@@ -76,22 +98,47 @@ export function askToErase({ server, route: { bucket }, signal: screen }, { name
     h("strong", {}, userText(name)),
     ", with deleted streams, snapshots and attributes, also from disks and from the object store. That cannot be undone.",
   )
-  const confirmation = field("Type the name to confirm", typed)
+  const confirmation = field("Type the name in bold to confirm", typed)
   const withForks = h("label", { class: "choice" }, forks, "Also erase their forks")
   show(h("form", { class: "stack", onsubmit }, warning, listed, confirmation, withForks, status, div("line end", submit)))
   preview()
 }
 
-/** @param {Awaited<ReturnType<typeof previewErasure>>} preview */
-function previewList({ streams, hasMore }) {
+/** @param {Selected} stream */
+const keyOf = ({ bucket = "", name }) => `${bucket}/${name}`
+
+/**
+ * @param {Context["server"]} server @param {string} bucket @param {Target["selection"]} selection
+ * @param {boolean} withForks @param {AbortSignal} signal
+ * @returns {Promise<Preview>}
+ */
+async function previewOf(server, bucket, selection, withForks, signal) {
+  const { streams, hasMore } = await previewErasure(server, bucket, selection, signal)
+  if (!withForks) return { streams, forks: [], hasMore }
+
+  const all = await previewErasure(server, bucket, { ...selection, forks: "true" }, signal)
+  if (all.hasMore) throw new Error("The selection is too large to name all its forks here. Use `ursula stream erase --forks --dry-run`.")
+
+  const selected = new Set(streams.map(keyOf))
+  return { streams, forks: all.streams.filter((stream) => !selected.has(keyOf(stream))), hasMore }
+}
+
+/** Nobody has chosen the forks, so each of them is named. @param {Preview} preview */
+function previewList({ streams, forks, hasMore }) {
   if (streams.length === 0) return note("No stream is selected. The erasure still removes what earlier deletions have left on disks.")
 
-  const items = streams.slice(0, LISTED_MAX).map(({ name, deleted, bucket }) => {
+  /** @param {Selected} stream */
+  const item = ({ name, deleted, bucket }) => {
     const marks = [deleted && badge("plain", "deleted"), bucket && badge("warn", `in the bucket ${bucket}`)]
     return h("li", { class: "line" }, userText(name), marks)
-  })
+  }
+
   const total = `${hasMore ? "More than " : ""}${count(streams.length, "stream")}${streams.length > LISTED_MAX ? ", such as" : ""}:`
-  return [span("label", total), h("ul", { class: "selected", "aria-label": "Streams to erase" }, items)]
+  const own = [span("label", total), h("ul", { class: "selected", "aria-label": "Streams to erase" }, streams.slice(0, LISTED_MAX).map(item))]
+  if (forks.length === 0) return own
+
+  const others = h("ul", { class: "selected", "aria-label": "Forks to erase" }, forks.map(item))
+  return [...own, span("label", `And ${count(forks.length, "fork")} outside this selection:`), others]
 }
 
 /** @param {unknown} error */

@@ -30,12 +30,32 @@ export function erasureTests(stage) {
     await tab.sees("Forks inherit these events", tab.dialog)
 
     await tab.dialog.getByLabel("Also erase their forks").check()
-    await tab.sees(/3 streams:[^]*branch/, tab.dialog)
+    await tab.sees(/2 streams:[^]*1 fork outside this selection:\s+branch/, tab.dialog)
     await tab.button("Erase").click()
     await tab.sees("The erasure is done")
 
     const { streams } = JSON.parse((await dev.send("GET", "../default?list")).text)
     assert.deepEqual(streams.map(({ name }) => name), ["chats/3"])
+  })
+
+  test("erasure: each fork outside a large selection is named, and a newer one needs another click", async (t) => {
+    const { dev, tab } = await stage(t).start()
+    for (let number = 10; number < 40; number++) await dev.create(`ada/${number}`, [1])
+    await dev.create("zoe/1", [], { "Stream-Forked-From": "/default/ada/39" })
+
+    await tab.go("?prefix=ada/")
+    await tab.button("Erase these…").click()
+    await tab.dialog.getByLabel("Also erase their forks").check()
+    await tab.sees(/30 streams, such as:[^]*zoe\/1/, tab.dialog)
+
+    await dev.create("zoe/2", [], { "Stream-Forked-From": "/default/ada/20" })
+    await tab.dialog.getByLabel("Type the name").fill("ada/")
+    await tab.button("Erase").click()
+    await tab.sees("Nothing was erased, because the selection now also has zoe/2", tab.dialog)
+    assert.equal((await dev.records("zoe/2")).length, 1)
+
+    await tab.button("Erase").click()
+    await tab.sees("The erasure is done")
   })
 
   test("erasure: it is pending while one of three nodes is down, and the cluster is degraded", async (t) => {
