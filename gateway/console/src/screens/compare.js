@@ -4,21 +4,20 @@ import { listRequest, listStreams } from "../api/bucket.js"
 import { ApiError, hasStatus } from "../api/server.js"
 import { Stream, streamAt } from "../api/stream.js"
 import { hasOnlySnapshot, isCandidate } from "../document/loader.js"
-import { align } from "../lib/diff.js"
 import { count, fromBase64, hexDump, oneLine, parseTime, size } from "../lib/format.js"
 import { pick, stringOf } from "../lib/json.js"
 import { areRelated, bytesAt, isOffset, later } from "../lib/offsets.js"
-import { Latest, detach } from "../lib/tasks.js"
+import { Latest, detach, poll } from "../lib/tasks.js"
 import { Run } from "../run/model.js"
 import { RUN_BYTES_MAX, readRun } from "../run/reader.js"
-import { eventsOf, firstDifference } from "../stream/divergence.js"
-import { keyOf, normalForm, patternsOf, proposeIgnored } from "../stream/fields.js"
+import { firstDifference, pageFrom } from "../stream/divergence.js"
+import { normalForm, patternsOf, proposeIgnored } from "../stream/fields.js"
 import { comparable } from "../stream/inspector.js"
 import { ownState } from "../stream/player.js"
 import { changeList } from "../ui/changes.js"
 import { div, h, onSubmit, render, span } from "../ui/dom.js"
 import { go, link, streamLink } from "../ui/links.js"
-import { emptyState, failure, field, input, loading, note, statusBadge, submitButton, table, userText } from "../ui/parts.js"
+import { button, emptyState, failure, field, input, loading, note, statusBadge, submitButton, table, userText } from "../ui/parts.js"
 import { entrySummary } from "../ui/values.js"
 
 /**
@@ -27,21 +26,19 @@ import { entrySummary } from "../ui/values.js"
  */
 
 const SIDES = /** @type {const} */ (["left", "right"])
-const EVENTS_MAX = 300
 /** The differences of so many events are shown at once, and the others on a click. */
 const DETAILED_MAX = 20
 const BINARY_BYTES_MAX = 256 << 10
 const OFFERED_MAX = 30
 /** A stream is a document if one of so many events at its end is an edit or a cursor. */
 const PROBED_EVENTS = 100
-/** So many differences can come from a counter that one inserted event has shifted. */
-const MANY_DIFFERENCES = 10
+const CHECK_EVERY_MS = 3000
 
 /** @param {import("../ui/links.js").Context} context @returns {import("../ui/links.js").Screen} */
 export function compareScreen({ server, route: { bucket, query }, signal }) {
   const fold = query.get("fold") ?? undefined
   const streams = SIDES.map((side) => (query.get(side) ? streamAt(server, query.get(side) ?? "") : undefined))
-  const [states, events] = [div("stack"), div("stack")]
+  const [age, states, events] = [h("div", { role: "status" }), div("stack"), div("stack")]
   /** @param {unknown} error */
   const report = (error) => render(events, failure(error))
   const onsubmit = onSubmit((value) => {
@@ -115,26 +112,22 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
     if (!a || !b) return
     checkTypes(a, b)
 
-    const texts = fold ? undefined : await textsOfDocuments(a, b, signal)
-    if (texts) {
-      const changes = changeList(JSON.stringify(texts[0]), JSON.stringify(texts[1]), "The documents have the same text.")
-      return render(events, div("card", div("card-head", h("h2", {}, "Difference of the texts")), div("card-body", changes)))
-    }
+    poll(CHECK_EVERY_MS, signal, noticeChanges, (error) => render(age, failure(error)))
 
-    detach(showStates(a, b, fold, states, signal), (error) => render(states, failure(error)))
+    const documents = fold ? undefined : await compareDocuments(a, b, signal)
+    if (documents) return render(events, documents)
+
+    detach(showStates(a, b, fold, ignored, states, signal), (error) => render(states, failure(error)))
     const progress = (/** @type {number} */ equal) => render(events, loading(`${count(equal, "event")} are equal so far…`))
     const from = await firstDifference(a, b, ignored, signal, progress)
-    const [left, right] = [await eventsOf(a, from[0], EVENTS_MAX, signal), await eventsOf(b, from[1], EVENTS_MAX, signal)]
-    const hasMore = (left.at(-1)?.next ?? a.end) < a.end || (right.at(-1)?.next ?? b.end) < b.end
-    const pairs = pairsOf(left, right, ignored, hasMore)
+    const page = await pageFrom(a, b, from, ignored, signal)
+    const { pairs, next } = page
 
     /** @param {import("../api/server.js").Query} changes */
     const linkWith = (changes) => link(bucket, "compare", { ...Object.fromEntries(query), ignore: query.getAll("ignore"), ...changes })
-    const leftFrom = pairs.findLast(({ one }) => one)?.one?.next ?? from[0]
-    const rightFrom = pairs.findLast(({ other }) => other)?.other?.next ?? from[1]
-    const rest = hasMore && div("line", h("a", { class: "button", href: linkWith({ leftFrom, rightFrom }) }, "Find the next difference"))
+    const further = next && linkWith({ leftFrom: next[0], rightFrom: next[1] })
 
-    const proposed = proposeIgnored(left, right, ignored, pairs.filter(({ isSame }) => !isSame).length > MANY_DIFFERENCES)
+    const proposed = proposeIgnored(pairs, ignored)
     const withoutThem = linkWith({ ignore: [...query.getAll("ignore"), ...proposed] })
     const sameness = query.has("leftFrom") ? "The later events are the same" : "The events are the same"
     const trimmed = new Set(sides.filter(({ info }) => bytesAt(info.start) > 0).map(({ stream }) => stream.name))
@@ -145,15 +138,33 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
       events,
       warnings,
       proposed.length > 0 && proposal(proposed, withoutThem),
+      proposed.length === 0 && !page.isAligned && div("callout warn", "The streams do not agree again soon, so these pairs may be unrelated."),
+      further && div("line", leftOutNote(page), h("a", { class: "button", href: further }, "Find the next difference")),
       pairs.length === 0 ? div("card", emptyState(sameness)) : sideBySide(a, b, pairs, ignored),
-      rest,
     )
   }
+
+  /** A comparison can take long, so it is repeated only on request. */
+  async function noticeChanges() {
+    for (const [index, { stream, info }] of sides.entries()) {
+      const now = await stream.describe(signal).catch((error) => (hasStatus(error, 404, 410) ? undefined : Promise.reject(error)))
+      if (!now || !areRelated(now.tail, info.tail)) return go(location.hash)
+
+      const hasGrown = now.tail !== info.tail && !query.get(`${SIDES[index]}At`)
+      if (!hasGrown && now.start === info.start) continue
+
+      const text = span("", userText(stream.name), " has changed since this comparison.")
+      return render(age, div("callout warn line", text, button("Compare again", () => go(location.hash))))
+    }
+
+    render(age)
+  }
+
   if (isComplete) detach(compare(), report)
 
   const requests = () =>
     sides.flatMap(({ stream, end }) => [{ path: stream.path, query: { format: "records", until: end } }, stream.stateRequest(end, fold)])
-  return { element: div("page", h("h1", {}, "Compare"), form, names, states, events), title: "Compare", requests }
+  return { element: div("page", h("h1", {}, "Compare"), form, names, age, states, events), title: "Compare", requests }
 }
 
 /**
@@ -205,35 +216,27 @@ function checkTypes(a, b) {
 }
 
 /** Nothing unless both streams are documents. @param {Side} a @param {Side} b @param {AbortSignal} signal */
-async function textsOfDocuments(a, b, signal) {
-  const texts = []
+async function compareDocuments(a, b, signal) {
+  const samples = []
 
-  for (const side of [a, b]) {
-    if (!side.stream.isJson) return undefined
+  for (const { stream, info } of [a, b]) {
+    if (!stream.isJson) return undefined
 
-    const { entries } = await side.stream.backwards(side.info.tail, PROBED_EVENTS, signal)
+    const { entries } = await stream.backwards(info.tail, PROBED_EVENTS, signal)
     const candidates = entries.filter(isCandidate)
-    if (candidates.length === 0 && !hasOnlySnapshot(side.info)) return undefined
-
-    const { textOfSide } = await import("../document/compare.js")
-    texts.push(await textOfSide(side, candidates, signal))
+    if (candidates.length === 0 && !hasOnlySnapshot(info)) return undefined
+    samples.push(candidates)
   }
 
-  return texts.includes(undefined) ? undefined : texts
+  const { differenceOf } = await import("../document/compare.js")
+  return differenceOf(a, b, samples, signal)
 }
 
-/**
- * The events that stand side by side.
- * @param {Entry[]} left @param {Entry[]} right @param {string[][]} ignored @param {boolean} hasMore
- */
-function pairsOf(left, right, ignored, hasMore) {
-  const keysOf = (/** @type {Entry[]} */ entries) => entries.map((entry) => keyOf(entry, ignored))
-  const [leftKeys, rightKeys] = [keysOf(left), keysOf(right)]
-  const pairs = align(leftKeys, rightKeys).map(([i = -1, j = -1]) => ({ one: left[i], other: right[j], isSame: leftKeys[i] === rightKeys[j] }))
+/** @param {import("../stream/divergence.js").Page} page */
+function leftOutNote({ leftOut }) {
+  const parts = SIDES.flatMap((side, index) => (leftOut[index] ? [`${count(leftOut[index], "further event")} on the ${side}`] : []))
 
-  // The partners of the last events may not have been read.
-  const lastSame = pairs.findLastIndex(({ isSame }) => isSame)
-  return hasMore && lastSame >= 0 ? pairs.slice(0, lastSame + 1) : pairs
+  return parts.length > 0 && note(`Not shown: ${parts.join(" and ")}, up to the place where the streams agree again.`)
 }
 
 /** @param {string[]} pointers @param {string} href */
@@ -248,10 +251,11 @@ function proposal(pointers, href) {
  * @param {Side} a
  * @param {Side} b
  * @param {string | undefined} fold
+ * @param {string[][]} ignored
  * @param {HTMLElement} target
  * @param {AbortSignal} signal
  */
-async function showStates(a, b, fold, target, signal) {
+async function showStates(a, b, fold, ignored, target, signal) {
   /** @param {import("../ui/dom.js").Child[]} content */
   const show = (...content) =>
     render(target, div("card", div("card-head", h("h2", {}, "Difference of the states")), div("card-body", ...content)))
@@ -259,14 +263,10 @@ async function showStates(a, b, fold, target, signal) {
   try {
     const both = /** @type {const} */ ([await stateOf(a, fold, signal), await stateOf(b, fold, signal)])
     const problems = both.map(({ problem }, index) => problem && failure(`The fold of the ${SIDES[index]} stream reports: ${problem}`))
-    show(
-      problems,
-      changeList(
-        comparable(both[0]),
-        comparable(both[1]),
-        problems.some(Boolean) ? "What the folds could compute is equal." : "The states are equal.",
-      ),
-    )
+    const [before, after] = both.map((state) => (ignored.length > 0 ? normalForm(comparable(state).trim(), ignored) : comparable(state)))
+
+    const equal = both.some(({ lacksFiles }) => lacksFiles) ? "The states are equal. Files are compared only as events." : "The states are equal."
+    show(problems, changeList(before, after, problems.some(Boolean) ? "What the folds could compute is equal." : equal))
   } catch (error) {
     if (!(error instanceof ApiError && error.code === "state_not_found")) throw error
     show(note("A stream has no fold, and so no state. Preview a built-in fold above, such as ", h("code", {}, "merge"), "."))
@@ -276,17 +276,17 @@ async function showStates(a, b, fold, target, signal) {
 /** The state of the fold, or else that of the run. @param {Side} side @param {string | undefined} fold @param {AbortSignal} signal */
 async function stateOf({ stream, info, end }, fold, signal) {
   try {
-    return await stream.state(end, fold, signal)
+    return { ...(await stream.state(end, fold, signal)), lacksFiles: false }
   } catch (error) {
     if (!(error instanceof ApiError && error.code === "state_not_found") || bytesAt(end) - bytesAt(info.start) > RUN_BYTES_MAX) throw error
     const run = new Run()
     await readRun(stream, run, info.start, end, signal)
     if (!run.isAgent) throw error
-    return ownState(run, end)
+    return { ...ownState(run, end), lacksFiles: true }
   }
 }
 
-/** @param {Side} a @param {Side} b @param {ReturnType<typeof pairsOf>} pairs @param {string[][]} ignored */
+/** @param {Side} a @param {Side} b @param {import("../stream/divergence.js").Pair[]} pairs @param {string[][]} ignored */
 function sideBySide(a, b, pairs, ignored) {
   /** @param {Side} side @param {Entry | undefined} entry @param {string} tone */
   const cell = ({ stream }, entry, tone) =>

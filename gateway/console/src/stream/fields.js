@@ -9,8 +9,10 @@ import { isContainer, members, objectOf, pointer, stringOf } from "../lib/json.j
 const DEPTH_MAX = 64
 /** The most values of a side that are looked at for proposals. */
 const VALUES_MAX = 100_000
-/** A field that occurs less often is proposed only for its name. */
+/** A field that differs less often is proposed only for its name. */
 const OCCURRENCES_MIN = 3
+/** So many changed events can come from a counter that one inserted event has shifted. */
+const MANY_CHANGES = 10
 const TELLING_NAME = /[/_-](id|uuid|ts|time|timestamp|at|date)$|(Id|ID|Uuid|Ts|Time|Timestamp|At|Date)$/
 
 /** The steps of each pointer. In them, `*` stands for every name and index. @param {string[]} pointers */
@@ -49,20 +51,30 @@ export const keyOf = ({ kind, text }, patterns) => (kind === "json" ? normalForm
 
 /**
  * The pointers of the fields that look like ids, times or counters of each run.
- * @param {Entry[]} left @param {Entry[]} right @param {string[][]} patterns Those that are ignored already.
- * @param {boolean} hasManyDifferences A counter matters only if it causes them, after an inserted event.
+ * @param {import("./divergence.js").Pair[]} pairs @param {string[][]} patterns Those that are ignored already.
  */
-export function proposeIgnored(left, right, patterns, hasManyDifferences) {
-  const [these, those] = [valuesOf(left, patterns), valuesOf(right, patterns)]
+export function proposeIgnored(pairs, patterns) {
+  const these = valuesOf(pairs.flatMap(({ one }) => one ?? []), patterns)
+  const those = valuesOf(pairs.flatMap(({ other }) => other ?? []), patterns)
 
-  const volatile = [...these].filter(([place, own]) => {
-    const other = those.get(place) ?? []
-    const isFrequent = Math.min(own.length, other.length) >= OCCURRENCES_MIN
-    const isOwn = areUnlike(new Set(own), new Set(other)) && (isFrequent || TELLING_NAME.test(place))
+  const changes = pairs.flatMap(({ one, other, isSame }) => (one && other && !isSame ? [changedPlaces(one, other, patterns)] : []))
 
-    return isOwn || (hasManyDifferences && isFrequent && isCounter(own) && isCounter(other))
+  /** @param {(place: string, own: string[], other: string[]) => boolean} isWanted */
+  const placesWith = (isWanted) => [...these].flatMap(([place, own]) => (isWanted(place, own, those.get(place) ?? []) ? place : [])).toSorted()
+
+  const own = placesWith((place, own, other) => {
+    const keepsDiffering = changes.filter((places) => places.has(place)).length >= OCCURRENCES_MIN
+    return areUnlike(new Set(own), new Set(other)) && (keepsDiffering || TELLING_NAME.test(place))
   })
-  return volatile.map(([place]) => place).toSorted()
+  return own.length === 0 && changes.length > MANY_CHANGES ? placesWith((_, own, other) => isCounter(own) && isCounter(other)) : own
+}
+
+/** @param {Entry} one @param {Entry} other @param {string[][]} patterns */
+function changedPlaces(one, other, patterns) {
+  const those = valuesOf([other], patterns)
+  const changed = [...valuesOf([one], patterns)].filter(([place, values]) => String(values) !== String(those.get(place)))
+
+  return new Set(changed.map(([place]) => place))
 }
 
 /** The values of each field, by its pointer with `*` for each index. @param {Entry[]} entries @param {string[][]} patterns */
@@ -96,4 +108,4 @@ function areUnlike(own, other) {
 }
 
 /** @param {string[]} values */
-const isCounter = (values) => values.every((value, index) => Number(value) === Number(values[0]) + index)
+const isCounter = (values) => values.length >= OCCURRENCES_MIN && values.every((value, index) => Number(value) === Number(values[0]) + index)

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import * as Y from "yjs"
 
 import { overflow, violations } from "../lib/browser.js"
 import { writeSamples } from "../lib/samples.js"
@@ -39,6 +40,64 @@ export function compareTests(stage) {
     await tab.sees(/^\/cents\s+39\s+"nothing"$/, page.locator(".across"))
     await tab.link("Find the next difference").click()
     await tab.sees("The later events are the same")
+  })
+
+  test("compare: it finds the bug after a long insertion, and proposes no field of it", async (t) => {
+    const { dev, tab, page } = await stage(t).start()
+    const lines = (word, length) => Array.from({ length }, (_, n) => ({ text: `${word} ${n}` }))
+    await dev.create("a", lines("line", 2000))
+    await dev.create("b", lines("line", 2000).with(1900, { text: "the bug" }).toSpliced(100, 0, ...lines("again", 1200)))
+
+    await tab.go(BOTH)
+    await tab.sees("Not shown: 900 further events on the right")
+    assert.equal(await page.locator("a.removed").count(), 0)
+    assert.equal(await tab.link("Ignore them").count(), 0)
+
+    await tab.link("Find the next difference").click()
+    await tab.sees(/"line 1900"\s+"the bug"/, page.locator(".across"))
+  })
+
+  test("compare: it proposes a counter that an inserted event has shifted", async (t) => {
+    const { dev, tab } = await stage(t).start()
+    const words = Array.from({ length: 100 }, (_, n) => `word ${n}`)
+    const numbered = (all) => all.map((word, seq) => ({ seq, word }))
+    await dev.create("a", numbered(words))
+    await dev.create("b", numbered(words.toSpliced(50, 0, "again")))
+
+    await tab.go(BOTH)
+    await tab.sees(/counters of each run:\s+\/seq\s+Ignore them/)
+  })
+
+  test("compare: it ignores fields in states, and notices an append and a deletion", async (t) => {
+    const { dev, tab } = await stage(t).start()
+    for (const id of ["a", "b"]) await dev.create(id, [{ id, cents: 1 }])
+
+    await tab.go(`${BOTH}&fold=merge&ignore=/id`)
+    await tab.sees(/The states are equal[^]*The events are the same/)
+
+    await dev.append("b", [{ cents: 2 }])
+    await tab.sees("b has changed since this comparison")
+    await tab.button("Compare again").click()
+    await tab.sees(/\/cents\s+1\s+2/)
+
+    await dev.delete("a")
+    await tab.sees("There is no stream a")
+  })
+
+  test("compare: documents with the same text differ in an attribute", async (t) => {
+    const { dev, tab } = await stage(t).start()
+    for (const name of ["a", "b"]) {
+      const image = new Y.XmlElement("image")
+      image.setAttribute("src", `${name}.png`)
+      const doc = new Y.Doc()
+      doc.getXmlFragment("body").insert(0, [new Y.XmlText("A picture"), image])
+      await dev.create(name, [{ update: Buffer.from(Y.encodeStateAsUpdate(doc)).toString("base64") }])
+    }
+
+    await tab.go(BOTH)
+    await tab.sees(/\/body\/1\/attributes\/src\s+"a.png"\s+"b.png"/)
+    await tab.go("/compare?left=default/a&right=default/a")
+    await tab.sees("The documents have the same text.")
   })
 
   test("compare: documents are texts, another name drops the offset, and bad input is named", async (t) => {
