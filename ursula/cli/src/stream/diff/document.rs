@@ -1,8 +1,7 @@
 //! The lines of a Yjs document. Two documents with the same text have different events, so only their texts can be compared.
 
 use serde_json::{Map, Value, json};
-use ursula_client::{Event, EventData, Position};
-use ursula_common::json::member;
+use ursula_client::{EventData, Position};
 use ursula_folds::{Fold, FoldError, Input, Instance, Limits};
 use yrs::branch::BranchPtr;
 use yrs::types::ToJson as _;
@@ -15,50 +14,28 @@ use yrs::{
 use super::{Range, named};
 use crate::failure::Failure;
 
-/// The number of events at the beginning of a stream among which a document has an edit.
-const SAMPLE_EVENTS: u64 = 100;
-
-/// The lines of both streams, if both are documents and have no other events.
+/// The lines of both streams, if they have only the events of editors, and an edit among them.
 pub(super) async fn lines_of_both(left: &Range, right: &Range) -> Result<Option<(Vec<String>, Vec<String>)>, Failure> {
-    if !is_document(left).await? || !is_document(right).await? {
+    let state_of = async |range: &Range| state(range).await.map_err(|failure| named(&range.stream, failure));
+    let Some(left_state) = state_of(left).await? else { return Ok(None) };
+    let Some(right_state) = state_of(right).await? else { return Ok(None) };
+
+    let empty = empty_document()?.save()?;
+    if left_state == empty && right_state == empty {
         return Ok(None);
     }
 
-    Ok(lines(left).await?.zip(lines(right).await?))
+    Ok(Some((lines(left, &left_state)?, lines(right, &right_state)?)))
 }
 
-async fn is_document(range: &Range) -> Result<bool, Failure> {
-    let sample = range.stream.read(Position::Start).limit(SAMPLE_EVENTS).into_vec().await?;
-    let mut fold = empty_document()?;
-
-    let is_edit = |event: &Event| {
-        let EventData::Json(message) = &event.data else { return false };
-        let message = String::from_utf8_lossy(message);
-
-        member(&message, "update").is_some() && fold.fold(format!("[{message}]").as_bytes()).is_ok()
-    };
-
-    // After a trim at the tail, the snapshot is all that is left.
-    let is_only_snapshot = sample.is_empty() && has_document_as_snapshot(range).await?;
-    Ok(is_only_snapshot || sample.iter().any(is_edit))
-}
-
-async fn has_document_as_snapshot(range: &Range) -> Result<bool, Failure> {
-    let Some(snapshot) = range.stream.snapshot().await? else { return Ok(false) };
-    let mut fold = empty_document()?;
-
-    Ok(fold.load(&snapshot.data).is_ok())
-}
-
-/// The lines of the document at the end of the range, each as JSON.
-async fn lines(range: &Range) -> Result<Option<Vec<String>>, Failure> {
-    let Some(state) = state(range).await.map_err(|failure| named(&range.stream, failure))? else { return Ok(None) };
+/// The lines of a document, each as JSON.
+fn lines(range: &Range, state: &[u8]) -> Result<Vec<String>, Failure> {
     let unreadable = |error: &dyn std::fmt::Display| {
         named(&range.stream, Failure::refused(format!("the document cannot be read: {error}; try --events")))
     };
 
     let document = Doc::new();
-    let update = Update::decode_v1(&state).map_err(|error| unreadable(&error))?;
+    let update = Update::decode_v1(state).map_err(|error| unreadable(&error))?;
     document.transact_mut().apply_update(update).map_err(|error| unreadable(&error))?;
 
     let transaction = document.transact();
@@ -75,7 +52,7 @@ async fn lines(range: &Range) -> Result<Option<Vec<String>>, Failure> {
         let own = lines_of_root(BranchPtr::from(branch), &transaction);
         lines.extend(own.into_iter().map(|line| json!({ name: line }).to_string()));
     }
-    Ok(Some(lines))
+    Ok(lines)
 }
 
 /// All edits as one update. The fold leaves out those that are invalid, as editors do. `None` if the stream has other events.
@@ -87,12 +64,16 @@ async fn state(range: &Range) -> Result<Option<bytes::Bytes>, Failure> {
     let mut events = range.stream.read(Position::Start).to(range.end.clone()).snapshots(is_trimmed);
     while let Some(event) = events.next().await.transpose()? {
         match &event.data {
-            EventData::Snapshot(snapshot) => fold.load(&snapshot.data)?,
-            EventData::Json(message) if !is_of_editor(message) => return Ok(None),
-            EventData::Json(message) if !event.after_trim => {
+            EventData::Snapshot(snapshot) if fold.load(&snapshot.data).is_ok() => {}
+            EventData::Json(message) if is_of_editor(message) => {
+                if event.after_trim {
+                    let reason = "the beginning of the document was trimmed, and no snapshot has it; try --events";
+                    return Err(Failure::refused(reason));
+                }
+
                 fold.fold(&[b"[", &message[..], b"]"].concat())?;
             }
-            _ => return Err(Failure::refused("the beginning of the document was trimmed, and no snapshot has it")),
+            _ => return Ok(None),
         }
     }
 
