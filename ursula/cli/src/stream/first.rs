@@ -2,11 +2,8 @@
 //!
 //! The fold runs here. A server could only be asked for some of the states, which misses a condition that holds for a while.
 
-use std::slice;
-
 use clap::Args;
-use futures_util::StreamExt as _;
-use ursula_client::{Event, EventData, Position, Stream};
+use ursula_client::{Event, EventData, Events, Position, Stream};
 use ursula_common::condition::Condition;
 use ursula_common::{json, work};
 use ursula_folds::{Fold, Input, Instance, Limits};
@@ -18,8 +15,10 @@ use crate::fold::{self, EngineFlags};
 use crate::format::Format;
 use crate::output::print;
 
-/// With `--stays`, the number of events between two tests of the state.
+/// With `--stays`, the least number of events between two tests of the state.
 const STRIDE: usize = 1000;
+/// The most bytes of such events in memory.
+const BATCH_BYTES_MAX: usize = 64 << 20;
 
 /// Flags of `ursula stream first`.
 #[derive(Debug, Args)]
@@ -50,6 +49,8 @@ struct Search<'a> {
     instance: Instance,
     input: Input,
     is_json: bool,
+    /// The size of the state at its last test.
+    state_bytes: usize,
 }
 
 /// Prints the event, and the offset of the state after it. The exit code is 1 if there is none, and 2 for every failure.
@@ -72,20 +73,22 @@ async fn print_first(stream: &Stream, flags: &FirstFlags, format: Format) -> Res
     let input = Input::of(properties.content_type());
     let mut search = Search::start(stream, input, flags).await?;
 
-    // In other streams an event can cross records, and a saved state lacks its first part.
-    let stride = if flags.stays && input == Input::Json { STRIDE } else { 1 };
-    let mut batches = stream.read(Position::Start).ready_chunks(stride);
+    let mut events = stream.read(Position::Start);
     let mut meter = Meter::new(true);
     let mut tested = 0;
 
-    while let Some(batch) = batches.next().await {
-        let batch = batch.into_iter().collect::<Result<Vec<_>, _>>()?;
-
+    while let batch = search.next_batch(&mut events).await?
+        && !batch.is_empty()
+    {
         if let Some(index) = search.first_of(&batch)? {
             drop(meter);
             let event = &batch[index];
             print(events::line(event, format)?.as_bytes());
-            say(&format!("the state meets the conditions after event {}, at {}", tested + index + 1, event.next));
+            say(&format!(
+                "the state meets the conditions after event {}, which ends at {}",
+                tested + index + 1,
+                event.next
+            ));
             return Ok(None);
         }
 
@@ -117,26 +120,47 @@ impl<'a> Search<'a> {
         if skips_refused {
             instance.skip_refused();
         }
-        Ok(Search { flags, instance, input, is_json })
+        Ok(Search { flags, instance, input, is_json, state_bytes: 0 })
+    }
+
+    /// The events up to the next test. With `--stays` they are as large as the state, so tests cost no more than reading.
+    async fn next_batch(&self, events: &mut Events) -> Result<Vec<Event>, Failure> {
+        // In other streams an event can cross records, and a saved state lacks its first part.
+        let may_skip_tests = self.flags.stays && self.input == Input::Json;
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+
+        while let Some(event) = events.next().await.transpose()? {
+            bytes += page_of(&event, self.input)?.len();
+            batch.push(event);
+
+            let is_long_enough = batch.len() >= STRIDE && bytes >= self.state_bytes;
+            if !may_skip_tests || is_long_enough || bytes >= BATCH_BYTES_MAX {
+                break;
+            }
+        }
+
+        Ok(batch)
     }
 
     /// The index of the first event that makes the conditions true, if they are true after the last one.
     fn first_of(&mut self, batch: &[Event]) -> Result<Option<usize>, Failure> {
-        if batch.len() > 1 {
-            let before = self.instance.save()?;
-            // A fold that stops within the batch may have met the conditions before that.
-            if matches!(self.is_met_after(batch), Ok(false)) {
-                return Ok(None);
-            }
-            self.instance.load(&before)?;
+        if batch.len() == 1 {
+            return Ok(self.is_met_after(batch)?.then_some(0));
         }
 
-        for (index, event) in batch.iter().enumerate() {
-            if self.is_met_after(slice::from_ref(event))? {
-                return Ok(Some(index));
-            }
+        let before = self.instance.save()?;
+        // A fold that stops within the batch may have met the conditions before that.
+        if matches!(self.is_met_after(batch), Ok(false)) {
+            return Ok(None);
         }
-        Ok(None)
+        self.instance.load(&before)?;
+
+        let (earlier, later) = batch.split_at(batch.len() / 2);
+        match self.first_of(earlier)? {
+            Some(index) => Ok(Some(index)),
+            None => Ok(self.first_of(later)?.map(|index| earlier.len() + index)),
+        }
     }
 
     fn is_met_after(&mut self, events: &[Event]) -> Result<bool, Failure> {
@@ -147,6 +171,8 @@ impl<'a> Search<'a> {
         }
 
         let state = self.instance.save()?;
+        self.state_bytes = state.len();
+
         let holds = |condition: &Condition| work::finish(condition.matches(&state, &mut work::Meter::default()));
 
         Ok(self.flags.conditions.iter().all(holds) && self.has_texts(&state))
