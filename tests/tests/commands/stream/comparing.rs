@@ -102,6 +102,28 @@ fn diff_proposes_a_counter_that_an_inserted_event_has_shifted() {
 }
 
 #[test]
+fn diff_proposes_no_field_that_only_an_insertion_or_a_bug_makes_differ() {
+    let server = Server::dev();
+    let lines =
+        |word: &str, count| -> Vec<Value> { (0..count).map(|n| json!({ "text": format!("{word} {n}") })).collect() };
+    let mut looping = lines("line", 2000);
+    looping[1800] = json!({ "text": "the bug" });
+    looping.splice(100..100, lines("again", 1200));
+    store(&server, "plain", &lines("line", 2000));
+    store(&server, "looping", &looping);
+
+    let report = diff(&server, &["plain", "looping"]).1;
+    assert_eq!((&report["equal"], &report["proposed"]), (&json!(1999), &json!([])));
+
+    for name in ["left", "right"] {
+        let steps: Vec<Value> =
+            (0..100).map(|step| json!({ "step": step, "call": format!("{name} {step}") })).collect();
+        store(&server, name, &steps);
+    }
+    assert_eq!(diff(&server, &["left", "right"]).1["proposed"], json!(["/call"]));
+}
+
+#[test]
 fn diff_compares_documents_by_their_text() {
     let server = Server::dev();
     let versions = fill(&server, "edited", &[JSON], &[THREE_LINES, r#"{"update":"no update"}"#, DELETION]);
@@ -115,6 +137,10 @@ fn diff_compares_documents_by_their_text() {
 
     fill(&server, "mixed", &[JSON], &[TWO_LINES, r#"{"status":"failed"}"#]);
     assert_eq!(diff(&server, &["retyped", "mixed"]).1["differences"][0]["right"]["data"]["status"], "failed");
+
+    fill(&server, "news", &[JSON], &[r#"{"update":"it has begun"}"#]);
+    fill(&server, "other-news", &[JSON], &[r#"{"update":"it has ended"}"#]);
+    assert_eq!(diff(&server, &["news", "other-news"]).1["differences"][0]["right"]["data"]["update"], "it has ended");
 
     fill(&server, "incomplete", &[JSON], &[DELETION]);
     fails(&server.base_url, &["diff", "retyped", "incomplete"], 2, &["incomplete", "missing"]);
@@ -136,6 +162,8 @@ fn diff_exits_with_2_and_names_what_it_cannot_compare() {
 
     let reversed = ["diff", "trimmed", "trimmed", "--offsets", &ends[1], &ends[1], "--until", &ends[0], &ends[0]];
     fails(url, &reversed, 2, &["after the end"]);
+    fails(url, &["diff", "whole", "whole", "--until", "soon", "now"], 2, &["--until soon", "use a time"]);
+    assert_eq!(diff(&server, &["whole", "whole", "--until", "10m", "now"]).1["differences"][0]["kind"], "only_right");
     fails(url, &["diff", "log", "log", "--ignore", "/id"], 2, &["--ignore needs"]);
 
     let (code, _, err) = stream(url, &["diff", "whole", "whole", "--ignore", "id"]);

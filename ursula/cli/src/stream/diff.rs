@@ -21,6 +21,7 @@ use super::until_stopped;
 use crate::advice::Advice;
 use crate::failure::{End, Failure};
 use crate::format::Format;
+use crate::time_flag;
 
 /// How many events of each side are read ahead of the comparison. They are also the sample for fields to ignore.
 const READ_AHEAD: usize = 1000;
@@ -40,9 +41,9 @@ pub(super) struct DiffFlags {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=10_000))]
     limit: u16,
     /// Begin at these offsets, one for each stream. Events are counted from there.
-    #[arg(long, num_args = 2, value_names = ["LEFT", "RIGHT"], allow_hyphen_values = true)]
+    #[arg(long, num_args = 2, value_names = ["LEFT", "RIGHT"], allow_hyphen_values = true, value_parser = parse_start)]
     offsets: Vec<String>,
-    /// End at these offsets, one for each stream; now is the tail.
+    /// End at these offsets or times, one for each stream; now is the tail.
     #[arg(long, num_args = 2, value_names = ["LEFT", "RIGHT"], allow_hyphen_values = true)]
     until: Vec<String>,
     /// Compare the events of two Yjs documents, instead of their texts.
@@ -88,7 +89,7 @@ async fn find_differences(client: &Client, server: &ServerFlags, flags: &DiffFla
         return Err(Failure::refused(format!("--ignore needs streams of application/json, not {found}")));
     }
 
-    let wants_events = flags.events || !flags.offsets.is_empty();
+    let wants_events = flags.events || !flags.offsets.is_empty() || !content_type.is_json();
     if !wants_events && let Some((left, right)) = document::lines_of_both(&left, &right).await? {
         return compare(Side::of_lines(left), Side::of_lines(right), flags, Unit::Line).await;
     }
@@ -122,7 +123,8 @@ async fn compare(mut left: Side, mut right: Side, flags: &DiffFlags, unit: Unit)
         }
     }
 
-    report.proposed = sample.map(|sample| sample.proposals(report.has_more)).unwrap_or_default();
+    report.proposed =
+        sample.map(|sample| sample.proposals(report.changed_pointers(), report.has_more)).unwrap_or_default();
     Ok(report)
 }
 
@@ -148,16 +150,24 @@ impl Range {
     async fn open(stream: Stream, start: Option<&String>, end: Option<&String>) -> Result<Range, Failure> {
         let properties = stream.properties().await.map_err(|error| named(&stream, error.into()))?;
 
-        // The tail of this moment, so that a stream that grows cannot keep the comparison from ending.
-        let end = end.filter(|end| *end != "now").map(|end| Offset::from(&**end)).or(properties.next_offset());
         let start = start.map(|start| Offset::from(&**start));
-        if let (Some(start), Some(end)) = (&start, &end)
+        let end = match end.map(String::as_str) {
+            // The tail of this moment, so that a stream that grows cannot keep the comparison from ending.
+            None | Some("now") => properties.next_offset().map_or(Position::Now, Position::Offset),
+            Some(offset) if is_offset(offset) => Position::Offset(offset.into()),
+            Some(time) => {
+                let time = time_flag::past(time).map_err(|why| Failure::refused(format!("--until {time}: {why}")))?;
+                Position::Time(time_flag::date_of(time).into())
+            }
+        };
+
+        if let (Some(start), Position::Offset(end)) = (&start, &end)
             && start > end
         {
             return Err(named(&stream, Failure::refused(format!("the offset {start} is after the end {end}"))));
         }
 
-        Ok(Range { stream, properties, start, end: end.map_or(Position::Now, Position::Offset) })
+        Ok(Range { stream, properties, start, end })
     }
 
     fn content_type(&self) -> ContentType {
@@ -169,6 +179,14 @@ impl Range {
 
         Side::of_events(&self.stream, self.stream.read(start).to(self.end.clone()))
     }
+}
+
+fn is_offset(text: &str) -> bool {
+    text == "-1" || text.contains('_')
+}
+
+fn parse_start(text: &str) -> Result<String, &'static str> {
+    is_offset(text).then(|| text.to_owned()).ok_or("use an offset of the stream, or -1 for its beginning")
 }
 
 /// The failure with the name of the stream that it is about.

@@ -105,6 +105,16 @@ impl Report {
         }
     }
 
+    /// The pointer of each change of a field.
+    pub(super) fn changed_pointers(&self) -> impl Iterator<Item = &str> {
+        let changes = self.differences.iter().flat_map(|difference| match difference {
+            Difference::Changed { changes, .. } => changes.as_slice(),
+            _ => &[],
+        });
+
+        changes.map(|change| change.pointer.as_str())
+    }
+
     /// `advice` is the command that ignores the proposed fields.
     pub(super) fn print(&self, format: Format, ignores_fields: bool, advice: &str) {
         if format == Format::Json {

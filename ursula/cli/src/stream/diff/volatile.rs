@@ -56,16 +56,36 @@ impl Sample {
         }
     }
 
-    /// The pointers of the fields to ignore. A counter matters only if it causes many differences, after an inserted event.
-    pub(super) fn proposals(self, has_many_differences: bool) -> Vec<String> {
-        let is_volatile = |(pattern, [left, right]): &(String, [Values; 2])| {
+    /// The pointers of the fields to ignore. Inserted events make any field look unlike that of the other side, so a field needs a
+    /// telling name, or changes between paired events. A counter matters only if nothing else explains many differences.
+    pub(super) fn proposals<'a>(
+        self,
+        changed: impl Iterator<Item = &'a str>,
+        has_many_differences: bool,
+    ) -> Vec<String> {
+        let mut changes = BTreeMap::<String, usize>::new();
+        for pointer in changed {
+            *changes.entry(pattern_of(pointer)).or_default() += 1;
+        }
+        let changes_min = if has_many_differences { 1 } else { OCCURRENCES_MIN };
+
+        let own = self.patterns_with(|pattern, [left, right]| {
             let is_frequent = left.occurrences.min(right.occurrences) >= OCCURRENCES_MIN;
-            let is_own = left.is_unlike(right) && (is_frequent || has_telling_name(pattern));
+            let keeps_differing = is_frequent && changes.get(pattern).is_some_and(|count| *count >= changes_min);
 
-            is_own || (has_many_differences && left.is_counter() && right.is_counter())
-        };
+            left.is_unlike(right) && (keeps_differing || has_telling_name(pattern))
+        });
 
-        self.0.into_iter().filter(is_volatile).map(|(pattern, _)| pattern).collect()
+        if own.is_empty() && has_many_differences {
+            return self.patterns_with(|_, sides| sides.iter().all(Values::is_counter));
+        }
+        own
+    }
+
+    fn patterns_with(&self, is_wanted: impl Fn(&str, &[Values; 2]) -> bool) -> Vec<String> {
+        let wanted = self.0.iter().filter(|(pattern, sides)| is_wanted(pattern, sides));
+
+        wanted.map(|(pattern, _)| pattern.clone()).collect()
     }
 }
 
