@@ -20,7 +20,7 @@ button.addEventListener("click", () => run.append({ stop: true }).catch(showProb
 /** @type {(key: string, value: unknown) => unknown} */
 const withBigInts = (_, value) => (typeof value === "bigint" ? String(value) : value)
 
-/** @type {Promise<void> | undefined} */
+/** @type {Promise<unknown> | undefined} */
 let reconnection
 
 start()
@@ -34,7 +34,9 @@ function start() {
 }
 
 async function showLog() {
-  await waitForServer()
+  const exists = await waitForServer()
+  if (!exists) problem.textContent = "There is no such log: it was deleted, or its agent has not begun."
+
   list.replaceChildren()
   list.hidden = false
   button.disabled = true
@@ -44,6 +46,7 @@ async function showLog() {
     line.dataset.time = time?.toLocaleTimeString() ?? ""
     line.textContent = data.stop ? "stop!" : (data.text ?? data.end ?? JSON.stringify(data, withBigInts))
     list.append(line)
+    if (list.childElementCount === 1) problem.textContent = ""
 
     if (!data.stop) button.disabled = "end" in data
   }
@@ -51,9 +54,11 @@ async function showLog() {
 
 /** Any answer will do, also that the log does not exist yet. */
 async function waitForServer() {
-  await run.info().catch(() => {})
+  const exists = await run.info().then(Boolean, () => false)
   problem.textContent = ""
   reconnection = undefined
+
+  return exists
 }
 
 /** @param {Error} error */

@@ -19,7 +19,7 @@ console.log(`Console: ${consoleUrl}`)
 console.log("Ctrl-C ends the example.")
 
 await import("./agent.mjs")
-console.log("The agent has ended. The page still shows its log.")
+console.log("The agent has ended. The page stays open until Ctrl-C.")
 
 await interrupted
 process.exit(0)

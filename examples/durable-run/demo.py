@@ -11,5 +11,5 @@ for event in run.follow():
     print(*(value for key, value in event.data.items() if key not in ("messageId", "event")))
     if event.data.get("type") == "asked":
         answer = input("Press Enter to approve the mail, or type no.\n")
-        button = stop if answer.strip().lower() in ("n", "no") else approve
+        button = approve if answer.strip().lower() in ("", "y", "yes") else stop
         button(run)

@@ -11,6 +11,8 @@ import preflight
 
 def main() -> None:
     preflight.check()
+    # The check has found the client.
+    from ursula_client import UrsulaError
 
     name = f"runs/{uuid4()}"
     print("Console:", preflight.console_url(name))
@@ -19,7 +21,10 @@ def main() -> None:
 
     with background.worker():
         sys.argv = ["demo.py", name]
-        runpy.run_path(str(preflight.FOLDER / "demo.py"))
+        try:
+            runpy.run_path(str(preflight.FOLDER / "demo.py"))
+        except UrsulaError as error:
+            sys.exit(f"The run cannot go on: {error}")
 
 
 with suppress(KeyboardInterrupt, EOFError):

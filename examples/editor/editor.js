@@ -17,7 +17,6 @@ const doc = new Y.Doc()
 const provider = new YjsProvider(client, name, doc, { onStatus: showStatus, onSkipped: showDamage })
 const user = { name: `Guest ${doc.clientID % 100}`, color: `hsl(${doc.clientID % 360} 80% 35%)` }
 provider.awareness.setLocalStateField("user", user)
-provider.on("synced", (isSynced) => isSynced && showOutage())
 
 const extensions = [
   lineNumbers(),
@@ -49,16 +48,22 @@ function refreshHistory() {
   if (details.open) historyTimer = setTimeout(() => showHistory().catch(showHistoryError), HISTORY_DELAY_MS)
 }
 
-/** @param {Error} [error] */
-function showOutage(error) {
-  const text = error && `Ursula does not answer: ${error.message}. Your edits are saved when it is back.`
-  document.querySelector("#outage").textContent = text ?? ""
+/** @param {Error} error */
+async function showOutage(error) {
+  const outage = document.querySelector("#outage")
+  const isShown = outage.textContent !== ""
+  outage.textContent = `Ursula does not answer: ${error.message}. Your edits are saved when it is back.`
+  if (isShown) return
+
+  // Any answer ends the outage, also that the document does not exist.
+  const stream = client.stream(name)
+  await stream.info().catch(() => {})
+  outage.textContent = ""
 }
 
 /** @type {import("ursula-client/yjs").YjsOptions["onStatus"]} */
 function showStatus(status, error) {
   document.querySelector("output").value = error instanceof Error ? `${status}: ${error.message}` : status
-  if (status === "saved" && provider.synced) showOutage()
 }
 
 /** Edits that build on a damaged one cannot be applied either. */

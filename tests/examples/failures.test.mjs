@@ -51,11 +51,13 @@ test("agent-log: a deletion stops the agent, and the page shows the next log of 
   await remove(server, "agent/run-1")
   await example.reached("The agent has ended")
   assert.match(example.stderr, /^The log has no end.*\n$/)
+  await shows(page, "There is no such log")
 
   const content = { headers: { "Content-Type": "application/json" }, body: '{"text":"I am new"}' }
   for (const name of ["run-1", "über 2"]) await fetch(`${server.url}/v1/stream/agent/${name}`, { method: "PUT", ...content })
   await shows(page, "I am new")
   assert.equal(await page.locator("li").count(), 1)
+  assert.equal(await page.locator("aside").textContent(), "")
 
   await changeHash(page, "über 2")
   await shows(page, "agent/über 2")
@@ -76,6 +78,11 @@ test("editor: both pages name the outage, and what was typed meanwhile is saved"
   await server.restart()
   await newPage.getByRole("textbox").filter({ hasText: "milk" }).waitFor()
   for (const one of [page, newPage]) await one.getByText(OUTAGE).waitFor({ state: "hidden" })
+
+  await server.stop()
+  await page.getByText(OUTAGE).waitFor()
+  await server.restart()
+  await page.getByText(OUTAGE).waitFor({ state: "hidden" })
 })
 
 test("chat: both pages name the outage, and a question of that time is answered once", async (t) => {
@@ -136,9 +143,19 @@ test("chat: a draft can be denied, a double click approves once, and a deleted c
   assert.equal(await page.locator("li").count(), 1)
 })
 
+test("chat: the example ends with its worker", async (t) => {
+  const { server, example, page } = await openExample(t, "chat")
+  await page.getByRole("button", { name: "Who is she?" }).click()
+  await shows(page, "done")
+
+  await remove(server, "__ds/subscriptions/chats")
+  await example.endsWith(1)
+  assert.match(example.stderr, /The worker has ended with the code 1/)
+})
+
 test("durable-run: a mail that is not approved is not sent", async (t) => {
   const { url } = await Server.start(t)
-  const example = startExample(t, "durable-run", "packages", { URSULA_URL: url }, "no\n")
+  const example = startExample(t, "durable-run", "packages", { URSULA_URL: url }, "No.\n")
 
   await example.endsWith(0)
   assert.match(example.stdout, /type no\.\nRUN_FINISHED stopped\n$/)
