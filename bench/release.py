@@ -21,6 +21,7 @@ PARTS = {
     "timers": "timers.py",
     "history": "history.py",
     "moves": "moves.py",
+    "comparing": "comparing.py",
     "langgraph": "checkpointers.py",
     "runs": "runs.py --runs 1000000 3000000",
     "upkeep": "upkeep.py --runs 1000000",
