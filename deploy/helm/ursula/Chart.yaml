@@ -3,7 +3,7 @@ apiVersion: v2
 name: ursula
 description: A replicated server for append-only event streams
 type: application
-version: 0.5.0
-appVersion: 0.5.0
+version: 0.6.0
+appVersion: 0.6.0
 kubeVersion: ">=1.27.0-0"
 keywords: [streams, events, raft]

@@ -2,7 +2,7 @@
 // and a program passes its client between them. So no module keeps state about clients or connections to itself.
 
 /** Other versions may keep other things under the same names. A test compares this with `package.json`. */
-export const VERSION = "0.5.0"
+export const VERSION = "0.6.0"
 
 const REGISTRY = Symbol.for(`ursula-client ${VERSION}`)
 
