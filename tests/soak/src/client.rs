@@ -131,6 +131,8 @@ pub(crate) struct Client {
     at: usize,
     stays: bool,
     open: Option<Open>,
+    /// Stays set if a caller gives up a request. Its late response must not count as that of the next one.
+    is_waiting: bool,
     buffer: Box<[u8]>,
 }
 
@@ -146,7 +148,7 @@ const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
 impl Client {
     /// Starts at gateway `at`.
     pub(crate) fn new(gateways: Arc<Gateways>, at: usize) -> Client {
-        Client { gateways, at, stays: false, open: None, buffer: vec![0; BUFFER_BYTES].into() }
+        Client { gateways, at, stays: false, open: None, is_waiting: false, buffer: vec![0; BUFFER_BYTES].into() }
     }
 
     /// Uses one gateway only.
@@ -169,6 +171,8 @@ impl Client {
     pub(crate) async fn request(&mut self, request: &Request<'_>, patience: Duration) -> Result<Response, Failure> {
         let to_head = request.method == "HEAD";
         self.send(request).await?;
+        self.is_waiting = true;
+
         let answer = async {
             let head = self.read_head(to_head).await?;
             let mut body = Vec::new();
@@ -178,6 +182,8 @@ impl Client {
             io::Result::Ok(Response { status: head.status, head, body })
         };
         let answer = timeout(patience, answer).await;
+
+        self.is_waiting = false;
         self.judged(answer)
     }
 
@@ -203,6 +209,10 @@ impl Client {
     }
 
     async fn send(&mut self, request: &Request<'_>) -> Result<(), Failure> {
+        if std::mem::take(&mut self.is_waiting) {
+            self.open = None;
+        }
+
         let Some(host) = self.gateways.get(self.at) else {
             self.turn();
             return Err(Failure::NotSent);
@@ -257,3 +267,6 @@ impl Client {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;
