@@ -22,6 +22,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 /// A store whose calls are repeated after transient errors.
 pub struct PatientStore {
     inner: Arc<dyn Store>,
+    url: String,
     patience: Duration,
     warn: fn(&str),
     /// A store that has never answered more likely has a wrong address.
@@ -30,10 +31,11 @@ pub struct PatientStore {
 }
 
 impl PatientStore {
-    /// Each call fails after it has been repeated for `patience`. `warn` tells the operator of the wait.
-    pub fn around(inner: Arc<dyn Store>, patience: Duration, warn: fn(&str)) -> Arc<dyn Store> {
+    /// Each call fails after it has been repeated for `patience`. `warn` tells the operator of the wait, with the URL,
+    /// because a command can have two stores.
+    pub fn around(inner: Arc<dyn Store>, url: &str, patience: Duration, warn: fn(&str)) -> Arc<dyn Store> {
         let (has_answered, warned_at) = Default::default();
-        Arc::new(PatientStore { inner, patience, warn, has_answered, warned_at })
+        Arc::new(PatientStore { inner, url: url.to_owned(), patience, warn, has_answered, warned_at })
     }
 
     fn call<'a, T: Send + 'a>(&'a self, attempt: impl Fn() -> Answer<'a, T> + Send + 'a) -> Answer<'a, T> {
@@ -63,7 +65,7 @@ impl PatientStore {
         let mut warned_at = self.warned_at.lock();
         if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *warned_at = Some(Instant::now());
-            (self.warn)(&format!("{error}; trying again for up to {} s", self.patience.as_secs()));
+            (self.warn)(&format!("{}: {error}; trying again for up to {} s", self.url, self.patience.as_secs()));
         }
     }
 }

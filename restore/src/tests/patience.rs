@@ -17,7 +17,9 @@ const PATIENCE: Duration = Duration::from_secs(100);
 async fn waits_for_a_store_that_has_answered_and_tells_the_operator() {
     static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
     let faulty = Arc::new(FaultStore::new(Arc::new(MemoryStore::default())));
-    let store = PatientStore::around(faulty.clone(), PATIENCE, |line| WARNINGS.lock().unwrap().push(line.to_owned()));
+    let store = PatientStore::around(faulty.clone(), "s3://old", PATIENCE, |line| {
+        WARNINGS.lock().unwrap().push(line.to_owned())
+    });
     let name = Name::owner();
     let start = Instant::now();
 
@@ -30,7 +32,7 @@ async fn waits_for_a_store_that_has_answered_and_tells_the_operator() {
 
     faulty.plan([Some(Fault::Refused); 50]);
     store.put(&name, text("body")).await.expect("the store is back");
-    let warning = "the object store fails: busy, said the fault; trying again for up to 100 s";
+    let warning = "s3://old: the object store fails: busy, said the fault; trying again for up to 100 s";
     assert_eq!(*WARNINGS.lock().unwrap(), [warning; 2]);
 
     let start = Instant::now();

@@ -57,12 +57,12 @@ pub(crate) fn store_url(text: &str) -> Result<String, std::io::Error> {
 
 /// Opens a store whose failures the command waits out.
 pub(crate) async fn open(location: &Location, patience: Duration) -> Result<Store, Failure> {
-    Ok(patient(location.open().await.map_err(Failure::refused)?, patience))
+    Ok(patient(location.open().await.map_err(Failure::refused)?, &location.url, patience))
 }
 
 /// Lets the command wait while a store fails.
-pub(crate) fn patient(store: Store, patience: Duration) -> Store {
-    PatientStore::around(store, patience, |text| Output::new(false).warning(text))
+pub(crate) fn patient(store: Store, url: &str, patience: Duration) -> Store {
+    PatientStore::around(store, url, patience, |text| Output::new(false).warning(text))
 }
 
 /// Names the store in an error, because a command can have two.

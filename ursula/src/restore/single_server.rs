@@ -171,7 +171,7 @@ impl Command<'_> {
         let admin = ursula_proto::admin_client(node.channel());
         let target = Target {
             cluster: (*cluster).clone(),
-            store: patient(node.claim_store().await.map_err(failed)?, self.patience()),
+            store: patient(node.claim_store().await.map_err(failed)?, &self.flags.store, self.patience()),
             clocks: [(id, admin.clone())].into(),
             node: admin,
             patience: self.patience(),
