@@ -51,7 +51,7 @@ test("agent-log: a deletion stops the agent, and the page shows the next log of 
   await remove(server, "agent/run-1")
   await example.reached("The agent has ended")
   assert.match(example.stderr, /^The log has no end.*\n$/)
-  await shows(page, "There is no such log")
+  await page.getByText("There is no such log").waitFor()
 
   const content = { headers: { "Content-Type": "application/json" }, body: '{"text":"I am new"}' }
   for (const name of ["run-1", "über 2"]) await fetch(`${server.url}/v1/stream/agent/${name}`, { method: "PUT", ...content })
