@@ -1,11 +1,20 @@
-//! `docs/reference/metrics.md` lists every metric. With `URSULA_UPDATE_DOCS` in the environment, the test writes its tables from what the
-//! servers expose.
+//! `docs/reference/metrics.md` lists the metrics that the rules and the dashboards use. With `URSULA_UPDATE_DOCS` in the
+//! environment, the test writes its tables from what the servers expose.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
 use ursula_tests::{Http, Server, address_of, eventually};
+
+/// The files that choose the metrics of the page.
+const USERS: [&str; 5] = [
+    "compose/grafana/dashboards/internals.json",
+    "compose/grafana/dashboards/overview.json",
+    "compose/prometheus/alerts.yml",
+    "compose/prometheus/queues.yml",
+    "deploy/keda/workers.yaml",
+];
 
 /// What a page of metrics says about one of them.
 #[derive(Default)]
@@ -52,7 +61,11 @@ fn table<'a>(metrics: impl IntoIterator<Item = (&'a String, &'a Metric)>) -> Str
         let limit = if limit.contains('_') && !limit.contains(' ') { code(limit) } else { limit.to_owned() };
         format!("| `{name}` | {} | {} | {meaning} | {limit} |\n", metric.kind, labels.join(", "))
     };
-    let rows: String = metrics.into_iter().map(row).collect();
+
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let users = USERS.map(|file| fs::read_to_string(root.join(file)).expect("a file")).concat();
+    let rows: String = metrics.into_iter().filter(|(name, _)| users.contains(*name)).map(row).collect();
+
     format!("\n| metric | type | labels | meaning | limit |\n|---|---|---|---|---|\n{rows}")
 }
 
@@ -61,7 +74,7 @@ fn table_of(metrics: &BTreeMap<String, Metric>, prefix: &str) -> String {
 }
 
 #[test]
-fn every_metric_is_documented() {
+fn every_metric_has_a_help_text_and_those_in_use_are_documented() {
     let server = Server::dev();
     assert_eq!(server.request("PUT", "/v1/stream/counted", &[("Content-Type", "text/plain")], "x").status, 201);
     // A fold has series once it has run.
@@ -92,8 +105,8 @@ fn every_metric_is_documented() {
     if std::env::var_os("URSULA_UPDATE_DOCS").is_some() {
         fs::write(&path, &expected).expect("the page can be written");
     }
-    for name in gateway.keys().chain(node.keys()) {
-        assert!(expected.contains(&format!("| `{name}` |")), "{name} is in no table");
+    for (name, metric) in gateway.iter().chain(&node) {
+        assert!(!metric.help.is_empty(), "{name} has no help text");
     }
     let is_updated = fs::read_to_string(&path).expect("the page") == expected;
     assert!(is_updated, "docs/reference/metrics.md is out of date: run this test with URSULA_UPDATE_DOCS=1");
