@@ -35,6 +35,8 @@ pub(crate) enum Order {
     Drain(u64),
     /// Adds a node.
     Add(u64),
+    /// Adds a node without moving groups to it.
+    Admit(u64),
     /// Removes a node.
     Remove(u64),
     /// Waits until a node has a caught-up voter of each of its groups.
@@ -141,6 +143,7 @@ impl Operator {
                 Order::AwaitLevel(level) => self.await_level(level).await,
                 Order::Drain(node) => self.drain(NodeId(node)).await,
                 Order::Add(node) => self.add(node).await,
+                Order::Admit(node) => self.admit(node).await,
                 Order::Tend => self.tend().await,
                 Order::AwaitDamage(node) => self.await_damage(node).await,
                 Order::Rebuild(node) => self.rebuild(node).await,
@@ -278,6 +281,11 @@ impl Operator {
     }
 
     async fn add(&self, node: u64) {
+        self.admit(node).await;
+        self.place(|_| true).await;
+    }
+
+    async fn admit(&self, node: u64) {
         let status = self.known(node).await;
         let cluster = loop {
             if let Some(cluster) = Self::newest(&self.describe_all().await) {
@@ -294,7 +302,6 @@ impl Operator {
         self.join(&status, &voters, false).await;
         let new = NewNode { id: NodeId(node), address: self.address(node).into(), incarnation: status.incarnation };
         self.change(ClusterChange::AddNode(new), |cluster| cluster.nodes.contains_key(&NodeId(node))).await;
-        self.place(|_| true).await;
     }
 
     async fn remove(&self, node: NodeId) {

@@ -29,6 +29,8 @@ const FORMED_MAX: Duration = Duration::from_secs(60);
 const START_UNDER_FAULTS_MAX: Duration = Duration::from_secs(20);
 /// Timeout until everything has ended after the last fault.
 const END_MAX: Duration = Duration::from_secs(120);
+/// A node that does not answer so long after the faults will not start by itself.
+const START_MAX: Duration = Duration::from_secs(20);
 /// Capacity of a socket; never reached.
 const SOCKET_CAPACITY: usize = 1 << 16;
 
@@ -343,8 +345,12 @@ impl World {
     pub(crate) fn finish(&mut self, desk: &LoadControl, orders: &operator::OperatorHandle, nemesis: &mut Nemesis) {
         // A purge waits for damaged replicas, and the inspection is to see what the purges have left.
         if self.has_erasures {
+            let restarted = self.sim.elapsed() + START_MAX;
             self.step_until(END_MAX, |world, clients_ended| {
                 nemesis.run_scheduled(world);
+                if orders.is_idle() && world.sim.elapsed() > restarted {
+                    nemesis.replace_absent_victim(world);
+                }
                 if orders.is_idle() {
                     orders.order(Order::Tend);
                 }

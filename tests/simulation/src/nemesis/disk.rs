@@ -14,6 +14,7 @@ use ursula_wal::io::FaultIo;
 use ursula_wal::io::fault::{Call, Fault};
 
 use super::{Action, DOWN_MS, HOLD_MS, Nemesis, SLOW_DISK_MS, pairs};
+use crate::operator::Order;
 use crate::simulation::World;
 
 /// The fault of a disk.
@@ -182,6 +183,27 @@ impl Nemesis {
         } else {
             self.later_by(world, Duration::ZERO, Action::ProveBytes(index, file, 0));
         }
+    }
+
+    /// Replaces the damaged node with the spare if an erasure waits for it. Damage in the seal of a shortened log file looks like a
+    /// file that was cut off, so the node refuses to start, and asks for this.
+    pub(crate) fn replace_absent_victim(&mut self, world: &mut World) {
+        let Some(old) = self.damaged().filter(|_| world.removed.is_none()) else { return };
+        let absence = format!("erasures: node {old} does not answer");
+        if !self.desk.trouble().is_some_and(|trouble| trouble.starts_with(&absence)) {
+            return;
+        }
+
+        let new = self.plan.machines();
+        self.note(world, format!("node {old} does not start, and node {new} takes its place"));
+        if !std::mem::replace(&mut self.changed_members, true) {
+            self.desk.order(Order::Admit(new));
+            self.members.push(new);
+        }
+
+        self.desk.order(Order::Remove(old));
+        world.removed = Some(old);
+        self.members.retain(|member| *member != old);
     }
 
     /// Flips bits in a table of streams, or deletes it.
