@@ -12,7 +12,7 @@ from pathlib import Path
 from common import JSON, URSULA, Client, conclude, launch
 
 BATCH_EVENTS = 10_000
-WORDS = "the agent reads an order and asks the bank whether it has paid".split()
+WORDS = ["the", "agent", "reads", "an", "order", "and", "asks", "the", "bank", "whether", "it", "has", "paid"]
 RATIO_GOAL = 2
 
 
