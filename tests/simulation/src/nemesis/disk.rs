@@ -190,7 +190,8 @@ impl Nemesis {
     pub(crate) fn replace_absent_victim(&mut self, world: &mut World) {
         let Some(old) = self.damaged().filter(|_| world.removed.is_none()) else { return };
         let absence = format!("erasures: node {old} does not answer");
-        if !self.desk.trouble().is_some_and(|trouble| trouble.starts_with(&absence)) {
+        let is_awaited = self.desk.trouble().is_some_and(|trouble| trouble.starts_with(&absence));
+        if !is_awaited || !self.down[old as usize - 1] {
             return;
         }
 
