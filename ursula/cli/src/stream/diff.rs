@@ -9,22 +9,24 @@ mod volatile;
 
 use clap::Args;
 use ursula_client::{Client, Offset, Position, Properties, Stream};
-use ursula_common::ContentType;
+use ursula_common::{ClientOffset, ContentType};
 
 use self::align::{Step, WINDOW_MAX};
 use self::fields::Ignored;
 use self::report::{Report, Unit};
 use self::side::Side;
 use super::http::ServerFlags;
+use super::read::position_of;
 use super::terminal::Meter;
 use super::until_stopped;
 use crate::advice::Advice;
 use crate::failure::{End, Failure};
 use crate::format::Format;
-use crate::time_flag;
 
 /// How many events of each side are read ahead of the comparison. They are also the sample for fields to ignore.
 const READ_AHEAD: usize = 1000;
+/// The offset that stands for the beginning of any stream.
+const BEGINNING: &str = "-1";
 
 /// Flags of `ursula stream diff`.
 #[derive(Debug, Args)]
@@ -154,11 +156,8 @@ impl Range {
         let end = match end.map(String::as_str) {
             // The tail of this moment, so that a stream that grows cannot keep the comparison from ending.
             None | Some("now") => properties.next_offset().map_or(Position::Now, Position::Offset),
-            Some(offset) if is_offset(offset) => Position::Offset(offset.into()),
-            Some(time) => {
-                let time = time_flag::past(time).map_err(|why| Failure::refused(format!("--until {time}: {why}")))?;
-                Position::Time(time_flag::date_of(time).into())
-            }
+            Some(BEGINNING) => Position::Offset(BEGINNING.into()),
+            Some(text) => position_of(text).map_err(|why| Failure::refused(format!("--until {text}: {}", why.text)))?,
         };
 
         if let (Some(start), Position::Offset(end)) = (&start, &end)
@@ -181,12 +180,10 @@ impl Range {
     }
 }
 
-fn is_offset(text: &str) -> bool {
-    text == "-1" || text.contains('_')
-}
-
 fn parse_start(text: &str) -> Result<String, &'static str> {
-    is_offset(text).then(|| text.to_owned()).ok_or("use an offset of the stream, or -1 for its beginning")
+    let is_offset = text == BEGINNING || text.parse::<ClientOffset>().is_ok();
+
+    is_offset.then(|| text.to_owned()).ok_or("use an offset of the stream, or -1 for its beginning")
 }
 
 /// The failure with the name of the stream that it is about.
@@ -212,7 +209,8 @@ fn check_beginnings(left: &Range, right: &Range, server: &ServerFlags, flags: &D
     let is_trimmed = |range: &&Range| range.start.is_none() && range.properties.earliest_offset().is_some();
     let Some(trimmed) = [left, right].into_iter().find(is_trimmed) else { return Ok(()) };
 
-    let beginning = |range: &Range| range.properties.earliest_offset().map_or("-1".to_owned(), |at| at.to_string());
+    let beginning =
+        |range: &Range| range.properties.earliest_offset().map_or(BEGINNING.to_owned(), |at| at.to_string());
     let advice = server.in_bucket(flags.as_advice().pair("--offsets", &[beginning(left), beginning(right)]));
 
     Err(Failure::refused(format!(

@@ -345,7 +345,7 @@ pub(super) async fn follow_prefix(
 }
 
 /// The position for a flag with an offset or a time.
-fn position_of(text: &str) -> Result<Position, Failure> {
+pub(super) fn position_of(text: &str) -> Result<Position, Failure> {
     if text.parse::<ursula_common::ClientOffset>().is_ok() {
         return Ok(Offset::from(text).into());
     }
