@@ -131,7 +131,9 @@ impl<'a> Search<'a> {
         let mut bytes = 0;
 
         while let Some(event) = events.next().await.transpose()? {
-            bytes += page_of(&event, self.input)?.len();
+            if let EventData::Json(message) = &event.data {
+                bytes += message.len();
+            }
             batch.push(event);
 
             let is_long_enough = batch.len() >= STRIDE && bytes >= self.state_bytes;
