@@ -146,18 +146,20 @@ export function compareScreen({ server, route: { bucket, query }, signal }) {
 
   /** A comparison can take long, so it is repeated only on request. */
   async function noticeChanges() {
+    let changed
+
     for (const [index, { stream, info }] of sides.entries()) {
       const now = await stream.describe(signal).catch((error) => (hasStatus(error, 404, 410) ? undefined : Promise.reject(error)))
       if (!now || !areRelated(now.tail, info.tail)) return go(location.hash)
 
       const hasGrown = now.tail !== info.tail && !query.get(`${SIDES[index]}At`)
-      if (!hasGrown && now.start === info.start) continue
-
-      const text = span("", userText(stream.name), " has changed since this comparison.")
-      return render(age, div("callout warn line", text, button("Compare again", () => go(location.hash))))
+      if (hasGrown || now.start !== info.start) changed ??= stream.name
     }
 
-    render(age)
+    if (changed === undefined) return render(age)
+
+    const text = span("", userText(changed), " has changed since this comparison.")
+    render(age, div("callout warn line", text, button("Compare again", () => go(location.hash))))
   }
 
   if (isComplete) detach(compare(), report)

@@ -82,6 +82,14 @@ export function compareTests(stage) {
 
     await dev.delete("a")
     await tab.sees("There is no stream a")
+
+    await dev.create("c", [{ cents: 3 }])
+    await tab.go("/compare?left=default/c&right=default/b")
+    await tab.sees("Events from the first difference")
+    await dev.append("c", [{ cents: 4 }])
+    await tab.sees("c has changed since this comparison")
+    await dev.delete("b")
+    await tab.sees("There is no stream b")
   })
 
   test("compare: documents with the same text differ in an attribute", async (t) => {
