@@ -2,6 +2,7 @@
 //!
 //! The fold runs here. A server could only be asked for some of the states, which misses a condition that holds for a while.
 
+use bytes::Bytes;
 use clap::Args;
 use ursula_client::{Event, EventData, Events, Position, Stream};
 use ursula_common::condition::Condition;
@@ -49,8 +50,8 @@ struct Search<'a> {
     instance: Instance,
     input: Input,
     is_json: bool,
-    /// The size of the state at its last test.
-    state_bytes: usize,
+    /// The state of `instance`, as it was saved for the last test.
+    state: Bytes,
 }
 
 /// Prints the event, and the offset of the state after it. The exit code is 1 if there is none, and 2 for every failure.
@@ -120,7 +121,9 @@ impl<'a> Search<'a> {
         if skips_refused {
             instance.skip_refused();
         }
-        Ok(Search { flags, instance, input, is_json, state_bytes: 0 })
+
+        let state = instance.save()?;
+        Ok(Search { flags, instance, input, is_json, state })
     }
 
     /// The events up to the next test. With `--stays` they are as large as the state, so tests cost no more than reading.
@@ -136,7 +139,7 @@ impl<'a> Search<'a> {
             }
             batch.push(event);
 
-            let is_long_enough = batch.len() >= STRIDE && bytes >= self.state_bytes;
+            let is_long_enough = batch.len() >= STRIDE && bytes >= self.state.len();
             if !may_skip_tests || is_long_enough || bytes >= BATCH_BYTES_MAX {
                 break;
             }
@@ -151,12 +154,14 @@ impl<'a> Search<'a> {
             return Ok(self.is_met_after(batch)?.then_some(0));
         }
 
-        let before = self.instance.save()?;
+        let before = self.state.clone();
         // A fold that stops within the batch may have met the conditions before that.
         if matches!(self.is_met_after(batch), Ok(false)) {
             return Ok(None);
         }
+
         self.instance.load(&before)?;
+        self.state = before;
 
         let (earlier, later) = batch.split_at(batch.len() / 2);
         match self.first_of(earlier)? {
@@ -172,12 +177,11 @@ impl<'a> Search<'a> {
             self.instance.fold(&page_of(event, self.input)?).map_err(stopped)?;
         }
 
-        let state = self.instance.save()?;
-        self.state_bytes = state.len();
+        self.state = self.instance.save()?;
 
-        let holds = |condition: &Condition| work::finish(condition.matches(&state, &mut work::Meter::default()));
+        let holds = |condition: &Condition| work::finish(condition.matches(&self.state, &mut work::Meter::default()));
 
-        Ok(self.flags.conditions.iter().all(holds) && self.has_texts(&state))
+        Ok(self.flags.conditions.iter().all(holds) && self.has_texts(&self.state))
     }
 
     fn has_texts(&self, state: &[u8]) -> bool {
