@@ -108,6 +108,12 @@ fn every_metric_has_a_help_text_and_those_in_use_are_documented() {
     for (name, metric) in gateway.iter().chain(&node) {
         assert!(!metric.help.is_empty(), "{name} has no help text");
     }
+    for (own, other, prefix) in [(&gateway, &node, "ursula_gateway_"), (&node, &gateway, "ursula_node_")] {
+        for name in own.keys().filter(|name| !other.contains_key(*name)) {
+            assert!(name.starts_with(prefix), "{name} lacks the prefix of its tier");
+        }
+    }
+
     let is_updated = fs::read_to_string(&path).expect("the page") == expected;
     assert!(is_updated, "docs/reference/metrics.md is out of date: run this test with URSULA_UPDATE_DOCS=1");
     rules_have_the_documented_limits(&gateway.into_iter().chain(node).collect());
