@@ -9,7 +9,7 @@ import { isContainer, members, objectOf, pointer, stringOf } from "../lib/json.j
 const DEPTH_MAX = 64
 /** The most values of a side that are looked at for proposals. */
 const VALUES_MAX = 100_000
-/** A field that differs less often is proposed only for its name. */
+/** A field that occurs less often is proposed only for its name. */
 const OCCURRENCES_MIN = 3
 /** So many changed events can come from a counter that one inserted event has shifted. */
 const MANY_CHANGES = 10
@@ -62,11 +62,13 @@ export function proposeIgnored(pairs, patterns) {
   /** @param {(place: string, own: string[], other: string[]) => boolean} isWanted */
   const placesWith = (isWanted) => [...these].flatMap(([place, own]) => (isWanted(place, own, those.get(place) ?? []) ? place : [])).toSorted()
 
+  const areMany = changes.length > MANY_CHANGES
   const own = placesWith((place, own, other) => {
-    const keepsDiffering = changes.filter((places) => places.has(place)).length >= OCCURRENCES_MIN
+    const isFrequent = Math.min(own.length, other.length) >= OCCURRENCES_MIN
+    const keepsDiffering = isFrequent && changes.filter((places) => places.has(place)).length >= (areMany ? 1 : OCCURRENCES_MIN)
     return areUnlike(new Set(own), new Set(other)) && (keepsDiffering || TELLING_NAME.test(place))
   })
-  return own.length === 0 && changes.length > MANY_CHANGES ? placesWith((_, own, other) => isCounter(own) && isCounter(other)) : own
+  return own.length === 0 && areMany ? placesWith((_, own, other) => isCounter(own) && isCounter(other)) : own
 }
 
 /** @param {Entry} one @param {Entry} other @param {string[][]} patterns */
