@@ -94,7 +94,7 @@ pub enum ProtocolError {
     )]
     ErasureNotFound,
     /// The body of the request is no fold, or breaks a limit.
-    #[error("the body is not a usable fold: {0}")]
+    #[error("the fold is invalid: {0}")]
     InvalidFold(String),
     /// Another fold has the same streams.
     #[error("the fold {name} has the same prefix: remove it first, or push the new one under its name")]

@@ -191,7 +191,9 @@ fn report(replica: &Rc<Group>, request: &PurgeRequest) -> ReplicaReport {
         (PurgeStage::Mark, _) | (PurgeStage::Clean, StorePurge::Delete(_)) | (_, StorePurge::Done) => None,
         (_, StorePurge::Rewrite | StorePurge::Delete(_)) if obstacle.is_some() => obstacle,
         (_, StorePurge::Rewrite) => Some(format!("group {group} rewrites objects in the store")),
-        (_, StorePurge::Delete(_)) => Some(format!("group {group} deletes replaced objects after their grace period")),
+        (_, StorePurge::Delete(_)) => {
+            Some(format!("group {group} waits to delete old objects in the store, which reads may still use"))
+        }
     };
     if request.stage() == PurgeStage::Clean {
         replica.state.borrow_mut().forget_erased_changes();
