@@ -84,6 +84,8 @@ pub(crate) enum AccidentKind {
     DamagedLeader,
     /// Bits flip in records that a follower has applied, and has no reason to read again.
     DamagedRecords,
+    /// A follower loses its log, and refuses to start.
+    LostLog,
     /// A follower misses trims and compaction while a gateway reads from it.
     LaggingFollower,
     /// One fault stays in place, and tokens must go on flowing.

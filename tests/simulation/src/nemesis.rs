@@ -403,14 +403,18 @@ impl Nemesis {
             format!("node {new} joins{}", if replaces { format!(" for node {old}") } else { String::new() }),
         );
         if replaces {
-            self.desk.order(Order::Remove(old));
-            world.removed = Some(old);
-            self.members.retain(|member| *member != old);
+            self.remove_member(world, old);
         }
         if self.random.random_ratio(3, 4) {
             self.isolate_laggard(world);
         }
         self.members.push(new);
+    }
+
+    fn remove_member(&mut self, world: &mut World, node: u64) {
+        self.desk.order(Order::Remove(node));
+        world.removed = Some(node);
+        self.members.retain(|member| *member != node);
     }
 
     fn cut(&mut self, world: &World, one: Vec<String>, other: Vec<String>) {

@@ -131,6 +131,8 @@ pub enum Accident {
     DamagedLeader,
     /// Bits flip in records that a follower has applied, and has no reason to read again.
     DamagedRecords,
+    /// A follower loses its log, and refuses to start.
+    LostLog,
     /// A follower misses trims and compaction while a gateway reads from it.
     LaggingFollower,
     /// One fault stays in place, and tokens must go on flowing.
@@ -326,6 +328,7 @@ impl Plan {
                 AccidentKind::UnfitSurvivor => Accident::UnfitSurvivor,
                 AccidentKind::DamagedLeader => Accident::DamagedLeader,
                 AccidentKind::DamagedRecords => Accident::DamagedRecords,
+                AccidentKind::LostLog => Accident::LostLog,
                 AccidentKind::LaggingFollower => Accident::LaggingFollower,
                 AccidentKind::UnreadableTables => Accident::UnreadableTables { nodes: names.random_range(1..=2) },
                 AccidentKind::Outage => Accident::Outage(choice.case(&mut names)),

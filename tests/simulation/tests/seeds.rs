@@ -176,6 +176,12 @@ fn passes_when_a_purge_is_the_first_to_read_damaged_bytes() {
 
 #[test]
 #[ignore = "slow"]
+fn an_erasure_ends_after_a_node_that_cannot_start_is_replaced() {
+    reach("--load erasures --accident lost-log", &["replaced_victims"]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn keeps_streams_with_lifetimes_when_a_leader_has_started_with_a_wrong_clock() {
     for direction in ["ahead", "behind"] {
         reach(&format!("--accident wrong-clock-at-start --case {direction}"), &["starts_with_a_wrong_clock"]);

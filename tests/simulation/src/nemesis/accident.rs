@@ -52,6 +52,7 @@ impl Nemesis {
             // The cluster cannot lose another node until the replica is repaired.
             Accident::DamagedLeader => return self.damage_leader(world, desk),
             Accident::DamagedRecords => return self.damage_records(world),
+            Accident::LostLog => return self.lose_log(world),
         };
         if !world.is_good() || !desk.is_good() {
             return;

@@ -202,9 +202,8 @@ impl Nemesis {
             self.members.push(new);
         }
 
-        self.desk.order(Order::Remove(old));
-        world.removed = Some(old);
-        self.members.retain(|member| *member != old);
+        self.remove_member(world, old);
+        tracing::debug!(situation = "replaced_victims", old, new, "an erasure has waited for a node that cannot start");
     }
 
     /// Flips bits in a table of streams, or deletes it.
@@ -236,6 +235,18 @@ impl Nemesis {
         let index = usize::from(self.find_leader(world) == Some(0));
         self.flip_records(world, index);
         self.pass(world, PROVEN_AFTER + Duration::from_millis(self.plan.erasures.map_or(0, |it| it.deadline_ms)));
+    }
+
+    /// Stops a follower, and deletes the files of its log.
+    pub(super) fn lose_log(&mut self, world: &mut World) {
+        let index = usize::from(self.find_leader(world) == Some(0));
+        (self.victim, self.damaged) = (Some(index), true);
+        self.note(world, format!("node {} loses its log", index + 1));
+        self.stop(world, index, false);
+
+        let disk = &world.machines[index].disk;
+        disk.files().iter().filter(|file| is_log(file)).for_each(|file| disk.lose(file));
+        self.later(world, DOWN_MS, Action::Start(index));
     }
 
     /// Flips a bit in each record in the log of a machine.
