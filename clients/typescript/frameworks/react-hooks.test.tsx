@@ -125,6 +125,26 @@ suite("react: hooks", { skip: CHROMIUM ? false : "there is no Chromium on PATH" 
     await has("results.map((one) => [one.error, (one.events ?? one.streams ?? one.messages).length])", [[undefined, 2], [undefined, 1], [undefined, 1]])
   })
 
+  test("each hook has an error while its token function fails, also if it was live before", async () => {
+    await new UrsulaChats(client).import("session", [{ id: "q", role: "user", parts: [] }])
+    await page.evaluate(`window.session = new AbortController()
+      const refusal = () => Response.json({ error: { code: "token_expired", message: "", retry: "no" } }, { status: 401 })
+      window.guarded = ursula("${server.url}", {
+        token: async () => session.signal.throwIfAborted() ?? "token",
+        fetch: async (url, init) => session.signal.aborted ? refusal() : fetch(url, { ...init, signal: AbortSignal.any([init.signal, session.signal]) }),
+      })
+      window.transport = new UrsulaChatTransport(guarded, { onError() {} })`)
+    await show(`useEvents(guarded.stream("chats/session"))`, `useStreams(guarded)`, `useUrsulaChat({ id: "session", transport })`)
+    const progress = "results.map(({ connection, error }) => [connection, error?.code])"
+    await has(progress, Array.from({ length: 3 }, () => ["live", undefined]))
+
+    await page.evaluate("session.abort(new TypeError('the session has ended'))")
+    await has(progress, Array.from({ length: 3 }, () => ["offline", "token_unavailable"]))
+
+    await page.evaluate("window.session = new AbortController()")
+    await has(progress, Array.from({ length: 3 }, () => ["live", undefined]))
+  })
+
   test("a chat shows its stored messages and the error after a refused regeneration", async () => {
     const roles = ["user", "assistant", "user", "assistant"] as const
     await new UrsulaChats(client).import("refused", roles.map((role, n) => ({ id: `m${n}`, role, parts: [] })))

@@ -1,6 +1,6 @@
 // Tells a page whether its reader reaches the server. It watches the retries of a client, and sends nothing.
 
-import { UrsulaError } from "../transport/errors.js"
+import { UrsulaError, isOneOf } from "../transport/errors.js"
 import type { Http } from "../transport/http.js"
 import type { Retries } from "../transport/retries.js"
 import { PREEMPTED } from "../transport/sharing.js"
@@ -13,16 +13,19 @@ const GRACE_MS = 1000
 
 export class ConnectionWatch {
   state: ConnectionState = "connecting"
+  /** Set while the reader has no access token. Unlike an outage, that may need the user. */
+  error: UrsulaError | undefined
   #timer: ReturnType<typeof setTimeout> | undefined
 
   constructor(private readonly onChange: () => void) {}
 
-  set(state: ConnectionState): void {
+  set(state: ConnectionState, error?: UrsulaError): void {
     clearTimeout(this.#timer)
     this.#timer = undefined
-    if (state === this.state) return
+    if (state === this.state && error?.code === this.error?.code) return
 
     this.state = state
+    this.error = error
     this.onChange()
   }
 
@@ -51,7 +54,10 @@ export class ConnectionWatch {
     retries.after = (thrown, request) => {
       const isOutage = thrown !== PREEMPTED && !retries.signal?.aborted && !(thrown instanceof UrsulaError && thrown.retry === "no")
       // Only the live reader would end the state again, so other requests count only before it has begun.
-      if (isOutage && (retries.isLive || this.state === "connecting")) this.#timer ??= setTimeout(() => this.set("offline"), GRACE_MS)
+      if (isOutage && (retries.isLive || this.state === "connecting")) {
+        const error = isOneOf(thrown, ["token_unavailable"]) ? thrown : undefined
+        this.#timer ??= setTimeout(() => this.set("offline", error), GRACE_MS)
+      }
 
       return after(thrown, request)
     }

@@ -79,7 +79,8 @@ export class ChatStore<M extends UIMessage> extends Store<Content<M>> {
 
   protected override progress(): Progress {
     const feed = this.#session?.feed
-    const error = (feed?.failure ?? this.#earlierError ?? this.#chat.error ?? this.#session?.refusal) as Error | undefined
+    const failure = feed?.failure ?? feed?.connection.error
+    const error = (failure ?? this.#earlierError ?? this.#chat.error ?? this.#session?.refusal) as Error | undefined
 
     return { loading: !feed?.log && feed?.failure === undefined, error, connection: feed?.connection.state ?? "connecting" }
   }

@@ -96,7 +96,7 @@ export abstract class ReadingStore<C> extends Store<C> {
   }
 
   protected override progress(): Progress {
-    return { loading: this.#loading, error: this.#error, connection: this.connection.state }
+    return { loading: this.#loading, error: this.#error ?? this.connection.error, connection: this.connection.state }
   }
 
   protected override async run(signal: AbortSignal): Promise<void> {
