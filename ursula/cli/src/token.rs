@@ -64,6 +64,9 @@ struct CreateFlags {
     /// Permissions: read, append, create, delete, erase, snapshot, fold, subscribe, manage.
     #[arg(long, value_name = "PERMISSION", value_delimiter = ',', required = true, value_parser = permission)]
     allow: Vec<String>,
+    /// A subscription for which the holder may work. With the permission subscribe, it may also create and change it.
+    #[arg(long, value_name = "ID")]
+    subscription: Vec<String>,
     /// How long the token is valid, such as 90s, 15m, 12h or 30d.
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = seconds)]
     expires_in: u64,
@@ -177,6 +180,7 @@ fn create(flags: &CreateFlags) -> Result<(String, Value), Failure> {
             prefix: flags.prefix.clone(),
             permissions: flags.allow.clone(),
         },
+        grants: flags.subscription.iter().map(|id| worker_grant(flags, id)).collect(),
         confirmed: Confirmed {
             whole_buckets: is_whole_bucket.then(|| flags.bucket.clone()).into_iter().collect(),
             open_ended: flags.open_ended,
@@ -194,6 +198,18 @@ fn create(flags: &CreateFlags) -> Result<(String, Value), Failure> {
     let verified = Verifier::new(flags.audience.clone(), keys).verify(&token, SystemClock.now());
     verified.map_err(|error| Failure::refused(error.to_string()))?;
     Ok((token, Value::Null))
+}
+
+/// For access tokens, a subscription is a stream that its workers append to.
+fn worker_grant(flags: &CreateFlags, subscription: &str) -> GrantClaims {
+    let subscribe = flags.allow.iter().filter(|allowed| *allowed == Permission::Subscribe.name());
+
+    GrantClaims {
+        bucket: Some(flags.bucket.clone()),
+        stream: Some(format!("__ds/subscriptions/{subscription}")),
+        prefix: None,
+        permissions: subscribe.cloned().chain([Permission::Append.name().to_owned()]).collect(),
+    }
 }
 
 fn inspect(flags: &InspectFlags) -> Result<(String, Value), Failure> {

@@ -89,6 +89,7 @@ ursula cluster stop-writes --address node-1:4438
 ursula cluster resume-writes --address node-1:4438
 ursula token key signing
 ursula token create --key signing.pem --prefix run/ --allow read,append --expires-in 1h
+ursula token create --key signing.pem --prefix jobs/ --allow read,append --subscription jobs
 ursula token inspect TOKEN --keys signing.json
 ursula backup verify --from s3://streams/production
 ursula backup accept-loss packs/00000001/0000000000000001-0000000000000009-5f3a9c0e12d47b68 --store s3://streams/production

@@ -1,10 +1,10 @@
 //! Tests of the command line, and of explanations.
 
-use clap::{Args, Command};
+use clap::{Args, Command, FromArgMatches};
 use serde_json::json;
 use ursula_tokens::{Claims, Permission, TokenError};
 
-use super::{CreateFlags, explain, seconds};
+use super::{CreateFlags, explain, seconds, worker_grant};
 
 #[test]
 fn times_have_a_unit() {
@@ -42,4 +42,16 @@ fn the_help_lists_every_permission() {
     let allow = command.get_arguments().find(|flag| flag.get_id() == "allow").expect("the flag");
     let help = allow.get_help().expect("its help").to_string();
     assert!(help.contains(&Permission::ALL.map(Permission::name).join(", ")), "{help}");
+}
+
+#[test]
+fn a_worker_may_change_its_subscription_only_with_the_permission_subscribe() {
+    for (allowed, expected) in [("read,create", &["append"][..]), ("read,subscribe", &["subscribe", "append"])] {
+        let command = CreateFlags::augment_args(Command::new("create"));
+        let matches = command.get_matches_from(["create", "--key", "key.pem", "--bucket", "shop", "--allow", allowed]);
+        let grant = worker_grant(&CreateFlags::from_arg_matches(&matches).expect("flags"), "jobs");
+
+        assert_eq!((grant.bucket.as_deref(), grant.stream.as_deref()), (Some("shop"), Some("__ds/subscriptions/jobs")));
+        assert_eq!(grant.permissions, expected);
+    }
 }
